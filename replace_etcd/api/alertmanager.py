@@ -9,25 +9,30 @@ from __future__ import annotations
 import hashlib
 import json
 import time
+from collections import OrderedDict
 from collections.abc import Hashable
 from copy import copy
 from dataclasses import dataclass, field
 from http import HTTPStatus
 from typing import Annotated, Any, Literal
+from weakref import WeakKeyDictionary
 
 from fastapi.exceptions import RequestValidationError
 from pydantic import ConfigDict, Field, ValidationError, ValidatorFunctionWrapHandler, WrapValidator
 
 from replace_etcd.api import alerts
-from replace_etcd.api.alert_repetitions import MAX_USER_CLUSTERS, result_cache_of
 from replace_etcd.api.alert_subject import LabelNames, NotAboutEtcd, Subject, subject_of_labels
 from replace_etcd.api.alerts import Alert, AlertResult
 from replace_etcd.api.authentication import Caller
 from replace_etcd.api.problems import Problem, unavailable
 from replace_etcd.api.services import Services
+from replace_etcd.audit.keeper import AuditKeeper
 from replace_etcd.models import Message
 from replace_etcd.runtime.gather import gather
 
+MAX_USER_CLUSTERS = 10_000
+"""The limit for the user clusters in one notification, and for the entries of the cache."""
+RESULT_WHEN_REPEATED = {"started": "repeated", "repeated": "repeated", "noted": "noted"}
 SOURCE = "alertmanager"
 USER_CLUSTERS_AT_ONCE = 2  # more would wait for the audit database, which takes one change at a time
 TIME_LIMIT_FRACTION = 0.9  # of a request's time limit; remaining alerts are left to the next notification
@@ -106,6 +111,38 @@ class UserClusterAlerts:
         )
 
 
+class AlertResultCache:
+    """The results to return when the same alerts arrive again; the oldest entries are evicted first.
+
+    Alertmanager resends a whole notification, even if the API has handled part of it before the request timed out. The
+    audit database knows the run of each handled alert, but querying it again for every alert would use up the time
+    limit of each request, so a large notification would never be finished.
+    """
+
+    def __init__(self) -> None:
+        self._results: OrderedDict[Hashable, list[AlertResult]] = OrderedDict()
+
+    def results(self, incident: Hashable) -> list[AlertResult] | None:
+        """The cached results for these alerts; None if the alerts are not cached and so may still start a run."""
+        return self._results.get(incident)
+
+    def keep(self, incident: Hashable, results: list[AlertResult]) -> None:
+        """Cache the results if all are final.
+
+        The run of an alert never changes. An alert with any other result may still start a run when it is sent again.
+        """
+        if any(each.result not in RESULT_WHEN_REPEATED for each in results):
+            return
+        self._results[incident] = [
+            each.model_copy(update={"result": RESULT_WHEN_REPEATED[each.result]}) for each in results
+        ]
+        if len(self._results) > MAX_USER_CLUSTERS:
+            self._results.popitem(last=False)
+
+
+_by_database: WeakKeyDictionary[AuditKeeper, AlertResultCache] = WeakKeyDictionary()
+
+
 async def receive(services: Services, caller: Caller, group: AlertGroup) -> AlertResults:
     """Handle the alerts of each user cluster together, and several user clusters at a time.
 
@@ -181,7 +218,7 @@ def _alert(fired: FiredAlert, subject: Subject, admin_cluster: str) -> Alert:
 async def _handle_once(caller: Caller, incident: UserClusterAlerts, *, is_over: bool) -> list[AlertResult]:
     """Handle the alerts, or return the cached results if this process has handled them before."""
     services = incident.services
-    cache = result_cache_of(services.audit)
+    cache = _by_database.setdefault(services.audit, AlertResultCache())
     results = cache.results(incident.identity)
     if results is None:
         results = await _handle(services, caller, incident, is_over=is_over)

@@ -9,10 +9,10 @@ from __future__ import annotations
 
 import hashlib
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
-from typing import Any, TypeVar
+from typing import Any
 
 import structlog
 from pydantic import Field, ValidationError
@@ -21,10 +21,10 @@ from replace_etcd.api import incidents
 from replace_etcd.api.alert_subject import NotAboutEtcd
 from replace_etcd.api.authentication import Caller
 from replace_etcd.api.idempotent_start import Key, start
-from replace_etcd.api.problems import Problem, unavailable
+from replace_etcd.api.problems import Problem
 from replace_etcd.api.services import Services
 from replace_etcd.api.settings import AlertAction
-from replace_etcd.audit.store import AuditStore, AuditUnavailable, KeyEntry
+from replace_etcd.audit.store import AuditStore, KeyEntry
 from replace_etcd.models import Message
 from replace_etcd.models.audit import AuditEvent, EventKind
 from replace_etcd.models.request import NOT_WRITABLE, ReplacementRequest
@@ -32,7 +32,6 @@ from replace_etcd.temporal.admin_clusters import prefix_of
 from replace_etcd.temporal.announcements import MEMO, Announcement
 
 OWNER = "alert"
-T = TypeVar("T")
 
 
 @dataclass(frozen=True)
@@ -122,7 +121,7 @@ async def handle_resolved(
         if (run := runs[alert.identity])
     ]
     if events:
-        await ask(services, lambda store: store.append(events))
+        await services.ask(lambda store: store.append(events))
     return [_counted(services, alert, _noted(alert, runs[alert.identity])) for alert in alerts]
 
 
@@ -139,15 +138,7 @@ async def recall(services: Services, alerts: Sequence[Alert]) -> dict[str, KeyEn
         found = {alert.identity: store.recall(alert.key.text) for alert in alerts}
         return {identity: run for identity, run in found.items() if run is not None and run.run_id}
 
-    return await ask(services, read)
-
-
-async def ask(services: Services, question: Callable[[AuditStore], T]) -> T:
-    """Call the audit store; responds with 503 if the database does not answer."""
-    try:
-        return await services.audit.ask(question)
-    except AuditUnavailable as error:
-        raise unavailable(str(error)) from error
+    return await services.ask(read)
 
 
 async def _handle_new(services: Services, caller: Caller, alerts: Sequence[Alert]) -> list[AlertResult]:
@@ -157,16 +148,8 @@ async def _handle_new(services: Services, caller: Caller, alerts: Sequence[Alert
     except ValidationError as error:
         fields = ", ".join(str(problem["loc"][0]) for problem in error.errors() if problem["loc"])
         return _all(alerts, AlertResult(alert="", result="ignored", detail=f"invalid: {fields}"))
-    incident = await ask(
-        services,
-        lambda store: incidents.find(
-            store,
-            request.user_cluster,
-            request.failed_replica,
-            request.stateful_set,
-            services.admin_cluster,
-        ),
-    )
+    about = (request.user_cluster, request.failed_replica, request.stateful_set, services.admin_cluster)
+    incident = await services.ask(lambda store: incidents.find(store, *about))
     if incident.is_replaced_now:
         detail = f"{incident.workflow_id} is already running; follow it, or abort it"
         return _all(
@@ -207,7 +190,7 @@ async def _join(
         for key in (alert.key for alert in alerts):
             store.remember(key.text, key.owner, key.digest, workflow_id, run_id)
 
-    await ask(services, write)
+    await services.ask(write)
     return _all(alerts, AlertResult(alert="", result="repeated", replacement=run_id))
 
 

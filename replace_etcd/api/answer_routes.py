@@ -9,17 +9,16 @@ from __future__ import annotations
 import secrets
 from datetime import timedelta
 
-import structlog
 from pydantic import Field
 
 from replace_etcd.api import lookup
 from replace_etcd.api.authentication import Caller
 from replace_etcd.api.problems import Problem, unavailable
 from replace_etcd.api.services import Services, temporal_errors
-from replace_etcd.audit.store import AuditUnavailable
 from replace_etcd.models import Input, Message, shown_question
 from replace_etcd.models.recovery import RecoveryApproval
-from replace_etcd.models.request import Approval, Choice, FreeText, NodeDown, Resolution, SignedReason, Who
+from replace_etcd.models.request import Approval, Choice, FreeText, NodeDown, Who
+from replace_etcd.runs.answers import ARGUMENTS
 from replace_etcd.runs.view import FoundRun
 from replace_etcd.temporal import any_id, replacements, search_attributes
 
@@ -65,70 +64,27 @@ class AnswerResponse(Message):
     by: str
 
 
-async def decide(
-    services: Services,
-    name: str,
-    caller: Caller,
-    *,
-    update: str,
-    verdict: ApprovalBody,
-    question: str | None = None,
-) -> AnswerResponse:
-    """Approve or decline; whoever requested a replacement cannot approve it.
-
-    With `question`, the id of the question that a page has shown, no other question accepts the answer.
-    """
-    found = await lookup.find(services, name)
-    argument = Approval(approver=caller.name, comment=verdict.comment)
-    if update == "approve" and found.is_recovery:
-        argument = RecoveryApproval(**argument.model_dump(), confirm=verdict.confirm or "")
-    elif update == "approve" and verdict.confirm is not None:
-        raise Problem(
-            422, "invalid-input", f"confirm approves a recovery, and {found.workflow_id} is a replacement"
-        )
-    if update == "approve" and await _requested_by(services, found) == caller.name:
-        what = "recovery" if found.is_recovery else "replacement"
-        why = f"{caller.name} requested this {what}, so somebody else has to approve it"
-        await _record_rejected(services, found, update, argument, why)
-        raise Problem(403, "four-eyes", why)
-    return await _send(services, found, caller, update, argument, question=question)
-
-
 async def answer(
     services: Services,
     name: str,
     caller: Caller,
     update: str,
-    body: ReasonBody,
+    body: ApprovalBody | ReasonBody,
     *,
     question: str | None = None,
 ) -> AnswerResponse:
-    """Abort, resolve, or confirm that the node is down; `question` is as in `decide`."""
+    """Send an update in the caller's name; whoever requested a run cannot approve it.
+
+    With `question`, the id of the question that a page has shown, no other question accepts the answer.
+    """
     found = await lookup.find(services, name)
-    argument: Input = SignedReason(by=caller.name, reason=body.reason)
-    if isinstance(body, NodeDownBody):
-        argument = NodeDown(by=caller.name, reason=body.reason, out_of_service=body.out_of_service)
-    if isinstance(body, ResolveBody):
-        argument = Resolution(choice=body.choice, by=caller.name, reason=body.reason)
-    return await _send(services, found, caller, update, argument, question=question)
-
-
-async def _requested_by(services: Services, found: FoundRun) -> str | None:
-    """Who requested the run. A whole node has no search attributes, nor has a run that no worker has begun."""
-    described = found.described
-    if by := described and described.typed_search_attributes.get(search_attributes.REQUESTED_BY):
-        return by
-    if found.details and found.details.request:
-        return found.details.replacement.requested_by
-    async with temporal_errors():
-        return (await any_id.input_of(services.client, described)).get("requested_by") if described else None
-
-
-async def _send(
-    services: Services, found: FoundRun, caller: Caller, update: str, argument: Input, *, question: str | None
-) -> AnswerResponse:
-    run = found.handle(services.client)
-    timeout = timedelta(seconds=services.settings.answer_seconds)
+    argument = _argument(found, caller, update, body)
+    if update == "approve" and await _requested_by(services, found) == caller.name:
+        what = "recovery" if found.is_recovery else "replacement"
+        why = f"{caller.name} requested this {what}, so somebody else has to approve it"
+        await _record_rejected(services, found, update, argument, why)
+        raise Problem(403, "four-eyes", why)
+    run, timeout = found.handle(services.client), timedelta(seconds=services.settings.answer_seconds)
     update_id = shown_question.update_id(question, secrets.token_hex(8)) if question else None
     try:
         async with temporal_errors():
@@ -145,6 +101,29 @@ async def _send(
     return AnswerResponse(replacement=found.run_id, answer=update, by=caller.name)
 
 
+def _argument(found: FoundRun, caller: Caller, update: str, body: ApprovalBody | ReasonBody) -> Input:
+    if isinstance(body, ReasonBody):
+        return ARGUMENTS[update].model_validate(body.model_dump() | {"by": caller.name})
+    if update == "approve" and found.is_recovery:
+        return RecoveryApproval(approver=caller.name, comment=body.comment, confirm=body.confirm or "")
+    if update == "approve" and body.confirm is not None:
+        raise Problem(
+            422, "invalid-input", f"confirm approves a recovery, and {found.workflow_id} is a replacement"
+        )
+    return Approval(approver=caller.name, comment=body.comment)
+
+
+async def _requested_by(services: Services, found: FoundRun) -> str | None:
+    """Who requested the run. A whole node has no search attributes, nor has a run that no worker has begun."""
+    described = found.described
+    if by := described and described.typed_search_attributes.get(search_attributes.REQUESTED_BY):
+        return by
+    if found.details and found.details.request:
+        return found.details.replacement.requested_by
+    async with temporal_errors():
+        return (await any_id.input_of(services.client, described)).get("requested_by") if described else None
+
+
 async def _must_be_open(run: replacements.Handle, question: str) -> None:
     """Compare the questions here, too, because workers of earlier releases ignore the id of an update."""
     progress = await replacements.progress(run)
@@ -159,19 +138,14 @@ async def _record_rejected(
 ) -> None:
     said = argument.model_dump(mode="json")
     by = str(said.get("by") or said.get("approver"))
-    try:
-        await services.audit.ask(
-            lambda store: store.record_rejected_update(
-                workflow_id=found.workflow_id,
-                run_id=found.run_id,
-                update=update,
-                by=by,
-                why=why,
-                said=said,
-                admin_cluster=lookup.admin_cluster_of(services, found),
-            )
-        )
-    except AuditUnavailable as error:
-        structlog.get_logger().warning(
-            "a rejected answer is not in the audit", update=update, by=by, reason=str(error)
-        )
+    run = {
+        "workflow_id": found.workflow_id,
+        "run_id": found.run_id,
+        "admin_cluster": lookup.admin_cluster_of(services, found),
+    }
+    await services.try_to_store(
+        "a rejected answer is not in the audit",
+        lambda store: store.record_rejected_update(**run, update=update, by=by, why=why, said=said),
+        update=update,
+        by=by,
+    )

@@ -10,14 +10,7 @@ from starlette.exceptions import HTTPException
 from starlette.responses import Response
 
 from replace_etcd import __version__
-from replace_etcd.api import (
-    codec_routes,
-    etcd_cluster_routes,
-    probes,
-    recovery_routes,
-    replacement_routes,
-    webhook_routes,
-)
+from replace_etcd.api import codec_routes, etcd_cluster_routes, probes, replacement_routes, webhook_routes
 from replace_etcd.api.middleware import ApiMiddleware
 from replace_etcd.api.problems import Problem, ProblemBody
 from replace_etcd.api.services import Services
@@ -46,14 +39,10 @@ def build(services: Services) -> FastAPI:
     app.state.services = services
     app.state.sessions = Sessions(services.tokens, services.settings.session_hours)
     app.state.surveys = health.RecentSurveys()
-    for routes in (
-        replacement_routes,
-        recovery_routes,
-        etcd_cluster_routes,
-        webhook_routes,
-        codec_routes,
-        probes,
-    ):
+    app.state.readiness = probes.ReadinessCheck(services)
+    app.include_router(replacement_routes.router)
+    app.include_router(replacement_routes.recoveries)
+    for routes in (etcd_cluster_routes, webhook_routes, codec_routes, probes):
         app.include_router(routes.router)
     for pages in (login, home, health, audit_pages, run_pages):
         app.include_router(pages.router, include_in_schema=False)

@@ -11,24 +11,23 @@ import asyncio
 import hashlib
 import json
 import time
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from typing import Any
 
-import structlog
 from temporalio.client import Client
-from temporalio.service import RPCError, RPCStatusCode
+from temporalio.service import RPCError
 
 from replace_etcd.api.authentication import Caller
 from replace_etcd.api.problems import Problem
 from replace_etcd.api.services import Services, temporal_errors
-from replace_etcd.audit.store import AuditStore, AuditUnavailable, KeyConflict, KeyEntry
+from replace_etcd.audit.store import AuditUnavailable, KeyConflict, KeyEntry
 from replace_etcd.models.audit import AuditEvent, EventKind
 from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.temporal import replacements
 from replace_etcd.temporal.admin_clusters import prefix_of
-from replace_etcd.temporal.any_id import literal
+from replace_etcd.temporal.any_id import describe, literal
 
 MEMO = "request_key"
 OTHER_START_TIMEOUT_SECONDS = 9.0
@@ -134,7 +133,7 @@ async def _start_once(services: Services, request: replacements.Request, key: Ke
         # A replacement must not wait for the audit database; while it runs, Temporal still refuses a second one.
         started = await _start(services, request, workflow_id, key)
         warning = f"{error}. This key is not stored: repeating the request after the run has ended starts another one"
-        return StartResult(started.workflow_id, started.run_id, started.repeated, [warning])
+        return replace(started, warnings=[warning])
     if claim.run_id is not None:
         return StartResult(claim.workflow_id, claim.run_id, repeated=True)
     return await _start_claimed(services, request, key, claim)
@@ -177,13 +176,12 @@ async def _start_claimed(
             is_new = request.dry_run and not (claim.taken_over or isinstance(request, RecoveryRequest))
             started = await _start(services, request, claim.workflow_id, key, is_new=is_new)
     except AlreadyRunningProblem:
-        await _try_to_store(services, "a key stays claimed", lambda store: store.release(key.text))
+        await services.try_to_store("a key stays claimed", lambda store: store.release(key.text))
         raise
     except BaseException:  # a cancel, too: Temporal may have received the start
-        await _try_to_store(services, "a key stays claimed", lambda store: store.give_up(key.text))
+        await services.try_to_store("a key stays claimed", lambda store: store.give_up(key.text))
         raise
-    await _try_to_store(
-        services,
+    await services.try_to_store(
         "the run of a key is not stored",
         lambda store: store.remember(key.text, key.owner, key.digest, started.workflow_id, started.run_id),
     )
@@ -203,11 +201,7 @@ async def _start(
     `is_new` means that the workflow id has never been used, as for each new plan, so there is no run to search for.
     """
     async with temporal_errors():
-        if (
-            key is not None
-            and not is_new
-            and (run_id := await _find_newest_run(services.client, workflow_id, key))
-        ):
+        if key and not is_new and (run_id := await _find_newest_run(services.client, workflow_id, key)):
             return StartResult(workflow_id, run_id, repeated=True)
         try:
             run = await replacements.start(
@@ -226,13 +220,8 @@ async def _start(
 
 async def _find_newest_run(client: Client, workflow_id: str, key: Key) -> str | None:
     """The newest run of the workflow id, if this key started it."""
-    try:
-        described = await client.get_workflow_handle(workflow_id).describe()
-    except RPCError as error:
-        if error.status is RPCStatusCode.NOT_FOUND:
-            return None
-        raise
-    return described.run_id if (await described.memo()).get(MEMO) == key.text else None
+    described = await describe(client, workflow_id)
+    return described.run_id if described and (await described.memo()).get(MEMO) == key.text else None
 
 
 async def _find_older_run(services: Services, workflow_id: str, key: Key) -> str | None:
@@ -264,12 +253,4 @@ async def _record_request(
             "request": replacements.payload(request),
         },
     )
-    await _try_to_store(services, "a request is not in the audit", lambda store: store.append([event]))
-
-
-async def _try_to_store(services: Services, warning: str, write: Callable[[AuditStore], object]) -> None:
-    """Write to the audit database; if it does not answer, only log the warning: a start does not depend on it."""
-    try:
-        await services.audit.ask(write)
-    except AuditUnavailable as error:
-        structlog.get_logger().warning(warning, reason=str(error))
+    await services.try_to_store("a request is not in the audit", lambda store: store.append([event]))

@@ -60,7 +60,7 @@ def find(
 
 def _findings(runs: Sequence[Sequence[AuditEvent]]) -> list[str]:
     """The findings of the refused runs that began after the alerts were last resolved."""
-    ends = [event.at for events in runs for event in events if _ends_incident(event)]
+    ends = [event.at for events in runs for event in events if ends_incident(event)]
     current = [details_of(events) for events in runs if not ends or events[0].at > max(ends)]
     return sorted({finding_of(run.plan) for run in current if run.replacement.outcome is Outcome.REFUSED})
 
@@ -97,8 +97,9 @@ def _continues_incident(events: Sequence[AuditEvent], replica: str | None, state
     same_pod = None in (replica, view.replica) or view.replica == replica
     of = view.replica.rpartition("-")[0] if view.replica else None
     same_etcd = None in (stateful_set, of) or of == stateful_set
-    return not any(map(_ends_incident, events)) and not outdated and same_pod and same_etcd
+    return not any(map(ends_incident, events)) and not outdated and same_pod and same_etcd
 
 
-def _ends_incident(event: AuditEvent) -> bool:
+def ends_incident(event: AuditEvent) -> bool:
+    """Whether the event says that the last alert of the user cluster is resolved."""
     return event.kind is EventKind.ALERT and bool(event.data.get(IS_OVER, True))

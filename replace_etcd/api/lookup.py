@@ -7,23 +7,23 @@ Temporal, because only Temporal knows whether it is still running.
 from __future__ import annotations
 
 import asyncio
-import io
+from collections.abc import Callable
 from dataclasses import replace
 from http import HTTPStatus
+from typing import TypeVar
 
 from temporalio.client import WorkflowExecutionDescription
 from temporalio.service import RPCError
 
 from replace_etcd.api.problems import Problem, not_found, unavailable
 from replace_etcd.api.services import Services, temporal_errors
-from replace_etcd.audit.spreadsheet import write_csv
-from replace_etcd.audit.store import AuditStore, AuditUnavailable, BadCursor
+from replace_etcd.audit.store import AuditStore, BadCursor
 from replace_etcd.audit.views import Filters, Page, ReplacementDetails
-from replace_etcd.audit.year import Year, year_of
 from replace_etcd.models import failed_replicas
 from replace_etcd.runs.view import FoundRun, RunView, read_run
 from replace_etcd.temporal import any_id, replacements
 
+T = TypeVar("T")
 UUID = any_id.UUID
 TEMPORAL_TIMEOUT_SECONDS = 5.0 + any_id.TIMEOUT.total_seconds()
 SHOW_SECONDS = 10.0
@@ -31,43 +31,19 @@ SHOW_SECONDS = 10.0
 
 async def list_page(services: Services, filters: Filters, limit: int, cursor: str | None) -> Page:
     """One page of the list of replacements, by default of all admin clusters."""
-    _check(services, filters)
     try:
-        return await services.audit.ask(lambda store: store.list(filters, limit=limit, cursor=cursor))
+        return await filtered(
+            services, filters, lambda store: store.list(filters, limit=limit, cursor=cursor)
+        )
     except BadCursor as error:
         raise Problem(422, "bad-cursor", str(error)) from None
-    except AuditUnavailable as error:
-        raise unavailable(str(error)) from error
 
 
-async def find_year(services: Services, number: int, filters: Filters) -> Year:
-    """The summary of one year's replacements."""
-    _check(services, filters)
-    try:
-        return await services.audit.ask(lambda store: year_of(store, number, filters))
-    except AuditUnavailable as error:
-        raise unavailable(str(error)) from error
-
-
-async def find_table(services: Services, filters: Filters) -> str:
-    """Every replacement that matches, as CSV."""
-    _check(services, filters)
-
-    def write(store: AuditStore) -> str:
-        target = io.StringIO(newline="")
-        write_csv(target, store.each(filters))
-        return target.getvalue()
-
-    try:
-        return await services.audit.ask(write)
-    except AuditUnavailable as error:
-        raise unavailable(str(error)) from error
-
-
-def _check(services: Services, filters: Filters) -> None:
-    """Refuse a filter for an unknown admin cluster, because no replacement could match it."""
+async def filtered(services: Services, filters: Filters, question: Callable[[AuditStore], T]) -> T:
+    """Ask the audit. A filter for an unknown admin cluster is refused, because no replacement could match it."""
     if filters.admin_cluster:
         services.of(filters.admin_cluster)
+    return await services.ask(question)
 
 
 def is_user_cluster(name: str) -> bool:
@@ -92,10 +68,7 @@ async def find_details(services: Services, name: str) -> ReplacementDetails:
         is_elsewhere = is_user_cluster(wanted) and found.replacement.admin_cluster != chosen.admin_cluster
         return None if is_elsewhere else found
 
-    try:
-        details = await services.audit.ask(newest_run)
-    except AuditUnavailable as error:
-        raise unavailable(str(error)) from error
+    details = await services.ask(newest_run)
     if details is None:
         raise not_found(f"the audit has no replacement {name}; GET /v1/replacements lists all")
     return details

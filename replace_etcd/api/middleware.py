@@ -8,7 +8,9 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 import time
+from collections import OrderedDict
 from collections.abc import Callable
 from http import HTTPStatus
 
@@ -26,18 +28,19 @@ from replace_etcd.api.authentication import (
 )
 from replace_etcd.api.metrics import Metrics
 from replace_etcd.api.problems import Problem, unavailable
-from replace_etcd.api.rate_limits import RateLimits
 from replace_etcd.api.services import Services
 from replace_etcd.api.sessions import Sessions
 from replace_etcd.api.settings import ApiSettings
 from replace_etcd.api.site.render import problem_response
 from replace_etcd.api.tokens import TokenFile
+from replace_etcd.runtime.token_bucket import TokenBucket
 from replace_etcd.temporal.encryption import CannotDecrypt
 
 ALERTMANAGER = "/v1/webhooks/alertmanager"
 WEBHOOKS = "/v1/webhooks/"
 ALIVE = "/healthz"
 MAX_CODEC_BYTES = 8_388_608  # Temporal's largest response has 4 MB, and base64 makes it longer
+MAX_KEYS = 10_000
 METHODS_WITH_BODY = frozenset({"POST", "PUT", "PATCH", "DELETE"})
 TRY_AGAIN = (HTTPStatus.REQUEST_TIMEOUT, HTTPStatus.TOO_MANY_REQUESTS)
 SECURITY_HEADERS = {
@@ -50,6 +53,26 @@ SECURITY_HEADERS = {
         "base-uri 'none'; form-action 'self'; frame-ancestors 'none'"
     ),
 }
+
+
+class RateLimits:
+    """One token bucket for each key; the key that was used least recently is dropped when there are too many."""
+
+    def __init__(self, per_minute: float, clock: Callable[[], float] = time.monotonic) -> None:
+        self._per_minute = per_minute
+        self._clock = clock
+        self._buckets: OrderedDict[str, TokenBucket] = OrderedDict()
+
+    def take(self, key: str) -> int:
+        """Count one request; return 0 if it is allowed, otherwise the seconds until a request is allowed again."""
+        bucket = self._buckets.pop(key, None) or self._new_bucket()
+        self._buckets[key] = bucket
+        if len(self._buckets) > MAX_KEYS:
+            self._buckets.popitem(last=False)
+        return 0 if bucket.reserve(within=0) is not None else max(1, math.ceil(bucket.wait()))
+
+    def _new_bucket(self) -> TokenBucket:
+        return TokenBucket(self._per_minute / 60, max(1.0, self._per_minute / 4), self._clock)
 
 
 class ApiMiddleware:

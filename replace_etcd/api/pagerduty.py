@@ -156,7 +156,7 @@ async def _ignore_stale_event(services: Services, alert: Alert, age: timedelta) 
         plan = f"replace-etcd plan --user-cluster {alert.user_cluster}{where}"
         why = f"{when}, so nothing was started; if the member is still down, run: {plan}"
         return alerts.ignored(services, SOURCE, alert.identity, why)
-    details = await alerts.ask(services, lambda store: store.show(run.run_id or ""))
+    details = await services.ask(lambda store: store.show(run.run_id or ""))
     outcome = details.replacement.outcome if details else None
     state = f"has ended: {outcome.value}" if outcome else "has no recorded end"
     result = alerts.ignored(

@@ -87,13 +87,9 @@ async def healthz() -> dict[str, str]:
     summary="Whether a replacement could start and make progress",
     responses={503: {"model": Readiness, "description": "a dependency is not available"}},
 )
-async def readyz(request: Request, services: InjectedServices, response: Response) -> Readiness:
+async def readyz(request: Request, response: Response) -> Readiness:
     """The API is ready if Temporal answers, a worker polls its task queue, and the audit database answers."""
-    state = request.app.state
-    if not hasattr(state, "readiness"):
-        state.readiness = ReadinessCheck(services)
-    check: ReadinessCheck = state.readiness
-    result = await check.check()
+    result: Readiness = await request.app.state.readiness.check()
     response.status_code = 200 if result.ready else 503
     return result
 

@@ -1,4 +1,4 @@
-"""`/v1/replacements`: start, list, show and answer replacements."""
+"""`/v1/replacements`: start, list, show and answer runs. A recovery is started at `/v1/recoveries`."""
 
 from __future__ import annotations
 
@@ -17,6 +17,7 @@ from replace_etcd.api.services import InjectedServices, Services
 from replace_etcd.api.state import ReplacementState, state_of
 from replace_etcd.audit.views import Filters, Page, ReplacementDetails
 from replace_etcd.models import Input, Message
+from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.models.request import FreeText, Namespace, ReplacementRequest, ReplicaName
 from replace_etcd.models.result import Outcome
 from replace_etcd.settings import AdminClusterName
@@ -73,6 +74,13 @@ IdempotencyKey = Annotated[
         examples=["INC-77-first-try"],
     ),
 ]
+recoveries = APIRouter(
+    prefix="/v1/recoveries", tags=["recoveries"], dependencies=BEARER_TOKEN, responses=COMMON_ERRORS
+)
+RECOVERY_EXAMPLES = {
+    "a plan": {"value": {"user_cluster": "user-cluster-1", "dry_run": True}},
+    "a recovery": {"value": {"user_cluster": "user-cluster-1", "incident": "INC-78"}},
+}
 START_EXAMPLES = {
     "a plan": {"value": {"user_cluster": "user-cluster-1", "dry_run": True}},
     "a replacement": {
@@ -153,6 +161,30 @@ async def start(
     )
 
 
+class StartRecovery(RecoveryRequest):
+    """The body of a start: the recovery request, and the admin cluster that hosts the user cluster."""
+
+    admin_cluster: AdminClusterName | None = Field(
+        default=None, description="admin cluster of the user cluster, if the API serves several"
+    )
+
+
+@recoveries.post(
+    "", status_code=202, summary="Start a recovery from a lost quorum", responses=START_RESPONSES
+)
+async def start_recovery(
+    services: InjectedServices,
+    caller: Starter,
+    request: Annotated[StartRecovery, Body(openapi_examples=RECOVERY_EXAMPLES)],
+    response: Response,
+    idempotency_key: IdempotencyKey = None,
+) -> StartResponse:
+    """The recovery always waits until another token approves it, with the name of etcd's StatefulSet in `confirm`."""
+    fields = request.model_dump(exclude={"admin_cluster"}, exclude_unset=True)
+    wanted = RecoveryRequest.model_validate(fields | {"action": request.action})  # the audit needs `action`
+    return await start_run(services.of(request.admin_cluster), caller, wanted, response, idempotency_key)
+
+
 async def start_run(
     services: Services,
     caller: Caller,
@@ -200,7 +232,7 @@ async def approve(
     services: InjectedServices, caller: Approver, id: Id, verdict: ApprovalBody | None = None
 ) -> AnswerResponse:
     """The token that requested the replacement may not approve it, and gets a 403. A recovery needs `confirm`."""
-    return await answers.decide(services, id, caller, update="approve", verdict=verdict or ApprovalBody())
+    return await answers.answer(services, id, caller, "approve", verdict or ApprovalBody())
 
 
 @router.post(
@@ -210,7 +242,7 @@ async def decline(
     services: InjectedServices, caller: Approver, id: Id, verdict: ApprovalBody | None = None
 ) -> AnswerResponse:
     """The replacement ends, and nothing is changed."""
-    return await answers.decide(services, id, caller, update="decline", verdict=verdict or ApprovalBody())
+    return await answers.answer(services, id, caller, "decline", verdict or ApprovalBody())
 
 
 @router.post(

@@ -7,13 +7,12 @@ import os
 import signal
 import socket
 import ssl
-from collections.abc import AsyncIterator, Iterator, Mapping
-from contextlib import asynccontextmanager, contextmanager
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from pathlib import Path
 
 import structlog
 import uvicorn
-from temporalio.client import Client
 
 from replace_etcd.api import app as application
 from replace_etcd.api import pagerduty
@@ -44,16 +43,27 @@ async def serve(settings: ApiSettings, shared: Settings) -> None:
     tokens = TokenFile(settings.tokens_file)
     config = _config(settings)
     listener = _listen(settings)
+    keeper = AuditKeeper(shared.audit)
     try:
-        client = await service.connect(logs.temporal_runtime())
-        async with _services(client, settings, tokens, shared) as services:
-            server = _Server(config, settings.max_connections)
-            config.app = ConnectionLimit(application.build(services), services, server.is_full)
-            for number in (signal.SIGTERM, signal.SIGINT):
-                asyncio.get_running_loop().add_signal_handler(number, server.handle_exit, number, None)
-            await server.serve(sockets=[listener])
+        services = Services(
+            await service.connect(logs.temporal_runtime()),
+            keeper,
+            settings,
+            tokens,
+            shared.task_queue,
+            Metrics(),
+            shared.stateful_set,
+            shared.admin_cluster,
+            _task_queues(settings, shared),
+        )
+        server = _Server(config, settings.max_connections)
+        config.app = ConnectionLimit(application.build(services), services, server.is_full)
+        for number in (signal.SIGTERM, signal.SIGINT):
+            asyncio.get_running_loop().add_signal_handler(number, server.handle_exit, number, None)
+        await server.serve(sockets=[listener])
     finally:
         listener.close()
+        await keeper.close()
 
 
 class _Server(uvicorn.Server):
@@ -80,27 +90,6 @@ class _Server(uvicorn.Server):
             host, port = one.getsockname()[:2]
             url = f"{scheme}://{f'[{host}]' if ':' in host else host}:{port}"
             structlog.get_logger().info("the API listens", url=url)
-
-
-@asynccontextmanager
-async def _services(
-    client: Client, settings: ApiSettings, tokens: TokenFile, shared: Settings
-) -> AsyncIterator[Services]:
-    keeper = AuditKeeper(shared.audit)
-    try:
-        yield Services(
-            client,
-            keeper,
-            settings,
-            tokens,
-            shared.task_queue,
-            Metrics(),
-            shared.stateful_set,
-            shared.admin_cluster,
-            _task_queues(settings, shared),
-        )
-    finally:
-        await keeper.close()
 
 
 def _task_queues(settings: ApiSettings, shared: Settings) -> Mapping[str, str]:

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
-from typing import Annotated
+from typing import Annotated, TypeVar
 
+import structlog
 from fastapi import Depends, Request
 from temporalio.client import Client
 from temporalio.service import RPCError
@@ -16,6 +17,9 @@ from replace_etcd.api.problems import Problem, unavailable
 from replace_etcd.api.settings import ApiSettings
 from replace_etcd.api.tokens import TokenFile
 from replace_etcd.audit.keeper import AuditKeeper
+from replace_etcd.audit.store import AuditStore, AuditUnavailable
+
+T = TypeVar("T")
 
 
 @dataclass(frozen=True)
@@ -48,6 +52,20 @@ class Services:
         message = f"{why}; known are {known}"
         errors = [{"field": "admin_cluster", "message": message}]
         raise Problem(422, "invalid-input", f"admin_cluster: {message}", errors=errors)
+
+    async def ask(self, question: Callable[[AuditStore], T]) -> T:
+        """Call the audit store; 503 if the database does not answer."""
+        try:
+            return await self.audit.ask(question)
+        except AuditUnavailable as error:
+            raise unavailable(str(error)) from error
+
+    async def try_to_store(self, warning: str, write: Callable[[AuditStore], object], **about: str) -> None:
+        """Write to the audit; if the database does not answer, only log the warning, since no run depends on it."""
+        try:
+            await self.audit.ask(write)
+        except AuditUnavailable as error:
+            structlog.get_logger().warning(warning, reason=str(error), **about)
 
     def location(self, run_id: str) -> str:
         """The URL of a replacement."""

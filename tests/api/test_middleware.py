@@ -9,7 +9,7 @@ import httpx
 import pytest
 
 from replace_etcd.api import lookup, tokens
-from replace_etcd.api.rate_limits import MAX_KEYS, RateLimits
+from replace_etcd.api.middleware import MAX_KEYS, RateLimits
 from tests.support.addresses import refused_address
 from tests.support.api import Api, Apis
 

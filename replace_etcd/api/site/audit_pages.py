@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import io
 from calendar import month_abbr
 from datetime import UTC, datetime
 from typing import Annotated, Any, Literal
@@ -17,8 +18,9 @@ from replace_etcd.api.replacement_routes import Id, ListQuery
 from replace_etcd.api.services import InjectedServices
 from replace_etcd.api.site.render import page
 from replace_etcd.audit.page import contents_of
-from replace_etcd.audit.spreadsheet import BYTE_ORDER_MARK
+from replace_etcd.audit.spreadsheet import BYTE_ORDER_MARK, write_csv
 from replace_etcd.audit.views import Filters
+from replace_etcd.audit.year import year_of
 from replace_etcd.models.result import Outcome
 
 PAGE_SIZE = 50
@@ -51,7 +53,7 @@ async def list_page(
     filters = query.filters
     if query.year is not None:
         number = datetime.now(UTC).year if query.year == "now" else query.year
-        year = await lookup.find_year(services, number, filters)
+        year = await lookup.filtered(services, filters, lambda store: year_of(store, number, filters))
         return page(request, "year.html", year=year, months=month_abbr[1:])
     found = await lookup.list_page(services, filters, PAGE_SIZE, query.cursor)
     chosen = filters.model_dump(mode="json", exclude_defaults=True)
@@ -72,9 +74,10 @@ async def table(
     services: InjectedServices, _caller: Reader, query: Annotated[PageQuery, Query()]
 ) -> Response:
     """Every replacement that matches the filters, as a CSV file."""
-    text = await lookup.find_table(services, query.filters)
+    text = io.StringIO(newline="")
+    await lookup.filtered(services, query.filters, lambda store: write_csv(text, store.each(query.filters)))
     return Response(
-        BYTE_ORDER_MARK + text,
+        BYTE_ORDER_MARK + text.getvalue(),
         media_type="text/csv",
         headers={"Content-Disposition": 'attachment; filename="replacements.csv"'},
     )

@@ -14,7 +14,6 @@ from replace_etcd.api.site.forms import validated
 from replace_etcd.api.tokens import Role
 from replace_etcd.models import recovery
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.request import Choice
 from replace_etcd.runs.answers import answers_of, command
 from replace_etcd.runs.view import RunView
 from replace_etcd.temporal import replacements
@@ -67,10 +66,7 @@ def _offers_abort(run: RunView, caller: Caller) -> bool:
 
 def _button(run: RunView, caller: Caller, choice: str) -> Button:
     kind = KINDS[choice]
-    named = (
-        run.found.workflow_id,
-        recovery.WORKFLOW_TYPE if run.found.is_recovery else replacements.WORKFLOW,
-    )
+    named = run.found.workflow_id, recovery.WORKFLOW_TYPE if run.found.is_recovery else replacements.WORKFLOW
     meaning = ABORT_MEANS if choice == "abort" else answers_of(*named)[choice].meaning
     obstacle = missing_role(caller, *kind.roles)
     if choice == "approve" and run.view.requested_by == caller.name:
@@ -90,15 +86,13 @@ async def press(services: Services, run_id: str, caller: Caller, form: Mapping[s
         raise Problem(422, "invalid-input", "the form names no answer or no question")
     require(caller, *KINDS[choice].roles)
     update, _, decision = choice.partition(" ")
+    body: ApprovalBody | ReasonBody
     if update in ("approve", "decline"):
-        verdict = validated(ApprovalBody, comment=comment, confirm=form.get("confirm"))
-        await answer_routes.decide(
-            services, run_id, caller, update=update, verdict=verdict, question=question
-        )
-        return
-    body = validated(ReasonBody, reason=comment)
-    if update == "resolve":
-        body = ResolveBody(choice=Choice(decision), reason=comment)
+        body = validated(ApprovalBody, comment=comment, confirm=form.get("confirm"))
+    elif update == "resolve":
+        body = validated(ResolveBody, reason=comment, choice=decision)
     elif update == "confirm_node_down":
-        body = NodeDownBody(reason=comment, out_of_service="out_of_service" in form)
+        body = validated(NodeDownBody, reason=comment, out_of_service="out_of_service" in form)
+    else:
+        body = validated(ReasonBody, reason=comment)
     await answer_routes.answer(services, run_id, caller, update, body, question=question)

@@ -185,10 +185,7 @@ def _of_plan(events: Sequence[AuditEvent]) -> list[Need]:
     """An alert's plan needs a person, unless the alerts are resolved or every member answers."""
     details = details_of(events)
     view, plan = details.replacement, details.plan
-    is_over = any(
-        event.kind is EventKind.ALERT and event.data.get(incidents.IS_OVER, True) for event in events
-    )
-    if is_over or (plan and needs_no_replacement(plan)):
+    if any(map(incidents.ends_incident, events)) or (plan and needs_no_replacement(plan)):
         return []
     state, tone = ("ready to start", "open") if view.outcome is Outcome.PLANNED else ("plan refused", "bad")
     why = plan.diagnosis.summary if plan and plan.diagnosis else view.reason

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-from collections.abc import Sequence
 from pathlib import Path
 from typing import Annotated
 
@@ -70,7 +69,19 @@ def token(
     A running server accepts the token immediately. To revoke a token, delete
     its line from the file.
     """
-    raise typer.Exit(_create_token(name, role, file))
+    path = file or Path(
+        os.environ.get(f"{PREFIX}TOKENS_FILE") or ApiSettings.model_fields["tokens_file"].default
+    )
+    try:
+        secret, entry = tokens.new_token(name, role)
+        tokens.add(path, entry)
+    except tokens.BadTokens as error:
+        print_message(str(error))
+        raise typer.Exit(Exit.BAD_INPUT) from None
+    print_message(
+        f"added {entry.name} ({', '.join(sorted(entry.roles))}) to {path}; the token is shown only this once:"
+    )
+    print(secret)  # noqa: T201 - alone on standard output, for scripts
 
 
 def serve_api(listen: str | None) -> int:
@@ -80,8 +91,12 @@ def serve_api(listen: str | None) -> int:
     except ModuleNotFoundError as error:
         return _cannot_start(f"the API needs the package {error.name}: install replace-etcd[api]")
     try:
-        settings, shared = _settings(listen)
-        asyncio.run(server.serve(settings, shared))
+        settings = ApiSettings(listen=listen) if listen else ApiSettings()
+        asyncio.run(server.serve(settings, Settings()))
+    except ValidationError as error:
+        return _cannot_start(
+            invalid_setting(error, PREFIX if error.title == ApiSettings.__name__ else "REPLACE_ETCD_")
+        )
     except (ValueError, service.NotReady, server.CannotServe) as error:
         return _cannot_start(str(error))
     return Exit.OK
@@ -93,32 +108,3 @@ def _cannot_start(reason: str) -> int:
     else:
         print_message(reason)
     return Exit.BAD_INPUT
-
-
-def _settings(listen: str | None) -> tuple[ApiSettings, Settings]:
-    """Read the API's settings and the shared settings; raise a ValueError that names every invalid setting."""
-    try:
-        given = {"listen": listen} if listen else {}
-        settings, shared = ApiSettings(**given), Settings()  # type: ignore[arg-type]
-    except ValidationError as error:
-        prefix = PREFIX if error.title == ApiSettings.__name__ else "REPLACE_ETCD_"
-        raise ValueError(invalid_setting(error, prefix)) from None
-    return settings, shared
-
-
-def _create_token(name: str, roles: Sequence[str], file: Path | None) -> int:
-    """Add the hash of a new token to the file, and print the token, which is not stored anywhere."""
-    path = file or Path(
-        os.environ.get(f"{PREFIX}TOKENS_FILE") or ApiSettings.model_fields["tokens_file"].default
-    )
-    try:
-        secret, token = tokens.new_token(name, roles)
-        tokens.add(path, token)
-    except tokens.BadTokens as error:
-        print_message(str(error))
-        return Exit.BAD_INPUT
-    print_message(
-        f"added {token.name} ({', '.join(sorted(token.roles))}) to {path}; the token is shown only this once:"
-    )
-    print(secret)  # noqa: T201 - alone on standard output, for scripts
-    return Exit.OK
