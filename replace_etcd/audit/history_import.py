@@ -20,8 +20,7 @@ from replace_etcd.models.audit import AuditEvent, EventKind
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.shown import member_of
 from replace_etcd.models.steps import StepResult
-from replace_etcd.temporal.encrypted_history import decrypt
-from replace_etcd.temporal.encryption import CannotDecrypt, Encryption
+from replace_etcd.temporal.encryption import CannotDecrypt, Encryption, decrypt
 
 WORKFLOW = "ReplaceEtcdReplica"
 NOT_STEPS = ("append_audit_events", "send_notification", "request_cancellation", "stand_guard")
@@ -68,7 +67,7 @@ def events_of(text: str, encryption: Encryption | None = None) -> list[AuditEven
 
 
 class _HistoryReader:
-    """Reads one history; the methods are named after the types of its events."""
+    """Reads one history."""
 
     def __init__(self, events: list[HistoryEvent]) -> None:
         self._events = events
@@ -84,69 +83,61 @@ class _HistoryReader:
     def read(self) -> Iterator[AuditEvent]:
         """The audit events, in their order."""
         for event in self._events:
-            name = EventType.Name(event.event_type).removeprefix("EVENT_TYPE_").lower()
-            read = getattr(self, f"_{name}", None)
-            if read is not None:
-                yield from read(event, getattr(event, event.WhichOneof("attributes") or ""))
+            kind = EventType.Name(event.event_type).removeprefix("EVENT_TYPE_").lower()
+            if kind.startswith(("activity_task_", "workflow_execution_")):
+                read = self._of_step if kind.startswith("activity") else self._of_run
+                yield from read(
+                    event, kind.split("_", 2)[2], getattr(event, event.WhichOneof("attributes") or "")
+                )
 
-    def _workflow_execution_started(self, event: HistoryEvent, _: Any) -> Iterator[AuditEvent]:
-        yield self._event(event, EventKind.STARTED, request=self._request, versions={}, source="history")
+    def _of_run(self, event: HistoryEvent, kind: str, said: Any) -> Iterator[AuditEvent]:
+        match kind:
+            case "started":
+                yield self._event(
+                    event, EventKind.STARTED, request=self._request, versions={}, source="history"
+                )
+            case "update_accepted":
+                update = said.accepted_request.input
+                argument = dict(_decoded(update.args.payloads) or {})
+                by = argument.pop("approver", argument.pop("by", None))
+                if update.name in ANSWERS:
+                    yield self._event(event, ANSWERS[update.name], by=by, **argument)
+            case "cancel_requested":
+                yield self._event(event, EventKind.STOP_REQUESTED, by="a cancel of the workflow")
+            case "completed":
+                yield self._finished(event, _decoded(said.result.payloads) or {})
+            case "failed":
+                result = _decoded(said.failure.application_failure_info.details.payloads)
+                yield self._finished(event, result if isinstance(result, dict) else {}, said.failure.message)
+            case "canceled":
+                reason = "cancelled before the member was removed"
+                yield self._event(event, EventKind.FINISHED, Outcome.CANCELLED, reason=reason)
+            case "terminated" | "timed_out":
+                why = (
+                    said.reason
+                    if kind == "terminated"
+                    else "the execution timeout of the workflow has passed"
+                )
+                reason = f"ended from outside: {why or 'no reason given'}"
+                yield self._event(event, EventKind.INTERRUPTED, Outcome.INTERRUPTED, reason=reason)
 
-    def _workflow_execution_update_accepted(self, event: HistoryEvent, accepted: Any) -> Iterator[AuditEvent]:
-        update = accepted.accepted_request.input
-        argument = dict(_decoded(update.args.payloads) or {})
-        by = argument.pop("approver", argument.pop("by", None))
-        if update.name in ANSWERS:
-            yield self._event(event, ANSWERS[update.name], by=by, **argument)
-
-    def _workflow_execution_cancel_requested(self, event: HistoryEvent, _: Any) -> Iterator[AuditEvent]:
-        yield self._event(event, EventKind.STOP_REQUESTED, by="a cancel of the workflow")
-
-    def _activity_task_scheduled(self, event: HistoryEvent, _: Any) -> Iterator[AuditEvent]:
-        self._scheduled[event.event_id] = event
-        return iter(())
-
-    def _activity_task_started(self, event: HistoryEvent, started: Any) -> Iterator[AuditEvent]:
-        self._started[started.scheduled_event_id] = event
-        return iter(())
-
-    def _activity_task_completed(self, event: HistoryEvent, done: Any) -> Iterator[AuditEvent]:
-        result = _decoded(done.result.payloads) or {}
-        yield from self._step(event, done.scheduled_event_id, result, "")
-        if isinstance(result, dict) and (plan := result.get("plan")):
-            self._replica = (plan.get("pins") or {}).get("replica") or self._replica
-            yield self._event(event, EventKind.PLANNED, plan=plan)
-
-    def _activity_task_failed(self, event: HistoryEvent, ended: Any) -> Iterator[AuditEvent]:
-        yield from self._step(event, ended.scheduled_event_id, {}, ended.failure.message or "failed")
-
-    def _activity_task_timed_out(self, event: HistoryEvent, ended: Any) -> Iterator[AuditEvent]:
-        yield from self._step(event, ended.scheduled_event_id, {}, ended.failure.message or "timed out")
-
-    def _activity_task_canceled(self, event: HistoryEvent, ended: Any) -> Iterator[AuditEvent]:
-        yield from self._step(event, ended.scheduled_event_id, {}, "stopped")
-
-    def _workflow_execution_completed(self, event: HistoryEvent, ended: Any) -> Iterator[AuditEvent]:
-        yield self._finished(event, _decoded(ended.result.payloads) or {})
-
-    def _workflow_execution_failed(self, event: HistoryEvent, ended: Any) -> Iterator[AuditEvent]:
-        details = ended.failure.application_failure_info.details.payloads
-        result = _decoded(details)
-        given = result if isinstance(result, dict) else {}
-        yield self._finished(event, given, ended.failure.message)
-
-    def _workflow_execution_canceled(self, event: HistoryEvent, _: Any) -> Iterator[AuditEvent]:
-        yield self._event(
-            event, EventKind.FINISHED, Outcome.CANCELLED, reason="cancelled before the member was removed"
-        )
-
-    def _workflow_execution_terminated(self, event: HistoryEvent, ended: Any) -> Iterator[AuditEvent]:
-        reason = f"ended from outside: {ended.reason or 'no reason given'}"
-        yield self._event(event, EventKind.INTERRUPTED, Outcome.INTERRUPTED, reason=reason)
-
-    def _workflow_execution_timed_out(self, event: HistoryEvent, _: Any) -> Iterator[AuditEvent]:
-        reason = "ended from outside: the execution timeout of the workflow has passed"
-        yield self._event(event, EventKind.INTERRUPTED, Outcome.INTERRUPTED, reason=reason)
+    def _of_step(self, event: HistoryEvent, kind: str, said: Any) -> Iterator[AuditEvent]:
+        match kind:
+            case "scheduled":
+                self._scheduled[event.event_id] = event
+            case "started":
+                self._started[said.scheduled_event_id] = event
+            case "completed":
+                result = _decoded(said.result.payloads) or {}
+                yield from self._step(event, said.scheduled_event_id, result, "")
+                if isinstance(result, dict) and (plan := result.get("plan")):
+                    self._replica = (plan.get("pins") or {}).get("replica") or self._replica
+                    yield self._event(event, EventKind.PLANNED, plan=plan)
+            case "failed" | "timed_out":
+                error = said.failure.message or kind.replace("_", " ")
+                yield from self._step(event, said.scheduled_event_id, {}, error)
+            case "canceled":
+                yield from self._step(event, said.scheduled_event_id, {}, "stopped")
 
     def _finished(self, event: HistoryEvent, result: dict[str, Any], reason: str = "") -> AuditEvent:
         outcome = member_of(Outcome, result["outcome"]) if "outcome" in result else None

@@ -18,8 +18,7 @@ from replace_etcd.audit.log import DeliveryResult
 from replace_etcd.models import failed_replicas, recovery
 from replace_etcd.models.notice import Notice, WaitReason, paragraphs, sentence
 from replace_etcd.models.result import Outcome
-from replace_etcd.runtime.proxies import proxy_for
-from replace_etcd.runtime.sessions import create_session
+from replace_etcd.runtime.sessions import create_session, proxy_for
 from replace_etcd.settings import Settings
 from replace_etcd.temporal.admin_clusters import REPLACEMENT_PREFIX, prefix_of
 

@@ -30,7 +30,7 @@ from replace_etcd.runs import answers
 from replace_etcd.runs.answers import APPROVAL
 from replace_etcd.runs.phases import Changes, Standing
 from replace_etcd.runtime.gather import first_of
-from replace_etcd.temporal import replacements, search_attributes
+from replace_etcd.temporal import any_id, replacements, search_attributes
 
 if TYPE_CHECKING:
     from replace_etcd.local.session import Session
@@ -50,8 +50,8 @@ NO_TERMINAL = "there is no terminal to ask in, and {} was not given"
 
 async def open_run(client: Client, workflow_id: str) -> Run | None:
     """The run of a workflow id, if it has not ended."""
-    run = await replacements.newest_run(client, workflow_id)
-    return run if run and run.status is WorkflowExecutionStatus.RUNNING else None
+    run = await any_id.describe(client, workflow_id)
+    return run if any_id.is_running(run) else None
 
 
 async def root_of(client: Client, run: Run) -> Run:

@@ -31,8 +31,7 @@ from replace_etcd.runtime.waiting import waiting_for
 from replace_etcd.settings import Settings
 from replace_etcd.temporal import any_id, replacements, search_attributes, service, worker_queries
 from replace_etcd.temporal.encryption import CannotDecrypt
-from replace_etcd.temporal.outages import TRANSIENT_STATUSES
-from replace_etcd.temporal.sdk_errors import in_words
+from replace_etcd.temporal.sdk_errors import TRANSIENT_STATUSES, in_words
 
 if TYPE_CHECKING:
     from replace_etcd.local.session import Session

@@ -1,14 +1,13 @@
 """The state of runs, as the worker's own Temporal cluster describes it."""
 
 from datetime import timedelta
-from typing import Any
 
 from temporalio import activity
 from temporalio.api.common.v1 import WorkflowExecution
-from temporalio.api.enums.v1 import WorkflowExecutionStatus
 from temporalio.api.workflow.v1 import WorkflowExecutionInfo
 from temporalio.api.workflowservice.v1 import DescribeWorkflowExecutionRequest
-from temporalio.client import Client, WorkflowFailureError, WorkflowHandle
+from temporalio.client import Client, WorkflowFailureError
+from temporalio.client import WorkflowExecutionStatus as Status
 from temporalio.exceptions import ApplicationError
 from temporalio.service import RPCError, RPCStatusCode
 
@@ -19,17 +18,7 @@ from replace_etcd.temporal import any_id, replacements
 from replace_etcd.temporal.runs import Chain, UnrecordedEnd
 
 TIMEOUT = timedelta(seconds=10)
-TERMINATED_OR_TIMED_OUT = (
-    WorkflowExecutionStatus.WORKFLOW_EXECUTION_STATUS_TERMINATED,
-    WorkflowExecutionStatus.WORKFLOW_EXECUTION_STATUS_TIMED_OUT,
-)
-ENDED = (
-    WorkflowExecutionStatus.WORKFLOW_EXECUTION_STATUS_COMPLETED,
-    WorkflowExecutionStatus.WORKFLOW_EXECUTION_STATUS_FAILED,
-    WorkflowExecutionStatus.WORKFLOW_EXECUTION_STATUS_CANCELED,
-    WorkflowExecutionStatus.WORKFLOW_EXECUTION_STATUS_TERMINATED,
-    WorkflowExecutionStatus.WORKFLOW_EXECUTION_STATUS_TIMED_OUT,
-)
+ENDED = (Status.COMPLETED, Status.FAILED, Status.CANCELED, Status.TERMINATED, Status.TIMED_OUT)
 
 
 class TemporalRuns:
@@ -72,10 +61,10 @@ class TemporalRuns:
         """The end of a run in our namespace that was terminated, timed out, or had an invalid input."""
         handle = self._client.get_workflow_handle(workflow_id, run_id=run_id)
         try:
-            status = await _status(handle)
-            if status in TERMINATED_OR_TIMED_OUT:
+            status = (await handle.describe(rpc_timeout=TIMEOUT)).status
+            if status in (Status.TERMINATED, Status.TIMED_OUT):
                 return UnrecordedEnd(Outcome.INTERRUPTED, "ended from outside; it left no record")
-            if status == WorkflowExecutionStatus.WORKFLOW_EXECUTION_STATUS_FAILED:
+            if status == Status.FAILED:
                 await handle.result(rpc_timeout=TIMEOUT)
         except RPCError:
             return None
@@ -111,9 +100,9 @@ class TemporalRuns:
         """
         handle = self._client.get_workflow_handle(f"{ID_PREFIX}{user_cluster}", result_type=RestoreResult)
         try:
-            status = await _status(handle)
-            if status != WorkflowExecutionStatus.WORKFLOW_EXECUTION_STATUS_COMPLETED:
-                return status == WorkflowExecutionStatus.WORKFLOW_EXECUTION_STATUS_RUNNING
+            status = (await handle.describe(rpc_timeout=TIMEOUT)).status
+            if status != Status.COMPLETED:
+                return status == Status.RUNNING
             restored = await handle.result(rpc_timeout=TIMEOUT)
         except RPCError as error:
             return error.status is not RPCStatusCode.NOT_FOUND
@@ -126,20 +115,11 @@ class TemporalRuns:
         is_followed = newest.status not in ENDED
         if is_followed and record.temporal_cluster_id == self._cluster_id:
             return Chain.SUCCEEDED_BY
-        older = await self._of_an_older_chain(
-            record
-        )  # if this Temporal knows the run, it is the record's Temporal cluster
-        return (
-            Chain.SUCCEEDED_BY
-            if is_followed and older is Chain.CLOSED and not _is_calling_run(newest)
-            else older
-        )
-
-    async def _of_an_older_chain(self, record: Record) -> Chain:
-        """The state of a record's run after a newer chain took its workflow id; `CLOSED` only if Temporal says so."""
+        # A newer chain has the workflow id. If this Temporal knows the record's run, it is the record's Temporal.
         own = await self._describe(record, run_id=record.run_id)
-        same = own.first_run_id == record.first_run_id
-        return Chain.CLOSED if same and own.status in ENDED else Chain.UNKNOWN
+        if own.first_run_id != record.first_run_id or own.status not in ENDED:
+            return Chain.UNKNOWN
+        return Chain.SUCCEEDED_BY if is_followed and not _is_calling_run(newest) else Chain.CLOSED
 
     async def _describe(self, record: Record, run_id: str) -> WorkflowExecutionInfo:
         request = DescribeWorkflowExecutionRequest(
@@ -154,8 +134,3 @@ class TemporalRuns:
 def _is_calling_run(run: WorkflowExecutionInfo) -> bool:
     """Whether the calling activity belongs to this run, which is then about to resume from the record itself."""
     return activity.in_activity() and activity.info().workflow_run_id == run.execution.run_id
-
-
-async def _status(run: WorkflowHandle[Any, Any]) -> int:
-    described = await run.describe(rpc_timeout=TIMEOUT)
-    return described.raw_description.workflow_execution_info.status

@@ -4,15 +4,19 @@ Payloads have the format of Temporal's own samples: `binary/encrypted`, AES-256-
 Unencrypted payloads can always be read, so that histories from before encryption was enabled stay readable.
 """
 
+import json
 import os
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextvars import ContextVar
 from dataclasses import replace
+from typing import Any
 
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+from google.protobuf.message import Message
 from temporalio import activity
 from temporalio.api.common.v1 import Payload
+from temporalio.api.failure.v1 import Failure
 from temporalio.contrib.pydantic import pydantic_data_converter
 from temporalio.converter import DataConverter, DefaultFailureConverterWithEncodedAttributes, PayloadCodec
 
@@ -108,3 +112,25 @@ def data_converter(encryption: Encryption, *, encrypts: bool, compresses: bool =
     if not encrypts:
         return converter
     return replace(converter, failure_converter_class=DefaultFailureConverterWithEncodedAttributes)
+
+
+def decrypt(message: Message, encryption: Encryption) -> None:
+    """Decrypt the raw events of a history in place, and move each error's text to where a plain history has it."""
+    if isinstance(message, Payload):
+        message.CopyFrom(encryption.decrypt(message))
+        return
+    for field, value in message.ListFields():
+        if field.message_type is not None:
+            for part in _parts(value):
+                decrypt(part, encryption)
+    if isinstance(message, Failure) and message.HasField("encoded_attributes"):
+        text = json.loads(message.encoded_attributes.data)
+        message.message, message.stack_trace = text["message"], text["stack_trace"]
+
+
+def _parts(value: Any) -> Iterable[Message]:
+    """The messages of a field: one, a list, or the values of a map."""
+    if isinstance(value, Message):
+        return [value]
+    parts = value.values() if hasattr(value, "values") else value
+    return [part for part in parts if isinstance(part, Message)]

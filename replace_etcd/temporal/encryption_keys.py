@@ -10,8 +10,6 @@ import os
 import re
 from pathlib import Path
 
-from replace_etcd.runtime.file_stamp import file_stamp
-
 SETTING = "REPLACE_ETCD_ENCRYPTION_KEYS_FILE"
 ID = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,31}")
 KEY_BYTES = 32
@@ -27,12 +25,12 @@ class KeyFile:
 
     def __init__(self, path: Path) -> None:
         self._path = path
-        self._stamp = file_stamp(path)
+        self._stamp = _file_stamp(path)
         self._keys = _read(path)
 
     def read(self) -> dict[str, bytes]:
         """Each key by its id, the newest last."""
-        stamp = file_stamp(self._path)
+        stamp = _file_stamp(self._path)
         if stamp != self._stamp:
             self._stamp = stamp
             try:
@@ -72,3 +70,12 @@ def _parse(line: str, where: str) -> tuple[str, bytes]:
             f" add one with: {NEW_KEY}"
         )
     return key_id, key
+
+
+def _file_stamp(path: Path) -> tuple[int, ...]:
+    """Return a value that changes whenever the file is written or replaced; empty if the file does not exist."""
+    try:
+        seen = path.stat()
+    except OSError:
+        return ()
+    return (seen.st_ino, seen.st_mtime_ns, seen.st_size)

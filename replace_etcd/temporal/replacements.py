@@ -11,6 +11,7 @@ import json
 import re
 import secrets
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import Any
@@ -147,7 +148,7 @@ async def find(
     """The replacement or recovery of a user cluster, else the run with this id; None if there is none."""
     if is_user_cluster(name) and (found := await of_user_cluster(client, name, admin_cluster, task_queue)):
         return found
-    found = await (newest_run(client, name) if "." in name else any_id.with_id(client, name, task_queue))
+    found = await (any_id.describe(client, name) if "." in name else any_id.with_id(client, name, task_queue))
     return found and await any_id.last_of_chain(client, found)
 
 
@@ -168,7 +169,7 @@ async def of_user_cluster(
     A running one comes before an ended one, a recovery before a held replacement, and otherwise the newer one.
     """
     ids = {WORKFLOW: workflow_id_of, recovery.WORKFLOW_TYPE: recovery_id_of}
-    runs = [await newest_run(client, ids[each](user_cluster, admin_cluster)) for each in types]
+    runs = [await any_id.describe(client, ids[each](user_cluster, admin_cluster)) for each in types]
     if task_queue:
         runs += [await any_id.of_user_cluster(client, task_queue, each, user_cluster) for each in types]
 
@@ -177,11 +178,6 @@ async def of_user_cluster(
         return any_id.is_running(run), any_id.is_running(run) and not is_held, run.start_time
 
     return max(filter(None, runs), key=rank, default=None)
-
-
-async def newest_run(client: Client, workflow_id: str) -> WorkflowExecutionDescription | None:
-    """The newest run of a workflow id; None if Temporal has none."""
-    return await any_id.describe(client, workflow_id)
 
 
 def payload(request: Request) -> dict[str, Any]:
@@ -245,17 +241,12 @@ async def start(
             memo=memo,
         )
     except WorkflowAlreadyStartedError as error:
-        raise ReplacementAlreadyRunning(wanted, error.run_id, await _replica_of(client, wanted)) from None
+        replica = None
+        with suppress(RPCError):  # the replica only completes the message
+            running = await client.get_workflow_handle(wanted).describe(rpc_timeout=QUERY_TIMEOUT)
+            replica = running.typed_search_attributes.get(FAILED_REPLICA)
+        raise ReplacementAlreadyRunning(wanted, error.run_id, replica or "") from None
     return handle(client, wanted, started.first_execution_run_id)
-
-
-async def _replica_of(client: Client, workflow_id: str) -> str:
-    """The pod whose member a running replacement replaces; empty as long as that is not known."""
-    try:
-        described = await client.get_workflow_handle(workflow_id).describe(rpc_timeout=QUERY_TIMEOUT)
-    except RPCError:
-        return ""
-    return described.typed_search_attributes.get(FAILED_REPLICA) or ""
 
 
 def handle(client: Client, workflow_id: str, run_id: str | None) -> Handle:
@@ -422,7 +413,10 @@ async def ending(run: Handle) -> Ending:
     try:
         result = await run.result()
     except WorkflowFailureError as error:
-        if isinstance(error.cause, CancelledError) and await _is_recovery(run):
+        if (
+            isinstance(error.cause, CancelledError)
+            and (await run.describe()).workflow_type == recovery.WORKFLOW_TYPE
+        ):
             return Ending(
                 Outcome.CANCELLED, "cancelled before the switch; this run's changes are rolled back"
             )
@@ -435,10 +429,6 @@ def _with_result(result: ReplacementResult, reason: str) -> Ending:
         return Ending(result.outcome, reason, result)
     unknown = f"the run has ended as `{result.outcome}`, an outcome that this release does not know"
     return Ending(None, f"{unknown}: {reason}" if reason else unknown, result)
-
-
-async def _is_recovery(run: Handle) -> bool:
-    return (await run.describe()).workflow_type == recovery.WORKFLOW_TYPE
 
 
 def _failed(cause: BaseException | None) -> Ending:

@@ -1,7 +1,16 @@
-"""Takes the cause out of an error of Temporal's SDK, which prints connection errors as nested Rust structures."""
+"""Errors of Temporal's SDK: which are retried, and their cause, which the SDK prints as nested Rust structures."""
 
 import re
 
+from temporalio.service import RPCStatusCode
+
+TRANSIENT_STATUSES = (
+    RPCStatusCode.CANCELLED,  # the SDK's own time limit
+    RPCStatusCode.DEADLINE_EXCEEDED,
+    RPCStatusCode.RESOURCE_EXHAUSTED,
+    RPCStatusCode.UNAVAILABLE,
+    RPCStatusCode.UNKNOWN,  # a connection that broke
+)
 _QUOTED = re.compile(r'(?:message|error): "((?:[^"\\]|\\.)+)"')
 _RUST = re.compile(r"\w::\w|\w \{ \w+: ")
 _CAUSES = {

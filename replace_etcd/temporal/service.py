@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Any
 
 from temporalio.api.operatorservice.v1 import AddSearchAttributesRequest, ListSearchAttributesRequest
+from temporalio.api.workflowservice.v1 import DescribeNamespaceRequest, GetClusterInfoRequest
 from temporalio.client import (
     Client,
     Schedule,
@@ -25,26 +26,15 @@ from temporalio.runtime import Runtime
 from temporalio.service import RPCError, RPCStatusCode
 
 from replace_etcd.models.janitor import WORKFLOW_TYPE
+from replace_etcd.models.record import NAMESPACE_ID
 from replace_etcd.temporal import search_attributes
-from replace_etcd.temporal.cluster_identity import REFUSED, identify
-from replace_etcd.temporal.described_runs import TemporalRuns
+from replace_etcd.temporal.described_runs import TemporalRuns as TemporalRuns  # noqa: PLC0414 - for the worker
 from replace_etcd.temporal.encryption import LARGEST_OVERHEAD, Encryption, data_converter
 from replace_etcd.temporal.encryption_keys import SETTING, BadKeys, KeyFile
-from replace_etcd.temporal.outages import TRANSIENT_STATUSES
-from replace_etcd.temporal.sdk_errors import in_words
+from replace_etcd.temporal.sdk_errors import TRANSIENT_STATUSES, in_words
 from replace_etcd.temporal.text_limits import TextLimits
 
-__all__ = [
-    "SCHEDULE",
-    "NotReady",
-    "TemporalRuns",
-    "cluster_id",
-    "connect",
-    "ensure_schedule",
-    "register_search_attributes",
-    "schedule_id",
-]
-
+REFUSED = (RPCStatusCode.PERMISSION_DENIED, RPCStatusCode.UNAUTHENTICATED, RPCStatusCode.UNIMPLEMENTED)
 SCHEDULE = "restore-interrupted-replacements"
 # The SDK reports these statuses only in the text of its error.
 REFUSED_IDENTITY = ("code: Unauthenticated", "code: PermissionDenied")
@@ -100,13 +90,24 @@ def encryption_keys() -> KeyFile | None:
 
 
 async def cluster_id(client: Client) -> str:
-    """The id of the Temporal cluster, since two clusters can have the same workflow id."""
+    """The id of the Temporal cluster that a record belongs to, since two clusters can have the same workflow ids.
+
+    A token that is limited to one namespace may not read the cluster's id. The namespace's id is used instead, since
+    each cluster gives its namespaces their own ids. Workers with either kind of token may read each other's records.
+    """
+    service = client.workflow_service
     try:
-        return await identify(client)
+        try:
+            return (await service.get_cluster_info(GetClusterInfoRequest())).cluster_id
+        except RPCError as error:
+            if error.status not in REFUSED:
+                raise
+        described = await service.describe_namespace(DescribeNamespaceRequest(namespace=client.namespace))
     except RPCError as error:
         raise NotReady(
             f"cannot read the id of the Temporal cluster: {error.message}; start again when it answers"
         ) from error
+    return f"{NAMESPACE_ID}{described.namespace_info.id}"
 
 
 async def register_search_attributes(client: Client) -> None:

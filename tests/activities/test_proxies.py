@@ -12,7 +12,7 @@ from kubernetes.aio.client import Configuration
 
 from replace_etcd.errors import NotStarted, OutcomeUnknown, Unreachable
 from replace_etcd.kubernetes.client.admin_cluster import KubernetesCluster
-from replace_etcd.runtime.proxies import proxy_for
+from replace_etcd.runtime.sessions import proxy_for
 from tests.support.addresses import refused_address
 
 API_SERVER = "http://api.admin.example"  # nobody resolves it: a proxy would

@@ -17,8 +17,7 @@ from temporalio.worker import UnsandboxedWorkflowRunner, Worker
 from replace_etcd.audit.history_import import InvalidHistory, events_of
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.temporal import replacements, service
-from replace_etcd.temporal.encrypted_history import decrypt
-from replace_etcd.temporal.encryption import KEY_ID, LARGEST_OVERHEAD, CannotDecrypt, Encryption
+from replace_etcd.temporal.encryption import KEY_ID, LARGEST_OVERHEAD, CannotDecrypt, Encryption, decrypt
 from replace_etcd.temporal.encryption_keys import SETTING, BadKeys, KeyFile
 from tests.support.audit_histories import exported_histories
 from tests.support.encryption import encrypting, line
