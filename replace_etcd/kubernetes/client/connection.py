@@ -18,8 +18,7 @@ from replace_etcd.kubernetes.client.configuration import ConfigException, Config
 from replace_etcd.kubernetes.client.connection_errors import explain_connection_errors
 from replace_etcd.kubernetes.client.credentials import Credential, Credentials
 from replace_etcd.kubernetes.client.responses import cluster_error
-from replace_etcd.runtime.proxies import proxy_for
-from replace_etcd.runtime.sessions import create_session
+from replace_etcd.runtime.sessions import create_session, proxy_for
 
 HEARTBEAT_SECONDS = 5.0
 EXEC_PROTOCOL = "v4.channel.k8s.io"

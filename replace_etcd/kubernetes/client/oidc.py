@@ -15,8 +15,7 @@ import structlog
 from replace_etcd.kubernetes.client.configuration import ConfigException
 from replace_etcd.kubernetes.client.credentials import Credential, basic, bearer, expiry_of
 from replace_etcd.kubernetes.client.kubeconfig import Entry
-from replace_etcd.runtime.proxies import proxy_for
-from replace_etcd.runtime.sessions import create_session
+from replace_etcd.runtime.sessions import create_session, proxy_for
 from replace_etcd.runtime.text_file import encoding_of
 
 ISSUER_SECONDS = 30.0
