@@ -87,14 +87,6 @@ def parse_line(line: str) -> Token:
     return Token(name, frozenset(Role(role) for role in roles.split(",")), found[1])
 
 
-def parse(text: str, path: Path) -> list[Token]:
-    """Parse the token file; raises `BadTokens` for its first invalid line."""
-    tokens, problems = _parse_lines(text, path)
-    if problems:
-        raise BadTokens(problems[0])
-    return tokens
-
-
 def _parse_lines(text: str, path: Path) -> tuple[list[Token], list[str]]:
     """The valid lines' tokens, and what is wrong with the others. During a rotation, two lines have the same name."""
     tokens, problems = [], []

@@ -69,12 +69,6 @@ def _columns(event: AuditEvent) -> dict[str, object]:
     return fields | {"at": text_of(event.at), "body": chain.canonical(data)}
 
 
-def rows_of(connection: Connection, run_id: str) -> list[chain.Row]:
-    """The events of one run as they are stored, with their hashes."""
-    query = select(events).where(events.c.run_id == run_id).order_by(events.c.number)
-    return [chain.Row(**row._mapping) for row in connection.execute(query)]
-
-
 def events_of(connection: Connection, run_id: str) -> list[AuditEvent]:
     """The events of one run in their order."""
     query = select(events).where(events.c.run_id == run_id).order_by(events.c.number)

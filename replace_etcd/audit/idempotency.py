@@ -8,9 +8,9 @@ the start. If the process dies in between, another process may take over the cla
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 
-from sqlalchemy import Connection, Row, delete, insert, select, update
+from sqlalchemy import Connection, delete, insert, select, update
 
-from replace_etcd.audit.schema import keys, lock_appends
+from replace_etcd.audit.schema import Database, keys, lock_appends
 
 CLAIM_TIMEOUT = timedelta(seconds=60)
 GIVEN_UP = datetime.fromtimestamp(0, UTC)
@@ -38,28 +38,62 @@ class KeyConflict(Exception):
     """The key was used for a different request, or by another token."""
 
 
-def recall(connection: Connection, key: str) -> KeyEntry | None:
-    """The entry of an idempotency key; None if the key is unknown."""
-    row = connection.execute(select(keys).where(keys.c.key == key)).one_or_none()
-    return None if row is None else _entry(row)
+class Keys(Database):
+    """The API's idempotency keys."""
+
+    def recall(self, key: str) -> KeyEntry | None:
+        """The entry of an idempotency key; None if the key is unknown."""
+        with self._read() as connection:
+            return _recall(connection, key)
+
+    def claim(self, key: str, token_name: str, request_digest: str, workflow_id: str) -> KeyEntry:
+        """Claim the key to start its run, or get the run that it has started; raises `KeyConflict`."""
+        with self._write() as connection:
+            return _claim(connection, key, token_name, request_digest, workflow_id)
+
+    def remember(
+        self, key: str, token_name: str, request_digest: str, workflow_id: str, run_id: str
+    ) -> KeyEntry:
+        """Store the run of a key after the start; if a run is stored already, keep and return that one."""
+        with self._write() as connection:
+            found = _claim(connection, key, token_name, request_digest, workflow_id)
+            if found.run_id is not None:
+                return found
+            connection.execute(
+                update(keys).where(keys.c.key == key).values(run_id=run_id, workflow_id=workflow_id)
+            )
+        return KeyEntry(key, token_name, request_digest, workflow_id, run_id, found.claimed_at)
+
+    def release(self, key: str) -> None:
+        """Delete a claim whose start was refused, so that the key can be used again; a stored run stays."""
+        with self._write() as connection:
+            connection.execute(delete(keys).where(keys.c.key == key, keys.c.run_id.is_(None)))
+
+    def give_up(self, key: str) -> None:
+        """Let the next caller take over a claim that may or may not have started a run."""
+        without_run = update(keys).where(keys.c.key == key, keys.c.run_id.is_(None))
+        with self._write() as connection:
+            connection.execute(without_run.values(claimed_at=GIVEN_UP.isoformat()))
 
 
-def claim(
+def _recall(connection: Connection, key: str) -> KeyEntry | None:
+    row = connection.execute(select(keys).where(keys.c.key == key)).mappings().one_or_none()
+    return (
+        None
+        if row is None
+        else KeyEntry(**dict(row) | {"claimed_at": datetime.fromisoformat(row["claimed_at"])})
+    )
+
+
+def _claim(
     connection: Connection, key: str, token_name: str, request_digest: str, workflow_id: str
 ) -> KeyEntry:
-    """Claim the key to start its run, or get the run that it has started."""
     lock_appends(connection)
     now = datetime.now(UTC)
-    found = recall(connection, key)
+    found = _recall(connection, key)
     if found is None:
-        values = {
-            "key": key,
-            "token_name": token_name,
-            "request_digest": request_digest,
-            "workflow_id": workflow_id,
-            "claimed_at": now.isoformat(),
-        }
-        connection.execute(insert(keys).values(**values))
+        values = {"key": key, "token_name": token_name, "request_digest": request_digest}
+        connection.execute(insert(keys).values(**values, workflow_id=workflow_id, claimed_at=now.isoformat()))
         return KeyEntry(key, token_name, request_digest, workflow_id, None, now, is_ours=True)
     if (found.token_name, found.request_digest) != (token_name, request_digest):
         raise KeyConflict(f"the key {key} was used for a different request; use a new one")
@@ -67,31 +101,3 @@ def claim(
         connection.execute(update(keys).where(keys.c.key == key).values(claimed_at=now.isoformat()))
         return replace(found, claimed_at=now, is_ours=True, taken_over=True)
     return found
-
-
-def remember(
-    connection: Connection, *, key: str, token_name: str, request_digest: str, workflow_id: str, run_id: str
-) -> KeyEntry:
-    """Store the run of a key; if a run is stored already, keep and return that one."""
-    found = claim(connection, key, token_name, request_digest, workflow_id)
-    if found.run_id is not None:
-        return found
-    values = {"run_id": run_id, "workflow_id": workflow_id}
-    connection.execute(update(keys).where(keys.c.key == key).values(**values))
-    return KeyEntry(key, token_name, request_digest, workflow_id, run_id, found.claimed_at)
-
-
-def release(connection: Connection, key: str) -> None:
-    """Delete a claim whose start was refused, so that the key can be used again; a stored run stays."""
-    connection.execute(delete(keys).where(keys.c.key == key, keys.c.run_id.is_(None)))
-
-
-def give_up(connection: Connection, key: str) -> None:
-    """Let the next caller take over a claim that may or may not have started a run."""
-    without_run = update(keys).where(keys.c.key == key, keys.c.run_id.is_(None))
-    connection.execute(without_run.values(claimed_at=GIVEN_UP.isoformat()))
-
-
-def _entry(row: Row[tuple[object, ...]]) -> KeyEntry:
-    values = dict(row._mapping)
-    return KeyEntry(**values | {"claimed_at": datetime.fromisoformat(values["claimed_at"])})

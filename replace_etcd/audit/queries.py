@@ -20,7 +20,7 @@ from sqlalchemy import (
 )
 
 from replace_etcd.audit.events import ADMIN_CLUSTER, events_of, events_of_runs, text_of
-from replace_etcd.audit.schema import FIRST, OF_PEOPLE, events
+from replace_etcd.audit.schema import FIRST, OF_PEOPLE, Database, events
 from replace_etcd.audit.views import Filters, Page, ReplacementView, view_of
 from replace_etcd.models.audit import EventKind
 from replace_etcd.models.result import Outcome
@@ -35,58 +35,68 @@ class BadCursor(ValueError):
     """The cursor is not one that a page of the list has returned."""
 
 
-def page_of(connection: Connection, filters: Filters, limit: int, cursor: str | None) -> Page:
-    """One page of replacements, the newest first."""
-    query = _newest_first(*_conditions(filters))
-    if cursor is not None:
-        query = query.where(tuple_(first.c.at, first.c.run_id) < tuple_(*_position(connection, cursor)))
-    limit = max(1, min(limit, LARGEST_PAGE))
-    found = connection.execute(query.limit(limit + 1)).all()
-    last = found[limit - 1] if len(found) > limit else None
-    return Page(
-        items=_views(connection, [row.run_id for row in found[:limit]]),
-        next_cursor=_cursor(last.at, last.run_id) if last else None,
-    )
+class Queries(Database):
+    """The searches for runs."""
 
+    def list(self, filters: Filters | None = None, *, limit: int = 50, cursor: str | None = None) -> Page:
+        """A page of replacements, the newest first; raises `BadCursor`."""
+        query, limit = _newest_first(*_conditions(filters or Filters())), max(1, min(limit, LARGEST_PAGE))
+        with self._read() as connection:
+            if cursor is not None:
+                query = query.where(
+                    tuple_(first.c.at, first.c.run_id) < tuple_(*_position(connection, cursor))
+                )
+            found = connection.execute(query.limit(limit + 1)).all()
+            items = _views(connection, [row.run_id for row in found[:limit]])
+        last = found[limit - 1] if len(found) > limit else None
+        return Page(items=items, next_cursor=_cursor(last.at, last.run_id) if last else None)
 
-def find_run(connection: Connection, names: Sequence[str]) -> str | None:
-    """The id of the newest run of one of these workflow ids, or of the only run whose id starts with `names[0]`.
+    def each(self, filters: Filters) -> Iterator[ReplacementView]:
+        """Every replacement that matches, the newest first."""
+        cursor = None
+        while True:
+            page = self.list(filters, limit=LARGEST_PAGE, cursor=cursor)
+            yield from page.items
+            if (cursor := page.next_cursor) is None:
+                return
 
-    An id begins with the time, so a plan and the replacement after it share eight characters: the replacement wins.
-    """
-    for name in names:
-        if found := newest_with_id(connection, name):
+    def find(self, *names: str) -> str | None:
+        """The id of the newest run of one of these workflow ids, or of the only run whose id starts with `names[0]`.
+
+        An id begins with the time, so a plan and the replacement after it share eight characters: the replacement wins.
+        """
+        if found := next(filter(None, map(self._newest_with_id, names)), None):
             return found
-    runs = runs_beginning_with(connection, names[0])
-    if len(runs) > 1:
-        runs = runs_beginning_with(connection, names[0], ~_is_plan())
-    return runs[0] if len(runs) == 1 else None
+        runs = self.runs_beginning_with(names[0])
+        if len(runs) > 1:
+            runs = self.runs_beginning_with(names[0], ~_is_plan())
+        return runs[0] if len(runs) == 1 else None
 
+    def runs_beginning_with(self, prefix: str, *conditions: ColumnElement[bool]) -> Sequence[str]:
+        """The ids of the newest runs that have this prefix, in any case."""
+        has_prefix = first.c.run_id.istartswith(prefix, autoescape=True)
+        return self._newest_ids(MOST_MATCHES, has_prefix, *conditions) if prefix else []
 
-def newest_with_id(connection: Connection, workflow_id: str) -> str | None:
-    """The id of the newest run of a workflow id."""
-    found = connection.execute(_newest_first(first.c.workflow_id == workflow_id).limit(1)).first()
-    return str(found.run_id) if found else None
+    def unfinished(self, before: datetime) -> Sequence[ReplacementView]:
+        """The runs without a recorded end whose last event is older than `before`."""
+        without_end = select(first.c.run_id).where(first.c.number == FIRST, _last_outcome().is_(None))
+        query = (
+            select(events.c.run_id)
+            .where(events.c.run_id.in_(without_end))
+            .group_by(events.c.run_id)
+            .having(func.max(events.c.at) < text_of(before))
+        )
+        with self._read() as connection:
+            return _views(connection, connection.execute(query).scalars().all())
 
+    def _newest_with_id(self, workflow_id: str) -> str | None:
+        return next(iter(self._newest_ids(1, first.c.workflow_id == workflow_id)), None)
 
-def runs_beginning_with(connection: Connection, prefix: str, *conditions: ColumnElement[bool]) -> list[str]:
-    """The ids of the newest runs that have this prefix, in any case."""
-    query = _newest_first(first.c.run_id.istartswith(prefix, autoescape=True), *conditions).limit(
-        MOST_MATCHES
-    )
-    return [str(each) for each in connection.execute(query).scalars()] if prefix else []
-
-
-def unfinished(connection: Connection, before: datetime) -> list[ReplacementView]:
-    """The runs without a recorded end whose last event is older than `before`."""
-    without_end = select(first.c.run_id).where(first.c.number == FIRST, _last_outcome().is_(None))
-    query = (
-        select(events.c.run_id)
-        .where(events.c.run_id.in_(without_end))
-        .group_by(events.c.run_id)
-        .having(func.max(events.c.at) < text_of(before))
-    )
-    return _views(connection, connection.execute(query).scalars().all())
+    def _newest_ids(self, most: int, *conditions: ColumnElement[bool]) -> Sequence[str]:
+        with self._read() as connection:
+            return [
+                str(each) for each in connection.execute(_newest_first(*conditions).limit(most)).scalars()
+            ]
 
 
 def _views(connection: Connection, run_ids: Sequence[str]) -> list[ReplacementView]:

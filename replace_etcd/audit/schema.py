@@ -1,9 +1,10 @@
-"""The tables of the audit, the rights of PostgreSQL roles on them, and the connection to its SQLite or PostgreSQL database.
+"""The tables of the audit, the rights of roles on them, and the connection to their SQLite or PostgreSQL database.
 
 Times and JSON are stored as text, because the hashes need exactly the same characters from both databases.
 """
 
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from importlib import resources
 from pathlib import Path
 
@@ -31,7 +32,7 @@ from sqlalchemy import (
     text,
 )
 from sqlalchemy.engine import URL, make_url
-from sqlalchemy.exc import ArgumentError, DBAPIError, ProgrammingError
+from sqlalchemy.exc import ArgumentError, DBAPIError, ProgrammingError, SQLAlchemyError
 
 from replace_etcd.models.audit import ANSWERS, EventKind
 
@@ -113,6 +114,31 @@ keys = Table(
 
 class AuditUnavailable(Exception):
     """The audit database cannot be used; the message says why and what to do."""
+
+
+class Database:
+    """The transactions of the audit's database. They raise `AuditUnavailable` if the database cannot be used."""
+
+    def __init__(self, engine: Engine) -> None:
+        self._engine = engine
+
+    def close(self) -> None:
+        """Close the connections."""
+        self._engine.dispose()
+
+    @contextmanager
+    def _write(self) -> Iterator[Connection]:
+        with (
+            database_errors(self._engine),
+            self._engine.connect().execution_options(writes=True) as connection,
+            connection.begin(),
+        ):
+            yield connection
+
+    @contextmanager
+    def _read(self) -> Iterator[Connection]:
+        with database_errors(self._engine), self._engine.connect() as connection:
+            yield connection
 
 
 def engine_of(url: str) -> Engine:
@@ -247,3 +273,25 @@ def _alembic() -> Config:
     folder = resources.files("replace_etcd.audit").joinpath("migrations")
     configuration.set_main_option("script_location", str(folder).replace("%", "%%"))
     return configuration
+
+
+@contextmanager
+def database_errors(engine: Engine) -> Iterator[None]:
+    """Turn errors of the database into `AuditUnavailable`, with its URL but without the password."""
+    url = engine.url.render_as_string(hide_password=True)
+    try:
+        yield
+    except ProgrammingError as error:
+        way_out = "run `replace-etcd audit migrate` with the URL of the owner of the tables"
+        raise AuditUnavailable(
+            f"the audit database {url} refused: {_first_line(error)}; {way_out}"
+        ) from error
+    except SQLAlchemyError as error:
+        raise AuditUnavailable(
+            f"the audit database {url} cannot be used: {_first_line(error)}; check REPLACE_ETCD_AUDIT"
+        ) from error
+
+
+def _first_line(error: SQLAlchemyError) -> str:
+    origin = getattr(error, "orig", None) or error
+    return (str(origin).strip().splitlines() or [type(origin).__name__])[0]

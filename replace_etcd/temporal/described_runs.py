@@ -18,7 +18,13 @@ from replace_etcd.temporal import any_id, replacements
 from replace_etcd.temporal.runs import Chain, UnrecordedEnd
 
 TIMEOUT = timedelta(seconds=10)
-ENDED = (Status.COMPLETED, Status.FAILED, Status.CANCELED, Status.TERMINATED, Status.TIMED_OUT)
+ENDED: tuple[int, ...] = (
+    Status.COMPLETED,
+    Status.FAILED,
+    Status.CANCELED,
+    Status.TERMINATED,
+    Status.TIMED_OUT,
+)
 
 
 class TemporalRuns:
