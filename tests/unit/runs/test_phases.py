@@ -1,0 +1,44 @@
+"""Each procedure has a table of its phases, and a phase of a newer release is named and never continued."""
+
+from types import SimpleNamespace
+
+import pytest
+from temporalio.common import SearchAttributePair, TypedSearchAttributes
+
+from replace_etcd.cli import attend
+from replace_etcd.cli.exits import CliError, Exit
+from replace_etcd.models.phase import IRREVERSIBLE, Phase
+from replace_etcd.runs import phases
+from replace_etcd.runs.phases import Changes, phases_of
+from replace_etcd.temporal.search_attributes import PHASE
+
+TABLES = (phases.REPLACEMENT, phases.RESTORE, phases.UNDO, phases.DELETION, phases.ADDITION)
+
+
+def test_every_phase_has_a_meaning():
+    assert {phase for table in TABLES for phase in table.meanings} == set(Phase)
+
+
+@pytest.mark.parametrize("table", TABLES)
+def test_the_tables_agree_with_the_workflows_on_the_point_of_no_return(table):
+    for phase in table.order:
+        assert (table.meanings[phase].standing.changes is Changes.IRREVERSIBLE) == (phase in IRREVERSIBLE)
+
+
+def test_the_action_selects_the_table_unless_members_are_added():
+    actions = ("", "restore", "undo", "delete_old_data")
+    assert tuple(phases_of(action, Phase.PREFLIGHT) for action in actions) == TABLES[:4]
+    assert phases_of("restore", Phase.ADDING_MEMBERS) is phases.ADDITION
+
+
+@pytest.mark.parametrize("workflow_type", ["ReplaceEtcdReplica", "RecoverEtcd"])
+def test_local_run_in_a_phase_of_a_newer_release_is_refused_with_a_message(workflow_type):
+    attributes = TypedSearchAttributes([SearchAttributePair(PHASE, "compacting")])
+    run = SimpleNamespace(
+        id="replace-etcd.a", workflow_type=workflow_type, typed_search_attributes=attributes
+    )
+    standing = attend.standing_of(run)
+    assert (standing.changes, "compacting" in standing.words) == (Changes.IRREVERSIBLE, True)
+    with pytest.raises(CliError, match="phase compacting: continue it with the newer release") as refused:
+        attend.require_known_phase(run)
+    assert refused.value.code == Exit.REFUSED
