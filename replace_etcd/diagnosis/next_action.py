@@ -12,11 +12,10 @@ from replace_etcd.diagnosis.membership import (
     way_to_remove,
     way_to_scale_back,
 )
-from replace_etcd.diagnosis.remedies import way_to_ask
+from replace_etcd.diagnosis.remedies import way_to_ask, way_to_create
 from replace_etcd.etcd.etcdctl import belongs_to
 from replace_etcd.etcd.health import CLOSE_RAFT_INDEXES, ClusterHealth
 from replace_etcd.kubernetes.kubectl_commands import kubectl
-from replace_etcd.kubernetes.pods.missing_pod import way_to_create
 from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cause, Cure, EtcdDiagnosis, NextAction, Problem
 from replace_etcd.models.plan import NOTHING_TO_REPLACE, Member

@@ -51,7 +51,7 @@ def why_not_started(member: MemberEvidence) -> Finding | None:
         why = (
             f": the StatefulSet cannot create it ({quoted(member.events[-1]['message'])})"
             if member.events
-            else ""
+            else f"; for the reason, describe statefulset {member.name.rpartition('-')[0]}"
         )
         return Finding(Cause.NO_POD, f"has no pod{why}")
     return (

@@ -10,7 +10,6 @@ from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.process import failed_probe
 from replace_etcd.etcd.command_results import denial_in
 from replace_etcd.kubernetes import kubectl_commands as kubectl
-from replace_etcd.kubernetes.pods.missing_pod import way_to_create
 from replace_etcd.kubernetes.quantity import quantity
 from replace_etcd.kubernetes.shapes.pod_template import container_index
 from replace_etcd.models.etcd_diagnosis import Cause
@@ -148,3 +147,17 @@ def _higher_limit(member: MemberEvidence) -> str:
     resources = spec["containers"][container_index(spec, member.container)].get("resources") or {}
     limit = (resources.get("limits") or {}).get("memory")
     return f"{math.ceil(max(2 * int(quantity(limit)), LEAST_MEMORY) / MEBIBYTE)}Mi" if limit else ""
+
+
+def way_to_create(namespace: str, pod: str) -> WayOut:
+    """Return the remedy for a pod that the StatefulSet cannot create.
+
+    The controller backs off after each failure, for up to 17 minutes, but retries at once if the StatefulSet changes.
+    So the command sets an annotation. It is not in the pod template, and therefore starts no rollout.
+    """
+    name = pod.rpartition("-")[0]
+    annotate = kubectl.kubectl(namespace, "annotate", "--overwrite", "statefulset", name)
+    return WayOut(
+        sentence="fix the cause, then make the StatefulSet retry at once",
+        commands=[f'{annotate} replace-etcd/try-again="$(date)"'],
+    )

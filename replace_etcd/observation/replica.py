@@ -91,7 +91,10 @@ async def with_node(
         nodes = await cluster.find(NODE) if nodes is None else nodes
     except Forbidden as error:
         return replace(member, unread=(*member.unread, Unread("nodes", str(error))))
-    if not (name := member.pod and (member.pod["spec"].get("nodeName") or _node_of_volumes(member, nodes))):
+    ready = [node for node in nodes if node_is_ready(node)] if member.volumes else []
+    is_lost = any(not any(volume_fits(volume, node) for node in ready) for volume in member.volumes.values())
+    member = replace(member, is_volume_lost=is_lost)
+    if not (name := node_name_of(member, nodes)):
         return member
     node = next((node for node in nodes if node["metadata"]["name"] == name), None)
     if node is None:
@@ -145,7 +148,10 @@ async def _warning_events(
     return sorted(wanted, key=lambda event: str(event.get("lastTimestamp") or event.get("eventTime") or ""))
 
 
-def _node_of_volumes(member: MemberEvidence, nodes: Sequence[Object]) -> str:
+def node_name_of(member: MemberEvidence, nodes: Sequence[Object], last_node: str = "") -> str:
+    """Return the pod's node; for an unscheduled pod `last_node`, or else the only node that can use its volume."""
+    if member.pod is None or member.pod["spec"].get("nodeName") or last_node:
+        return str((member.pod or {}).get("spec", {}).get("nodeName") or last_node)
     for claim in member.claims:
         if volume := member.volumes.get(claim["metadata"]["name"]):
             users = [node["metadata"]["name"] for node in nodes if volume_fits(volume, node)]

@@ -86,6 +86,8 @@ class MemberEvidence:
     """Whether the replica's claims are known to be missing or to wait for a volume, so that it can have no data."""
     volumes: dict[str, Object] = field(default_factory=dict)
     """By the name of its claim, each PersistentVolume."""
+    is_volume_lost: bool = False
+    """Whether a member that does not serve has a volume that no Ready node can use."""
     unread: tuple[Unread, ...] = ()
 
     @property

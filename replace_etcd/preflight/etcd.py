@@ -7,11 +7,10 @@ from functools import partial
 from replace_etcd.cluster import POD
 from replace_etcd.diagnosis.judge import NO_LEADER, diagnose
 from replace_etcd.diagnosis.membership import after_pods_left
-from replace_etcd.diagnosis.remedies import REMEDIES, way_to_ask
+from replace_etcd.diagnosis.remedies import REMEDIES, way_to_ask, way_to_create
 from replace_etcd.errors import CommandFailed, NotYet
 from replace_etcd.etcd.command_results import CommandOutcome, denial_in
 from replace_etcd.etcd.health import ClusterHealth
-from replace_etcd.kubernetes.pods.missing_pod import missing_pods, way_to_create, why_missing
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.observe import WaitLimits, observe
@@ -24,7 +23,6 @@ from replace_etcd.preflight.members.membership import check_initial_cluster
 from replace_etcd.preflight.members.recent_starts import check_starts
 from replace_etcd.preflight.members_left import refuse_if_members_left
 from replace_etcd.preflight.state import PreflightState
-from replace_etcd.preflight.storage.new_volume import is_volume_lost
 from replace_etcd.preflight.trial_client import start_trial_client
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import report_progress
@@ -41,7 +39,7 @@ TOO_SLOW = (
 
 async def check_etcd(state: PreflightState) -> None:
     """Observe the etcd, and identify the one member to replace."""
-    await gather(*(_wait_for_pod(state, name) for name in missing_pods(state.stateful_set, state.pods)))
+    await gather(*(_wait_for_pod(state, each.name) for each in state.objects.members if each.pod is None))
     patience = partial(_patience, is_resumed=state.record is not None)
     as_root = partial(start_trial_client, state)
     await check_members(
@@ -62,7 +60,7 @@ async def check_members(state: PreflightState, observed: Observation) -> None:
         state.findings.refuse(*_why_no_majority(state, observed, diagnosis), fatal=True)
         return
     _report_access(state, observed)
-    if not _check_member_list(state, observed) or await _refuse_missing_pods(state):
+    if not _check_member_list(state, observed) or _refuse_missing_pods(state, observed, diagnosis):
         return
     if diagnosis.way_out and not diagnosis.failed and state.record is None:  # such as a NOSPACE alarm
         state.findings.refuse(CAUSE, diagnosis.summary, state.advice)
@@ -75,7 +73,8 @@ async def check_members(state: PreflightState, observed: Observation) -> None:
         if pod not in state.statuses
     }
     health = ClusterHealth(state.statuses, observed.health.silent | wrong)
-    state.volume_is_lost = await is_volume_lost(state, health.silent)
+    if state.request.new_volume and state.record is not None and len(health.silent) == 1:
+        state.volume_is_lost = observed.member(*health.silent).is_volume_lost
     if not find_failed_member(state, health):
         check_member_names(state)
         return
@@ -212,12 +211,12 @@ def _check_member_list(state: PreflightState, observed: Observation) -> bool:
     return findings.may_go_on
 
 
-async def _refuse_missing_pods(state: PreflightState) -> bool:
+def _refuse_missing_pods(state: PreflightState, observed: Observation, diagnosis: EtcdDiagnosis) -> bool:
     """A member must not be removed while its pod is missing."""
-    if missing := missing_pods(state.stateful_set, state.pods):
-        reasons = await gather(*(why_missing(state.tools.cluster, state.namespace, pod) for pod in missing))
+    if missing := [each.name for each in observed.members if each.pod is None]:
+        evidence = "; ".join(str(diagnosis.of(pod)) for pod in missing)
         way_out = way_to_create(state.namespace, missing[0]).model_copy(
             update={"afterwards": "then start again"}
         )
-        state.findings.refuse("every replica has a pod", "; ".join(reasons), way_out, fatal=True)
+        state.findings.refuse("every replica has a pod", evidence, way_out, fatal=True)
     return bool(missing)

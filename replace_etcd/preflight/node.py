@@ -1,10 +1,8 @@
 """Preflight: checks the failed pod's volume and node, then runs the checks of eviction, drain and new pod."""
 
-from replace_etcd.cluster import CLAIM, NODE, POD, VOLUME
 from replace_etcd.kubernetes.edits.cordon import cordon_holders
 from replace_etcd.kubernetes.kubectl_commands import delete_pod, kubectl
-from replace_etcd.kubernetes.placement.nodes import deleted_node, node_is_ready, node_of_volume
-from replace_etcd.kubernetes.placement.scheduling import volume_fits
+from replace_etcd.kubernetes.placement.nodes import deleted_node, node_is_ready
 from replace_etcd.kubernetes.pods.trial_pod import is_trial
 from replace_etcd.kubernetes.pods.utility_pod import RUN_LABEL
 from replace_etcd.kubernetes.shapes.data_directory import locate_data, must_be_of_one_replica
@@ -12,6 +10,7 @@ from replace_etcd.kubernetes.shapes.pod_template import NotFound, uses_claim
 from replace_etcd.models.data_volume import Claim
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.way_out import WayOut
+from replace_etcd.observation.surroundings import observe_surroundings
 from replace_etcd.preflight.members.joining import check_joining
 from replace_etcd.preflight.members.resume import is_half_done
 from replace_etcd.preflight.node_holders import check_node_holders
@@ -31,6 +30,9 @@ from replace_etcd.preflight.storage.pod_volume import (
 
 async def check_node(state: PreflightState) -> None:
     """Check the failed pod's volume and node, its eviction, the drain, and everything that the new pod needs."""
+    await run_check(state, _surroundings, fatal=True)
+    if not state.findings.may_go_on:
+        return
     await run_check(state, _volume, find_certificates, find_node)
     if state.node:
         await run_check(state, check_readiness, check_node_holders)
@@ -49,7 +51,13 @@ async def check_node(state: PreflightState) -> None:
         await run_check(state, check_pod_adds_itself)
 
 
-async def _volume(state: PreflightState) -> None:
+async def _surroundings(state: PreflightState) -> None:
+    member = (state.observed or state.objects).member(state.replica)
+    last_node = state.record.node if state.record and state.record.replica == state.replica else ""
+    state.around = await observe_surroundings(state.tools, state.stateful_set, member, last_node)
+
+
+def _volume(state: PreflightState) -> None:
     """Find the volume that holds etcd's data and write-ahead log; refuse if a member cannot be replaced on it."""
     try:
         location = locate_data(state.as_started(state.replica), state.container)
@@ -66,21 +74,20 @@ async def _volume(state: PreflightState) -> None:
         state.pod_volume = volume
         state.findings.ok("volume", f"{volume}, data directory {state.data_path!r}")
         return
-    claim = await state.tools.cluster.get(CLAIM, volume.name, state.namespace)
+    claim = state.around.claims.get(volume.name)
     if claim is None:
         state.findings.refuse("volume", f"there is no claim {volume}", way_to_new_claim(state))
         return
     state.claim = claim
     state.findings.ok("volume", f"claim {volume}, data directory {state.data_path!r}")
-    await _alone(state, volume.name)
+    _alone(state, volume.name)
 
 
-async def _alone(state: PreflightState, claim: str) -> None:
+def _alone(state: PreflightState, claim: str) -> None:
     """Refuse if a pod other than the failed pod, the utility Pod or a trial Pod mounts the claim."""
-    pods = await state.tools.cluster.find(POD, state.namespace)
     others = [
         pod["metadata"]["name"]
-        for pod in pods
+        for pod in state.around.pods
         if uses_claim(pod, claim)
         and not is_trial(pod)
         and pod["metadata"]["name"] not in (state.replica, _utility_name(state))
@@ -91,29 +98,27 @@ async def _alone(state: PreflightState, claim: str) -> None:
     state.findings.judge("no other pod on the volume", not others, evidence, way_out)
 
 
-async def find_node(state: PreflightState) -> None:
+def find_node(state: PreflightState) -> None:
     """Find the failed pod's node, which may have been deleted; refuse if it is cordoned, but not by a replacement."""
-    name = state.pods[state.replica]["spec"].get("nodeName") or await _node_of_the_volume(state)
-    requested = state.request.node
-    if name is None:
+    name, requested = state.around.node_name, state.request.node
+    node = next((each for each in state.around.nodes if each["metadata"]["name"] == name), None)
+    is_scheduled = bool(state.pods[state.replica]["spec"].get("nodeName"))
+    # Only a replacement's own cordon explains why a pod is not scheduled on the Ready node of its volume.
+    if not name or (not is_scheduled and node and node_is_ready(node) and not is_half_done(state)):
         conditions = (state.pods[state.replica].get("status") or {}).get("conditions") or []
         said = [each.get("message") for each in conditions if each["type"] == "PodScheduled"]
         evidence = ": ".join(filter(None, [f"pod {state.replica} is not on any node", *said]))
         state.findings.refuse("node", evidence, "make the pod schedulable first", fatal=True)
         return
-    if (
-        requested is not None and requested != name and not state.is_removed
-    ):  # after the removal, the pod may move
+    if requested not in (None, name) and not state.is_removed:  # after the removal, the pod may move
         omit = f"omit node from the request, or set it to {name}"
         state.findings.refuse("node", f"{state.replica} is on {name}, not on {requested}", omit)
-    nodes = await state.tools.cluster.find(NODE)  # list all nodes, because a later check reuses the list
-    node = next((each for each in nodes if each["metadata"]["name"] == name), None)
     if node is None:
         state.node = deleted_node(name)
         return
     state.node = node
     cordoned = bool(node["spec"].get("unschedulable")) and not cordon_holders(node)
-    if cordoned and is_half_done(state) and not state.pods[state.replica]["spec"].get("nodeName"):
+    if cordoned and is_half_done(state) and not is_scheduled:
         evidence = (
             f"{name} is cordoned, as in step 4 of the runbook; it is uncordoned when the new member is added"
         )
@@ -129,33 +134,14 @@ async def find_node(state: PreflightState) -> None:
     )
 
 
-async def _node_of_the_volume(state: PreflightState) -> str | None:
-    """Return the node of an unscheduled pod: the node in the record, or the only node that can use its volume.
-
-    A Ready node is derived from the volume only if a replacement is unfinished.
-    """
-    if state.record is not None and state.record.replica == state.replica:
-        return state.record.node
-    name = (state.claim.get("spec") or {}).get("volumeName")
-    volume = await state.tools.cluster.get(VOLUME, name) if name else None
-    if volume is None:
-        return None
-    users = [node for node in await state.tools.cluster.find(NODE) if volume_fits(volume, node)]
-    if not users:
-        return node_of_volume(volume, state.claim) or None
-    its_own = len(users) == 1 and (is_half_done(state) or not node_is_ready(users[0]))
-    return str(users[0]["metadata"]["name"]) if its_own else None
-
-
 def _utility_name(state: PreflightState) -> str:
     return f"{state.tools.settings.utility_name_prefix}-{state.replica.rpartition('-')[2]}"
 
 
-async def _utility_pod(state: PreflightState) -> None:
+def _utility_pod(state: PreflightState) -> None:
     """Refuse if a pod with the utility Pod's name exists, unless an unfinished replacement has left it behind."""
     name = _utility_name(state)
-    pods = await state.tools.cluster.find(POD, state.namespace)
-    pod = next((each for each in pods if each["metadata"]["name"] == name), None)
+    pod = next((each for each in state.around.pods if each["metadata"]["name"] == name), None)
     # The utility Pod of a run with --new-volume mounts no claim.
     is_of_a_run = (
         pod is not None and state.record is not None and RUN_LABEL in (pod["metadata"].get("labels") or {})

@@ -1,6 +1,6 @@
 """Preflight, first part: checks the admin cluster, the user cluster, and the Kubernetes objects of its etcd."""
 
-from replace_etcd.cluster import CONFIG_MAP, POD, SECRET, STATEFUL_SET, USER_CLUSTER, Object
+from replace_etcd.cluster import CONFIG_MAP, POD, SECRET, STATEFUL_SET, Object
 from replace_etcd.diagnosis.etcd_start import check_etcd_start
 from replace_etcd.diagnosis.judge import recover_instead
 from replace_etcd.errors import Forbidden
@@ -25,8 +25,7 @@ from replace_etcd.kubernetes.shapes.flag_in_config_map import (
     is_in_config_map,
     needs_copy,
 )
-from replace_etcd.kubernetes.shapes.hosted_etcd import container_name, is_of_runbook, read_etcd, too_few
-from replace_etcd.kubernetes.shapes.known_shapes import KUBECEPTION
+from replace_etcd.kubernetes.shapes.hosted_etcd import container_name, too_few
 from replace_etcd.kubernetes.shapes.pod_template import (
     VARIABLE,
     FlagNotSet,
@@ -34,30 +33,35 @@ from replace_etcd.kubernetes.shapes.pod_template import (
     container_index,
     nothing_to_edit,
 )
-from replace_etcd.kubernetes.shapes.user_cluster import unclear_conditions, work_under_way
 from replace_etcd.kubernetes.shapes.variables import in_template
 from replace_etcd.models.phase import PAST_THE_REMOVAL
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.lookup import find_stateful_set
 from replace_etcd.observation.observe import observe, read_objects
-from replace_etcd.preflight.credentials.rights import GRANT
 from replace_etcd.preflight.credentials.root_identity import check_client_secret
 from replace_etcd.preflight.members.resume import check_record
 from replace_etcd.preflight.state import PreflightState, run_check
 from replace_etcd.preflight.stateful_set.budget import check_budget
-from replace_etcd.preflight.stateful_set.controllers import refuse_if_others_replace, warn_of_unknown_owners
-from replace_etcd.preflight.stateful_set.field_managers import check_managers
-from replace_etcd.preflight.stateful_set.versions import check_versions
+from replace_etcd.preflight.stateful_set.controllers import (
+    check_managers,
+    refuse_if_others_replace,
+    warn_of_unknown_owners,
+)
+from replace_etcd.preflight.user_cluster import check_user_cluster, parse_version, settle_checks_of_vendor
 from replace_etcd.record.unfinished_recovery import unfinished_recovery
 
-OF_VENDOR = ("kubeception", "release of GKE on-prem", "user cluster", "no upgrade")
+OLDEST_KUBERNETES = (1, 22)
+"""The first Kubernetes version that accepts a policy/v1 Eviction."""
 
 
 async def check_admin_cluster(state: PreflightState) -> None:
     """Check that the admin cluster answers, and that a replacement is allowed in this user cluster."""
     version = await state.tools.cluster.version()
     state.findings.ok("admin cluster", f"Kubernetes {version} answers")
-    await run_check(state, check_versions, _kubeception, check_record, _fleet_stop)
+    if (parse_version(version) or OLDEST_KUBERNETES) < OLDEST_KUBERNETES:
+        evidence = f"the admin cluster has {version}, and evictions by policy/v1 need 1.22 or newer"
+        state.findings.refuse("Kubernetes version", evidence, "upgrade the admin cluster first")
+    await run_check(state, check_user_cluster, check_record, _fleet_stop)
 
 
 async def check_objects(state: PreflightState) -> None:
@@ -66,7 +70,7 @@ async def check_objects(state: PreflightState) -> None:
     if stateful_set is None:
         return
     state.stateful_set = stateful_set
-    _settle_checks_of_vendor(state)
+    settle_checks_of_vendor(state)
     await check_manifest(state)
     if state.findings.may_go_on:
         check_client_secret(state)
@@ -100,25 +104,6 @@ async def check_manifest(state: PreflightState, *, with_pods: bool = True) -> No
         warn_of_unknown_owners(state)
         await run_check(state, _copy_of_config_map)
         check_etcd_start(findings, state.objects, state.joining)
-
-
-def _settle_checks_of_vendor(state: PreflightState) -> None:
-    """Keep the checks of the OnPremUserCluster only for an etcd that may be the vendor's.
-
-    Those checks run before the StatefulSet is known, because with Controlplane V2 there is none. An etcd of no known
-    product keeps them if the object exists. A missing or unreadable object matters only for the vendor's etcd.
-    """
-    settings, name = state.tools.settings, state.namespace
-    etcd = read_etcd(state.stateful_set)
-    if etcd and etcd.recognised_as not in ("", KUBECEPTION):
-        state.findings.checks[:] = [check for check in state.findings.checks if check.name not in OF_VENDOR]
-    if not is_of_runbook(state.stateful_set, settings.stateful_set):
-        return
-    if state.owner_not_read:
-        state.findings.refuse("kubeception", f"could not be checked: {state.owner_not_read}", GRANT)
-    elif state.owner_is_missing:
-        owner = f"onpremuserclusters {name}{settings.management_namespace_suffix}/{name}"
-        state.findings.warn("user cluster", f"there is no {owner} that says whether this is kubeception")
 
 
 async def _refuse_too_few(state: PreflightState, why: str, *, with_pods: bool) -> None:
@@ -310,30 +295,3 @@ async def _fleet_stop(state: PreflightState) -> None:
         namespace, _, config_map = place.partition("/")
         way_out = _delete_config_map("ask who created it; this lifts the stop", namespace, config_map)
         state.findings.refuse(name, stopped, way_out)
-
-
-async def _kubeception(state: PreflightState) -> None:
-    namespace = state.namespace + state.tools.settings.management_namespace_suffix
-    try:
-        owner = await state.tools.cluster.get(USER_CLUSTER, state.namespace, namespace)
-    except Forbidden as error:
-        state.owner_not_read = str(error)
-        return
-    if owner is None:
-        state.owner_is_missing = True
-        return
-    v2 = owner["spec"].get("enableControlplaneV2") is True
-    evidence = "Controlplane V2 is enabled" if v2 else "kubeception, Controlplane V2 is not enabled"
-    state.findings.judge("user cluster", not v2, evidence, "this procedure is for kubeception clusters only")
-    _check_no_upgrade(state, owner)
-
-
-def _check_no_upgrade(state: PreflightState, owner: Object) -> None:
-    """Refuse during an upgrade, when the user cluster's controllers would overwrite every edit of the StatefulSet."""
-    if signs := work_under_way(owner):
-        state.findings.refuse("no upgrade", "; ".join(signs), "wait until it has ended, then start again")
-    elif doubts := unclear_conditions(owner):
-        way_out = "check that no upgrade or update of the user cluster is under way"
-        state.findings.warn("no upgrade", "; ".join(doubts), way_out)
-    else:
-        state.findings.ok("no upgrade", "neither an upgrade nor a change of the user cluster is under way")

@@ -2,12 +2,12 @@
 
 from typing import Any, cast
 
-from replace_etcd.cluster import NODE, USER_CLUSTER, AdminCluster, Kind, Object
+from replace_etcd.cluster import NODE, AdminCluster, Kind, Object
 from replace_etcd.runtime.node_list import NodeList
 
 
 def read_once(cluster: AdminCluster, nodes: NodeList) -> AdminCluster:
-    """Wrap the cluster client so that it reads the version, each list, and the OnPremUserCluster only once."""
+    """Wrap the cluster client so that it reads the version and each list only once."""
     return cast(AdminCluster, _ReadOnce(cluster, nodes))
 
 
@@ -16,7 +16,6 @@ class _ReadOnce:
         self._cluster = cluster
         self._nodes = nodes
         self._version = ""
-        self._user_clusters: dict[str, Object | None] = {}
         self._found: dict[tuple[Kind, str | None, str | None, str | None], list[Object]] = {}
 
     def __getattr__(self, name: str) -> Any:
@@ -25,13 +24,6 @@ class _ReadOnce:
     async def version(self) -> str:
         self._version = self._version or await self._cluster.version()
         return self._version
-
-    async def get(self, kind: Kind, name: str, namespace: str | None = None) -> Object | None:
-        if kind != USER_CLUSTER:
-            return await self._cluster.get(kind, name, namespace)
-        if name not in self._user_clusters:
-            self._user_clusters[name] = await self._cluster.get(kind, name, namespace)
-        return self._user_clusters[name]
 
     async def find(
         self,

@@ -6,6 +6,7 @@ node that is unreachable for some seconds) raise `NotYet`, and the recheck is re
 """
 
 from collections.abc import Coroutine
+from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any
 
@@ -18,13 +19,15 @@ from replace_etcd.etcd.quorum import tolerance_while_replacing
 from replace_etcd.etcd.survivors import Survivors, pods_of_survivors
 from replace_etcd.kubernetes.edits.cordon import must_be_cordoned, must_be_unscheduled
 from replace_etcd.kubernetes.edits.headless_service import must_publish_all_pods
-from replace_etcd.kubernetes.edits.stateful_set import must_be_edited
+from replace_etcd.kubernetes.edits.stateful_set import must_be_edited, read_stateful_set
 from replace_etcd.kubernetes.fleet_stop import stop_reason
+from replace_etcd.kubernetes.placement.node_fit import obstacles_on
 from replace_etcd.kubernetes.placement.nodes import is_planned_node, node_is_ready
-from replace_etcd.kubernetes.pods.utility_pod import uses_data
+from replace_etcd.kubernetes.placement.storage import claim_problem, volume_problem
+from replace_etcd.kubernetes.pods.new_pod import lasting_finalizers, new_pod, try_admission
+from replace_etcd.kubernetes.pods.utility_pod import uses_data, utility_pod_name
 from replace_etcd.models.plan import Member
 from replace_etcd.models.target import ReplacementTarget
-from replace_etcd.preflight.recheck_new_pod import NewPodObjects, recheck_new_pod
 from replace_etcd.preflight.stateful_set.budget import must_keep_quorum
 from replace_etcd.runtime.gather import gather
 from replace_etcd.toolbox import Toolbox
@@ -236,3 +239,53 @@ def _changed_survivors(pods: list[Object], target: ReplacementTarget) -> list[st
         elif metadata.get("deletionTimestamp"):
             wrong.append(f"survivor {survivor.pod} is being deleted")
     return wrong
+
+
+@dataclass
+class NewPodObjects:
+    """The objects that the recheck has already read. `volume` is read only before the removal."""
+
+    claim: Object = field(default_factory=dict)
+    volume: Object | None = None
+    node: Object = field(default_factory=dict)
+    pods: list[Object] = field(default_factory=list)
+
+
+async def recheck_new_pod(
+    tools: Toolbox, target: ReplacementTarget, read: NewPodObjects, *, is_evicted: bool
+) -> None:
+    """Raise `PreconditionFailed` with every reason why the old pod would not terminate or the new pod would not start.
+
+    After the eviction, the new pod is Pending because of the cordon, and is checked instead of the template.
+
+    Nothing is checked if the member is already removed, because continuing is then always better than stopping. Nothing
+    is checked with `--new-volume` either, because the replacement is planned again on the next node.
+    """
+    if target.is_removed or target.volume_to_leave:
+        return
+    pods = {pod["metadata"]["name"]: pod for pod in read.pods}
+    pod = pods.pop(target.replica, None)
+    utility = pods.pop(utility_pod_name(target, tools.settings), None)
+    problems = [claim_problem(read.claim)] if read.claim else []
+    if not is_evicted:
+        survivors = [pods[survivor.pod] for survivor in target.survivors]
+        if pod is not None and (finalizers := lasting_finalizers(pod, survivors)):
+            problems.append(
+                f"pod {target.replica} would not terminate: it has the finalizer {', '.join(finalizers)}"
+            )
+    if is_evicted or not target.data_volume.follows_replica:  # the last moment before the removal
+        if name := (read.claim.get("spec") or {}).get("volumeName"):
+            problems.append(volume_problem(name, read.volume))
+        if pod is None or not is_evicted:
+            ending = [each for each in (pod, utility) if each]
+            pod = new_pod(await read_stateful_set(tools, target), target.replica)
+            if refused := (await try_admission(tools.cluster, pod, ending)).refused:
+                problems.append(f"the new pod is not admitted: {refused}")
+        if node_is_ready(read.node):
+            others = list(pods.values())
+            found = obstacles_on(read.node, pod, others=others, nodes=[read.node], volume=read.volume)
+            problems += [f"the new pod cannot be scheduled: {each.reason}" for each in found]
+    if any(problems):
+        raise PreconditionFailed("; ".join(filter(None, problems)))
+    if is_evicted and pod is not None and (gates := pod["spec"].get("schedulingGates")):
+        raise NotYet(f"the new pod still has the scheduling gate {', '.join(gate['name'] for gate in gates)}")

@@ -34,6 +34,7 @@ from replace_etcd.models.target import EtcdctlAccess, Survivor
 from replace_etcd.models.variants import EditPolicy, Joining, edit_policy_for, joining_for
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.files import NO_PROGRAM
+from replace_etcd.observation.surroundings import Surroundings
 from replace_etcd.observation.value import Observation, of_objects
 from replace_etcd.toolbox import Toolbox
 
@@ -63,6 +64,8 @@ class PreflightState:
     """The headless Service, if it must publish the addresses of pods that are not Ready during the replacement."""
     observed: Observation | None = None
     """Set by `adopt`, once the members were asked."""
+    around: Surroundings = field(default_factory=Surroundings)
+    """Observed once the failed replica is known."""
     diagnosis: EtcdDiagnosis | None = None
     members: list[Member] = field(default_factory=list)
     statuses: dict[str, MemberStatus] = field(default_factory=dict)
@@ -249,7 +252,8 @@ class PreflightState:
         return self.request.user_cluster
 
 
-PreflightCheck = Callable[[PreflightState], Awaitable[None]]
+PreflightCheck = Callable[[PreflightState], Awaitable[None] | None]
+"""A check only judges what was observed, unless it is a coroutine: then it makes a trial, or reads one more object."""
 
 
 def is_transient(state: PreflightState, error: ReplacementError) -> bool:
@@ -268,7 +272,8 @@ async def run_check(state: PreflightState, *parts: PreflightCheck, fatal: bool =
     for part in parts:
         name = part.__name__.strip("_").replace("_", " ")
         try:
-            await part(state)
+            if (trial := part(state)) is not None:
+                await trial
         except ReplacementError as error:
             if is_transient(state, error):
                 raise

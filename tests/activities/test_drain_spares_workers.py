@@ -6,9 +6,11 @@ import pytest
 
 from activities.node import NodeActivities
 from replace_etcd.cluster import Object
+from replace_etcd.kubernetes.edits.drain import pods_on
 from replace_etcd.models.plan import Findings, Verdict
 from replace_etcd.models.request import DrainMode, ReplacementRequest
 from replace_etcd.models.steps import DrainInput
+from replace_etcd.observation.surroundings import Surroundings
 from replace_etcd.preflight.pods.drain import check_drain
 from replace_etcd.preflight.state import PreflightState
 from replace_etcd.settings import Settings
@@ -49,6 +51,7 @@ async def test_other_worker_on_the_node_is_named_and_not_evicted(
     request = ReplacementRequest(user_cluster=scratch.namespace, drain=DrainMode.NODE, force_drain=True)
     state = PreflightState(tools, request, Findings(), node={"metadata": {"name": node}}, replica="failed")
     state.pods = {"failed": {"metadata": {"uid": "failed"}}}
+    state.around = Surroundings(on_node=await pods_on(tools, node))
     await check_drain(state)
     (check,) = state.findings.checks
     assert (check.verdict, check.evidence) == (

@@ -226,7 +226,7 @@ OTHERS = [
     Row("preflight.stateful_set.new_member._probes", "probes of new pods", impatient_probe),
     Row("preflight.stateful_set.new_member._name_all_pods", "names of new pods", service_names_ready_pods),
     Row(
-        "preflight.stateful_set.field_managers._remove_ownership",
+        "preflight.stateful_set.controllers._remove_ownership",
         "no other manager",
         controller_applies_the_strategy,
     ),
@@ -241,7 +241,7 @@ OTHERS = [
         editor="/- --no-such-option/d",
     ),
     Row(
-        "kubernetes.pods.missing_pod.way_to_create",
+        "diagnosis.remedies.way_to_create",
         "every replica has a pod",
         pod_is_not_admitted,
         repair=admit_pods,

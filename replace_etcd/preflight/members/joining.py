@@ -42,7 +42,7 @@ def check_member_names(state: PreflightState) -> None:
             state.findings.warn("member names", evidence, remedy)
 
 
-async def check_joining(state: PreflightState) -> None:
+def check_joining(state: PreflightState) -> None:
     """Check the names, the peer URLs, and the options and the version with which the new member starts."""
     check_member_names(state)
     if problems := [

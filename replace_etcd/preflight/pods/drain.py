@@ -6,15 +6,14 @@ A dry run of an eviction returns the real answer under the current PodDisruption
 import asyncio
 from functools import partial
 
-from replace_etcd.cluster import POD, Eviction, Object
-from replace_etcd.errors import Forbidden
+from replace_etcd.cluster import Eviction
 from replace_etcd.kubernetes.edits.disruption_budget import controller_of
-from replace_etcd.kubernetes.edits.drain import WORKER, drain_verdicts, pods_on
+from replace_etcd.kubernetes.edits.drain import WORKER, drain_verdicts
 from replace_etcd.kubernetes.edits.eviction import evict_until_decided
-from replace_etcd.kubernetes.shapes.hosted_etcd import is_etcd_pod
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.plan import REPLICA_RECOMMENDED, DrainedPod
 from replace_etcd.models.request import PdbMode
+from replace_etcd.observation.value import Unread
 from replace_etcd.preflight.state import PreflightState
 from replace_etcd.runtime.gather import gather
 
@@ -56,20 +55,18 @@ async def check_eviction(state: PreflightState) -> None:
         state.findings.ok(name, f"the PDB blocks the eviction, and is deleted first: {eviction.reason}")
 
 
-async def check_neighbours(state: PreflightState) -> None:
+def check_neighbours(state: PreflightState) -> None:
     """Report the etcd pods of other user clusters on the node, since a failed node breaks a member of each cluster."""
-    node, name = state.node["metadata"]["name"], "other user clusters"
-    try:
-        pods = await pods_on(state.tools, node)
-    except Forbidden:
+    node, name, neighbours = state.node["metadata"]["name"], "other user clusters", state.around.neighbours
+    if isinstance(state.around.on_node, Unread):
         state.findings.warn(name, f"this worker may not list the pods on {node}", REPLICA_ONLY)
         return
     others = [
-        pod["metadata"]
-        for pod in pods
-        if pod["metadata"]["namespace"] != state.namespace and _is_etcd(state, pod)
+        pod["metadata"] for pods in neighbours.values() for pod in pods if pod["spec"].get("nodeName") == node
     ]
-    not_ready = await gather(*(_not_ready(state, metadata["namespace"]) for metadata in others))
+    not_ready = [
+        [pod["metadata"]["name"] for pod in neighbours[m["namespace"]] if not is_ready(pod)] for m in others
+    ]
     listed = [
         f"{m['namespace']}/{m['name']}" + (f" (not Ready: {', '.join(bad)})" if bad else "")
         for m, bad in zip(others, not_ready, strict=True)
@@ -86,25 +83,18 @@ async def check_neighbours(state: PreflightState) -> None:
         state.findings.warn(name, evidence, way_out)
 
 
-async def _not_ready(state: PreflightState, namespace: str) -> list[str]:
-    """Return the etcd pods of another user cluster that are not Ready, on any node."""
-    pods = await state.tools.cluster.find(POD, namespace)
-    return [pod["metadata"]["name"] for pod in pods if _is_etcd(state, pod) and not is_ready(pod)]
-
-
-def _is_etcd(state: PreflightState, pod: Object) -> bool:
-    return is_etcd_pod(pod, state.tools.settings.stateful_set)
-
-
 async def check_drain(state: PreflightState) -> None:
     """Check which pods the drain would evict, with a dry run of each eviction."""
     if not state.drains_node or state.is_removed:
         return
-    request = state.request
+    request, on_node = state.request, state.around.on_node
+    if isinstance(on_node, Unread):
+        state.findings.refuse("drain", f"could not be checked: {on_node.why}", REPLICA_ONLY)
+        return
     left_over = {state.stray_utility_uid} if state.stray_utility_uid else set()  # deleted before the drain
     state.drained, forbidden = await drain_verdicts(
         state.tools,
-        await pods_on(state.tools, state.node["metadata"]["name"]),
+        on_node,
         delete_emptydir_data=request.delete_emptydir_data,
         force=request.force_drain,
         skip={state.pods[state.replica]["metadata"]["uid"], *left_over},

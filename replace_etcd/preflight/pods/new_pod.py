@@ -1,12 +1,10 @@
 """Preflight: checks that the old pod will terminate, and that the new pod will be created, scheduled and started."""
 
-from contextlib import suppress
 from functools import partial
 
-from replace_etcd.cluster import CONFIG_MAP, NODE, POD, SECRET, Object
+from replace_etcd.cluster import CONFIG_MAP, POD, SECRET, Object
 from replace_etcd.errors import Forbidden, NotYet, ReplacementError
 from replace_etcd.kubernetes import kubectl_commands
-from replace_etcd.kubernetes.edits.drain import pods_on
 from replace_etcd.kubernetes.edits.stateful_set import has_other_revision
 from replace_etcd.kubernetes.kubectl_commands import kubectl, patch
 from replace_etcd.kubernetes.ordinals import ordinal_of
@@ -29,6 +27,7 @@ from replace_etcd.kubernetes.shapes.certificate_volumes import secrets_of
 from replace_etcd.kubernetes.shapes.flag_in_config_map import copy_name
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.way_out import WayOut
+from replace_etcd.observation.value import Unread
 from replace_etcd.preflight.pods.image_trial import check_images
 from replace_etcd.preflight.pods.placement import other_fitting_nodes
 from replace_etcd.preflight.state import PreflightState, refuse_unless_removed, report_check_error
@@ -50,11 +49,11 @@ async def check_new_pod(state: PreflightState) -> None:
         pod, _ = await gather(as_admitted(state.tools.cluster, planned), _check_admission(state, planned))
         _check_scheduler(state, planned)
         if state.node_ready:
-            await _check_scheduling(state, pod)
+            _check_scheduling(state, pod)
         unread = await _check_references(state, planned)
         if (state.claim or state.pod_volume) and not state.is_removed:
             # With a new volume the scheduler chooses the node, so the first candidate represents all of them.
-            node = (await other_fitting_nodes(state))[0] if state.volume_to_leave else state.node
+            node = other_fitting_nodes(state)[0] if state.volume_to_leave else state.node
             await check_images(state, planned, pod, node, unread)
     except ReplacementError as error:
         report_check_error(state, "new pod", error)
@@ -203,11 +202,10 @@ def _check_scheduler(state: PreflightState, pod: Object) -> None:
         refuse_unless_removed(state, name, f"the pod template has {'; '.join(problems.values())}", way_out)
 
 
-async def _check_scheduling(state: PreflightState, pod: Object) -> None:
-    name, cluster, node = "scheduling of the new pod", state.tools.cluster, state.node["metadata"]["name"]
-    nodes, known = await gather(cluster.find(NODE), cluster.find(POD, state.namespace))
-    with suppress(Forbidden):  # `check_neighbours` warns about this missing permission
-        known = [*known, *await pods_on(state.tools, node)]
+def _check_scheduling(state: PreflightState, pod: Object) -> None:
+    name, node = "scheduling of the new pod", state.node["metadata"]["name"]
+    nodes, on_node = state.around.nodes, state.around.on_node  # `check_neighbours` warns if they are unread
+    known = [*state.around.pods, *([] if isinstance(on_node, Unread) else on_node)]
     leaving = {state.pods[state.replica]["metadata"]["uid"], state.stray_utility_uid}
     leaving |= {row.uid for row in state.drained if row.evict}
     others = [each for uid, each in {p["metadata"]["uid"]: p for p in known}.items() if uid not in leaving]

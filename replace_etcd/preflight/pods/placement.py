@@ -7,12 +7,12 @@ deleted, unless the utility Pod keeps the volume on its node.
 
 from datetime import UTC, datetime
 
-from replace_etcd.cluster import LEASE, NODE, POD, VOLUME, Object
+from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.edits.cordon import cordon_holders
 from replace_etcd.kubernetes.edits.stateful_set import has_other_revision
 from replace_etcd.kubernetes.kubectl_commands import kubectl
 from replace_etcd.kubernetes.placement.node_fit import obstacles_in_cluster, obstacles_on
-from replace_etcd.kubernetes.placement.nodes import NODE_LEASES, is_deleted, lease_renewed_at, node_is_ready
+from replace_etcd.kubernetes.placement.nodes import is_deleted, lease_renewed_at, node_is_ready
 from replace_etcd.kubernetes.placement.scheduling import (
     excluded_domains,
     obstacles,
@@ -23,12 +23,11 @@ from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.state import PreflightState
 from replace_etcd.preflight.storage.new_volume import check_new_volume
-from replace_etcd.runtime.gather import gather
 
 NODES_SHOWN = 5
 
 
-async def check_readiness(state: PreflightState) -> None:
+def check_readiness(state: PreflightState) -> None:
     """Report whether the node is Ready, its taints, and when its kubelet last renewed the Lease."""
     node = state.node
     name = node["metadata"]["name"]
@@ -43,7 +42,7 @@ async def check_readiness(state: PreflightState) -> None:
     conditions = node.get("status", {}).get("conditions") or []
     ready: Object = next((c for c in conditions if c["type"] == "Ready"), {})
     state.node_ready = node_is_ready(node)
-    lease = await state.tools.cluster.get(LEASE, name, NODE_LEASES)
+    lease = state.around.lease
     taints = ", ".join(f"{t['key']}:{t['effect']}" for t in node["spec"].get("taints") or [])
     since = ready.get("lastTransitionTime", "an unknown time")
     evidence = (
@@ -72,12 +71,9 @@ def describe_lease(lease: Object | None) -> str:
 
 async def look_elsewhere(state: PreflightState) -> None:
     """Check which other nodes the new pod could start on after the eviction."""
-    cluster = state.tools.cluster
     pod, own = _next_pod(state), state.node["metadata"]["name"]
-    volume_name = state.claim.get("spec", {}).get("volumeName")
-    nodes, pods = await gather(cluster.find(NODE), cluster.find(POD, state.namespace))
-    volume = await cluster.get(VOLUME, volume_name) if volume_name else None
-    others = _others(state, pods)
+    nodes, others = state.around.nodes, _others(state)
+    volume = state.around.volumes.get(state.claim.get("spec", {}).get("volumeName"))
     elsewhere = [node for node in nodes if node["metadata"]["name"] != own]
     state.volume_can_move = volume is None or any(volume_fits(volume, node) for node in elsewhere)
     repelling = excluded_domains(pod, others, nodes)
@@ -86,14 +82,12 @@ async def look_elsewhere(state: PreflightState) -> None:
     }
     _report(state, obstacles_by_node, soft=soft_anti_affinity(pod))
     if volume is not None and not state.volume_can_move and not state.node_ready:
-        await check_new_volume(state, await other_fitting_nodes(state))
+        await check_new_volume(state, other_fitting_nodes(state))
 
 
-async def other_fitting_nodes(state: PreflightState) -> list[Object]:
+def other_fitting_nodes(state: PreflightState) -> list[Object]:
     """Return the other nodes on which the new pod fits, including nodes that another replacement has cordoned."""
-    cluster, pod = state.tools.cluster, _next_pod(state)
-    nodes, pods = await gather(cluster.find(NODE), cluster.find(POD, state.namespace))
-    others = _others(state, pods)
+    pod, nodes, others = _next_pod(state), state.around.nodes, _others(state)
     candidates = (
         node
         for node in nodes
@@ -115,8 +109,8 @@ def _next_pod(state: PreflightState) -> Object:
     return new_pod(state.stateful_set, state.replica) if has_other_revision(pod, state.stateful_set) else pod
 
 
-def _others(state: PreflightState, pods: list[Object]) -> list[Object]:
-    return [other for other in pods if other["metadata"]["name"] != state.replica]
+def _others(state: PreflightState) -> list[Object]:
+    return [other for other in state.around.pods if other["metadata"]["name"] != state.replica]
 
 
 def _report(state: PreflightState, obstacles_by_node: dict[str, list[str]], *, soft: bool) -> None:

@@ -1,18 +1,26 @@
-"""Preflight: decides who adds the new member, and refuses an etcd whose members an operator replaces.
+"""Preflight: finds who else replaces members or manages the StatefulSet, and decides who adds the new member.
 
-Two parties must never change the membership at the same time. This check selects the variant of the replacement
+Two parties must never change the membership at the same time. The first check selects the variant of the replacement
 (`replace_etcd.models.variants`).
 """
 
-from replace_etcd.cluster import USER_CLUSTER, Object
+from datetime import UTC, datetime, timedelta
+
+from replace_etcd.cluster import FIELD_MANAGER, USER_CLUSTER, Object
+from replace_etcd.kubernetes import kubectl_commands
+from replace_etcd.kubernetes.edits.field_owners import FieldOwner, is_run_by_people, owners
+from replace_etcd.kubernetes.edits.patches import replaced
 from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
 from replace_etcd.kubernetes.shapes.known_shapes import recognise
 from replace_etcd.models.discovery import JoinMethod
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.state import PreflightState
 
 NAME = "who replaces members"
 OWNER = "owner of the StatefulSet"
 ADDS = "replace-etcd, which also adds the new one"
+MANAGER = "no other manager"
+SOON = timedelta(minutes=1)
 
 
 def refuse_if_others_replace(state: PreflightState, stateful_set: Object) -> bool:
@@ -61,3 +69,50 @@ def warn_of_unknown_owners(state: PreflightState) -> None:
             " edits of the StatefulSet, restarts pods, or changes etcd's members"
         )
         state.findings.warn(OWNER, evidence, "pause that controller until the replacement has ended")
+
+
+def check_managers(state: PreflightState) -> None:
+    """Refuse if a controller applies the flag or the update strategy, because it would overwrite the edit.
+
+    A tool that people run by hand causes only a warning.
+    """
+    if not state.edit_policy.allows_edits:
+        state.findings.ok(MANAGER, "its controller would undo an edit, so nothing is edited")
+        return
+    found = owners(state.stateful_set, state.joining.edited_fields(state.flag))
+    others = [owner for owner in found if owner.manager != FIELD_MANAGER]
+    applying = [owner for owner in others if owner.applies]
+    controllers = [owner for owner in applying if not is_run_by_people(owner)]
+    if controllers:
+        state.findings.refuse(MANAGER, _listed(controllers), _remove_ownership(state))
+    elif applying:
+        tools = " and ".join(sorted({owner.manager for owner in applying}))
+        way_out = f"do not run {tools} for this StatefulSet until the end: it would overwrite the edit"
+        state.findings.warn(MANAGER, _listed(applying), way_out)
+    elif recent := _recent(state, others):
+        way_out = "if that is a controller, pause it: it could revert the edit, and the run would roll back"
+        state.findings.warn(MANAGER, f"just edited by {', '.join(recent)}", way_out)
+    else:
+        state.findings.ok(MANAGER, "nobody applies the flag or updateStrategy")
+
+
+def _remove_ownership(state: PreflightState) -> WayOut:
+    change = [replaced("/metadata/managedFields", [{}])]
+    return WayOut(
+        sentence="pause it, then remove its ownership",
+        commands=[kubectl_commands.patch(state.namespace, "statefulset", state.stateful_set_name, change)],
+    )
+
+
+def _listed(applying: list[FieldOwner]) -> str:
+    return "; ".join(f"{owner.manager} applies {', '.join(owner.fields)}" for owner in applying)
+
+
+def _recent(state: PreflightState, others: list[FieldOwner]) -> list[str]:
+    """Return the field managers that edited the fields within the last minute, other than by creating the object."""
+    made = state.stateful_set["metadata"].get("creationTimestamp", "")
+    return [
+        f"{owner.manager} at {owner.time:%H:%M:%S}"
+        for owner in others
+        if owner.time and owner.time > datetime.fromisoformat(made) and datetime.now(UTC) - owner.time < SOON
+    ]

@@ -7,12 +7,6 @@ from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.edits.headless_service import is_ours_to_restore, publishes_all_pods
 from replace_etcd.kubernetes.shapes.hosted_etcd import is_of_runbook
 from replace_etcd.kubernetes.shapes.pod_template import container_index, is_ready, option
-from replace_etcd.kubernetes.shapes.probes import (
-    describe_probe,
-    fatal_probe,
-    needs_sync,
-    probe_deadline_seconds,
-)
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.state import PreflightState, run_check
@@ -20,6 +14,8 @@ from replace_etcd.preflight.state import PreflightState, run_check
 DNS_SECONDS = 2
 START_SECONDS = 30
 SLOWEST_BYTES_PER_SECOND = 20 * 2**20
+WHEN_IN_SYNC = ("/health", "/readyz")
+LOCAL = "serializable=true"
 
 
 async def check_new_member(state: PreflightState) -> None:
@@ -114,7 +110,7 @@ def service_of(pod: str, peer_urls: list[str]) -> str | None:
     return None
 
 
-async def _probes(state: PreflightState) -> None:
+def _probes(state: PreflightState) -> None:
     """Refuse if a probe would restart the new member while it receives its snapshot, which restarts the transfer.
 
     For the runbook's etcd (kubeception) this is only a warning, as in earlier releases.
@@ -138,3 +134,37 @@ async def _probes(state: PreflightState) -> None:
         state.findings.warn(name, evidence, way_out)
     else:
         state.findings.refuse(name, evidence, way_out)
+
+
+def fatal_probe(container: Object) -> str | None:
+    """Return the name of the probe that would restart a member that has not caught up yet; None if there is none.
+
+    The startup probe is checked first, because the liveness probe runs only after the startup probe has succeeded.
+    """
+    for name in ("startupProbe", "livenessProbe"):
+        if needs_sync(container.get(name)):
+            return name
+    return None
+
+
+def needs_sync(probe: Object | None) -> bool:
+    """Whether the probe succeeds only once the member has a leader and has caught up with the other members."""
+    if probe is None:
+        return False
+    path = str((probe.get("httpGet") or {}).get("path", ""))
+    words = " ".join((probe.get("exec") or {}).get("command") or [])
+    return (path.startswith(WHEN_IN_SYNC) and LOCAL not in path) or "endpoint health" in words
+
+
+def probe_deadline_seconds(probe: Object) -> int:
+    """Return for how many seconds after its start a container may fail the probe, using Kubernetes' defaults."""
+    period, failures = probe.get("periodSeconds", 10), probe.get("failureThreshold", 3)
+    return int(probe.get("initialDelaySeconds", 0) + period * failures)
+
+
+def describe_probe(container: Object, name: str) -> str:
+    """Describe a probe and its time limit, for a message."""
+    probe = container[name]
+    http = probe.get("httpGet")
+    asks = f"GET :{http['port']}{http.get('path', '/')}" if http else "etcdctl endpoint health"
+    return f"{name} ({asks}) restarts a member that is not in sync after {probe_deadline_seconds(probe)} s"

@@ -34,7 +34,7 @@ _START_VARIABLES = (
 )
 
 
-async def check_rollout(state: PreflightState) -> None:
+def check_rollout(state: PreflightState) -> None:
     """Refuse while a rollout can restart a survivor, or if nothing shows that etcd starts from the template."""
     behind = [name for name, pod in state.pods.items() if has_other_revision(pod, state.stateful_set)]
     if not behind:

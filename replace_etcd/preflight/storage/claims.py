@@ -5,7 +5,7 @@ member that is still listed rejoins under its old ID, without the votes and the 
 remedy removes the member first, and deletes the pod only if that succeeds. The next replacement resumes from there.
 """
 
-from replace_etcd.cluster import CLAIM, VOLUME, Object
+from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.kubectl_commands import delete_pod, kubectl, patch
 from replace_etcd.kubernetes.placement.scheduling import volume_fits
 from replace_etcd.kubernetes.placement.storage import claim_problem, claims_of, volume_problem
@@ -18,17 +18,17 @@ from replace_etcd.preflight.storage.new_volume import claim_being_left
 NAME = "volume of the new pod"
 
 
-async def check_claims(state: PreflightState) -> None:
+def check_claims(state: PreflightState) -> None:
     """Check that the new pod can mount its claims. This check runs last, because its remedy removes the member."""
     if state.claim or state.pod_volume:
-        await _check_other_claims(state)
+        _check_other_claims(state)
     if not state.claim:
         return
     metadata, bound = state.claim["metadata"], state.claim["spec"].get("volumeName")
     is_deleted = bool(metadata.get("deletionTimestamp"))
     if metadata["uid"] == claim_being_left(state) or (state.volume_to_leave and not is_deleted):
         return
-    volume = await state.tools.cluster.get(VOLUME, bound) if bound else None
+    volume = state.around.volumes.get(bound)
     of_volume = volume_problem(bound, volume) if bound else ""
     evidence = "; ".join(filter(None, [claim_problem(state.claim), of_volume]))
     if not evidence and volume is not None and state.node_ready and not volume_fits(volume, state.node):
@@ -78,13 +78,13 @@ def way_to_new_claim(state: PreflightState, same_volume: str = "") -> WayOut:
     return WayOut(sentence=sentence, commands=[" && ".join(steps)], afterwards="then start again")
 
 
-async def _check_other_claims(state: PreflightState) -> None:
+def _check_other_claims(state: PreflightState) -> None:
     templates = state.stateful_set["spec"].get("volumeClaimTemplates") or []
     created = {f"{each['metadata']['name']}-{state.replica}" for each in templates}
     for name in claims_of(new_pod(state.stateful_set, state.replica)):
         if state.claim and name == state.claim["metadata"]["name"]:
             continue
-        claim = await state.tools.cluster.get(CLAIM, name, state.namespace)
+        claim = state.around.claims.get(name)
         if claim is None and name not in created:
             refuse_unless_removed(state, NAME, f"claim {name} does not exist", "create the claim")
         elif claim is not None and (problem := claim_problem(claim)):

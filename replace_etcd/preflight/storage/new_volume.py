@@ -5,10 +5,9 @@ deleted claim from its template, and the new claim needs a volume on a node that
 before the member is removed, because removing it is useless if the new member cannot start.
 """
 
-from collections.abc import Collection
 from dataclasses import replace
 
-from replace_etcd.cluster import CLAIM, NODE, STORAGE_CLASS, VOLUME, Object
+from replace_etcd.cluster import CLAIM, STORAGE_CLASS, VOLUME, Object
 from replace_etcd.errors import Forbidden
 from replace_etcd.kubernetes.placement.binding import Binding, class_of, matching_volumes, predict_binding
 from replace_etcd.kubernetes.placement.nodes import is_deleted, node_is_ready
@@ -69,21 +68,6 @@ def _accept(state: PreflightState, binding: Binding, only_there: str, places: li
         state.findings.warn(NAME, f"{evidence}; {binding.doubt}", way_out)
     else:
         state.findings.ok(NAME, evidence)
-
-
-async def is_volume_lost(state: PreflightState, silent: Collection[str]) -> bool:
-    """Whether a resumed run has `--new-volume`, and no Ready node can use the volume of the only unresponsive pod."""
-    if not state.request.new_volume or state.record is None or len(silent) != 1:
-        return False
-    (pod,) = silent
-    nodes = [node for node in await state.tools.cluster.find(NODE) if node_is_ready(node)]
-    for name in claims_of(state.pods[pod]):
-        claim = await state.tools.cluster.get(CLAIM, name, state.namespace)
-        bound = claim["spec"].get("volumeName") if claim else None
-        volume = await state.tools.cluster.get(VOLUME, bound) if bound else None
-        if volume is not None and not any(volume_fits(volume, node) for node in nodes):
-            return True
-    return False
 
 
 def claim_being_left(state: PreflightState) -> str:
@@ -148,7 +132,7 @@ async def _earlier_demands(state: PreflightState, volumes: list[Object]) -> dict
     A replacement has precedence if it has removed its member, or began earlier.
     """
     tools, demands = state.tools, {}
-    ready = [node for node in await tools.cluster.find(NODE) if node_is_ready(node)]
+    ready = [node for node in state.around.nodes if node_is_ready(node)]
     own = await read_record(tools, state.namespace)
     for volume in volumes:
         user = volume["spec"].get("claimRef") or {}

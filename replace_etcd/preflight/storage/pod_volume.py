@@ -1,8 +1,6 @@
 """Preflight: the checks for data on a hostPath or in an emptyDir, which does not follow the replica to its next pod."""
 
 from replace_etcd.cluster import Object
-from replace_etcd.errors import Forbidden
-from replace_etcd.kubernetes.edits.drain import pods_on
 from replace_etcd.kubernetes.edits.node_pin import is_pinned, selected_hostname
 from replace_etcd.kubernetes.placement.scheduling import CORDON, HOSTNAME, labels_of, untolerated_taints
 from replace_etcd.kubernetes.pods.new_pod import new_pod
@@ -16,6 +14,7 @@ from replace_etcd.kubernetes.shapes.flag_in_config_map import is_in_config_map
 from replace_etcd.kubernetes.shapes.pod_template import NotFound, flag_text_in
 from replace_etcd.models.data_volume import EmptyDir, HostPath, PodVolume
 from replace_etcd.models.way_out import WayOut
+from replace_etcd.observation.value import Unread
 from replace_etcd.preflight.credentials.rights import GRANT, missing_rights, pod_volume_rights
 from replace_etcd.preflight.members.membership import command_for_people
 from replace_etcd.preflight.members.resume import original_flag
@@ -46,13 +45,13 @@ async def check_pod_volume(state: PreflightState) -> None:
         return
     _check_template(state, volume)
     if isinstance(volume, HostPath):
-        await _check_alone(state, volume)
+        _check_alone(state, volume)
     else:
         _check_flag_of_empty_dir(state, volume)
         _check_size_limit(state, volume)
 
 
-async def check_pod_volume_of_template(state: PreflightState) -> None:
+def check_pod_volume_of_template(state: PreflightState) -> None:
     """Run the checks that need only the pod template, for the commands that read no pod, node or member."""
     if (volume := state.pod_volume) is None:
         return
@@ -63,7 +62,7 @@ async def check_pod_volume_of_template(state: PreflightState) -> None:
         _check_flag_of_empty_dir(state, volume)
 
 
-async def check_pod_adds_itself(state: PreflightState) -> None:
+def check_pod_adds_itself(state: PreflightState) -> None:
     """Refuse if the failed pod, which runs until after the removal, may add a member before the pod is deleted.
 
     The deletion would destroy that member's data. This check runs last, because its remedy removes the member.
@@ -90,7 +89,7 @@ async def check_pod_adds_itself(state: PreflightState) -> None:
         state.findings.refuse(ADDS_ITSELF, evidence, way_out)
 
 
-async def check_failed_node(state: PreflightState) -> None:
+def check_failed_node(state: PreflightState) -> None:
     """Refuse if a listed member's data is on a failed node. This check runs late, because its remedy removes it."""
     volume, node = state.pod_volume, state.node["metadata"]["name"]
     if volume is None or state.node_ready or state.volume_can_move:
@@ -170,12 +169,10 @@ def _check_template(state: PreflightState, volume: PodVolume) -> None:
         )
 
 
-async def _check_alone(state: PreflightState, volume: HostPath) -> None:
+def _check_alone(state: PreflightState, volume: HostPath) -> None:
     """Refuse if another pod on the node, in any namespace, uses the directories that would be emptied."""
-    node = state.node["metadata"]["name"]
-    try:
-        pods = await pods_on(state.tools, node)
-    except Forbidden:
+    node, pods = state.node["metadata"]["name"], state.around.on_node
+    if isinstance(pods, Unread):
         evidence = f"the worker may not list the pods on {node}, of which another etcd could have its data in {volume}"
         state.findings.refuse(ALONE, evidence, "grant the worker list on pods cluster-wide")
         return

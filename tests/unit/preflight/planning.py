@@ -1,6 +1,6 @@
 """Builds the state of a preflight that has found the failed member, for the checks of the new pod."""
 
-from replace_etcd.cluster import POD, VOLUME, CommandResult
+from replace_etcd.cluster import LEASE, NODE, POD, VOLUME, CommandResult
 from replace_etcd.errors import Conflict, NotYet
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.shapes.pod_template import nothing_to_edit
@@ -8,6 +8,7 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Findings, Member, Resume, Verdict
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.target import Survivor
+from replace_etcd.observation.surroundings import Surroundings
 from replace_etcd.preflight.state import PreflightState
 from tests.support import stateful_sets
 from tests.support.scripted_etcd import NAMES, ScriptedEtcd, status_of
@@ -65,6 +66,9 @@ def planning(**container):
     state.node = {"metadata": {"name": "node-1"}, "spec": {}, "status": READY}
     state.claim = {"metadata": {"name": "disk-kube-etcd-1", "uid": "claim"}, "spec": {"volumeName": "pv"}}
     cluster.objects[VOLUME.plural, "pv"] = {"metadata": {"name": "pv"}, "spec": {}}
+    state.around = Surroundings(
+        pods=[*state.pods.values()], volumes={"pv": cluster.objects[VOLUME.plural, "pv"]}
+    )
     return state, cluster
 
 
@@ -92,3 +96,18 @@ def bitnami(cluster_state, **container):
     )
     env = [{"name": name, "value": value} for name, value in variables.items()]
     return planning(**{"command": None, "env": env, **container})
+
+
+async def look_around(state):
+    """Give the state the surroundings that its fake cluster has now."""
+    cluster, node = state.tools.cluster, state.node["metadata"]["name"]
+    pods, volume = await cluster.find(POD), await cluster.get(VOLUME, "pv")
+    state.around = Surroundings(
+        await cluster.find(NODE),
+        pods,
+        volumes={"pv": volume} if volume else {},
+        node_name=node,
+        lease=await cluster.get(LEASE, node),
+        on_node=pods,
+    )
+    return state

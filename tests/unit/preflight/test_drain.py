@@ -10,6 +10,7 @@ from replace_etcd.preflight.pods.drain import check_drain, check_eviction
 from replace_etcd.preflight.state import PreflightState
 from tests.support import stateful_sets
 from tests.support.scripted_etcd import ScriptedEtcd
+from tests.unit.preflight.planning import look_around
 
 UNDECIDED = Eviction(admitted=False, status=429, reason="is still being processed", undecided=True)
 NO_ROOM = Eviction(admitted=False, status=429, reason="needs 2 healthy pods and has 1 currently")
@@ -69,6 +70,6 @@ async def test_by_default_the_node_is_drained_only_for_kubeception(made: Object,
     state = PreflightState(cluster.tools(), ReplacementRequest(user_cluster="tenant"), Findings())
     state.stateful_set, state.replica, state.node = made, failed, {"metadata": {"name": "node-2"}}
     state.pods = {failed: cluster.objects[POD.plural, failed]}
-    await check_drain(state)
+    await check_drain(await look_around(state))
     assert [pod.name for pod in state.drained if pod.evict] == evicted
     assert not state.findings.refused

@@ -138,7 +138,7 @@ async def test_missing_pod_is_refused_with_the_reason_why_it_was_not_created(
     state.record = record(phase=Phase.HELD, furthest=Phase.REJOINING, new_member_id="b")
     await run_as_activity(state)
     (check,) = [check for check in state.findings.checks if check.verdict is REFUSE]
-    why = "could not create it at 2026-01-01T03:07:00Z: not tonight"
+    why = "failed error: not tonight"
     assert (why if may_list_events else "describe statefulset kube-etcd") in check.evidence
     assert check.way_out.startswith("fix the cause")
 

@@ -13,6 +13,7 @@ from replace_etcd.models.discovery import JoinMethod
 from replace_etcd.models.plan import Verdict
 from replace_etcd.preflight.members.joining import check_joining
 from replace_etcd.preflight.pods.new_pod import check_new_pod
+from replace_etcd.preflight.state import run_check
 from replace_etcd.preflight.stateful_set.controllers import refuse_if_others_replace
 from replace_etcd.preflight.stateful_set.image_scripts import check_image_scripts
 from replace_etcd.preflight.storage.claims import check_claims
@@ -34,8 +35,7 @@ from tests.unit.preflight.planning import (
 async def test_an_ordinary_replacement_creates_no_pod_and_has_no_warning():
     state, _ = planning()
     state.request = state.request.model_copy(update={"dry_run": False})
-    for check in (check_joining, check_image_scripts, check_new_pod, check_claims):
-        await check(state)
+    await run_check(state, check_joining, check_image_scripts, check_new_pod, check_claims)
     assert not_ok(state) == []
     assert len(state.findings.checks) == 7
 
@@ -176,12 +176,12 @@ async def test_remedy_for_a_claim_removes_the_member_before_it_deletes_anything(
         state.claim["status"] = {"phase": "Lost"}
     else:
         state.claim["metadata"]["deletionTimestamp"] = "noon"
-    await check_claims(state)
+    check_claims(state)
     (command,) = only(state, Verdict.REFUSE).commands
     steps = command.split(" && ")
     assert steps[0].endswith("member remove a1")
     assert steps[-1] == "kubectl -n tenant delete pod kube-etcd-1"
-    await check_claims(state)  # now an earlier check refuses
+    check_claims(state)  # now an earlier check refuses
     assert not_ok(state)[-1].commands == []
 
 
@@ -189,7 +189,7 @@ async def test_remedy_for_a_claim_removes_the_member_before_it_deletes_anything(
 async def test_duplicate_member_name_refuses_only_if_it_is_the_failed_members(name, verdict):
     state, _ = planning()
     state.members[2] = state.members[2].model_copy(update={"name": name})
-    await check_joining(state)
+    check_joining(state)
     assert f"the member list has the name {name} twice" in only(state, verdict).evidence
 
 
@@ -208,7 +208,7 @@ async def test_duplicate_member_name_refuses_only_if_it_is_the_failed_members(na
 async def test_template_with_which_etcd_cannot_join_is_refused(change, words):
     state, _ = planning()
     template_of(state)["containers"][0] |= change
-    await check_joining(state)
+    check_joining(state)
     assert words in only(state, Verdict.REFUSE).evidence
 
 

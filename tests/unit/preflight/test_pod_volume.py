@@ -5,7 +5,6 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from replace_etcd.errors import Forbidden
 from replace_etcd.kubernetes.pods.volume_contents import Files, VolumeContents
 from replace_etcd.kubernetes.shapes.data_directory import locate_data
 from replace_etcd.models.data_volume import EmptyDir, HostPath
@@ -13,6 +12,8 @@ from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Findings, Resume, Verdict
 from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.observation.surroundings import Surroundings
+from replace_etcd.observation.value import Unread
 from replace_etcd.preflight.state import PreflightState
 from replace_etcd.preflight.storage.pod_volume import (
     check_failed_node,
@@ -39,7 +40,7 @@ def state_on(source):
     state.stateful_set, state.flag = stateful_set_on(source), TARGET.flag
     state.node = {"metadata": {"name": "node-2", "labels": {"kubernetes.io/hostname": "node-2"}}}
     state.pod_volume, state.data_path = locate_data(pod, "etcd").volume, "."
-    state.survivors = TARGET.survivors
+    state.survivors, state.around = TARGET.survivors, Surroundings(on_node=[pod])
     state.statuses = {each.pod: status_of(each.member_id, 1, 1) for each in TARGET.survivors}
     return state
 
@@ -49,11 +50,11 @@ def template(state):
 
 
 def survivor_on_the_node(state):
-    state.tools.cluster.objects["pods", "etcd-0"] = pod_on(HOST_PATH, name="etcd-0")
+    state.around.on_node.append(pod_on(HOST_PATH, name="etcd-0"))
 
 
 def may_not_list(state):
-    state.tools.cluster.find = AsyncMock(side_effect=Forbidden(403, "Forbidden", "no"))
+    state.around = Surroundings(on_node=Unread("pods", "403"))
 
 
 def may_not_patch(state):
@@ -121,7 +122,7 @@ async def test_pod_leaves_a_failed_node_only_while_it_has_no_member(step, may_mo
     state = state_on(EMPTY_DIR)
     state.node_ready, state.resume = False, step and Resume(step=step, why="a test")
     await check_pod_volume(state)
-    await check_failed_node(state)
+    check_failed_node(state)
     assert (state.volume_can_move, state.findings.refused) == (may_move, not may_move)
 
 
@@ -173,7 +174,7 @@ async def test_failed_pod_that_may_add_itself_is_refused(joins_by_itself, in_tem
     state.flag = TARGET.flag.model_copy(update={"original": flag + in_template})
     state.pods["etcd-1"]["spec"]["containers"][0]["command"][1] = flag + in_pod
     state.findings.refuse("another check", "fails", "mend it")
-    await check_pod_adds_itself(state)
+    check_pod_adds_itself(state)
     # The command that removes the member is printed only if no other check refuses.
     found = [(check.verdict, check.commands) for check in state.findings.checks[1:]]
     assert found == [(Verdict.REFUSE, [])] * is_refused

@@ -13,7 +13,7 @@ from replace_etcd.models.plan import Check, Findings, Resume, Verdict
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.target import Survivor
 from replace_etcd.preflight.state import PreflightState
-from replace_etcd.preflight.stateful_set.field_managers import check_managers
+from replace_etcd.preflight.stateful_set.controllers import check_managers
 from replace_etcd.preflight.stateful_set.rollout import check_rollout
 from tests.support.records import record
 from tests.support.script import TARGET
@@ -71,7 +71,7 @@ UPGRADE = pod_template(*ARGS, image="etcd:3.6")
 
 
 async def judged(state: PreflightState) -> Check:
-    await check_rollout(state)
+    check_rollout(state)
     (check,) = state.findings.checks
     return check
 
@@ -176,9 +176,9 @@ async def test_after_the_removal_no_rollout_of_a_controller_is_waited_for() -> N
     """The rollout may itself be waiting for the pod without a member. Before the removal, the run is refused."""
     state = state_of(pod_template(*ARGS, image="etcd:3.6"), {"type": "RollingUpdate"})
     state.is_reconciled = True
-    await check_rollout(state)
+    check_rollout(state)
     state.resume = Resume(step=Phase.CLEANING, why="")
-    await check_rollout(state)
+    check_rollout(state)
     assert [check.verdict for check in state.findings.checks] == [Verdict.REFUSE, Verdict.WARN]
 
 

@@ -1,33 +1,29 @@
-"""Versions on which a replacement could not be finished are refused, and others are not mentioned."""
+"""Versions on which a replacement could not be finished are refused, and others are accepted."""
 
-from types import SimpleNamespace
-from typing import Any, cast
+from unittest.mock import AsyncMock
 
 import pytest
 
-from replace_etcd.models.plan import Findings
+from replace_etcd.cluster import USER_CLUSTER
+from replace_etcd.models.plan import Findings, Verdict
+from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.preflight.objects import check_admin_cluster
 from replace_etcd.preflight.state import PreflightState
-from replace_etcd.preflight.stateful_set.versions import check_versions
-from replace_etcd.settings import Settings
+from tests.support.scripted_etcd import ScriptedEtcd
 
 
-async def refused(kubernetes: str, owner: dict[str, Any] | None) -> list[str]:
-    async def version() -> str:
-        return kubernetes
-
-    async def get(_: object, name: str, namespace: str) -> dict[str, Any] | None:
-        assert (name, namespace) == ("user-cluster-1", "user-cluster-1-gke-onprem-mgmt")
-        return owner
-
-    tools = SimpleNamespace(cluster=SimpleNamespace(version=version, get=get), settings=Settings())
-    state = SimpleNamespace(tools=tools, findings=Findings(), user_cluster="user-cluster-1")
-    await check_versions(cast(PreflightState, state))
-    return [check.evidence for check in state.findings.checks]
+async def refused(kubernetes, owner):
+    cluster = ScriptedEtcd()
+    cluster.version = AsyncMock(return_value=kubernetes)
+    cluster.objects[USER_CLUSTER.plural, "user-cluster-1"] = owner and {"metadata": {}, **owner}
+    state = PreflightState(cluster.tools(), ReplacementRequest(user_cluster="user-cluster-1"), Findings())
+    await check_admin_cluster(state)
+    return [check.evidence for check in state.findings.checks if check.verdict is Verdict.REFUSE]
 
 
 @pytest.mark.parametrize("kubernetes", ["v1.22.0", "v1.27.4-gke.1600", "v2.0.0", "unknown"])
 @pytest.mark.parametrize("release", ["1.31.200-gke.58", "1.16.0", None])
-async def test_supported_and_unknown_versions_add_no_check(kubernetes: str, release: str | None) -> None:
+async def test_supported_and_unknown_versions_are_accepted(kubernetes: str, release: str | None) -> None:
     assert await refused(kubernetes, {"spec": {"gkeOnPremVersion": release}}) == []
 
 

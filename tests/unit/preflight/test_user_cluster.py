@@ -3,7 +3,7 @@
 import pytest
 
 from replace_etcd.cluster import Object
-from replace_etcd.kubernetes.shapes.user_cluster import unclear_conditions, work_under_way
+from replace_etcd.preflight.user_cluster import unclear_conditions, work_under_way
 
 
 def owner(*conditions: Object, generation: int = 1, observed: int | None = None, **metadata: str) -> Object:
