@@ -17,8 +17,8 @@ from temporalio.service import RPCError
 from temporalio.worker import Interceptor, PollerBehaviorAutoscaling, UnsandboxedWorkflowRunner, Worker
 
 from activities.audit_log import AuditActivities
-from activities.data_directory import DataDirectoryActivities
-from activities.dead_node import DeadNodeActivities
+from activities.data_directory import DataDirectoryActivities, OldDataActivities
+from activities.dead_node import DeadNodeActivities, VolumeClaimActivities
 from activities.discovery import DiscoveryActivities
 from activities.doctor import DoctorActivities
 from activities.etcd_health import SurveyActivities
@@ -26,29 +26,22 @@ from activities.etcd_members import EtcdMemberActivities
 from activities.janitor import JanitorActivities
 from activities.node import NodeActivities
 from activities.notifications import NotificationActivities
-from activities.old_data import OldDataActivities
 from activities.pod_disruption_budget import PodDisruptionBudgetActivities
 from activities.preflight import PreflightActivities
-from activities.recovery_data import RecoveryDataActivities
+from activities.record import RecordActivities, RecoveryRecordActivities
+from activities.recovery_data import RecoveryDataActivities, RecoverySourceActivities
 from activities.recovery_departed import RecoveryDepartedActivities
 from activities.recovery_learners import RecoveryLearnerActivities
 from activities.recovery_plan import RecoveryPlanActivities
-from activities.recovery_pods import RecoveryPodActivities
-from activities.recovery_record import RecoveryRecordActivities
-from activities.recovery_source import RecoverySourceActivities
 from activities.recovery_verification import RecoveryVerificationActivities
 from activities.recovery_workloads import RecoveryWorkloadActivities
-from activities.replacement_record import RecordActivities
-from activities.replacement_runs import ReplacementRunActivities
 from activities.replica_pod import ReplicaPodActivities
 from activities.restart import RestartActivities
-from activities.runs import RunActivities
+from activities.runs import ReplacementRunActivities, RunActivities
 from activities.snapshot import SnapshotActivities
-from activities.stateful_set import StatefulSetActivities
-from activities.template_guard import GuardActivities
+from activities.stateful_set import GuardActivities, StatefulSetActivities
 from activities.utility_pod import UtilityPodActivities
 from activities.verification import VerificationActivities
-from activities.volume_claim import VolumeClaimActivities
 from replace_etcd.audit.keeper import AuditKeeper
 from replace_etcd.audit.receivers import Receivers
 from replace_etcd.cluster import AdminCluster
@@ -66,14 +59,12 @@ from replace_etcd.step import options_of
 from replace_etcd.temporal import replacements, service
 from replace_etcd.temporal.task_queues import waits_of
 from replace_etcd.toolbox import TemporalIdentity, Toolbox
-from workflows.deliver_audit import DeliverAudit
-from workflows.discover import DiscoverEtcd
-from workflows.doctor import DiagnoseWorker
+from workflows.engine.delivery import DeliverAudit
+from workflows.inspections import DiagnoseWorker, DiscoverEtcd, SurveyEtcd
 from workflows.recover_etcd import RecoverEtcd
 from workflows.replace_etcd_replica import ReplaceEtcdReplica
 from workflows.replace_failed_replicas import ReplaceFailedReplicas
 from workflows.restore_interrupted import RestoreInterruptedReplacement
-from workflows.survey_etcd import SurveyEtcd
 
 STEPS = (
     PreflightActivities,
@@ -95,7 +86,6 @@ STEPS = (
     RunActivities,
     RecoveryPlanActivities,
     RecoveryRecordActivities,
-    RecoveryPodActivities,
     RecoverySourceActivities,
     RecoveryDataActivities,
     RecoveryWorkloadActivities,

@@ -4,4 +4,21 @@ Every step that changes the cluster observes, acts if needed, and observes again
 are also fenced (replace_etcd/record/fence.py), so that a stale attempt changes nothing.
 """
 
-import replace_etcd  # noqa: F401 - makes the names of earlier releases importable
+from replace_etcd.etcd.survivors import Survivors
+from replace_etcd.recovery import for_recovery
+from replace_etcd.toolbox import Toolbox
+
+
+class Activities:
+    """A group of steps, with the tools that `worker.py` passes to each group."""
+
+    def __init__(self, tools: Toolbox) -> None:
+        self._tools = tools
+        self._survivors = Survivors(tools)
+
+
+class RecoveryActivities(Activities):
+    """A group of steps of a recovery, which has a record of its own."""
+
+    def __init__(self, tools: Toolbox) -> None:
+        super().__init__(for_recovery(tools))

@@ -3,17 +3,14 @@
 If the database is unavailable, the step is retried, and the workflow keeps the undelivered events.
 """
 
+from activities import Activities
 from replace_etcd.models.audit import AuditEvent, EventKind
 from replace_etcd.models.steps import AuditInput, StepResult
 from replace_etcd.step import step
-from replace_etcd.toolbox import Toolbox
 
 
-class AuditActivities:
+class AuditActivities(Activities):
     """Steps that write to the audit database."""
-
-    def __init__(self, tools: Toolbox) -> None:
-        self._tools = tools
 
     @step(attempt=10, total=20, waits=True)
     async def append_audit_events(self, input: AuditInput) -> StepResult:

@@ -4,27 +4,44 @@ This step checks the preconditions that only the API server and the survivors kn
 remaining preconditions inside the utility Pod (`replace_etcd/kubernetes/pods/wipe.py`).
 """
 
-from replace_etcd.cluster import POD
-from replace_etcd.errors import CommandFailed, PreconditionFailed, UtilityPodGone, VolumeTaken
+from temporalio import activity
+
+from activities import Activities
+from replace_etcd.cluster import POD, CommandResult, Object
+from replace_etcd.errors import (
+    CommandFailed,
+    NotStarted,
+    OutcomeUnknown,
+    PreconditionFailed,
+    ReplacementError,
+    UtilityPodGone,
+    VolumeTaken,
+)
 from replace_etcd.etcd.removal import is_listed, must_leave_no_member
-from replace_etcd.etcd.survivors import Survivors, output_of
+from replace_etcd.etcd.survivors import output_of
 from replace_etcd.kubernetes.edits.cordon import keep_cordoned
 from replace_etcd.kubernetes.edits.drain import pods_on
+from replace_etcd.kubernetes.pods import trial_pod
 from replace_etcd.kubernetes.pods.utility_pod import CONTAINER, data_directory, log_directory, uses_data
 from replace_etcd.kubernetes.pods.wipe import (
+    DELETE_OLD_DATA,
+    NOT_FOUND,
     OLD_DATA,
     REFUSALS,
     Mode,
+    old_data_directory,
     old_data_on_volume,
     why_not_wiped,
     wipe_command,
 )
+from replace_etcd.kubernetes.shapes.data_directory import data_directory_in_container
+from replace_etcd.kubernetes.shapes.pod_template import NotFound
 from replace_etcd.models.data_volume import HostPath
-from replace_etcd.models.steps import StepResult, UtilityPodInput
+from replace_etcd.models.steps import LeftInPlace, StepInput, StepResult, UtilityPodInput
+from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.record.fence import fenced
 from replace_etcd.record.template_guard import guarded_edit
-from replace_etcd.step import step
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.step import MONTH, step
 
 WIPE_SECONDS = 300.0
 # Prints the start of the first write-ahead log, which has the member id. $@: the data directory and the WAL directory.
@@ -33,6 +50,8 @@ log=$(find "$@" -name '*.wal' ! -path '*/.replaced-*' ! -path '*/{OLD_DATA}*' | 
 if [ -n "$log" ]; then head -c 4096 "$log"; fi
 """
 READ_SECONDS = 30.0
+ATTEMPTS = 5
+DELETE_SECONDS = 60.0
 
 
 def _summary(input: UtilityPodInput) -> str:
@@ -40,12 +59,8 @@ def _summary(input: UtilityPodInput) -> str:
     return f"move the old data aside on {claim}" if input.target.keeps_old_data else f"empty {claim}"
 
 
-class DataDirectoryActivities:
+class DataDirectoryActivities(Activities):
     """The step that wipes the data directory."""
-
-    def __init__(self, tools: Toolbox) -> None:
-        self._tools = tools
-        self._survivors = Survivors(tools)
 
     @step(_summary, attempt=400, total=1800)
     async def clean_data_directory(self, input: UtilityPodInput) -> StepResult:
@@ -148,3 +163,74 @@ def belongs_to_member(log: bytes, member_id: str) -> bool:
         encoded.append(number & 0x7F | 0x80)
         number >>= 7
     return bytes([*encoded, number, 0x10]) in log
+
+
+class OldDataActivities(Activities):
+    """Deletes the old data at the end of a replacement. The wipe keeps that data if the failure's cause is unknown."""
+
+    @step("delete the old data on {target.claim}", attempt=240, total=MONTH, waits=True)
+    async def delete_old_data(self, input: StepInput) -> LeftInPlace:
+        """Delete the directory with the old data.
+
+        Idempotent: the directory is named after the removed member's id, so nothing else uses that name, and a missing
+        directory counts as deleted.
+
+        The replacement has succeeded by now. So a failure is reported as a leftover, and does not put the run on hold.
+        """
+        target = input.target
+        if activity.info().attempt > ATTEMPTS:
+            return _leftover(target, f"{ATTEMPTS} attempts to delete it did not finish")
+        async with fenced(self._tools, input, changes=False) as attempt:
+            await attempt.check_before_change()
+            attempt.settled()
+            try:
+                answer = await self._delete(target)
+            except ReplacementError as error:
+                return _leftover(target, str(error))
+        if answer.exit_code == NOT_FOUND:
+            return LeftInPlace(note=f"there is no {old_data_on_volume(target)}")
+        if answer.exit_code != 0:
+            return _leftover(target, why_not_wiped(answer))
+        return LeftInPlace(note=f"{old_data_on_volume(target)} is deleted")
+
+    async def _delete(self, target: ReplacementTarget) -> CommandResult:
+        """Delete the data from the new member's container or, if that fails, from a second Pod on the same node."""
+        cluster, settings = self._tools.cluster, self._tools.settings
+        pod = await cluster.get(POD, target.replica, target.user_cluster)
+        if pod is None or not pod["spec"].get("nodeName"):
+            raise NotStarted(f"pod {target.replica} is not on a node")
+        answer = await self._delete_in_member(target, pod)
+        if answer is not None and answer.exit_code == 0:
+            return answer
+        if target.claim_is_exclusive:
+            raise NotStarted(
+                "the claim is ReadWriteOncePod, so no second Pod can mount it, and the etcd container cannot delete it"
+            )
+        beside = target.model_copy(update={"utility_node": pod["spec"]["nodeName"]})
+        await trial_pod.delete_left_over(cluster, settings, target.user_cluster)
+        async with trial_pod.started(cluster, trial_pod.trial_pod(beside, settings)) as second:
+            trial_pod.must_run(second)
+            return await self._execute(second, CONTAINER, old_data_directory(target))
+
+    async def _delete_in_member(self, target: ReplacementTarget, pod: Object) -> CommandResult | None:
+        """Return None if the container has no shell, or if the pod's spec does not name the data directory."""
+        try:
+            directory = old_data_directory(target, data_directory_in_container(pod, target.container))
+            return await self._execute(pod, target.container, directory)
+        except (
+            NotFound,
+            NotStarted,
+            OutcomeUnknown,
+        ):  # containerd reports a missing shell without an exit code
+            return None
+
+    async def _execute(self, pod: Object, container: str, directory: str) -> CommandResult:
+        metadata, command = pod["metadata"], ["/bin/sh", "-c", DELETE_OLD_DATA, "sh", directory]
+        return await self._tools.cluster.execute(
+            metadata["namespace"], metadata["name"], container, command, seconds=DELETE_SECONDS
+        )
+
+
+def _leftover(target: ReplacementTarget, why: str) -> LeftInPlace:
+    left = f"the old data stays in {old_data_on_volume(target)}, and is no longer needed: {why}"
+    return LeftInPlace(note=left, left=[left])

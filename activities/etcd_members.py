@@ -8,6 +8,7 @@ from functools import partial
 
 from temporalio import activity
 
+from activities import Activities
 from replace_etcd.cluster import POD, STATEFUL_SET
 from replace_etcd.diagnosis.waiting import with_diagnosis
 from replace_etcd.errors import (
@@ -21,7 +22,7 @@ from replace_etcd.errors import (
     Unreachable,
 )
 from replace_etcd.etcd import removal
-from replace_etcd.etcd.client import EtcdClient, output_of
+from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.command_results import CommandOutcome, answer_of
 from replace_etcd.etcd.etcdctl import CORRUPT
 from replace_etcd.etcd.joining import (
@@ -39,7 +40,6 @@ from replace_etcd.etcd.removal import SentRemoval, is_listed
 from replace_etcd.etcd.survivors import (
     GONE_PROBE_SECONDS,
     LAST_PROBE_SECONDS,
-    Survivors,
     container_runs,
     pods_of_survivors,
 )
@@ -66,16 +66,10 @@ from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.record.template_guard import edit_is_undone, guarded_edit
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import FIRST, MONTH, report_progress, step
-from replace_etcd.toolbox import Toolbox
 
 
-class EtcdMemberActivities:
+class EtcdMemberActivities(Activities):
     """Activities that change the etcd membership, or wait for a change to take effect."""
-
-    def __init__(self, tools: Toolbox) -> None:
-        self._tools = tools
-        self._etcd = EtcdClient(tools)
-        self._survivors = Survivors(tools)
 
     @step("remove member {target.member_id} ({target.member_name})", attempt=120, total=400)
     async def remove_member(self, input: StepInput) -> MemberRemoved:
@@ -194,7 +188,7 @@ class EtcdMemberActivities:
         If the command never started, and no earlier one was sent, the record's phase is reset to allow a rollback.
         """
         try:
-            await self._etcd.run_in_any(target, ["member", "remove", target.member_id])
+            await self._survivors.run_in_any(target, ["member", "remove", target.member_id])
         except NotStarted as error:
             if sent_before:
                 raise
@@ -233,7 +227,7 @@ class EtcdMemberActivities:
                 raise PreconditionFailed(f"other members have active alarms: {', '.join(map(str, alarms))}")
             if not is_corrupt and any(alarm.alarm == CORRUPT for alarm in alarms):
                 raise NotYet("the alarm CORRUPT was raised just now, and the hashes are not compared yet")
-            output_of("etcdctl alarm disarm", await self._etcd.run_in_any(target, ["alarm", "disarm"]))
+            output_of("etcdctl alarm disarm", await self._survivors.run_in_any(target, ["alarm", "disarm"]))
         return StepResult(note=str(alarms[0]))
 
     @step("check whether a removal was sent", attempt=120, priority=FIRST)

@@ -11,6 +11,7 @@ from datetime import UTC, datetime, timedelta
 from pydantic import ValidationError
 from temporalio import activity
 
+from activities import Activities
 from replace_etcd.audit.completion import complete_audit
 from replace_etcd.cluster import CONFIG_MAP, NODE, PDB, Object
 from replace_etcd.errors import ClusterError, Conflict, Forbidden, LockLost, UnknownRecord, Unreachable
@@ -39,7 +40,6 @@ from replace_etcd.record.unfinished_recovery import STATES, how_to_continue
 from replace_etcd.recovery import for_recovery
 from replace_etcd.step import FIRST, step
 from replace_etcd.temporal.runs import Chain
-from replace_etcd.toolbox import Toolbox
 
 VERDICTS = {
     Chain.RUNNING: JanitorAction.RUNNING,
@@ -54,11 +54,8 @@ LONGEST_WAIT = timedelta(days=30)
 BY_HAND = "follow the instructions in the ConfigMap, then delete it"
 
 
-class JanitorActivities:
+class JanitorActivities(Activities):
     """Steps of `RestoreInterruptedReplacement`."""
-
-    def __init__(self, tools: Toolbox) -> None:
-        self._tools = tools
 
     @step(attempt=60, total=180, priority=FIRST, only_reads=True)
     async def find_interrupted_replacements(self, search: Search) -> RecordsFound:

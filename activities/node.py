@@ -14,6 +14,7 @@ from functools import partial
 from temporalio import activity
 from temporalio.exceptions import ApplicationError, ApplicationErrorCategory
 
+from activities import Activities
 from replace_etcd.cluster import NODE, POD, Eviction, Object, Patch
 from replace_etcd.diagnosis.waiting import explaining_timeout
 from replace_etcd.errors import (
@@ -29,7 +30,6 @@ from replace_etcd.etcd.failure_watch import recorded_seconds, seen_just_now, sti
 from replace_etcd.etcd.survivors import (
     LAST_PROBE_SECONDS,
     LEFT_TO_EVICTION_SECONDS,
-    Survivors,
     last_probe,
 )
 from replace_etcd.kubernetes.edits.cordon import (
@@ -42,8 +42,7 @@ from replace_etcd.kubernetes.edits.cordon import (
     release_node,
     uncordon,
 )
-from replace_etcd.kubernetes.edits.drain import Drain
-from replace_etcd.kubernetes.edits.eviction import evict_until_decided
+from replace_etcd.kubernetes.edits.drain import Drain, evict_until_decided
 from replace_etcd.kubernetes.edits.patches import guarded_patch
 from replace_etcd.kubernetes.placement.nodes import is_planned_node
 from replace_etcd.models.steps import (
@@ -63,19 +62,14 @@ from replace_etcd.record.node_holders import holder_names, locking_run, release_
 from replace_etcd.record.template_guard import guarded_while_waiting
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import FIRST, report_progress, step
-from replace_etcd.toolbox import Toolbox
 
 EVICTED_SECONDS = 45.0
 WATCH_SECONDS = 60.0
 TURN_SECONDS = 600.0
 
 
-class NodeActivities:
+class NodeActivities(Activities):
     """Activities that act on the node of the failed replica."""
-
-    def __init__(self, tools: Toolbox) -> None:
-        self._tools = tools
-        self._survivors = Survivors(tools)
 
     @step(
         "lock node {target.node}",

@@ -10,13 +10,13 @@ from urllib.parse import quote
 from temporalio import activity
 from temporalio.exceptions import ApplicationError
 
+from activities import Activities
 from replace_etcd.audit.views import NOT_RECORDED
 from replace_etcd.models.notice import Notice
 from replace_etcd.models.recovery import WORKFLOW_TYPE as RECOVERY
 from replace_etcd.models.steps import NoticeInput, StepResult
 from replace_etcd.step import HOUR, report_progress, step
 from replace_etcd.temporal.answer_commands import answers_of, command
-from replace_etcd.toolbox import Toolbox
 
 TAKEN = "told: "  # a stable heartbeat format: the next attempt may run in another release
 GIVEN_UP = " gave up: "
@@ -24,11 +24,8 @@ GIVEN_UP = " gave up: "
 FINAL = tuple(f"HTTP status {status}" for status in (400, 404, 405, 410, 413, 415, 422))
 
 
-class NotificationActivities:
+class NotificationActivities(Activities):
     """The step that notifies people."""
-
-    def __init__(self, tools: Toolbox) -> None:
-        self._tools = tools
 
     @step(attempt=30, total=HOUR, waits=True)
     async def send_notification(self, input: NoticeInput) -> StepResult:

@@ -9,10 +9,10 @@ from collections.abc import Callable
 from contextlib import suppress
 from datetime import UTC, datetime
 
+from activities import Activities
 from replace_etcd.cluster import PDB, Object, Patch
 from replace_etcd.errors import Conflict, NotYet, PreconditionFailed, ReplacementError
 from replace_etcd.etcd.failure_watch import seen_just_now
-from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.edits.disruption_budget import (
     STAYS_STRICT,
     backup_of,
@@ -44,18 +44,13 @@ from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.preflight.stateful_set.budget import must_keep_quorum
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.step import BEFORE_OTHERS, FIRST, step
-from replace_etcd.toolbox import Toolbox
 
 TRIES = 8
 FRESH_SECONDS = 10.0
 
 
-class PodDisruptionBudgetActivities:
+class PodDisruptionBudgetActivities(Activities):
     """Activities that act on the PodDisruptionBudget of the etcd pods."""
-
-    def __init__(self, tools: Toolbox) -> None:
-        self._tools = tools
-        self._survivors = Survivors(tools)
 
     @step("back up PodDisruptionBudget {target.pdb}", attempt=30, total=400)
     async def back_up_pod_disruption_budget(self, input: StepInput) -> BackedUp:

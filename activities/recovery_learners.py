@@ -10,6 +10,7 @@ from functools import partial
 
 from temporalio import activity
 
+from activities import RecoveryActivities
 from replace_etcd.cluster import POD, Object
 from replace_etcd.diagnosis.collect import collect_member, now_of
 from replace_etcd.diagnosis.evidence import MemberEvidence
@@ -26,7 +27,7 @@ from replace_etcd.errors import (
     PreconditionFailed,
     RecordGone,
 )
-from replace_etcd.etcd.client import EtcdClient, output_of
+from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.command_results import denial_in
 from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS
 from replace_etcd.etcd.health import read_health
@@ -38,13 +39,12 @@ from replace_etcd.kubernetes.edits.patches import guarded_patch
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
 from replace_etcd.kubernetes.pods.utility_pod import DATA
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
-from replace_etcd.models.addition_steps import LearnerInput, PromotionInput
 from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import RecoveryTarget
-from replace_etcd.models.recovery_steps import RecoveryInput, Verified
+from replace_etcd.models.recovery_steps import LearnerInput, PromotionInput, RecoveryInput, Verified
 from replace_etcd.models.steps import LeftInPlace, StepResult
 from replace_etcd.record.fence import Attempt, fenced
-from replace_etcd.recovery import first_log, for_recovery
+from replace_etcd.recovery import first_log
 from replace_etcd.recovery.addition import addition_of
 from replace_etcd.recovery.answers import ANSWER_SECONDS, read_stateful_set
 from replace_etcd.recovery.departed import (
@@ -62,7 +62,6 @@ from replace_etcd.recovery.pods import delete_pod, mount
 from replace_etcd.recovery.retries import ATTEMPTS, with_few_attempts
 from replace_etcd.recovery.volume import FINISH, SHORT_SECONDS, WAL_BYTES, MemberVolume, directory_of
 from replace_etcd.step import FIRST, MONTH, report_progress, step
-from replace_etcd.toolbox import Toolbox
 
 ADD_SECONDS = 60.0
 READY_SECONDS = 300.0
@@ -77,12 +76,8 @@ printf "$4" >"$1/$3"
 HAS_OLD_DATA = '[ ! -d "$work/old" ] || echo yes'
 
 
-class RecoveryLearnerActivities:
+class RecoveryLearnerActivities(RecoveryActivities):
     """Steps that change the members of the running cluster."""
-
-    def __init__(self, tools: Toolbox) -> None:
-        self._tools = for_recovery(tools)
-        self._etcd = EtcdClient(self._tools)
 
     @step("add {pod} as a learner", attempt=600, total=900, interruptible=True, undo=("remove_learner",))
     async def add_learner(self, input: LearnerInput) -> StepResult:
@@ -185,7 +180,7 @@ class RecoveryLearnerActivities:
             found = await pods_of(tools, await read_stateful_set(tools, target))
             if waiting := sorted({*pods} - {pod["metadata"]["name"] for pod in found if is_ready(pod)}):
                 raise NotYet(f"not Ready: {', '.join(waiting)}")
-            health = await read_health(self._etcd, target, pods, listed_by=pods)
+            health = await read_health(self._survivors, target, pods, listed_by=pods)
             members[:] = health.members or []
             problems = [f"{pod}: {why}" for pod, why in health.not_healthy.items()]
             problems += [*health.unanswered, *map(str, health.alarms or []), health.difference]
@@ -267,7 +262,7 @@ class RecoveryLearnerActivities:
         cluster, namespace = self._tools.cluster, target.user_cluster
         pod = await cluster.get(POD, name, namespace)
         if pod is not None and container_runs(pod, target.container):
-            answer = await self._etcd.run(target, name, ENDPOINT_STATUS, seconds=ANSWER_SECONDS)
+            answer = await self._survivors.run(target, name, ENDPOINT_STATUS, seconds=ANSWER_SECONDS)
             if not answer.exit_code or NO_LOGIN in answer.stderr or denial_in(answer.stderr):
                 return
         member = await collect_member(cluster, namespace, MemberEvidence(name, target.container, pod))

@@ -1,41 +1,44 @@
-"""Stops and starts etcd's clients and members. Each workload's size is kept in an annotation on that workload."""
+"""The steps of a recovery on Kubernetes' objects: etcd's clients, the members' pods and claims, and the recovery Pods.
+
+The size of a stopped workload is kept in an annotation on that workload.
+"""
 
 from contextlib import suppress
 from functools import partial
 
-from replace_etcd.cluster import LEASE, NODE, POD, STATEFUL_SET, Object, Patch
+from activities import RecoveryActivities
+from replace_etcd.cluster import CLAIM, LEASE, NODE, POD, STATEFUL_SET, Object, Patch
 from replace_etcd.errors import Conflict, Forbidden, Invalid, NotYet, PreconditionFailed
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods, restore_headless_service
+from replace_etcd.kubernetes.edits.kept_volume import keep_volume
 from replace_etcd.kubernetes.edits.patches import added, guarded_patch
 from replace_etcd.kubernetes.edits.scale import is_stopped_by_recovery, scaled_back, scaled_to_zero
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
 from replace_etcd.kubernetes.placement.nodes import NODE_LEASES, lease_renewed_at, node_is_ready
 from replace_etcd.kubernetes.placement.scheduling import labels_of, matches_labels
 from replace_etcd.kubernetes.pods.client_pod import is_owned_by_record
+from replace_etcd.models.data_volume import Claim
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovery import Client, LostNode, RecoveryMember, RecoveryTarget
 from replace_etcd.models.recovery_steps import RecoveryInput
 from replace_etcd.models.steps import LeftInPlace, StepResult
 from replace_etcd.record.fence import Attempt, fenced
-from replace_etcd.recovery import for_recovery, in_place
+from replace_etcd.recovery import in_place
 from replace_etcd.recovery.answers import read_stateful_set
 from replace_etcd.recovery.clients import SCALABLE
-from replace_etcd.recovery.pod import member_pod, owner_of
-from replace_etcd.recovery.pods import delete_pod
+from replace_etcd.recovery.members import new_claim
+from replace_etcd.recovery.pod import LABEL, member_pod, owner_of
+from replace_etcd.recovery.pods import GONE_SECONDS, delete_pod
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import FIRST, report_progress, step
-from replace_etcd.toolbox import Toolbox
 
 MEMBER_GRACE_SECONDS = 5
 """Without a quorum a member has nothing to hand over, and neither etcd nor a preStop hook would end by itself."""
 OBSERVED_SECONDS = 5.0
 
 
-class RecoveryWorkloadActivities:
-    """Steps that scale workloads."""
-
-    def __init__(self, tools: Toolbox) -> None:
-        self._tools = for_recovery(tools)
+class RecoveryWorkloadActivities(RecoveryActivities):
+    """Steps that stop and start pods."""
 
     @step("stop etcd's clients", attempt=300, total=600, interruptible=True, undo=("start_clients",))
     async def stop_clients(self, input: RecoveryInput) -> StepResult:
@@ -135,6 +138,40 @@ class RecoveryWorkloadActivities:
             left=[each for each in problems if each],
         )
 
+    @step("create new claims, and keep the lost volumes", attempt=240, total=600)
+    async def renew_lost_volumes(self, input: RecoveryInput) -> LeftInPlace:
+        """Retain each volume on a lost node, and create its claim anew.
+
+        Idempotent: the old claim is deleted by UID, so a retry keeps the new claim.
+        """
+        target = input.target
+        members = [each for each in target.members if each.needs_volume and isinstance(each.volume, Claim)]
+        async with fenced(self._tools, input) as attempt:
+            stateful_set = await read_stateful_set(self._tools, target)
+            for member in members:
+                await self._release_claim(attempt, target, member)
+                await attempt.check_before_change()
+                with suppress(Conflict):
+                    await self._tools.cluster.create(
+                        CLAIM, new_claim(stateful_set, member), target.user_cluster
+                    )
+                attempt.settled()
+        kept = [each.volume_to_keep for each in members if each.volume_to_keep]
+        left = [f"PersistentVolume {name} is kept, with the old data: see its annotation" for name in kept]
+        return LeftInPlace(note=", ".join(str(each.volume) for each in members), left=left)
+
+    @step("delete the recovery Pods", attempt=180, total=900, gives_back=True, priority=FIRST)
+    async def delete_recovery_pods(self, input: RecoveryInput) -> StepResult:
+        """Delete the Pods, so that the members can mount their volumes. Idempotent: only existing Pods are deleted.
+
+        They are not waited for on their nodes: a node may have died, and no command of theirs is still needed.
+        """
+        cluster, target = self._tools.cluster, input.target
+        async with fenced(self._tools, input) as attempt:
+            pods = await cluster.find(POD, target.user_cluster, labels=f"{LABEL}={target.stateful_set}")
+            await gather(*(delete_pod(cluster, attempt, pod, grace=0) for pod in pods))
+        return StepResult(note=", ".join(pod["metadata"]["name"] for pod in pods) or "there was none")
+
     async def _stop_client(self, attempt: Attempt, client: Client, off: set[str]) -> list[str]:
         """Return the pods that have not ended in time. No kubelet would report that for the nodes that are `off`."""
         cluster, kind = self._tools.cluster, SCALABLE[client.kind]
@@ -215,6 +252,20 @@ class RecoveryWorkloadActivities:
     def _handed_to(self, stateful_set: Object, pod: Object | None) -> Patch:
         is_ours = pod is not None and is_owned_by_record(pod, self._tools.settings)
         return [added("/metadata/ownerReferences", [owner_of(stateful_set)])] if is_ours else []
+
+    async def _release_claim(self, attempt: Attempt, target: RecoveryTarget, member: RecoveryMember) -> None:
+        cluster, name, namespace = self._tools.cluster, str(member.volume), target.user_cluster
+        claim = await cluster.get(CLAIM, name, namespace)
+        if claim is None or claim["metadata"]["uid"] != member.claim_uid or member.lost_node is None:
+            return
+        if member.volume_to_keep:
+            await keep_volume(
+                self._tools, attempt, member.volume_to_keep, f"{namespace}/{name}", member.lost_node.name
+            )
+        await attempt.check_before_change()
+        await cluster.delete(CLAIM, name, namespace, uid=member.claim_uid)
+        attempt.settled()
+        await cluster.wait_for(CLAIM, name, namespace, lambda found: found is None, seconds=GONE_SECONDS)
 
 
 def _name(target: RecoveryTarget) -> tuple[str, str]:

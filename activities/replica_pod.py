@@ -4,10 +4,11 @@ The failed pod stays until its member is removed, and the template gets `existin
 without the data, and its member would rejoin without its votes. For the same reason no rollout may restart the new pod.
 """
 
+from activities import Activities
 from replace_etcd.cluster import POD, Object, Patch
 from replace_etcd.errors import NotYet, PreconditionFailed
 from replace_etcd.etcd.removal import is_listed, must_leave_no_member
-from replace_etcd.etcd.survivors import Survivors, container_runs
+from replace_etcd.etcd.survivors import container_runs
 from replace_etcd.etcd.template import StatefulSetTemplate
 from replace_etcd.kubernetes.edits.cordon import keep_cordoned
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods
@@ -25,18 +26,12 @@ from replace_etcd.models.variants import ON_DELETE
 from replace_etcd.record.fence import fenced
 from replace_etcd.record.template_guard import guarded_edit
 from replace_etcd.step import step
-from replace_etcd.toolbox import Toolbox
 
 REVISION = "/metadata/labels/controller-revision-hash"
 
 
-class ReplicaPodActivities:
+class ReplicaPodActivities(Activities):
     """Steps that act on the pod of a replica without a claim."""
-
-    def __init__(self, tools: Toolbox) -> None:
-        self._tools = tools
-        self._survivors = Survivors(tools)
-        self._template = StatefulSetTemplate(tools)
 
     @step("set updateStrategy to OnDelete", attempt=90, total=400, undo=("restore_flag_and_strategy",))
     async def stop_rollouts(self, input: StepInput) -> StepResult:
@@ -55,7 +50,7 @@ class ReplicaPodActivities:
             return [] if strategy == ON_DELETE else [replaced("/spec/updateStrategy", ON_DELETE)]
 
         async with fenced(self._tools, input, defer=True) as attempt:
-            await self._template.edit(attempt, target, decide)
+            await StatefulSetTemplate(self._tools).edit(attempt, target, decide)
             await publish_all_pods(self._tools, attempt, target)
         return StepResult(note="OnDelete")
 

@@ -11,12 +11,13 @@ import asyncio
 import time
 from collections.abc import Sequence
 
+from activities import Activities
 from replace_etcd.cluster import CLAIM, NODE, POD, Object
 from replace_etcd.diagnosis.waiting import PodWatch, describe_with_remedy, explaining_timeout
 from replace_etcd.errors import NotYet, PreconditionFailed
 from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, MemberStatus
 from replace_etcd.etcd.health import read_statuses
-from replace_etcd.etcd.survivors import Survivors, output_of
+from replace_etcd.etcd.survivors import output_of
 from replace_etcd.etcd.template import StatefulSetTemplate
 from replace_etcd.kubernetes.edits.cordon import release_node
 from replace_etcd.kubernetes.edits.node_pin import recreate_on_node, unpin_when_created
@@ -44,12 +45,11 @@ SCHEDULABLE_SECONDS = 120.0
 SAFE_TO_RESTART_SECONDS = 45.0
 
 
-class RestartActivities:
+class RestartActivities(Activities):
     """Activities that restart etcd pods, one at a time."""
 
     def __init__(self, tools: Toolbox) -> None:
-        self._tools = tools
-        self._survivors = Survivors(tools)
+        super().__init__(tools)
         self._template = StatefulSetTemplate(tools)
 
     @step("restart {target.replica}", attempt=300, total=1800, waits=True)

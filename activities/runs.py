@@ -1,22 +1,90 @@
-"""Lets a workflow run ask Temporal for its own cancellation.
+"""The steps that act on Temporal's runs, and not on a cluster."""
 
-A workflow cannot cancel itself directly (the server answers "not found"). Without this step, a run that was stopped by
-the update `abort` would be listed as failed instead of cancelled.
-"""
+import asyncio
 
+from temporalio import activity
+from temporalio.client import Client, WorkflowExecution
+from temporalio.exceptions import ApplicationError, ApplicationErrorCategory
+
+from activities import Activities
+from replace_etcd.errors import NotYet
+from replace_etcd.models.failed_replicas import ReplacementEnded, RunningQuery, RunningReplacements
+from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import RunReference, StepResult
 from replace_etcd.step import FIRST, step
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.temporal import any_id, replacements
+from replace_etcd.temporal.admin_clusters import prefix_of
+from replace_etcd.temporal.answer_commands import REPLACEMENT_PREFIX
+from replace_etcd.temporal.search_attributes import FAILED_REPLICA, USER_CLUSTER
+
+TURN_SECONDS = 60.0
 
 
-class RunActivities:
-    """Steps that act on the run itself."""
+class RunActivities(Activities):
+    """Lets a run ask Temporal for its own cancellation.
 
-    def __init__(self, tools: Toolbox) -> None:
-        self._tools = tools
+    A workflow cannot cancel itself directly (the server answers "not found"). Without this step, a run that was stopped
+    by the update `abort` would be listed as failed instead of cancelled.
+    """
 
     @step(attempt=30, priority=FIRST)
     async def request_cancellation(self, question: RunReference) -> StepResult:
         """Request the cancellation of this run. Idempotent: Temporal ignores a second request."""
         await self._tools.runs.cancel(question.workflow_id, question.run_id)
         return StepResult()
+
+
+class ReplacementRunActivities:
+    """Lets `ReplaceFailedReplicas` find and wait for replacements that are not its child workflows. Read-only.
+
+    These are replacements that somebody else has started, and the children of the workflow's own earlier runs: after
+    continue-as-new, Temporal no longer reports their results to the workflow.
+    """
+
+    def __init__(self, client: Client, admin_cluster: str = "") -> None:
+        self._client = client
+        self._admin_cluster = admin_cluster
+
+    @step(attempt=30, total=120)
+    async def find_running_replacements(self, question: RunningQuery) -> RunningReplacements:
+        """Find the replacements of these user clusters that are running now, whatever their workflow ids are."""
+        query = f"WorkflowType = '{replacements.WORKFLOW}' AND ExecutionStatus = 'Running'"
+        prefix = prefix_of(REPLACEMENT_PREFIX, self._admin_cluster)
+        names = {f"{prefix}{name}": name for name in question.user_clusters}
+        wanted, running = set(question.user_clusters), dict[str, WorkflowExecution]()
+        async for run in self._client.list_workflows(query):
+            name = run.typed_search_attributes.get(USER_CLUSTER) or ""
+            if run.id in names:
+                running[names[run.id]] = run
+            elif (
+                name in wanted
+                and run.task_queue == activity.info().task_queue
+                and not (await any_id.request_of(self._client, run)).get("dry_run")
+            ):
+                running.setdefault(name, run)
+        replicas = {name: run.typed_search_attributes.get(FAILED_REPLICA) for name, run in running.items()}
+        return RunningReplacements(
+            run_ids={name: run.run_id for name, run in running.items()},
+            replicas={name: replica for name, replica in replicas.items() if replica},
+            workflow_ids={name: run.id for name, run in running.items() if run.id not in names},
+            admin_cluster=self._admin_cluster,
+        )
+
+    @step(attempt=2 * TURN_SECONDS, waits=True)
+    async def wait_for_replacement(self, question: RunReference) -> ReplacementEnded:
+        """Wait until a replacement has ended, which may take as long as its approval or hold.
+
+        Raises `NotYet` after `TURN_SECONDS`, to free the worker's activity slot until the retry: the replacement itself
+        may need that slot to finish.
+        """
+        run = replacements.handle(self._client, question.workflow_id, question.run_id)
+        try:
+            async with asyncio.timeout(TURN_SECONDS):
+                ending = await replacements.ending(run)
+        except TimeoutError:
+            still = f"{question.workflow_id} is still running"
+            raise ApplicationError(
+                still, type=NotYet.__name__, category=ApplicationErrorCategory.BENIGN
+            ) from None
+        outcome = ending.result.outcome_to_act_on if ending.result else ending.outcome
+        return ReplacementEnded(outcome=outcome or Outcome.REFUSED, reason=ending.reason)

@@ -2,6 +2,7 @@
 
 from temporalio import activity
 
+from activities import Activities
 from replace_etcd.cluster import NODE, POD
 from replace_etcd.errors import NewMemberDiffers, NotYet
 from replace_etcd.etcd.etcdctl import known_to_corrupt
@@ -22,18 +23,13 @@ from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.record.fence import fenced
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import step
-from replace_etcd.toolbox import Toolbox
 
 HASH_ATTEMPTS = 4
 """Hashes can differ for a moment, while a member compacts."""
 
 
-class VerificationActivities:
+class VerificationActivities(Activities):
     """The step that verifies the result. It changes nothing but the record."""
-
-    def __init__(self, tools: Toolbox) -> None:
-        self._tools = tools
-        self._survivors = Survivors(tools)
 
     @step(
         "verify: {target.voters} voters, one keyspace, nothing left behind",

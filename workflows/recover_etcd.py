@@ -3,29 +3,27 @@
 The steps of its four procedures are in `recovery/`.
 """
 
-import asyncio
 from types import MappingProxyType
 from typing import Any, Protocol
 
 from temporalio import workflow
 from temporalio.exceptions import ApplicationError
 
-from workflows.engine.answers import TakesAnswers, update
+from workflows.engine.answers import accept
 from workflows.engine.errors import StepFailed, Stopped
-from workflows.engine.input import accept
+from workflows.engine.run import RunWorkflow
 from workflows.recovery import add_members, delete, restore, undo
 from workflows.recovery.rollback import UNCHANGED, roll_back, roll_back_and_end
 from workflows.recovery.run import Ended, Run
 
 with workflow.unsafe.imports_passed_through():
+    from activities.record import RecoveryRecordActivities as Record
     from activities.recovery_plan import RecoveryPlanActivities as Planning
-    from activities.recovery_record import RecoveryRecordActivities as Record
     from replace_etcd.models import Input
     from replace_etcd.models.audit import EventKind
     from replace_etcd.models.phase import IRREVERSIBLE, Phase
     from replace_etcd.models.recovery import WORKFLOW_TYPE, Action, RecoveryApproval, RecoveryRequest
-    from replace_etcd.models.request import SignedReason
-    from replace_etcd.models.result import Outcome, Progress, ReplacementResult
+    from replace_etcd.models.result import Outcome, ReplacementResult
     from replace_etcd.recovery.actions import actions_of
     from replace_etcd.temporal.details import refusal
 
@@ -43,41 +41,22 @@ _PROCEDURES: dict[Action, _Procedure] = {
 
 
 @workflow.defn(name=WORKFLOW_TYPE)
-class RecoverEtcd(TakesAnswers):
+class RecoverEtcd(RunWorkflow):
     """Recovers one etcd cluster that has lost its quorum."""
 
-    ANSWERS = MappingProxyType({**TakesAnswers.ANSWERS, "approve": RecoveryApproval, "abort": SignedReason})
-    abort = update("abort")
+    ANSWERS = MappingProxyType({**RunWorkflow.ANSWERS, "approve": RecoveryApproval})
+    _NOUN = "recovery"
 
     def __init__(self) -> None:
         self._run = Run()
-        super().__init__(self._run.questions, self._run.report.rejections)
+        super().__init__(self._run)
 
     @workflow.run
     async def run(self, submitted: Any = None) -> ReplacementResult:
         """Run the workflow; `submitted` is the JSON of a `RecoveryRequest`."""
         self._run.report.begin(accept(RecoveryRequest, submitted))
         self.listen()
-        # The work has a task of its own, so that a cancellation is raised here and never in the middle of a step.
-        work = asyncio.create_task(self._recover_and_conclude_audit())
-        while not work.done():
-            try:
-                await workflow.wait([work])
-            except asyncio.CancelledError:
-                self._run.audit.note(EventKind.STOP_REQUESTED, by="a cancel of the workflow")
-                self._run.steps.request_stop()
-                self._run.publish()
-        await workflow.wait_condition(workflow.all_handlers_finished)
-        return work.result()
-
-    async def _recover_and_conclude_audit(self) -> ReplacementResult:
-        try:
-            result = await self._recover()
-        except (ApplicationError, asyncio.CancelledError):
-            await self._run.audit.conclude()
-            raise
-        await self._run.audit.conclude()
-        return result
+        return await self._carry_out(self._recover())
 
     async def _recover(self) -> ReplacementResult:
         run = self._run
@@ -155,17 +134,9 @@ class RecoverEtcd(TakesAnswers):
         if declined := run.questions.declined:
             raise Ended(Outcome.DECLINED, f"declined by {declined.approver}: {declined.comment or '-'}")
 
-    @workflow.query(name="progress")
-    def progress(self) -> Progress:
-        """Return the phase, the steps so far, and the open question."""
-        return self._run.report.progress()
-
     def check_answer(self, name: str, answer: Input) -> None:
-        """An approval must name etcd's StatefulSet. `abort` needs no open question, and rolls back until the switch."""
-        if name != "abort":
-            super().check_answer(name, answer)
-        elif outcome := self._run.report.outcome:
-            raise ApplicationError(f"this recovery has ended: {outcome.value}")
+        """An approval must name etcd's StatefulSet."""
+        super().check_answer(name, answer)
         if isinstance(answer, RecoveryApproval):
             wanted = self._run.target.stateful_set
             if answer.confirm.strip() not in (wanted, f"{self._run.target.user_cluster}/{wanted}"):

@@ -3,43 +3,37 @@
 The runbook itself is in `replacement/runbook.py`. The updates and signals are in `engine/answers.py`.
 """
 
-import asyncio
-from types import MappingProxyType
 from typing import Any
 
 from temporalio import workflow
-from temporalio.exceptions import ApplicationError
 
 from workflows.engine import versions
-from workflows.engine.answers import TakesAnswers, update
+from workflows.engine.answers import accept
 from workflows.engine.errors import StepFailed, Stopped
-from workflows.engine.input import accept
 from workflows.engine.parent import Parent
+from workflows.engine.run import RunWorkflow
 from workflows.replacement import planning
 from workflows.replacement.run import Run
 from workflows.replacement.runbook import replace_member
 
 with workflow.unsafe.imports_passed_through():
-    from replace_etcd.models import Input
-    from replace_etcd.models.audit import EventKind
     from replace_etcd.models.failed_replicas import ApprovedPlan
-    from replace_etcd.models.request import ReplacementRequest, SignedReason
-    from replace_etcd.models.result import Outcome, Progress, ReplacementResult
+    from replace_etcd.models.request import ReplacementRequest
+    from replace_etcd.models.result import Outcome, ReplacementResult
 
 MAX_UTILITY_POD_RECREATIONS = 3
 """Recreate the utility Pod at most this often after it was deleted or lost its volume, then fail the step."""
 
 
 @workflow.defn(name="ReplaceEtcdReplica")
-class ReplaceEtcdReplica(TakesAnswers):
+class ReplaceEtcdReplica(RunWorkflow):
     """Replaces one failed etcd replica of one user cluster."""
 
-    ANSWERS = MappingProxyType({**TakesAnswers.ANSWERS, "abort": SignedReason})
-    abort = update("abort")
+    _NOUN = "replacement"
 
     def __init__(self) -> None:
         self._run = Run()
-        super().__init__(self._run.questions, self._run.report.rejections)
+        super().__init__(self._run)
         self._utility_pods_lost = 0
 
     @workflow.run
@@ -51,24 +45,7 @@ class ReplaceEtcdReplica(TakesAnswers):
         self._run.report.begin(accept(ReplacementRequest, submitted))
         self.listen()
         parent = self._run.audit.parent = self._run.rollback.parent = Parent(approved) if approved else None
-        # The work has a task of its own, so that a cancellation is raised here and never in the middle of a step.
-        work = asyncio.create_task(self._replace_and_conclude_audit(parent))
-        while not work.done():
-            try:
-                await workflow.wait([work])
-            except asyncio.CancelledError:
-                self._handle_cancellation()
-        await workflow.wait_condition(workflow.all_handlers_finished)
-        return work.result()
-
-    async def _replace_and_conclude_audit(self, parent: Parent | None) -> ReplacementResult:
-        try:
-            result = await self._replace(parent)
-        except (ApplicationError, asyncio.CancelledError):
-            await self._run.audit.conclude()
-            raise
-        await self._run.audit.conclude()
-        return result
+        return await self._carry_out(self._replace(parent))
 
     async def _replace(self, parent: Parent | None) -> ReplacementResult:
         run = self._run
@@ -117,20 +94,6 @@ class ReplaceEtcdReplica(TakesAnswers):
             except StepFailed as error:
                 await self._run.rollback.hold(error, self._run.request.limits)
 
-    def _handle_cancellation(self) -> None:
-        self._run.audit.note(EventKind.STOP_REQUESTED, by="a cancel of the workflow")
-        self._run.steps.request_stop()
+    def _publish_stop(self) -> None:
         versions.mark_command_after_background_task()
-        self._run.publish()
-
-    @workflow.query(name="progress")
-    def progress(self) -> Progress:
-        """Return the phase, the steps so far, and the open question."""
-        return self._run.report.progress()
-
-    def check_answer(self, name: str, answer: Input) -> None:
-        """`abort` needs no open question. Before the removal it rolls back; after the removal the run continues."""
-        if name != "abort":
-            super().check_answer(name, answer)
-        elif outcome := self._run.report.outcome:
-            raise ApplicationError(f"this replacement has ended: {outcome.value}")
+        super()._publish_stop()

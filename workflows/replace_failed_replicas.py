@@ -10,9 +10,8 @@ from typing import Any
 from temporalio import workflow
 from temporalio.exceptions import ApplicationError
 
-from workflows.engine.answers import Rejections, TakesAnswers
+from workflows.engine.answers import Rejections, TakesAnswers, accept
 from workflows.engine.audit import AuditTrail
-from workflows.engine.input import accept
 from workflows.engine.questions import APPROVAL
 from workflows.engine.report import ERROR_TYPES
 from workflows.fleet.approval import FleetApproval

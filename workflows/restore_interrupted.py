@@ -5,25 +5,26 @@ for each interrupted replacement starts a child workflow that rolls back, or aft
 `recovery/rollback.py` has the same for a recovery.
 """
 
-import asyncio
+from functools import partial
 from typing import Any
 
 from temporalio import workflow
 from temporalio.exceptions import ActivityError, ApplicationError, WorkflowAlreadyStartedError
 
 from workflows.engine.activities import Activity, ResultT, start
+from workflows.engine.answers import accept
 from workflows.engine.audit import of_interrupted
 from workflows.engine.compensations import Compensations
 from workflows.engine.delivery import hand_over
 from workflows.engine.errors import StepFailed, reason_of
-from workflows.engine.input import accept
+from workflows.engine.run import outlast_cancellation
 from workflows.engine.steps import Steps
 from workflows.recovery.rollback import roll_back_or_close
 
 with workflow.unsafe.imports_passed_through():
     from activities.etcd_members import EtcdMemberActivities as Members
     from activities.janitor import JanitorActivities as Janitor
-    from activities.replacement_record import RecordActivities as Record
+    from activities.record import RecordActivities as Record
     from replace_etcd.models.janitor import (
         ID_PREFIX,
         WORKFLOW_TYPE,
@@ -71,13 +72,8 @@ class RestoreInterruptedReplacement:
         The workflow ignores a cancellation, because it only runs compensations.
         """
         request = accept(RestoreRequest, submitted or {})
-        work = asyncio.create_task(self._work(request))
-        while not work.done():
-            try:
-                await workflow.wait([work])
-            except asyncio.CancelledError:
-                workflow.logger.warning("a restoration cannot be cancelled")
-        return work.result()
+        ignore = partial(workflow.logger.warning, "a restoration cannot be cancelled")
+        return (await outlast_cancellation(self._work(request), ignore)).result()
 
     async def _work(self, request: RestoreRequest) -> RestoreResult:
         name = request.user_cluster
@@ -133,9 +129,8 @@ class RestoreInterruptedReplacement:
             return found
         try:
             if found.action:
-                self._steps = Steps(
-                    self._publish
-                )  # the steps so far belong to a replacement in this namespace
+                # The steps so far belong to a replacement in this namespace.
+                self._steps = Steps(self._publish)
                 recovery = await self._take_over(Janitor.take_over_recovery, found, None)
                 ended = f"{found.workflow_id} was ended from outside while {found.phase.value}"
                 reason = await roll_back_or_close(self._steps, recovery, ended)

@@ -69,3 +69,15 @@ class Verified(LeftInPlace):
     """The members of the recovered cluster."""
 
     members: list[Member]
+
+
+class LearnerInput(RecoveryInput):
+    """The pod that joins."""
+
+    pod: str
+
+
+class PromotionInput(LearnerInput):
+    """The pod that joins, and for how long its learner may make no progress."""
+
+    patience_seconds: float

@@ -6,8 +6,8 @@ from typing import Any, cast
 
 import pytest
 
-from activities.replacement_record import RecordActivities
-from activities.template_guard import GuardActivities
+from activities.record import RecordActivities
+from activities.stateful_set import GuardActivities
 from replace_etcd.cluster import EVENT, AdminCluster, Kind, Object
 from replace_etcd.errors import Forbidden
 from replace_etcd.models.phase import Phase

@@ -12,7 +12,7 @@ from activities import etcd_members
 from activities import node as node_activities
 from activities.etcd_members import EtcdMemberActivities
 from activities.node import NodeActivities
-from activities.replacement_record import RecordActivities
+from activities.record import RecordActivities
 from replace_etcd.cluster import CONFIG_MAP, NODE, Object
 from replace_etcd.errors import (
     EarlierChangesUnknown,

@@ -5,7 +5,7 @@ import os
 
 import pytest
 
-from activities.replacement_record import RecordActivities
+from activities.record import RecordActivities
 from activities.stateful_set import StatefulSetActivities
 from lab.binaries import control_plane_folder
 from lab.control_plane import ControlPlane

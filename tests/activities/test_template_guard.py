@@ -9,8 +9,7 @@ import pytest
 from temporalio.testing import ActivityEnvironment
 
 from activities.node import NodeActivities
-from activities.stateful_set import StatefulSetActivities
-from activities.template_guard import GuardActivities
+from activities.stateful_set import GuardActivities, StatefulSetActivities
 from replace_etcd.cluster import CONFIG_MAP, SERVICE, STATEFUL_SET, Object, Patch
 from replace_etcd.errors import RecordGone
 from replace_etcd.kubernetes.edits.headless_service import publishes_all_pods

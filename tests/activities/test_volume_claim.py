@@ -2,7 +2,7 @@
 
 import pytest
 
-from activities.volume_claim import VolumeClaimActivities
+from activities.dead_node import VolumeClaimActivities
 from replace_etcd.cluster import CLAIM, POD, VOLUME
 from replace_etcd.errors import NotYet, PreconditionFailed
 from replace_etcd.kubernetes.placement.storage import KEPT_FOR
@@ -47,7 +47,7 @@ async def release(harness: ActivityHarness, monkeypatch: pytest.MonkeyPatch, *li
 async def test_volume_outlives_its_claim_and_records_the_reason(
     leaving: ActivityHarness, scratch: ScratchNamespace, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("activities.volume_claim.PLACED_SECONDS", 0.5)
+    monkeypatch.setattr("activities.dead_node.NEW_VOLUME_SECONDS", 0.5)
     with pytest.raises(NotYet, match="has no node yet"):
         await release(leaving, monkeypatch)
     assert await leaving.cluster.get(CLAIM, leaving.target.claim, scratch.namespace) is None

@@ -1,4 +1,4 @@
-"""Takes people's answers to a workflow, as updates and as signals: `tctl` has no updates.
+"""Takes what people send to a workflow: its input, and their answers as updates and as signals (`tctl` has no updates).
 
 The handlers take any data and validate it themselves, because the SDK would reject invalid data with a traceback. A
 signal passes the update's checks. Its sender hears no rejection, so the run shows the rejection and audits it.
@@ -6,9 +6,9 @@ signal passes the update's checks. Its sender hears no rejection, so the run sho
 
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
-from typing import Any, ClassVar, Protocol
+from typing import Any, ClassVar, Protocol, TypeVar
 
-from pydantic import ValidationError
+from pydantic import BaseModel, ValidationError
 from temporalio import workflow
 from temporalio.api.failure.v1 import ApplicationFailureInfo, Failure
 from temporalio.common import RawValue
@@ -17,15 +17,28 @@ from temporalio.exceptions import ApplicationError, FailureError
 from workflows.engine import versions
 from workflows.engine.audit import AuditTrail
 from workflows.engine.questions import Question
-from workflows.engine.shown_question import must_be_shown
 
 with workflow.unsafe.imports_passed_through():
     from replace_etcd.models import Input
     from replace_etcd.models.audit import EventKind
     from replace_etcd.models.request import Approval, NodeDown, Resolution
-    from replace_etcd.temporal.details import invalid_answer
+    from replace_etcd.models.shown_question import HAS_CHANGED, is_for_another_question
+    from replace_etcd.temporal.details import invalid_answer, invalid_input
 
+M = TypeVar("M", bound=BaseModel)
 LONGEST_NAME, LONGEST_REJECTION = 80, 1000
+
+
+def accept(kind: type[M], submitted: Any) -> M:
+    """Return the validated input, or raise `InvalidInput` with each invalid field and how to correct it.
+
+    If Temporal's SDK decoded invalid input, the first workflow task would fail and be retried forever.
+    """
+    try:
+        return kind.model_validate(submitted)
+    except ValidationError as error:
+        reason = invalid_input(error, kind)
+        raise ApplicationError(reason, type="InvalidInput", non_retryable=True) from None
 
 
 class Asker(Protocol):
@@ -98,7 +111,9 @@ class TakesAnswers:
     def validate_update(self, name: str, data: Any) -> None:
         """Reject an update that fails a check. The failure has no stack trace, which the Web UI would show."""
         try:
-            must_be_shown(self._asker.open.deadline if self._asker.open else None)
+            update, question = workflow.current_update_info(), self._asker.open
+            if update and is_for_another_question(update.id, question.deadline if question else None):
+                raise ApplicationError(HAS_CHANGED)  # noqa: TRY301 - the answer comes from an outdated page
             self.check_answer(name, self.read_answer(name, data))
         except ApplicationError as error:
             info = ApplicationFailureInfo(type=error.type or "")

@@ -17,7 +17,7 @@ from workflows.engine.steps import Steps
 with workflow.unsafe.imports_passed_through():
     from activities.node import NodeActivities as Node
     from activities.pod_disruption_budget import PodDisruptionBudgetActivities as Budget
-    from activities.replacement_record import RecordActivities as Record
+    from activities.record import RecordActivities as Record
     from activities.restart import RestartActivities as Restart
     from activities.stateful_set import StatefulSetActivities as Template
     from activities.utility_pod import UtilityPodActivities as Utility

@@ -85,3 +85,13 @@ async def _start_delivery_workflow(part: Undelivered, number: int) -> None:
         )
     except WorkflowAlreadyStartedError:
         workflow.logger.warning("another run already delivers the remaining events")
+
+
+@workflow.defn(name=WORKFLOW_TYPE)
+class DeliverAudit:
+    """Retries a delivery to an audit database or a notification receiver that was unreachable."""
+
+    @workflow.run
+    async def run(self, undelivered: Undelivered) -> None:
+        """Retry the delivery until it succeeds, for at most 30 days."""
+        await deliver(undelivered, IN_SEPARATE_WORKFLOW)

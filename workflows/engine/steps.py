@@ -18,7 +18,7 @@ from workflows.engine.removal import MemberRemoval, Removal
 
 with workflow.unsafe.imports_passed_through():
     from activities.etcd_members import EtcdMemberActivities as Members
-    from activities.template_guard import GuardActivities as Guard
+    from activities.stateful_set import GuardActivities as Guard
     from replace_etcd.errors import ALWAYS_FINAL, FINAL
     from replace_etcd.models.phase import BEFORE_THE_REMOVAL, Phase, further
     from replace_etcd.models.recovery_steps import FencedInput

@@ -21,7 +21,7 @@ from workflows.engine.errors import reason_of
 with workflow.unsafe.imports_passed_through():
     from activities.etcd_health import SurveyActivities
     from activities.preflight import PreflightActivities
-    from activities.replacement_runs import ReplacementRunActivities as Runs
+    from activities.runs import ReplacementRunActivities as Runs
     from replace_etcd.models.failed_replicas import (
         ApprovedPlan,
         Continued,

@@ -8,10 +8,10 @@ from temporalio import workflow
 from workflows.recovery.run import Run
 
 with workflow.unsafe.imports_passed_through():
+    from activities.record import RecoveryRecordActivities as Record
     from activities.recovery_departed import RecoveryDepartedActivities as Departed
     from activities.recovery_learners import RecoveryLearnerActivities as Learners
-    from activities.recovery_pods import RecoveryPodActivities as Pods
-    from activities.recovery_record import RecoveryRecordActivities as Record
+    from activities.recovery_workloads import RecoveryWorkloadActivities as Workloads
     from replace_etcd.models.phase import Phase
     from replace_etcd.recovery.addition import ONLY_FOR_A_RESTORE, addition_of
 
@@ -36,7 +36,7 @@ async def carry_out(run: Run) -> str:
         await run.step(Learners.start_learner, pod=pod)
         await run.step(Learners.promote_learner, pod=pod, patience_seconds=patience)
     run.report.members = (await run.step(Learners.verify_added_members)).members
-    await run.step(Pods.delete_recovery_pods)
+    await run.step(Workloads.delete_recovery_pods)
     await run.step(Departed.release_departed_pods)                # the update strategy and the Service
     await run.step(Record.delete_recovery_record)
     return f"every member is a voter again, with {', '.join(departed)}; nothing was restored, and no write was lost"

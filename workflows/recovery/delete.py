@@ -5,10 +5,10 @@ from temporalio import workflow
 from workflows.recovery.run import Run
 
 with workflow.unsafe.imports_passed_through():
+    from activities.record import RecoveryRecordActivities as Record
     from activities.recovery_data import RecoveryDataActivities as Data
-    from activities.recovery_pods import RecoveryPodActivities as Pods
-    from activities.recovery_record import RecoveryRecordActivities as Record
-    from activities.recovery_source import RecoverySourceActivities as Source
+    from activities.recovery_data import RecoverySourceActivities as Source
+    from activities.recovery_workloads import RecoveryWorkloadActivities as Workloads
     from replace_etcd.models.phase import Phase
 
 
@@ -21,6 +21,6 @@ async def carry_out(run: Run) -> str:
     """Delete the old data, if every member is still healthy."""
     run.steps.enter(Phase.PREPARING)
     await run.step(Data.delete_kept_data)
-    await run.step(Pods.delete_recovery_pods)
+    await run.step(Workloads.delete_recovery_pods)
     await run.step(Record.delete_recovery_record)
     return "the old data is deleted"

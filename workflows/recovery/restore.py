@@ -7,10 +7,9 @@ from workflows.engine.errors import StepFailed
 from workflows.recovery.run import Run
 
 with workflow.unsafe.imports_passed_through():
+    from activities.record import RecoveryRecordActivities as Record
     from activities.recovery_data import RecoveryDataActivities as Data
-    from activities.recovery_pods import RecoveryPodActivities as Pods
-    from activities.recovery_record import RecoveryRecordActivities as Record
-    from activities.recovery_source import RecoverySourceActivities as Source
+    from activities.recovery_data import RecoverySourceActivities as Source
     from activities.recovery_verification import RecoveryVerificationActivities as Verification
     from activities.recovery_workloads import RecoveryWorkloadActivities as Workloads
     from replace_etcd.errors import PreconditionFailed
@@ -62,12 +61,12 @@ async def _switch_and_start(run: Run) -> None:
         run.steps.enter(Phase.SWITCHING)
         await run.step(Workloads.stop_members)
         if run.lacks_a_volume:                                                # a lost node, or a missing claim
-            await run.step(Pods.renew_lost_volumes)
+            await run.step(Workloads.renew_lost_volumes)
         if run.lacks_a_volume or run.target.keeps_pods:                       # a deleted pod has a new emptyDir
             await run.step(Data.restore_beside_old_data)
         await run.step(Data.switch_data)
     run.steps.enter(Phase.STARTING)
-    await run.step(Pods.delete_recovery_pods)
+    await run.step(Workloads.delete_recovery_pods)
     await run.step(Workloads.start_members)
     run.steps.enter(Phase.VERIFYING)
     run.report.members = (await run.step(Verification.verify_recovery)).members

@@ -7,28 +7,27 @@ from workflows.engine.steps import Steps
 from workflows.recovery.run import GIVES_UP, Ended, Run
 
 with workflow.unsafe.imports_passed_through():
+    from activities.record import RecoveryRecordActivities as Record
     from activities.recovery_data import RecoveryDataActivities as Data
     from activities.recovery_departed import RecoveryDepartedActivities as Departed
     from activities.recovery_learners import RecoveryLearnerActivities as Learners
-    from activities.recovery_pods import RecoveryPodActivities as Pods
-    from activities.recovery_record import RecoveryRecordActivities as Record
     from activities.recovery_workloads import RecoveryWorkloadActivities as Workloads
     from replace_etcd.models.janitor import RecoveryTakenOver
     from replace_etcd.models.phase import IRREVERSIBLE, Phase
-    from replace_etcd.models.recovery import Action, RecoveryRequest, RecoveryTarget
+    from replace_etcd.models.recovery import Action, RecoveryRequest
     from replace_etcd.models.request import Limits
     from replace_etcd.models.result import Outcome, ReplacementResult
 
 OF_A_SWITCH = (
     Data.discard_restored_data,
-    Pods.delete_recovery_pods,
+    Workloads.delete_recovery_pods,
     Workloads.start_members,
     Workloads.start_clients,
     Record.delete_recovery_record,
 )
 OF_AN_ADDITION = (
     Learners.remove_learner,
-    Pods.delete_recovery_pods,
+    Workloads.delete_recovery_pods,
     Departed.release_departed_pods,
     Record.delete_recovery_record,
 )
@@ -80,24 +79,14 @@ async def roll_back_and_end(run: Run, error: Ended | Stopped | StepFailed) -> Re
     return run.report.fail(Outcome.ROLLED_BACK, f"{error}; {run.steps.rollback_summary}")
 
 
-class _Inherited(Run):
-    """The interrupted run, whose compensations become steps of the janitor."""
-
-    def __init__(self, steps: Steps, target: RecoveryTarget) -> None:
-        super().__init__()
-        self.steps, self.target = steps, target
-
-    @property
-    def request(self) -> RecoveryRequest:
-        return RecoveryRequest(user_cluster=self.target.user_cluster, action=self.target.action)
-
-
 async def roll_back_or_close(steps: Steps, taken: RecoveryTakenOver, ended: str) -> str:
     """For the janitor: roll back before the switch; after it, close the record for the next run. Return the reason.
 
     The janitor never switches data, because that needs an approval.
     """
-    run = _Inherited(steps, taken.target)
+    run = Run()  # the interrupted run, whose compensations become steps of the janitor
+    run.steps, run.target = steps, taken.target
+    run.report.request = RecoveryRequest(user_cluster=taken.target.user_cluster, action=taken.target.action)
     steps.covers_earlier_runs = True
     steps.inherit(Limits(), taken.previous_run_ids, taken.furthest)
     steps.enter(taken.furthest)

@@ -1,27 +1,23 @@
 """One run of `RecoverEtcd`: its plan, its target so far, and the engine that runs the steps."""
 
 from collections.abc import Awaitable, Callable, Iterable
-from typing import Any, cast
+from typing import Any
 
 from temporalio import workflow
 
 from workflows.engine.activities import Activity, InputT, ResultT
-from workflows.engine.audit import AuditTrail
 from workflows.engine.errors import StepFailed, Stopped
-from workflows.engine.questions import Questions
-from workflows.engine.report import Report
-from workflows.engine.steps import Steps
+from workflows.engine.run import BaseRun
 
 with workflow.unsafe.imports_passed_through():
-    from activities.recovery_record import RecoveryRecordActivities as Record
+    from activities.record import RecoveryRecordActivities as Record
     from replace_etcd.errors import ALWAYS_FINAL, FINAL, NoProgress, PreconditionFailed
     from replace_etcd.models.phase import Phase
-    from replace_etcd.models.plan import Plan
     from replace_etcd.models.recovery import Action, RecoveryRequest, RecoveryTarget
     from replace_etcd.models.recovery_steps import TargetUpdated
     from replace_etcd.models.request import Choice
     from replace_etcd.models.result import Outcome
-    from replace_etcd.step import options_of
+    from replace_etcd.models.steps import StepResult
     from replace_etcd.temporal.details import held
 
 STAYS = "the clients stay stopped, and the old data is kept on each volume; do not scale etcd yourself"
@@ -37,35 +33,21 @@ class Ended(Exception):
         self.outcome = outcome
 
 
-class Run:
+class Run(BaseRun[RecoveryRequest]):
     """What the procedures of one recovery share."""
 
     def __init__(self) -> None:
-        self.audit = AuditTrail(self.publish)
-        self.steps = Steps(self.publish, self.audit.step)
+        super().__init__()
         self.steps.covers_earlier_runs = True  # every compensation finds what to undo in the cluster
         # Unlike a replacement, a recovery waits for Pods and learners while it can still roll back.
         self.steps.final_errors = [*FINAL, NoProgress.type_name]
         # Nobody has service meanwhile, so a precondition that fails past the point of no return holds at once.
         self.steps.final_errors_afterwards = [*ALWAYS_FINAL, PreconditionFailed.type_name]
-        self.questions = Questions(self.steps, self.audit, self.publish)
-        self.report = Report(self.steps, self.questions, self.audit)
         self.target: RecoveryTarget
         self.fingerprints: dict[str, str] = {}
         """By pod, the write-ahead log that was checked after its member had stopped."""
         self.sets_writes_aside = False
         """Whether people were asked about writes that the rest of the switch sets aside."""
-
-    @property
-    def request(self) -> RecoveryRequest:
-        """The input of the workflow."""
-        return cast("RecoveryRequest", self.report.request)
-
-    @property
-    def plan(self) -> Plan:
-        """The plan, with all that the steps have added to it."""
-        assert self.report.plan is not None  # noqa: S101 - the plan is the first step
-        return self.report.plan
 
     @property
     def with_volume(self) -> list[str]:
@@ -86,15 +68,6 @@ class Run:
     def is_switched(self) -> bool:
         """Whether every volume is switched."""
         return self.steps.furthest in (Phase.STARTING, Phase.VERIFYING, Phase.RESTORING)
-
-    async def step(self, activity: Activity[InputT, ResultT], /, **fields: Any) -> ResultT:
-        """Run a step, by default for all pods, and keep what it has found."""
-        result = await self.steps.run(activity, **self._fields(activity) | fields)
-        if isinstance(result, TargetUpdated):
-            self.target = result.target
-            self.report.plan = self.plan.with_checks(result.checks)
-            self.report.snapshot = result.snapshot or self.report.snapshot
-        return result
 
     async def compensate(self, activity: Activity[InputT, ResultT], /, **fields: Any) -> None:
         """Run a step that is retried until it succeeds."""
@@ -138,10 +111,6 @@ class Run:
                     raise
                 await self._hold(error)
 
-    def publish(self, upserts_phase: bool = True) -> None:
-        """Update the run's page in the Web UI, and the search attribute of its phase."""
-        self.report.show(upserts_phase)
-
     async def _hold(self, error: StepFailed) -> None:
         """Ask people how to go on; returns only if somebody answers `retry`."""
         if error.lost_lock:
@@ -162,13 +131,16 @@ class Run:
         except StepFailed as lost:
             self.report.fail(Outcome.LEFT_INCOMPLETE, f"{reason}; {lost}")
 
-    def _fields(self, activity: Activity[InputT, ResultT]) -> dict[str, Any]:
-        known = {
+    def _known_fields(self) -> dict[str, Any]:
+        return {
             "target": self.target,
             "pods": [each.pod for each in self.target.members],
             "request": self.request,
             "fingerprints": self.fingerprints,
         }
-        return {
-            name: value for name, value in known.items() if name in options_of(activity).input.model_fields
-        }
+
+    def _remember(self, result: StepResult) -> None:
+        if isinstance(result, TargetUpdated):
+            self.target = result.target
+            self.report.plan = self.plan.with_checks(result.checks)
+            self.report.snapshot = result.snapshot or self.report.snapshot

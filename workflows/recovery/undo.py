@@ -6,10 +6,9 @@ from workflows.engine import versions
 from workflows.recovery.run import Run
 
 with workflow.unsafe.imports_passed_through():
+    from activities.record import RecoveryRecordActivities as Record
     from activities.recovery_data import RecoveryDataActivities as Data
-    from activities.recovery_pods import RecoveryPodActivities as Pods
-    from activities.recovery_record import RecoveryRecordActivities as Record
-    from activities.recovery_source import RecoverySourceActivities as Source
+    from activities.recovery_data import RecoverySourceActivities as Source
     from activities.recovery_workloads import RecoveryWorkloadActivities as Workloads
     from replace_etcd.models.phase import Phase
 
@@ -39,7 +38,7 @@ async def _switch_and_start(run: Run) -> None:
         await run.step(Workloads.stop_members)
         await run.step(Data.switch_data)
     run.steps.enter(Phase.STARTING)
-    await run.step(Pods.delete_recovery_pods)
+    await run.step(Workloads.delete_recovery_pods)
     await run.step(Workloads.start_members)
     run.steps.enter(Phase.RESTORING)
     await run.step(Workloads.start_clients)

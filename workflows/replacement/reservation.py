@@ -5,14 +5,13 @@ from temporalio import workflow
 from workflows.engine import versions
 from workflows.engine.errors import StepFailed
 from workflows.replacement.planning import plan_again
-from workflows.replacement.run import Run
-from workflows.replacement.todo import todo_after
+from workflows.replacement.run import Run, todo_after
 
 with workflow.unsafe.imports_passed_through():
     from activities.etcd_members import EtcdMemberActivities as Members
     from activities.node import NodeActivities as Node
     from activities.pod_disruption_budget import PodDisruptionBudgetActivities as Budget
-    from activities.replacement_record import RecordActivities as Record
+    from activities.record import RecordActivities as Record
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.plan import Resume
     from replace_etcd.models.request import PdbMode

@@ -21,8 +21,8 @@ from workflows.engine.steps import Steps
 with workflow.unsafe.imports_passed_through():
     from activities.dead_node import DeadNodeActivities as DeadNode
     from activities.etcd_members import EtcdMemberActivities as Members
-    from activities.replacement_record import RecordActivities as Record
-    from activities.template_guard import GuardActivities as Guard
+    from activities.record import RecordActivities as Record
+    from activities.stateful_set import GuardActivities as Guard
     from replace_etcd.models.notice import WaitReason
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.plan import Check

@@ -1,38 +1,55 @@
 """One run of `ReplaceEtcdReplica`: its plan, the results of its steps so far, and the engine that runs the steps."""
 
+from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, cast
+from typing import Any
 
 from temporalio import workflow
 
 from workflows.engine import versions
-from workflows.engine.activities import Activity, InputT, ResultT
-from workflows.engine.audit import AuditTrail
 from workflows.engine.compensations import Compensations
-from workflows.engine.questions import Questions
-from workflows.engine.report import Report
-from workflows.engine.steps import Steps
+from workflows.engine.run import BaseRun
 from workflows.replacement.rollback import Rollback
-from workflows.replacement.todo import Todo
 
 with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.phase import Phase
-    from replace_etcd.models.plan import Plan
+    from replace_etcd.models.plan import Resume
     from replace_etcd.models.request import DrainMode, ReplacementRequest
     from replace_etcd.models.steps import BackedUp, MemberAdded, SnapshotTaken, StepResult, UtilityPodReady
     from replace_etcd.models.target import ReplacementTarget
-    from replace_etcd.step import options_of
 
 
-class Run:
+@dataclass(frozen=True)
+class Todo:
+    """The parts of the runbook that are left. The restoration at its end always runs."""
+
+    remove: bool = False
+    """Take a snapshot, and remove the failed member."""
+    wipe: bool = False
+    """Evict the failed pod, and empty its data directory."""
+    protect_again: bool = False
+    """Repeat the PodDisruptionBudget and the edit of the StatefulSet, which are otherwise made before the wipe."""
+    add: bool = False
+    """Add the new member, and wait until it is a voter."""
+
+
+def todo_after(resume: Resume | None) -> Todo:
+    """Return what is left after the progress that the preflight found; everything if nothing is resumed."""
+    if resume is None or resume.step is Phase.PROTECTING:
+        return Todo(remove=True, wipe=True, add=True)
+    if resume.step is Phase.CLEANING:
+        return Todo(wipe=True, add=True)
+    if resume.step is Phase.ADDING:
+        return Todo(protect_again=True, add=True)
+    return Todo(add=not resume.new_member_id)
+
+
+class Run(BaseRun[ReplacementRequest]):
     """What the procedures of one replacement share."""
 
     def __init__(self) -> None:
-        self.audit = AuditTrail(self.publish)
-        self.steps = Steps(self.publish, self.audit.step)
+        super().__init__()
         self.compensations = Compensations(self.steps)
-        self.questions = Questions(self.steps, self.audit, self.publish)
-        self.report = Report(self.steps, self.questions, self.audit)
         self.rollback = Rollback(self.steps, self.compensations, self.questions, self.report)
         self.target: ReplacementTarget
         """The target of the latest plan that was not refused."""
@@ -41,17 +58,6 @@ class Run:
         """Since when the failed member has not answered, according to the latest preflight."""
         self.has_left_a_volume = False
         self._utility_pod = UtilityPodReady(uid="")
-
-    @property
-    def request(self) -> ReplacementRequest:
-        """The input of the workflow."""
-        return cast("ReplacementRequest", self.report.request)
-
-    @property
-    def plan(self) -> Plan:
-        """The result of the latest preflight."""
-        assert self.report.plan is not None  # noqa: S101 - the preflight is the first step
-        return self.report.plan
 
     @property
     def follows_a_removal(self) -> bool:
@@ -70,20 +76,7 @@ class Run:
         """Begin a phase."""
         self.steps.enter(phase)
 
-    async def step(self, activity: Activity[InputT, ResultT], summary: str = "", /, **fields: Any) -> ResultT:
-        """Run a step. Fields of its input that are not given are filled from the request and from earlier results."""
-        wanted = options_of(activity).input.model_fields
-        known = {name: value for name, value in self._known_fields().items() if name in wanted}
-        result = await self.steps.run(activity, summary, **known | fields)
-        self._remember(result)
-        return result
-
-    def publish(self, upserts_phase: bool = True) -> None:
-        """Update the run's page in the Web UI, and the search attribute of its phase."""
-        self.report.show(upserts_phase)
-
     def _known_fields(self) -> dict[str, Any]:
-        """The values for the inputs of steps, by the names of their fields (`replace_etcd.models.steps`)."""
         return {
             "backup": self.compensations.backup,
             "silent_since": self.silent_since,

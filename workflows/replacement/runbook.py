@@ -6,20 +6,22 @@ step that fails raises, and `ReplaceEtcdReplica` then rolls back or holds.
 
 from temporalio import workflow
 
-from workflows.replacement.eviction import evict_and_mount_volume
-from workflows.replacement.member_removal import remove_member
-from workflows.replacement.new_volume import move_to_new_volume
+from workflows.replacement.removal import (
+    evict_and_mount_volume,
+    move_to_new_volume,
+    remove_member,
+    remove_member_then_pod,
+)
 from workflows.replacement.reservation import reserve
 from workflows.replacement.run import Run
-from workflows.replacement.without_claim import remove_member_then_pod
 
 with workflow.unsafe.imports_passed_through():
     from activities.data_directory import DataDirectoryActivities as Data
+    from activities.data_directory import OldDataActivities as OldData
     from activities.etcd_members import EtcdMemberActivities as Members
     from activities.node import NodeActivities as Node
-    from activities.old_data import OldDataActivities as OldData
     from activities.pod_disruption_budget import PodDisruptionBudgetActivities as Budget
-    from activities.replacement_record import RecordActivities as Record
+    from activities.record import RecordActivities as Record
     from activities.replica_pod import ReplicaPodActivities as ReplicaPod
     from activities.restart import RestartActivities as Restart
     from activities.stateful_set import StatefulSetActivities as Template

@@ -6,11 +6,11 @@ Unlike kubectl, the drain never evicts an etcd pod other than the failed pod, no
 """
 
 import asyncio
+from collections.abc import Awaitable, Callable
 
-from replace_etcd.cluster import POD, Object
+from replace_etcd.cluster import POD, Eviction, Object
 from replace_etcd.errors import ClusterError, DrainBlocked, NotYet, OutcomeUnknown
 from replace_etcd.kubernetes.edits.patches import ChangePermit
-from replace_etcd.kubernetes.edits.worker_pods import workers_among
 from replace_etcd.kubernetes.placement.resources import has_ended
 from replace_etcd.kubernetes.shapes.hosted_etcd import is_etcd_pod
 from replace_etcd.models.plan import DrainedPod
@@ -24,6 +24,9 @@ GONE_SECONDS = 600.0
 PODS_SHOWN = 3  # in a heartbeat, which is shown on one line
 WORKER = "worker of replace-etcd"
 MIRROR = "kubernetes.io/config.mirror"
+TRIES = 5
+LABELS = {"app": "replace-etcd-worker"}
+"""The labels of the workers in `deploy/`."""
 
 
 def verdict(pod: Object, *, delete_emptydir_data: bool, force: bool, etcd_name: str) -> tuple[bool, str, str]:
@@ -176,3 +179,45 @@ class Drain:
 
 def _name(row: DrainedPod) -> str:
     return f"{row.namespace}/{row.name}"
+
+
+async def evict_until_decided(
+    evict: Callable[[], Awaitable[Eviction]], before_retry: Callable[[], Awaitable[None]]
+) -> Eviction:
+    """Request an eviction, and repeat it while the server cannot decide because the pod changed during the request.
+
+    This happens with a crash-looping pod, but also with a pod that is recovering. `before_retry` therefore raises if
+    the pod must no longer be evicted.
+    """
+    eviction = await evict()
+    for _ in range(TRIES - 1):
+        if not eviction.undecided:
+            break
+        await before_retry()
+        eviction = await evict()
+    return eviction
+
+
+async def workers_among(tools: Toolbox, pods: list[Object]) -> set[str]:
+    """Return the UIDs of the pods that run this worker, or another. Any worker must get the same answer."""
+    name = tools.settings.own_pod
+    named = await tools.cluster.find(POD, fields=f"metadata.name={name}")
+    own = {trait for pod in named if pod["metadata"]["name"] == name for trait in _traits(pod)}
+    return {
+        pod["metadata"]["uid"]
+        for pod in pods
+        if LABELS.items() <= (pod["metadata"].get("labels") or {}).items() or own & _traits(pod)
+    }
+
+
+def _traits(pod: Object) -> set[tuple[str, str, str]]:
+    """Return what makes two pods the same program: the name, the workload, or a service account of their own."""
+    metadata = pod["metadata"]
+    traits = {("Pod", metadata["name"])}
+    if (account := pod["spec"].get("serviceAccountName") or "default") != "default":
+        traits.add(("ServiceAccount", account))
+    revision = (metadata.get("labels") or {}).get("pod-template-hash", "")
+    for owner in metadata.get("ownerReferences") or []:
+        if owner.get("controller"):  # during a rollout, a Deployment has a ReplicaSet for each revision
+            traits.add((owner["kind"], owner["name"].removesuffix(f"-{revision}")))
+    return {(metadata["namespace"], kind, name) for kind, name in traits}

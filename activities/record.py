@@ -1,0 +1,160 @@
+"""Creates, closes and deletes the record: the ConfigMap that locks an etcd cluster for one replacement or recovery.
+
+The record is claimed before the first change. It is deleted at the end, or closed if the run is incomplete.
+"""
+
+from datetime import UTC, datetime
+
+from activities import Activities, RecoveryActivities
+from replace_etcd.cluster import CONFIG_MAP, Object
+from replace_etcd.errors import Conflict, LockLost
+from replace_etcd.kubernetes.edits.flag_copy import release_flag_copy
+from replace_etcd.models.phase import Phase
+from replace_etcd.models.record import Record
+from replace_etcd.models.recovery_steps import FencedInput, ReasonInput, RecoveryInput
+from replace_etcd.models.result import Outcome
+from replace_etcd.models.steps import ClosingInput, StepInput, StepResult
+from replace_etcd.record.config_map import new_record, record_data
+from replace_etcd.record.events import send_event
+from replace_etcd.record.fence import Attempt, fenced
+from replace_etcd.record.ownership import (
+    must_know_earlier_changes,
+    must_not_be_taken_by_hand,
+    wait_for_lease_end,
+)
+from replace_etcd.step import FIRST, step
+from replace_etcd.toolbox import Toolbox
+
+
+class RecordActivities(Activities):
+    """Steps that act on the record."""
+
+    @step(
+        "claim the record of {target.user_cluster}",
+        attempt=60,
+        total=400,
+        undo=("delete_replacement_record",),
+    )
+    async def claim_replacement_record(self, input: StepInput) -> StepResult:
+        """Create the record, or take it over from an earlier run that this run resumes.
+
+        Idempotent: the record names its run, so a retry recognises its own record. Raises `LockLost`, without any
+        change, if another replacement holds the record.
+        """
+        return StepResult(note=await _claim(self._tools, input))
+
+    @step("write the reason into the record", attempt=90, priority=FIRST)
+    async def close_replacement_record(self, input: ClosingInput) -> StepResult:
+        """Write the outcome and its reason into the record, and release the record for a run that resumes it.
+
+        Idempotent: a retry writes the same values, and the fence rejects a stale attempt.
+        """
+        await _close(self._tools, input, input.outcome, input.reason)
+        return StepResult(note=input.reason)
+
+    @step(
+        "delete the record of {target.user_cluster}", attempt=90, total=900, gives_back=True, priority=FIRST
+    )
+    async def delete_replacement_record(self, input: StepInput) -> StepResult:
+        """Delete the record, once no earlier attempt of this run can change anything.
+
+        Idempotent: a missing record counts as deleted, and the deletion is conditional on UID and resourceVersion.
+
+        If the replacement has made a copy of etcd's ConfigMap, the copy is deleted first: no pod starts with it any
+        more.
+        """
+        must_know_earlier_changes(input)
+        if input.target.user_cluster not in self._tools.records and await _get(self._tools, input) is None:
+            await release_flag_copy(self._tools, input.target)
+            return StepResult(note="there was no record")
+        config_map, record = await Attempt(self._tools, input).wait_for_turn()
+        await release_flag_copy(self._tools, input.target)
+        return await _delete(self._tools, input, config_map, record)
+
+
+class RecoveryRecordActivities(RecoveryActivities):
+    """Steps that act on the record of a recovery."""
+
+    @step("claim the record of the recovery", attempt=60, total=400, undo=("delete_recovery_record",))
+    async def claim_recovery_record(self, input: RecoveryInput) -> StepResult:
+        """Create the record, or take it over from an unfinished run. Idempotent: the record names its run."""
+        return StepResult(note=await _claim(self._tools, input))
+
+    @step("write the reason into the record", attempt=90, priority=FIRST)
+    async def note_recovery_reason(self, input: ReasonInput) -> StepResult:
+        """Write why the run holds; with an outcome, release the record for the next run. A retry writes the same."""
+        if input.outcome:
+            await _close(self._tools, input, input.outcome, input.reason)
+        else:
+            async with fenced(self._tools, input) as attempt:
+                await attempt.write_down(reason=input.reason)
+        return StepResult(note=input.reason)
+
+    @step("delete the record of the recovery", attempt=90, total=900, gives_back=True, priority=FIRST)
+    async def delete_recovery_record(self, input: RecoveryInput) -> StepResult:
+        """Delete the record, once no earlier attempt can change anything. A missing record counts as deleted."""
+        if await _get(self._tools, input) is None:
+            return StepResult(note="there was no record")
+        return await _delete(self._tools, input, *await Attempt(self._tools, input).wait_for_turn())
+
+
+async def _claim(tools: Toolbox, input: FencedInput) -> str:
+    """Create the record, or take it over from a run that this run resumes; return which was done."""
+    manifest, namespace = new_record(tools, input), input.target.user_cluster
+    try:
+        created = await tools.cluster.create(CONFIG_MAP, manifest, namespace)
+    except Conflict:
+        return await _find_or_take_over(tools, input, Record.from_data(manifest["data"]))
+    record = Record.from_data(created["data"])
+    tools.records[namespace] = created, record
+    send_event(tools, record)
+    return f"ConfigMap {namespace}/{tools.settings.record} created"
+
+
+async def _close(tools: Toolbox, input: FencedInput, outcome: Outcome, reason: str) -> None:
+    """Write the outcome and its reason into the record, and release the record for a run that resumes it."""
+    async with fenced(tools, input) as attempt:
+        await attempt.check_before_change()
+        config_map, record = await _read(tools, input)
+        closed = record.model_copy(update={"outcome": outcome, "reason": reason, "until": datetime.now(UTC)})
+        await tools.cluster.replace(CONFIG_MAP, config_map | {"data": record_data(tools, closed)})
+        send_event(tools, closed, outcome)
+
+
+async def _find_or_take_over(tools: Toolbox, input: FencedInput, wanted: Record) -> str:
+    config_map, record = await _read(tools, input)
+    must_not_be_taken_by_hand(record)
+    procedure = "recovery" if wanted.recovery else "replacement"
+    if record.belongs_to(*wanted.chain):
+        return f"the record belongs to this {procedure} already"
+    if record.first_run_id not in input.fence.previous_run_ids:
+        raise LockLost(
+            f"another {procedure} is under way: {record.workflow_id} is in phase {record.phase.value} since "
+            f"{record.updated_at:%Y-%m-%d %H:%M:%S} UTC (ConfigMap {tools.settings.record})"
+        )
+    await wait_for_lease_end(record)
+    # The undo of an unfinished restore has its own switch before it.
+    is_undo = record.recovery and wanted.recovery and record.recovery.action is not wanted.recovery.action
+    kept = {} if is_undo else record.model_dump(include={"furthest", "backup", "new_member_id"})
+    inherited = Record.model_validate(wanted.model_dump() | kept)
+    await tools.cluster.replace(CONFIG_MAP, config_map | {"data": record_data(tools, inherited)})
+    return f"taken over from {record.workflow_id}, run {record.first_run_id}"
+
+
+async def _delete(tools: Toolbox, input: FencedInput, config_map: Object, record: Record) -> StepResult:
+    name, namespace = tools.settings.record, input.target.user_cluster
+    uid, version = config_map["metadata"]["uid"], config_map["metadata"]["resourceVersion"]
+    await tools.cluster.delete(CONFIG_MAP, name, namespace, uid=uid, version=version)
+    finished = Outcome.RECOVERED if record.recovery else Outcome.REPLACED
+    send_event(tools, record, Outcome.ROLLED_BACK if input.fence.phase is Phase.ROLLING_BACK else finished)
+    return StepResult()
+
+
+async def _get(tools: Toolbox, input: FencedInput) -> Object | None:
+    return await tools.cluster.get(CONFIG_MAP, tools.settings.record, input.target.user_cluster)
+
+
+async def _read(tools: Toolbox, input: FencedInput) -> tuple[Object, Record]:
+    if (config_map := await _get(tools, input)) is None:
+        raise LockLost(f"somebody deleted the record (ConfigMap {tools.settings.record})")
+    return config_map, Record.from_data(config_map["data"])

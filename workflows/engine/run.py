@@ -1,0 +1,126 @@
+"""What a replacement and a recovery share: the state of one run, and the workflow around that run."""
+
+import asyncio
+from collections.abc import Callable, Coroutine
+from types import MappingProxyType
+from typing import Any, ClassVar, Generic, TypeVar, cast
+
+from temporalio import workflow
+from temporalio.exceptions import ApplicationError
+
+from workflows.engine.activities import Activity, InputT, ResultT
+from workflows.engine.answers import TakesAnswers, update
+from workflows.engine.audit import AuditTrail
+from workflows.engine.questions import Questions
+from workflows.engine.report import Report
+from workflows.engine.steps import Steps
+
+with workflow.unsafe.imports_passed_through():
+    from replace_etcd.models import Input
+    from replace_etcd.models.audit import EventKind
+    from replace_etcd.models.plan import Plan
+    from replace_etcd.models.request import SignedReason
+    from replace_etcd.models.result import Progress, ReplacementResult
+    from replace_etcd.models.steps import StepResult
+    from replace_etcd.step import options_of
+
+T = TypeVar("T")
+
+
+class BaseRun(Generic[T]):
+    """The plan of one run with a request of type `T`, and the engine that runs its steps."""
+
+    def __init__(self) -> None:
+        self.audit = AuditTrail(self.publish)
+        self.steps = Steps(self.publish, self.audit.step)
+        self.questions = Questions(self.steps, self.audit, self.publish)
+        self.report = Report(self.steps, self.questions, self.audit)
+
+    @property
+    def request(self) -> T:
+        """The input of the workflow."""
+        return cast("T", self.report.request)
+
+    @property
+    def plan(self) -> Plan:
+        """The latest plan, with all that the steps have added to it."""
+        assert self.report.plan is not None  # noqa: S101 - the plan is the first step
+        return self.report.plan
+
+    async def step(self, activity: Activity[InputT, ResultT], summary: str = "", /, **fields: Any) -> ResultT:
+        """Run a step. Fields of its input that are not given are filled from the request and from earlier results."""
+        result = await self.steps.run(activity, summary, **self._fields(activity) | fields)
+        self._remember(result)
+        return result
+
+    def publish(self, upserts_phase: bool = True) -> None:
+        """Update the run's page in the Web UI, and the search attribute of its phase."""
+        self.report.show(upserts_phase)
+
+    def _fields(self, activity: Activity[InputT, ResultT]) -> dict[str, Any]:
+        wanted = options_of(activity).input.model_fields
+        return {name: value for name, value in self._known_fields().items() if name in wanted}
+
+    def _known_fields(self) -> dict[str, Any]:
+        """The values for the inputs of steps, by the names of their fields."""
+        raise NotImplementedError
+
+    def _remember(self, result: StepResult) -> None:
+        raise NotImplementedError
+
+
+class RunWorkflow(TakesAnswers):
+    """The base of the workflows that change one etcd."""
+
+    ANSWERS = MappingProxyType({**TakesAnswers.ANSWERS, "abort": SignedReason})
+    _NOUN: ClassVar[str]
+    abort = update("abort")
+
+    def __init__(self, run: BaseRun[Any]) -> None:
+        super().__init__(run.questions, run.report.rejections)
+        self._base = run
+
+    @workflow.query(name="progress")
+    def progress(self) -> Progress:
+        """Return the phase, the steps so far, and the open question."""
+        return self._base.report.progress()
+
+    def check_answer(self, name: str, answer: Input) -> None:
+        """`abort` needs no open question. It rolls back before the point of no return; later the run continues."""
+        if name != "abort":
+            super().check_answer(name, answer)
+        elif outcome := self._base.report.outcome:
+            raise ApplicationError(f"this {self._NOUN} has ended: {outcome.value}")
+
+    async def _carry_out(self, work: Coroutine[Any, Any, ReplacementResult]) -> ReplacementResult:
+        done = await outlast_cancellation(self._conclude_audit_after(work), self._handle_cancellation)
+        await workflow.wait_condition(workflow.all_handlers_finished)
+        return done.result()
+
+    async def _conclude_audit_after(self, work: Coroutine[Any, Any, T]) -> T:
+        try:
+            result = await work
+        except (ApplicationError, asyncio.CancelledError):
+            await self._base.audit.conclude()
+            raise
+        await self._base.audit.conclude()
+        return result
+
+    def _handle_cancellation(self) -> None:
+        self._base.audit.note(EventKind.STOP_REQUESTED, by="a cancel of the workflow")
+        self._base.steps.request_stop()
+        self._publish_stop()
+
+    def _publish_stop(self) -> None:
+        self._base.publish()
+
+
+async def outlast_cancellation(work: Coroutine[Any, Any, T], handle: Callable[[], None]) -> asyncio.Task[T]:
+    """Finish the work in a task of its own, so that a cancellation is raised here and never in the middle of a step."""
+    task = asyncio.create_task(work)
+    while not task.done():
+        try:
+            await workflow.wait([task])
+        except asyncio.CancelledError:
+            handle()
+    return task

@@ -1,0 +1,105 @@
+"""Steps 2, 4, 5 and 6 of the runbook: free the data and remove the failed member, for each kind of volume."""
+
+from temporalio import workflow
+
+from workflows.replacement.planning import plan_again
+from workflows.replacement.run import Run
+
+with workflow.unsafe.imports_passed_through():
+    from activities.data_directory import DataDirectoryActivities as Data
+    from activities.dead_node import VolumeClaimActivities as Volume
+    from activities.etcd_members import EtcdMemberActivities as Members
+    from activities.node import NodeActivities as Node
+    from activities.pod_disruption_budget import PodDisruptionBudgetActivities as Budget
+    from activities.replica_pod import ReplicaPodActivities as ReplicaPod
+    from activities.snapshot import SnapshotActivities as Snapshots
+    from activities.stateful_set import StatefulSetActivities as Template
+    from activities.utility_pod import UtilityPodActivities as Utility
+    from replace_etcd.models.phase import Phase
+    from replace_etcd.models.request import PdbMode
+
+
+async def evict_and_mount_volume(run: Run) -> None:
+    """Evict the failed pod, drain its node if requested, and create the utility Pod.
+
+    The utility Pod comes first where it can, so that a wrong image, Secret or volume is found before the eviction.
+    """
+    if not run.target.claim_is_exclusive:
+        await run.step(Utility.create_utility_pod)
+    await _evict_failed_pod(run)
+    await run.step(Budget.protect_survivors)
+    if run.target.claim_is_exclusive:  # ReadWriteOncePod: only one pod at a time can mount the volume
+        await run.step(Utility.create_utility_pod)
+    if run.drains_node and not run.steps.member_removal.is_removed:
+        count = sum(pod.evict for pod in run.plan.drained)
+        await run.step(
+            Node.drain_node, f"drain {run.target.node}: {count} pod{'' if count == 1 else 's'} to evict"
+        )
+    await run.step(Node.wait_until_failed_pod_is_gone)
+
+
+async def _evict_failed_pod(run: Run) -> None:
+    """The PodDisruptionBudget is deleted only for this eviction, and only if the request and the plan allow that."""
+    seen_to_fail_at = None
+    deletes_budget = PdbMode.DELETE == run.request.pod_disruption_budget == run.target.pdb_mode
+    if deletes_budget and not run.follows_a_removal:
+        watched = await run.step(Node.watch_failed_member)
+        deleted = await run.step(Budget.delete_pod_disruption_budget, seen_to_fail_at=watched.finished_at)
+        seen_to_fail_at = deleted.seen_to_fail_at or watched.finished_at
+    await run.step(Node.evict_failed_pod, seen_to_fail_at=seen_to_fail_at)
+
+
+async def remove_member(run: Run) -> None:
+    """Take a snapshot of a survivor, and remove the failed member: the point of no return."""
+    run.enter(Phase.SNAPSHOTTING)
+    await run.step(Snapshots.take_snapshot)
+    run.audit.deliver()
+    removed = await run.steps.run_point_of_no_return(Members.remove_member)
+    if removed.alarm_stands:  # etcd keeps the alarm of a removed member, and refuses every write
+        await run.step(Members.disarm_alarm_of_removed_member)
+
+
+async def remove_member_then_pod(run: Run) -> None:
+    """Remove the member, and leave a new pod that waits for its cordoned node, where its data directory is empty.
+
+    On a hostPath or in an emptyDir, the next pod may start without the data. Under the old member's ID it would rejoin
+    without its votes, and no rollback could bring an emptyDir back. So nothing touches the failed pod, or the
+    template's flag, while a rollback is possible.
+    """
+    await run.step(Budget.protect_survivors)
+    if run.todo.remove:
+        await run.step(ReplicaPod.stop_rollouts)
+    else:
+        await run.step(Template.join_existing_on_delete)
+    run.enter(Phase.DRAINING)
+    await run.step(Node.cordon_node)
+    await run.step(Utility.create_utility_pod)
+    if run.todo.remove:
+        await run.step(Node.watch_failed_member)
+        await remove_member(run)
+        run.enter(Phase.CLEANING)
+        await run.step(Template.join_existing_on_delete)
+    run.enter(Phase.CLEANING)
+    await run.step(ReplicaPod.recreate_failed_pod)
+    if run.target.data_volume.outlives_pod:
+        await run.step(Data.clean_data_directory)
+
+
+async def move_to_new_volume(run: Run) -> None:
+    """`--new-volume`: remove the member and recreate its claim; the new plan finds a replica without a member.
+
+    The pod is deleted before the removal, so that nothing starts on the old data if the node returns after all.
+    """
+    await run.step(Budget.protect_survivors)
+    await run.step(Template.join_existing_on_delete)
+    run.enter(Phase.DRAINING)
+    await run.step(Node.cordon_node)
+    await run.step(Utility.create_utility_pod, f"create the utility Pod on {run.target.utility_node}")
+    await run.rollback.delete_pod_of_dead_node(run.target)
+    if run.todo.remove:
+        await remove_member(run)
+    run.enter(Phase.CLEANING)
+    await run.step(Utility.delete_utility_pod)
+    await run.step(Volume.release_volume_claim)
+    run.has_left_a_volume = True
+    await plan_again(run)
