@@ -33,7 +33,7 @@ from tests.support.faults.nodes import Cluster, ModelCluster
 from tests.support.faults.proxy import Call
 from tests.support.faults.real_etcd import RealCluster
 from tests.support.product import ProductHarness, product_on_model
-from workflows.survey_etcd import SurveyEtcd
+from workflows.inspections import SurveyEtcd
 
 QUEUE = "benchmarks"
 REAL = "real"

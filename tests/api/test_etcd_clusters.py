@@ -21,7 +21,7 @@ from tests.support.api import Apis
 from tests.support.etcd_fleet import create_etcd, create_node
 from tests.support.lab.control_plane import run_control_plane
 from tests.support.script import Script
-from workflows.survey_etcd import SurveyEtcd
+from workflows.inspections import SurveyEtcd
 
 terminal = cli.terminal
 

@@ -12,7 +12,7 @@ from temporalio.client import Client
 from temporalio.service import RPCError, RPCStatusCode
 from temporalio.testing import ActivityEnvironment
 
-from activities.replacement_runs import ReplacementRunActivities
+from activities.runs import ReplacementRunActivities
 from replace_etcd.api.settings import AlertAction
 from replace_etcd.models.failed_replicas import RunningQuery
 from replace_etcd.models.request import ReplacementRequest

@@ -19,7 +19,7 @@ from tests.support import stateful_sets
 from tests.support.lab.control_plane import run_control_plane
 from tests.support.script import Script
 from tests.support.terminal import Terminal
-from workflows.discover import DiscoverEtcd
+from workflows.inspections import DiscoverEtcd
 
 
 @pytest.fixture

@@ -51,8 +51,8 @@ from tests.support.script import PLAN
 from tests.support.scripted_recovery import script_recovery
 from tests.support.waiting import until
 from tests.support.whole_node import has_failed
-from workflows.deliver_audit import DeliverAudit
-from workflows.discover import DiscoverEtcd
+from workflows.engine.delivery import DeliverAudit
+from workflows.inspections import DiscoverEtcd
 from workflows.recover_etcd import RecoverEtcd
 from workflows.replace_etcd_replica import ReplaceEtcdReplica
 from workflows.replace_failed_replicas import ReplaceFailedReplicas

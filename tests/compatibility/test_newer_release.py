@@ -16,7 +16,7 @@ from temporalio.testing import ActivityEnvironment
 from temporalio.worker import UnsandboxedWorkflowRunner, Worker
 from typer.testing import CliRunner
 
-from activities.replacement_runs import ReplacementRunActivities
+from activities.runs import ReplacementRunActivities
 from replace_etcd.audit.store import AuditStore
 from replace_etcd.cli import app
 from replace_etcd.errors import UnknownRecord
@@ -44,7 +44,7 @@ from tests.support.scripted_recovery import recovery_record
 from tests.support.scripted_worker import scripted
 from tests.support.terminal import client, script, terminal, user_cluster
 from tests.support.whole_node import has_failed
-from workflows.deliver_audit import DeliverAudit
+from workflows.engine.delivery import DeliverAudit
 from workflows.replace_failed_replicas import ReplaceFailedReplicas
 
 __all__ = ["api", "apis", "client", "script", "scripted", "terminal", "user_cluster"]

@@ -15,7 +15,7 @@ from activities.etcd_members import EtcdMemberActivities as Members
 from activities.node import NodeActivities as Node
 from activities.pod_disruption_budget import PodDisruptionBudgetActivities as Budget
 from activities.preflight import PreflightActivities
-from activities.template_guard import GuardActivities as Guard
+from activities.stateful_set import GuardActivities as Guard
 from replace_etcd import compat
 from replace_etcd.errors import MoreToPutBack
 from replace_etcd.models.failed_replicas import ApprovedPlan

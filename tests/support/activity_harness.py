@@ -17,7 +17,7 @@ from pydantic import BaseModel
 from temporalio.testing import ActivityEnvironment
 
 from activities.preflight import PreflightActivities
-from activities.replacement_record import RecordActivities
+from activities.record import RecordActivities
 from lab.client import LabClient
 from lab.control_plane import ControlPlane
 from lab.kube_client import KubeClient

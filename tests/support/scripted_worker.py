@@ -21,13 +21,11 @@ from replace_etcd.temporal.search_attributes import ALL
 from replace_etcd.temporal.task_queues import waits_of
 from tests.support.binaries import beside_python
 from tests.support.script import Script
-from workflows.deliver_audit import DeliverAudit
-from workflows.discover import DiscoverEtcd
-from workflows.doctor import DiagnoseWorker
+from workflows.engine.delivery import DeliverAudit
+from workflows.inspections import DiagnoseWorker, DiscoverEtcd, SurveyEtcd
 from workflows.recover_etcd import RecoverEtcd
 from workflows.replace_etcd_replica import ReplaceEtcdReplica
 from workflows.restore_interrupted import RestoreInterruptedReplacement
-from workflows.survey_etcd import SurveyEtcd
 
 
 class ScriptedWorker:

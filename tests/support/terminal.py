@@ -22,7 +22,7 @@ from replace_etcd.temporal.service import register_search_attributes
 from tests.support.command_server import COMMAND, program
 from tests.support.script import Script
 from tests.support.scripted_worker import running_script
-from workflows.doctor import DiagnoseWorker
+from workflows.inspections import DiagnoseWorker
 
 WITHIN = 60.0
 

@@ -8,12 +8,12 @@ from contextlib import asynccontextmanager
 from temporalio.client import Client
 from temporalio.worker import UnsandboxedWorkflowRunner, Worker
 
-from activities.replacement_runs import ReplacementRunActivities
+from activities.runs import ReplacementRunActivities
 from replace_etcd.models.failed_replicas import RunningReplacements
 from replace_etcd.models.survey import Health, Replacement, SurveyedEtcd, SurveyedMember, SurveyResult
 from replace_etcd.temporal.task_queues import waits_of
 from tests.support.script import Script
-from workflows.deliver_audit import DeliverAudit
+from workflows.engine.delivery import DeliverAudit
 from workflows.replace_etcd_replica import ReplaceEtcdReplica
 from workflows.replace_failed_replicas import ReplaceFailedReplicas
 

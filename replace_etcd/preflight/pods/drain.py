@@ -9,8 +9,7 @@ from functools import partial
 from replace_etcd.cluster import POD, Eviction, Object
 from replace_etcd.errors import Forbidden
 from replace_etcd.kubernetes.edits.disruption_budget import controller_of
-from replace_etcd.kubernetes.edits.drain import WORKER, drain_verdicts, pods_on
-from replace_etcd.kubernetes.edits.eviction import evict_until_decided
+from replace_etcd.kubernetes.edits.drain import WORKER, drain_verdicts, evict_until_decided, pods_on
 from replace_etcd.kubernetes.shapes.hosted_etcd import is_etcd_pod
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.plan import REPLICA_RECOMMENDED, DrainedPod
