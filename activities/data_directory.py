@@ -41,7 +41,7 @@ from replace_etcd.models.steps import LeftInPlace, StepInput, StepResult, Utilit
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.record.fence import fenced
 from replace_etcd.record.template_guard import guarded_edit
-from replace_etcd.step import MONTH, step
+from replace_etcd.step import MONTH, reporting, step
 
 WIPE_SECONDS = 300.0
 # Prints the start of the first write-ahead log, which has the member id. $@: the data directory and the WAL directory.
@@ -93,9 +93,10 @@ class DataDirectoryActivities(Activities):
                 inode=input.member_inode,
                 token=attempt.token,
             )
-            answer = await self._tools.cluster.execute(
-                target.user_cluster, self._utility_pod(input), CONTAINER, command, seconds=WIPE_SECONDS
-            )
+            with reporting(f"waiting for the wipe of {target.data_volume}"):
+                answer = await self._tools.cluster.execute(
+                    target.user_cluster, self._utility_pod(input), CONTAINER, command, seconds=WIPE_SECONDS
+                )
         if answer.exit_code in REFUSALS:
             raise PreconditionFailed(f"nothing was deleted: {why_not_wiped(answer)}")
         if answer.exit_code != 0:
@@ -217,11 +218,7 @@ class OldDataActivities(Activities):
         try:
             directory = old_data_directory(target, data_directory_in_container(pod, target.container))
             return await self._execute(pod, target.container, directory)
-        except (
-            NotFound,
-            NotStarted,
-            OutcomeUnknown,
-        ):  # containerd reports a missing shell without an exit code
+        except (NotFound, NotStarted, OutcomeUnknown):  # for a missing shell, containerd sends no exit code
             return None
 
     async def _execute(self, pod: Object, container: str, directory: str) -> CommandResult:

@@ -8,7 +8,7 @@ clusters).
 import time
 
 from activities import Activities
-from replace_etcd.cluster import CLAIM, LEASE, NODE, POD, Object, Patch
+from replace_etcd.cluster import CLAIM, LEASE, NODE, POD, Kind, Object, Patch
 from replace_etcd.diagnosis.pod import BEING_CREATED
 from replace_etcd.diagnosis.waiting import explaining_timeout
 from replace_etcd.errors import NotYet, PreconditionFailed
@@ -23,13 +23,14 @@ from replace_etcd.kubernetes.edits.out_of_service import (
     untaint,
     way_to_detach,
 )
-from replace_etcd.kubernetes.edits.patches import guarded_patch
+from replace_etcd.kubernetes.edits.patches import guarded_delete, guarded_patch
 from replace_etcd.kubernetes.placement.nodes import (
     NODE_LEASES,
     is_planned_node,
     lease_renewed_at,
     node_is_ready,
 )
+from replace_etcd.kubernetes.waits import wait_for
 from replace_etcd.models.steps import LeftInPlace, NodeDownInput, StepInput, StepResult
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.record.fence import Attempt, fenced
@@ -90,18 +91,12 @@ class DeadNodeActivities(Activities):
                 return StepResult(
                     note=f"{input.by} confirmed that {target.node} is off; {target.volume_to_leave} stays there"
                 )
-            report_progress(f"waiting until the new pod {target.replica} has a node")
-            placed = await self._tools.cluster.wait_for(
-                POD,
-                target.replica,
-                target.user_cluster,
-                lambda pod: (
-                    pod is not None
-                    and pod["metadata"]["uid"] != target.pod_uid
-                    and bool(pod["spec"].get("nodeName"))
-                ),
-                seconds=PLACED_SECONDS,
-            )
+
+            def is_placed(pod: Object | None) -> bool:
+                return bool(pod and pod["metadata"]["uid"] != target.pod_uid and pod["spec"].get("nodeName"))
+
+            until = f"the new pod {target.replica} has a node"
+            placed = await wait_for(self._tools, _pod_of(target), is_placed, until, PLACED_SECONDS)
         where = placed["spec"]["nodeName"] if placed else "no node"
         return StepResult(
             note=f"{input.by} confirmed that {target.node} is off; {target.replica} is now on {where}"
@@ -141,9 +136,7 @@ class DeadNodeActivities(Activities):
     async def _started_pod(self, target: ReplacementTarget) -> Object | None:
         try:
             return await self._tools.cluster.wait_for(
-                POD,
-                target.replica,
-                target.user_cluster,
+                *_pod_of(target),
                 lambda pod: pod is not None and _has_left_creation(pod, target),
                 seconds=NODE_CHECK_SECONDS,
             )
@@ -178,10 +171,7 @@ class DeadNodeActivities(Activities):
         if pod is None or pod["metadata"]["uid"] != target.pod_uid:
             return
         if pod["spec"].get("nodeName") in (None, target.node):
-            await attempt.check_before_change()
-            await self._tools.cluster.delete(
-                POD, target.replica, target.user_cluster, uid=target.pod_uid, grace=0
-            )
+            await guarded_delete(self._tools, attempt, POD, pod, grace=0)
 
     async def _must_still_be_down(self, target: ReplacementTarget) -> None:
         node = await self._tools.cluster.get(NODE, target.node)
@@ -193,6 +183,10 @@ class DeadNodeActivities(Activities):
     async def _has_answered(self, node: Object, target: ReplacementTarget) -> bool:
         lease = await self._tools.cluster.get(LEASE, target.node, NODE_LEASES)
         return node_is_ready(node) or lease_renewed_at(lease) != target.node_lease
+
+
+def _pod_of(target: ReplacementTarget) -> tuple[Kind, str, str]:
+    return POD, target.replica, target.user_cluster
 
 
 def _answered(target: ReplacementTarget) -> PreconditionFailed:
@@ -236,13 +230,10 @@ class VolumeClaimActivities(Activities):
             must_leave_no_member(await self._survivors.members(target), target)
             claim = await self._tools.cluster.get(CLAIM, target.claim, target.user_cluster)
             is_old = claim is not None and claim["metadata"]["uid"] == target.claim_uid
-            if is_old:
+            if claim is not None and is_old:
                 claim_name = f"{target.user_cluster}/{target.claim}"
                 await keep_volume(self._tools, attempt, target.volume_to_leave, claim_name, target.node)
-                await attempt.check_before_change()
-                await self._tools.cluster.delete(
-                    CLAIM, target.claim, target.user_cluster, uid=target.claim_uid
-                )
+                await guarded_delete(self._tools, attempt, CLAIM, claim)
             await self._delete_pod(attempt, target, has_old_claim=is_old)
             await release_node(self._tools, attempt, target)
             node = await self._wait_for_node(target)
@@ -256,13 +247,11 @@ class VolumeClaimActivities(Activities):
         """
         pod = await self._tools.cluster.get(POD, target.replica, target.user_cluster)
         if pod is not None and (has_old_claim or not pod["spec"].get("nodeName")):
-            await attempt.check_before_change()
-            uid = pod["metadata"]["uid"]
-            await self._tools.cluster.delete(POD, target.replica, target.user_cluster, uid=uid)
+            await guarded_delete(self._tools, attempt, POD, pod)
 
     async def _wait_for_node(self, target: ReplacementTarget) -> str:
         """Return the new pod's node; `NotYet`, with the scheduler's message, if the pod is not scheduled in time."""
-        report_progress(f"waiting until the new pod {target.replica} has a node")
+        until = f"the new pod {target.replica} has a node"
         seen: Object = {}
 
         def is_placed(pod: Object | None) -> bool:
@@ -271,9 +260,7 @@ class VolumeClaimActivities(Activities):
             return bool(seen and seen["spec"].get("nodeName") and "deletionTimestamp" not in seen["metadata"])
 
         try:
-            await self._tools.cluster.wait_for(
-                POD, target.replica, target.user_cluster, is_placed, seconds=NEW_VOLUME_SECONDS
-            )
+            await wait_for(self._tools, _pod_of(target), is_placed, until, NEW_VOLUME_SECONDS)
         except NotYet as error:
             conditions = (seen.get("status") or {}).get("conditions") or []
             said = [each.get("message", "") for each in conditions if each["type"] == "PodScheduled"]

@@ -65,7 +65,9 @@ from replace_etcd.preflight.recheck import Moment, recheck_before_change
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.record.template_guard import edit_is_undone, guarded_edit
 from replace_etcd.runtime.gather import gather
-from replace_etcd.step import FIRST, MONTH, report_progress, step
+from replace_etcd.step import FIRST, MONTH, report_progress, reporting, step
+
+LATE_REMOVAL = "watching the member list, because a removal that was sent earlier may still be applied"
 
 
 class EtcdMemberActivities(Activities):
@@ -97,7 +99,8 @@ class EtcdMemberActivities(Activities):
                 return await self._accept_removal(members, target, attempt)
         may_be_sent, alarm_stands = await self._check_before_removal(target, attempt, record, checked)
         await self._send_removal(target, attempt, sent_before=may_be_sent)
-        members = await removal.wait_until_applied(self._survivors, target)
+        with reporting(f"waiting until no survivor lists member {target.member_id}"):
+            members = await removal.wait_until_applied(self._survivors, target)
         await attempt.end_with_result()
         note = f"member {target.member_id} ({target.member_name})"
         return MemberRemoved(members=members, note=note, alarm_stands=alarm_stands)
@@ -161,9 +164,13 @@ class EtcdMemberActivities(Activities):
         That removal may be hours old. Once it is certain never to be applied, a rollback is possible again, and the
         record's phase is reset accordingly.
         """
-        if not await removal.is_lost(self._survivors, target):
+        if not await self._is_lost(target):
             raise NotYet(f"a removal of member {target.member_id} that was sent earlier may still be applied")
         await attempt.check_before_change(_phase_before_removal(target))
+
+    async def _is_lost(self, target: ReplacementTarget) -> bool:
+        with reporting(LATE_REMOVAL):
+            return await removal.is_lost(self._survivors, target)
 
     async def _must_be_safe(self, target: ReplacementTarget, attempt: Attempt) -> bool:
         """Run every check that can forbid the removal, and return whether the member has raised an alarm.
@@ -244,7 +251,7 @@ class EtcdMemberActivities(Activities):
         may_be_sent = record is None or record.furthest in PAST_THE_REMOVAL
         try:
             if record is not None and (record.furthest is Phase.REMOVING or follows_earlier_removal):
-                may_be_sent = not await removal.is_lost(self._survivors, input.target)
+                may_be_sent = not await self._is_lost(input.target)
                 if not may_be_sent:
                     await attempt.check_before_change(_phase_before_removal(input.target))
         except NotSent:
@@ -292,7 +299,8 @@ class EtcdMemberActivities(Activities):
         name = stateful_set_name(target)
         if edit_is_undone(await self._tools.cluster.get(STATEFUL_SET, name, target.user_cluster), target):
             return SentRemoval.LOST
-        return await removal.determine_outcome(self._survivors, target)
+        with reporting(LATE_REMOVAL):
+            return await removal.determine_outcome(self._survivors, target)
 
     @step(
         lambda input: (

@@ -45,6 +45,7 @@ from replace_etcd.kubernetes.edits.cordon import (
 from replace_etcd.kubernetes.edits.drain import Drain, evict_until_decided
 from replace_etcd.kubernetes.edits.patches import guarded_patch
 from replace_etcd.kubernetes.placement.nodes import is_planned_node
+from replace_etcd.kubernetes.waits import until_gone
 from replace_etcd.models.steps import (
     DrainInput,
     EvictionInput,
@@ -272,14 +273,9 @@ class NodeActivities(Activities):
         detect. Raises `PreconditionFailed` if a new pod exists and is scheduled on a node.
         """
         target = input.target
-        report_progress(f"waiting until pod {target.replica} ({target.pod_uid}) has ended")
         async with explaining_timeout(self._tools, target, target.replica):
-            successor = await self._tools.cluster.wait_for(
-                POD,
-                target.replica,
-                target.user_cluster,
-                lambda pod: pod is None or pod["metadata"]["uid"] != target.pod_uid,
-                seconds=EVICTED_SECONDS,
+            successor = await until_gone(
+                self._tools, POD, target.replica, target.user_cluster, target.pod_uid, seconds=EVICTED_SECONDS
             )
         must_be_unscheduled(successor, target)
         return StepResult()

@@ -37,7 +37,7 @@ from replace_etcd.recovery.volume import SOURCE, MemberVolume, directory_of
 from replace_etcd.runtime.gather import gather
 from replace_etcd.snapshot.file import mebibytes
 from replace_etcd.snapshot.on_worker import SnapshotOnWorker, folder_for, host, worker_side
-from replace_etcd.step import FIRST, HOUR, report_progress, step
+from replace_etcd.step import FIRST, HOUR, report_progress, reporting, step
 
 SILENCE_SECONDS = 30.0
 
@@ -403,7 +403,10 @@ class RecoveryDataActivities(RecoveryActivities):
         run = target.token[-8:]
         folder = await asyncio.to_thread(folder_for, settings.snapshot_dir, target.user_cluster, run)
         name = f"{datetime.now(UTC):%Y%m%dT%H%M%SZ}-{run}-{attempt.token[:4]}-recovery.db"
-        with SnapshotOnWorker(folder / name) as file:
+        with (
+            SnapshotOnWorker(folder / name) as file,
+            reporting(lambda: f"received {file.checksum.size} of {size} bytes of the snapshot"),
+        ):
             await volume.stream(
                 SHELL,
                 ["cat", SOURCE],

@@ -39,6 +39,7 @@ from replace_etcd.kubernetes.edits.patches import guarded_patch
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
 from replace_etcd.kubernetes.pods.utility_pod import DATA
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
+from replace_etcd.kubernetes.waits import wait_for
 from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.recovery_steps import LearnerInput, PromotionInput, RecoveryInput, Verified
@@ -231,11 +232,8 @@ class RecoveryLearnerActivities(RecoveryActivities):
         def exists(pod: Object | None) -> bool:
             return pod is not None and (may_terminate or "deletionTimestamp" not in pod["metadata"])
 
-        report_progress(f"waiting until StatefulSet {target.stateful_set} has created pod {name}")
-        return (
-            await self._tools.cluster.wait_for(POD, name, target.user_cluster, exists, seconds=POD_SECONDS)
-            or {}
-        )
+        until = f"StatefulSet {target.stateful_set} has created pod {name}"
+        return await wait_for(self._tools, (POD, name, target.user_cluster), exists, until, POD_SECONDS) or {}
 
     async def _add(self, attempt: Attempt, target: RecoveryTarget, pod: str) -> Member:
         """etcd refuses a member until the voters have been connected for 5 s, which is not so after a promotion."""
@@ -302,7 +300,7 @@ class RecoveryLearnerActivities(RecoveryActivities):
         """A ReadWriteOncePod claim has room for one Pod."""
         name = recovery_pod_name(target.member(pod), self._tools.settings)
         if found := await self._tools.cluster.get(POD, name, target.user_cluster):
-            await delete_pod(self._tools.cluster, attempt, found, grace=0)
+            await delete_pod(self._tools, attempt, found, grace=0)
 
 
 async def _write_first_data(

@@ -11,12 +11,13 @@ from replace_etcd.cluster import CLAIM, LEASE, NODE, POD, STATEFUL_SET, Object, 
 from replace_etcd.errors import Conflict, Forbidden, Invalid, NotYet, PreconditionFailed
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods, restore_headless_service
 from replace_etcd.kubernetes.edits.kept_volume import keep_volume
-from replace_etcd.kubernetes.edits.patches import added, guarded_patch
+from replace_etcd.kubernetes.edits.patches import added, guarded_delete, guarded_patch
 from replace_etcd.kubernetes.edits.scale import is_stopped_by_recovery, scaled_back, scaled_to_zero
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
 from replace_etcd.kubernetes.placement.nodes import NODE_LEASES, lease_renewed_at, node_is_ready
 from replace_etcd.kubernetes.placement.scheduling import labels_of, matches_labels
 from replace_etcd.kubernetes.pods.client_pod import is_owned_by_record
+from replace_etcd.kubernetes.waits import until_gone, until_observed
 from replace_etcd.models.data_volume import Claim
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovery import Client, LostNode, RecoveryMember, RecoveryTarget
@@ -83,16 +84,14 @@ class RecoveryWorkloadActivities(RecoveryActivities):
                 tools, attempt, STATEFUL_SET, *_name(target), change=scaled_to_zero, found=found
             )
             lost = {node.name for node in target.lost_nodes}
-            pods = await pods_of(
-                tools, found
-            )  # under OrderedReady the controller would wait for pods that are not Ready
-            graces = [0 if pod["spec"].get("nodeName") in lost else MEMBER_GRACE_SECONDS for pod in pods]
-            await gather(
-                *(
-                    delete_pod(tools.cluster, attempt, pod, grace=grace)
-                    for pod, grace in zip(pods, graces, strict=True)
-                )
-            )
+            # Under OrderedReady the controller would wait for pods that are not Ready.
+            pods = await pods_of(tools, found)
+
+            async def stop(pod: Object) -> None:
+                grace = 0 if pod["spec"].get("nodeName") in lost else MEMBER_GRACE_SECONDS
+                await delete_pod(tools, attempt, pod, grace=grace)
+
+            await gather(*map(stop, pods))
             found = await read_stateful_set(tools, target)
             if found["spec"]["replicas"]:
                 raise PreconditionFailed(
@@ -121,18 +120,14 @@ class RecoveryWorkloadActivities(RecoveryActivities):
             found = await read_stateful_set(tools, target)
             stopped = [] if is_rollback and not is_stopped_by_recovery(found) else members
             problems = await gather(*(self._create_pod(attempt, found, member) for member in stopped))
-            change = partial(scaled_back, at_least=0 if is_rollback else len(target.members))
-            scaled = await guarded_patch(tools, attempt, STATEFUL_SET, *_name(target), change=change) or found
-            await self._until_observed(scaled)
+            resize = partial(scaled_back, at_least=0 if is_rollback else len(target.members))
+            scaled = await guarded_patch(tools, attempt, STATEFUL_SET, *_name(target), change=resize) or found
+            # A controller that still sees 0 replicas would delete the pods that it is handed.
+            with suppress(NotYet):  # an older controller writes no status while it cannot create its pods
+                await until_observed(tools, scaled, OBSERVED_SECONDS)
+            change = partial(self._handed_to, found)
             for member in members:
-                await guarded_patch(
-                    tools,
-                    attempt,
-                    POD,
-                    member.pod,
-                    target.user_cluster,
-                    change=partial(self._handed_to, found),
-                )
+                await guarded_patch(tools, attempt, POD, member.pod, target.user_cluster, change=change)
         return LeftInPlace(
             note=", ".join(each.pod for each in stopped) or "none was stopped",
             left=[each for each in problems if each],
@@ -169,7 +164,7 @@ class RecoveryWorkloadActivities(RecoveryActivities):
         cluster, target = self._tools.cluster, input.target
         async with fenced(self._tools, input) as attempt:
             pods = await cluster.find(POD, target.user_cluster, labels=f"{LABEL}={target.stateful_set}")
-            await gather(*(delete_pod(cluster, attempt, pod, grace=0) for pod in pods))
+            await gather(*(delete_pod(self._tools, attempt, pod, grace=0) for pod in pods))
         return StepResult(note=", ".join(pod["metadata"]["name"] for pod in pods) or "there was none")
 
     async def _stop_client(self, attempt: Attempt, client: Client, off: set[str]) -> list[str]:
@@ -184,7 +179,7 @@ class RecoveryWorkloadActivities(RecoveryActivities):
 
         async def stop(pod: Object) -> None:
             try:
-                await delete_pod(cluster, attempt, pod)
+                await delete_pod(self._tools, attempt, pod)
             except (NotYet, Forbidden):
                 staying.append(pod["metadata"]["name"])
 
@@ -219,7 +214,7 @@ class RecoveryWorkloadActivities(RecoveryActivities):
         )
         if pod is not None and (is_condemned or "deletionTimestamp" in pod["metadata"]):
             try:
-                await delete_pod(cluster, attempt, pod, grace=MEMBER_GRACE_SECONDS)
+                await delete_pod(self._tools, attempt, pod, grace=MEMBER_GRACE_SECONDS)
             except NotYet:
                 return f"the former pod {member.pod} does not terminate"
         elif pod is not None:
@@ -235,20 +230,6 @@ class RecoveryWorkloadActivities(RecoveryActivities):
             attempt.settled()
         return ""
 
-    async def _until_observed(self, stateful_set: Object) -> None:
-        """A controller that still sees 0 replicas would delete the pods that it is handed."""
-        name, namespace, generation = (
-            stateful_set["metadata"][key] for key in ("name", "namespace", "generation")
-        )
-
-        def is_observed(now: Object | None) -> bool:
-            return now is None or (now.get("status") or {}).get("observedGeneration", 0) >= generation
-
-        with suppress(NotYet):  # an older controller writes no status while it cannot create its pods
-            await self._tools.cluster.wait_for(
-                STATEFUL_SET, name, namespace, is_observed, seconds=OBSERVED_SECONDS
-            )
-
     def _handed_to(self, stateful_set: Object, pod: Object | None) -> Patch:
         is_ours = pod is not None and is_owned_by_record(pod, self._tools.settings)
         return [added("/metadata/ownerReferences", [owner_of(stateful_set)])] if is_ours else []
@@ -262,10 +243,8 @@ class RecoveryWorkloadActivities(RecoveryActivities):
             await keep_volume(
                 self._tools, attempt, member.volume_to_keep, f"{namespace}/{name}", member.lost_node.name
             )
-        await attempt.check_before_change()
-        await cluster.delete(CLAIM, name, namespace, uid=member.claim_uid)
-        attempt.settled()
-        await cluster.wait_for(CLAIM, name, namespace, lambda found: found is None, seconds=GONE_SECONDS)
+        await guarded_delete(self._tools, attempt, CLAIM, claim)
+        await until_gone(self._tools, CLAIM, name, namespace, member.claim_uid, seconds=GONE_SECONDS)
 
 
 def _name(target: RecoveryTarget) -> tuple[str, str]:

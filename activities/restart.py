@@ -21,6 +21,7 @@ from replace_etcd.etcd.survivors import output_of
 from replace_etcd.etcd.template import StatefulSetTemplate
 from replace_etcd.kubernetes.edits.cordon import release_node
 from replace_etcd.kubernetes.edits.node_pin import recreate_on_node, unpin_when_created
+from replace_etcd.kubernetes.edits.patches import guarded_delete
 from replace_etcd.kubernetes.edits.stateful_set import (
     flag_in_pod,
     flag_of,
@@ -30,6 +31,7 @@ from replace_etcd.kubernetes.edits.stateful_set import (
 )
 from replace_etcd.kubernetes.placement.scheduling import obstacles
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
+from replace_etcd.kubernetes.waits import wait_for
 from replace_etcd.models.in_words import in_words
 from replace_etcd.models.steps import LeftInPlace, NewMemberInput, StepInput, StepResult
 from replace_etcd.models.target import ReplacementTarget
@@ -128,13 +130,8 @@ class RestartActivities(Activities):
         if pod is not None and await self._survivors.may_serve(target, pod):
             return await self._restart_if_safe(attempt, target, pod, stateful_set)
         if pod is not None:
-            await attempt.check_before_change()
-            await self._tools.cluster.delete(
-                POD,
-                target.replica,
-                target.user_cluster,
-                uid=pod["metadata"]["uid"],
-                grace=self._tools.settings.eviction_grace_seconds,
+            await guarded_delete(
+                self._tools, attempt, POD, pod, grace=self._tools.settings.eviction_grace_seconds
             )
         if await self._claim_is_being_deleted(target):
             return LeftInPlace(
@@ -147,14 +144,13 @@ class RestartActivities(Activities):
 
         No pod is created while a lower ordinal is not Ready, or while the old pod is terminating on a dead node.
         """
+
+        def is_replaced(found: Object | None) -> bool:
+            return found is not None and flag_in_pod(found, target) == target.flag.original
+
+        place, until = (POD, target.replica, target.user_cluster), f"{target.replica} has the original flag"
         try:
-            await self._tools.cluster.wait_for(
-                POD,
-                target.replica,
-                target.user_cluster,
-                lambda found: found is not None and flag_in_pod(found, target) == target.flag.original,
-                seconds=REPLACED_SECONDS,
-            )
+            await wait_for(self._tools, place, is_replaced, until, REPLACED_SECONDS)
         except NotYet:
             pod = await self._tools.cluster.get(POD, target.replica, target.user_cluster)
             if pod is not None and "deletionTimestamp" not in pod["metadata"]:
@@ -192,27 +188,23 @@ class RestartActivities(Activities):
         name = pod["metadata"]["name"]
         await self._move_leadership_away(target, attempt, name, voters)
         if target.data_volume.follows_replica:
-            await attempt.check_before_change()
-            await self._tools.cluster.delete(POD, name, target.user_cluster, uid=pod["metadata"]["uid"])
+            await guarded_delete(self._tools, attempt, POD, pod)
         else:
             await recreate_on_node(self._tools, attempt, target, pod)
-        report_progress(f"waiting until pod {name} is back with {target.flag.original}")
+
+        def is_back(found: Object | None) -> bool:
+            return is_ready(found) and flag_in_pod(found or {}, target) == target.flag.original
+
+        place, until = (POD, name, target.user_cluster), f"pod {name} is back with {target.flag.original}"
         async with explaining_timeout(self._tools, target, name):
-            await self._tools.cluster.wait_for(
-                POD,
-                name,
-                target.user_cluster,
-                lambda found: is_ready(found) and flag_in_pod(found or {}, target) == target.flag.original,
-                seconds=RECREATED_SECONDS,
-                after=pod,
-            )
+            await wait_for(self._tools, place, is_back, until, RECREATED_SECONDS, after=pod)
 
     async def _wait_for_node(self, pod: Object) -> Object | None:
         """Wait until the pod could be rescheduled: on a cordoned or tainted node, a re-created pod stays Pending."""
         name, own = pod["spec"].get("nodeName"), pod["metadata"]["name"]
         if name is None:
             raise NotYet(f"pod {own} has no node yet")
-        report_progress(f"waiting until {name} is schedulable: pod {own} is restarted there")
+        until = f"{name} is schedulable, because pod {own} is restarted there"
         found: list[str] = []
 
         def accepts_pod(node: Object | None) -> bool:
@@ -220,9 +212,7 @@ class RestartActivities(Activities):
             return not found
 
         try:
-            return await self._tools.cluster.wait_for(
-                NODE, name, None, accepts_pod, seconds=SCHEDULABLE_SECONDS
-            )
+            return await wait_for(self._tools, (NODE, name, None), accepts_pod, until, SCHEDULABLE_SECONDS)
         except NotYet as error:
             raise NotYet(
                 f"pod {own} is not restarted, because {', '.join(found)} would keep it off {name}"

@@ -10,8 +10,8 @@ import asyncio
 import functools
 import traceback
 import typing
-from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager, suppress
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from contextlib import asynccontextmanager, contextmanager, suppress
 from contextvars import ContextVar
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -34,7 +34,9 @@ PROGRAMMING_ERRORS = (ArithmeticError, AssertionError, AttributeError, LookupErr
 Summary = str | Callable[[Any], str]
 P = ParamSpec("P")
 R = TypeVar("R", bound=StepResult)
-_progress: ContextVar[list[str]] = ContextVar("progress")
+Report = str | Callable[[], str]
+_progress: ContextVar[list[Report]] = ContextVar("progress")
+"""What the running step has reported, and what it waits for. Each heartbeat has the last entry."""
 
 
 @dataclass(frozen=True)
@@ -148,16 +150,16 @@ async def _heartbeats(name: str) -> AsyncIterator[None]:
     """Send heartbeats in the background; Temporal's responses report a cancellation, or the end of the workflow."""
     from temporalio import activity  # noqa: PLC0415
 
-    progress = [name]
+    progress: list[Report] = []
     token = _progress.set(progress)
 
     async def beat() -> None:
-        if (
-            activity.info().attempt == 1
-        ):  # most steps end before the first heartbeat, and each heartbeat is a write for Temporal
+        # Most steps end before the first heartbeat, and each heartbeat is a write for Temporal.
+        if activity.info().attempt == 1:
             await asyncio.sleep(HEARTBEAT_SECONDS)
         while True:
-            activity.heartbeat(progress[0])
+            report = progress[-1] if progress else name
+            activity.heartbeat(report if isinstance(report, str) else report())
             await asyncio.sleep(HEARTBEAT_SECONDS)
 
     beating = asyncio.create_task(beat())
@@ -176,3 +178,15 @@ def report_progress(text: str) -> None:
 
     _progress.get()[:] = [text]
     activity.heartbeat(text)
+
+
+@contextmanager
+def reporting(report: Report) -> Iterator[None]:
+    """Put this into the heartbeats while the block runs. A short block, or a block outside a step, sends nothing."""
+    progress = _progress.get([])
+    progress.append(report)
+    try:
+        yield
+    finally:
+        with suppress(ValueError):  # `report_progress` has replaced the report
+            progress.remove(report)

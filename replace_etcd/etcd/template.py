@@ -14,6 +14,7 @@ from replace_etcd.kubernetes.edits.stateful_set import (
     strategy_restoring_patch,
     would_restart,
 )
+from replace_etcd.kubernetes.waits import until_observed
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.toolbox import Toolbox
 
@@ -79,18 +80,5 @@ class StatefulSetTemplate:
         return edited
 
     async def wait_until_observed(self, changed: Object, target: ReplacementTarget) -> Object:
-        """Return the StatefulSet once its controller has observed the generation of `changed`.
-
-        Only then does its status name the revision that the pods should have. No request is sent if `changed` is
-        observed already.
-        """
-        generation = changed["metadata"]["generation"]
-        observed = await self._tools.cluster.wait_for(
-            STATEFUL_SET,
-            changed["metadata"]["name"],
-            changed["metadata"]["namespace"],
-            lambda found: found is not None and found["status"].get("observedGeneration", 0) >= generation,
-            seconds=OBSERVED_SECONDS,
-            after=changed,
-        )
-        return must_match_target(observed, target)
+        """Return the target's StatefulSet once its controller has observed the generation of `changed`."""
+        return must_match_target(await until_observed(self._tools, changed, OBSERVED_SECONDS), target)

@@ -9,14 +9,14 @@ from replace_etcd.errors import Conflict, NotYet, PreconditionFailed
 from replace_etcd.etcd.client import EtcdClient, output_of
 from replace_etcd.etcd.etcdctl import MemberStatus, belongs_to, same_member
 from replace_etcd.kubernetes.edits import departed_pods
-from replace_etcd.kubernetes.edits.patches import Change, guarded_patch
+from replace_etcd.kubernetes.edits.patches import Change, guarded_delete, guarded_patch
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
+from replace_etcd.kubernetes.waits import until_observed, wait_for
 from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.record.fence import Attempt
 from replace_etcd.recovery.addition import addition_of
 from replace_etcd.recovery.answers import ask_running_members, read_stateful_set
-from replace_etcd.step import report_progress
 from replace_etcd.toolbox import Toolbox
 
 GRACE_SECONDS = 5
@@ -104,22 +104,20 @@ async def has_claim(tools: Toolbox, target: RecoveryTarget, pod: str) -> bool:
 
 async def keep_stopped(tools: Toolbox, attempt: Attempt, target: RecoveryTarget, name: str) -> None:
     """Delete a pod that has no member, if it exists, and keep the StatefulSet from creating it again."""
-    cluster, namespace = tools.cluster, target.user_cluster
+    namespace = target.user_cluster
     pod = await guarded_patch(tools, attempt, POD, name, namespace, change=departed_pods.with_finalizer)
     if pod is None or departed_pods.is_kept_stopped(pod):
         return
     uid = pod["metadata"]["uid"]
-    await attempt.check_before_change()
     with suppress(Conflict):  # the name belongs to another pod by now
-        await cluster.delete(POD, name, namespace, uid=uid, grace=GRACE_SECONDS)
-    attempt.settled()
-    report_progress(f"waiting until the containers of {name} have ended")
+        await guarded_delete(tools, attempt, POD, pod, grace=GRACE_SECONDS)
 
     def has_ended(now: Object | None) -> bool:
         return now is None or now["metadata"]["uid"] != uid or departed_pods.is_kept_stopped(now)
 
+    until = f"the containers of {name} have ended"
     if not departed_pods.is_kept_stopped(
-        await cluster.wait_for(POD, name, namespace, has_ended, seconds=POD_SECONDS)
+        await wait_for(tools, (POD, name, namespace), has_ended, until, POD_SECONDS)
     ):
         raise NotYet(f"pod {name} was terminating already, and its successor has to be stopped")
 
@@ -130,12 +128,7 @@ async def edit_stateful_set(
     """Patch the StatefulSet, and return it once its controller creates pods from the result."""
     place, found = (target.stateful_set, target.user_cluster), await read_stateful_set(tools, target)
     found = await guarded_patch(tools, attempt, STATEFUL_SET, *place, change=change, found=found) or found
-    generation = found["metadata"]["generation"]
-
-    def is_observed(now: Object | None) -> bool:
-        return now is None or now["status"].get("observedGeneration", 0) >= generation
-
-    return await tools.cluster.wait_for(STATEFUL_SET, *place, is_observed, seconds=OBSERVED_SECONDS) or found
+    return await until_observed(tools, found, OBSERVED_SECONDS) or found
 
 
 async def restore_command(tools: Toolbox, attempt: Attempt, target: RecoveryTarget) -> Object:

@@ -16,6 +16,7 @@ from replace_etcd.kubernetes.placement.resources import has_ended
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.pods.utility_pod import why_not_ready
 from replace_etcd.kubernetes.shapes.pod_template import container_index
+from replace_etcd.kubernetes.waits import wait_for
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
 from replace_etcd.record.fence import Attempt
 from replace_etcd.recovery.answers import read_stateful_set
@@ -36,7 +37,7 @@ async def stop(
     async def stop_one(member: RecoveryMember) -> None:
         pod = await tools.cluster.get(POD, member.pod, namespace)
         if pod and member.needs_volume and _is_lost(pod, member):
-            await delete_pod(tools.cluster, attempt, pod, grace=0)
+            await delete_pod(tools, attempt, pod, grace=0)
             pod = None
         if pod is None:
             await attempt.check_before_change()
@@ -47,7 +48,8 @@ async def stop(
         await guarded_patch(tools, attempt, POD, member.pod, namespace, change=change)
         has_stopped = partial(_has_stopped, target.container)
         with suppress(NotYet):
-            await tools.cluster.wait_for(POD, member.pod, namespace, has_stopped, seconds=GONE_SECONDS)
+            until = f"etcd has stopped in pod {member.pod}"
+            await wait_for(tools, (POD, member.pod, namespace), has_stopped, until, GONE_SECONDS)
         if not has_stopped(pod := await tools.cluster.get(POD, member.pod, namespace)):
             raise NotYet(f"etcd is not stopped in pod {member.pod}: {why_not_ready(pod) or 'it still runs'}")
 

@@ -39,6 +39,7 @@ from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.recovery.pod import ETCD, SHELL
 from replace_etcd.recovery.volume import LONG_SECONDS, MemberVolume, error_in
 from replace_etcd.runtime.gather import gather
+from replace_etcd.step import reporting
 
 COPIES = f"{SCRATCH}/copies"
 READY = b"ready to serve client requests"
@@ -197,7 +198,8 @@ async def opened(volume: MemberVolume, directory: str) -> AsyncIterator[OpenedCo
     copy = OpenedCopy(volume, directory)
     tasks = [asyncio.create_task(copy.serve()), asyncio.create_task(copy.until_ready())]
     try:
-        done, _ = await asyncio.wait(tasks, timeout=OPEN_SECONDS, return_when=asyncio.FIRST_COMPLETED)
+        with reporting(f"waiting until etcd has started on a copy of the data of {volume.member.pod}"):
+            done, _ = await asyncio.wait(tasks, timeout=OPEN_SECONDS, return_when=asyncio.FIRST_COMPLETED)
         if not done:
             raise SnapshotDamaged(f"etcd does not start on it within {OPEN_SECONDS:.0f} s")
         for task in done:

@@ -4,15 +4,17 @@ from contextlib import suppress
 
 from replace_etcd.cluster import POD, AdminCluster, Object
 from replace_etcd.errors import Conflict, NoProgress, NotYet
+from replace_etcd.kubernetes.edits.patches import guarded_delete
+from replace_etcd.kubernetes.placement.resources import has_ended
 from replace_etcd.kubernetes.pods.trial_pod import NOT_CREATED, NOT_PULLED
 from replace_etcd.kubernetes.pods.utility_pod import where_to_copy, why_not_ready
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
+from replace_etcd.kubernetes.waits import until_gone, wait_for
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
 from replace_etcd.record.fence import Attempt
 from replace_etcd.recovery.answers import read_stateful_set
 from replace_etcd.recovery.pod import LABEL, recovery_pod, recovery_pod_name, volume_source
 from replace_etcd.recovery.volume import MemberVolume
-from replace_etcd.step import report_progress
 from replace_etcd.toolbox import Toolbox
 
 READY_SECONDS = 120.0
@@ -38,36 +40,27 @@ async def mount(
     if found is not None and not _can_be_used(found, source):
         if LABEL not in (found["metadata"].get("labels") or {}):
             raise NoProgress(f"there is a pod {name} that replace-etcd did not create: delete it")
-        await delete_pod(cluster, attempt, found)
+        await delete_pod(tools, attempt, found)
         found = None
     if found is None:
-        template, (record, _) = (
-            (await read_stateful_set(tools, target))["spec"]["template"]["spec"],
-            await attempt.read(),
-        )
+        template = (await read_stateful_set(tools, target))["spec"]["template"]["spec"]
+        record, _ = await attempt.read()
         await attempt.check_before_change()
         found = await cluster.create(
             POD, recovery_pod(target, member, template, tools.settings, record, source=source), namespace
         )
         attempt.settled()
     if not is_ready(found):
-        report_progress(f"waiting until pod {name} has mounted {member.volume}")
-        found = await _until_ready(cluster, found, "" if member.volume.outlives_pod else NO_EMPTY_DIR)
+        found = await _until_ready(tools, found, member)
     return MemberVolume(tools, target, member.model_copy(update={"node": found["spec"]["nodeName"]}))
 
 
-async def delete_pod(
-    cluster: AdminCluster, attempt: Attempt, pod: Object, *, grace: int | None = None
-) -> None:
+async def delete_pod(tools: Toolbox, attempt: Attempt, pod: Object, *, grace: int | None = None) -> None:
     """Delete a pod, and wait until that pod is gone."""
     name, namespace, uid = (pod["metadata"][key] for key in ("name", "namespace", "uid"))
-    await attempt.check_before_change()
     with suppress(Conflict):  # the name belongs to another pod by now
-        await cluster.delete(POD, name, namespace, uid=uid, grace=grace)
-    attempt.settled()
-    await cluster.wait_for(
-        POD, name, namespace, lambda now: now is None or now["metadata"]["uid"] != uid, seconds=GONE_SECONDS
-    )
+        await guarded_delete(tools, attempt, POD, pod, grace=grace)
+    await until_gone(tools, POD, name, namespace, uid, seconds=GONE_SECONDS)
 
 
 async def _with_its_pod(cluster: AdminCluster, member: RecoveryMember, namespace: str) -> RecoveryMember:
@@ -82,25 +75,21 @@ def _can_be_used(pod: Object, volume: Object) -> bool:
     ((kind, source),) = volume.items()
     mounted = pod["spec"]["volumes"][0].get(kind)
     has_volume = mounted is not None and all(mounted.get(key, "") == value for key, value in source.items())
-    is_over = "deletionTimestamp" in pod["metadata"] or pod.get("status", {}).get("phase") in (
-        "Failed",
-        "Succeeded",
-    )
+    is_over = "deletionTimestamp" in pod["metadata"] or has_ended(pod)
     return LABEL in (pod["metadata"].get("labels") or {}) and has_volume and not is_over
 
 
-async def _until_ready(cluster: AdminCluster, pod: Object, remedy: str) -> Object:
+async def _until_ready(tools: Toolbox, pod: Object, member: RecoveryMember) -> Object:
     name, namespace = pod["metadata"]["name"], pod["metadata"]["namespace"]
+    remedy = "" if member.volume.outlives_pod else NO_EMPTY_DIR
+
+    def is_decided(now: Object | None) -> bool:
+        return is_ready(now) or bool(_failure(now))
+
     with suppress(NotYet):
-        await cluster.wait_for(
-            POD,
-            name,
-            namespace,
-            lambda now: is_ready(now) or bool(_failure(now)),
-            seconds=READY_SECONDS,
-            after=pod,
-        )
-    found = await cluster.get(POD, name, namespace)
+        until = f"pod {name} has mounted {member.volume}"
+        await wait_for(tools, (POD, name, namespace), is_decided, until, READY_SECONDS, after=pod)
+    found = await tools.cluster.get(POD, name, namespace)
     if found is None:
         raise NotYet(f"somebody has deleted pod {name}")
     if not is_ready(found):

@@ -18,6 +18,7 @@ from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
 from replace_etcd.recovery import identity
 from replace_etcd.recovery.pod import ETCD, SHELL, recovery_pod_name
 from replace_etcd.snapshot.file import free_bytes, mebibytes, space_needed
+from replace_etcd.step import reporting
 from replace_etcd.toolbox import Toolbox
 
 SOURCE = f"{SCRATCH}/source.db"
@@ -123,17 +124,17 @@ class MemberVolume:
 
     async def shell(self, what: str, script: str, *arguments: str, seconds: float = LONG_SECONDS) -> str:
         """Run a script, and return its output; `CommandFailed` says `what` has failed."""
-        answer = await self.run(SHELL, self._script(script, *arguments), seconds)
+        with reporting(f"{what} for {self.member.pod}"):
+            answer = await self.run(SHELL, self._script(script, *arguments), seconds)
         return output_of(f"{what} for {self.member.pod}", answer)
 
     async def upload(self, path: str, size: int, chunks: AsyncIterator[bytes]) -> None:
         """Write a file of this size into the Pod."""
         script = 'head -c "$2" >"$1.$$"; [ "$(stat -c %s "$1.$$")" = "$2" ]; mv "$1.$$" "$1"'
         command = self._script(script, path, str(size))
-        output_of(
-            f"writing {path}",
-            await self._cluster.feed(*self._place, SHELL, command, chunks, seconds=LONG_SECONDS),
-        )
+        with reporting(f"sending {mebibytes(size)} to the recovery Pod of {self.member.pod}"):
+            answer = await self._cluster.feed(*self._place, SHELL, command, chunks, seconds=LONG_SECONDS)
+        output_of(f"writing {path}", answer)
 
     async def size_of(self, path: str) -> int:
         """Return the size of a file; 0 if it does not exist."""

@@ -7,13 +7,13 @@ StatefulSet controller creates that pod: a survivor that is re-created in these 
 
 from replace_etcd.cluster import NODE, POD, STATEFUL_SET, Object, Patch
 from replace_etcd.errors import NotYet
-from replace_etcd.kubernetes.edits.patches import ChangePermit, added, guarded_patch
+from replace_etcd.kubernetes.edits.patches import ChangePermit, added, guarded_delete, guarded_patch
 from replace_etcd.kubernetes.edits.stateful_set import must_match_target, pods_of, stateful_set_name
 from replace_etcd.kubernetes.placement.nodes import node_is_ready
 from replace_etcd.kubernetes.placement.scheduling import HOSTNAME
+from replace_etcd.kubernetes.waits import until_observed, wait_for
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.models.variants import ON_DELETE
-from replace_etcd.step import report_progress
 from replace_etcd.toolbox import Toolbox
 
 PINNED = "replace-etcd/pinned-to"
@@ -63,11 +63,7 @@ async def recreate_on_node(
 ) -> None:
     """Delete the replica's pod by UID, and wait until its successor exists, which only the target's node can run."""
     await _edit(tools, permit, target, target.node_hostname)
-    await permit.check_before_change()
-    await tools.cluster.delete(
-        POD, target.replica, target.user_cluster, uid=pod["metadata"]["uid"], grace=grace
-    )
-    permit.settled()
+    await guarded_delete(tools, permit, POD, pod, grace=grace)
     await unpin_when_created(tools, permit, target)
 
 
@@ -77,14 +73,14 @@ async def unpin_when_created(tools: Toolbox, permit: ChangePermit, target: Repla
     Raises `NotYet` on a timeout. The selector then stays for the pod that is still to be created, unless the node has
     failed: the pod would never be scheduled.
     """
-    report_progress(f"waiting until the StatefulSet has created pod {target.replica}")
+
+    def exists(found: Object | None) -> bool:
+        return found is not None and "deletionTimestamp" not in found["metadata"]
+
+    until = f"the StatefulSet has created pod {target.replica}"
     try:
-        pod = await tools.cluster.wait_for(
-            POD,
-            target.replica,
-            target.user_cluster,
-            lambda found: found is not None and "deletionTimestamp" not in found["metadata"],
-            seconds=CREATED_SECONDS,
+        pod = await wait_for(
+            tools, (POD, target.replica, target.user_cluster), exists, until, CREATED_SECONDS
         )
     except NotYet as error:
         node = await tools.cluster.get(NODE, target.node)
@@ -97,9 +93,7 @@ async def unpin_when_created(tools: Toolbox, permit: ChangePermit, target: Repla
     for other in await pods_of(tools, stateful_set):
         name = other["metadata"]["name"]
         if name != target.replica and is_pinned(other) and not other["spec"].get("nodeName"):
-            await permit.check_before_change()
-            await tools.cluster.delete(POD, name, target.user_cluster, uid=other["metadata"]["uid"])
-            permit.settled()
+            await guarded_delete(tools, permit, POD, other)
     return pod or {}
 
 
@@ -116,13 +110,4 @@ async def _edit(
     edited = must_match_target(
         await guarded_patch(tools, permit, STATEFUL_SET, name, namespace, change=decide), target
     )
-    generation = edited["metadata"]["generation"]
-    observed = await tools.cluster.wait_for(
-        STATEFUL_SET,
-        name,
-        namespace,
-        lambda found: found is not None and found["status"].get("observedGeneration", 0) >= generation,
-        seconds=OBSERVED_SECONDS,
-        after=edited,
-    )
-    return must_match_target(observed, target)
+    return must_match_target(await until_observed(tools, edited, OBSERVED_SECONDS), target)

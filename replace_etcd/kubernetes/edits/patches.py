@@ -9,7 +9,7 @@ from collections.abc import Callable
 from typing import Protocol
 
 from replace_etcd.cluster import Kind, Object, Patch
-from replace_etcd.errors import Forbidden, Invalid
+from replace_etcd.errors import Conflict, Forbidden, Invalid
 from replace_etcd.toolbox import Toolbox
 
 TRIES = 8
@@ -97,3 +97,17 @@ async def guarded_patch(
         else:
             permit.settled()
             return patched
+
+
+async def guarded_delete(
+    tools: Toolbox, permit: ChangePermit, kind: Kind, found: Object, *, grace: int | None = None
+) -> None:
+    """Delete this object, and never its successor: `Conflict` if the name has another UID by now."""
+    name, namespace, uid = (found["metadata"][key] for key in ("name", "namespace", "uid"))
+    await permit.check_before_change()
+    try:
+        await tools.cluster.delete(kind, name, namespace, uid=uid, grace=grace)
+    except Conflict:
+        permit.settled()
+        raise
+    permit.settled()

@@ -51,7 +51,7 @@ class FakeAdminCluster(ScriptedEtcd):
                 found[part][field] = operation.get("value", False)
         return found
 
-    async def delete(self, kind: Kind, name: str, namespace: str, *, uid: str) -> None:
+    async def delete(self, kind: Kind, name: str, namespace: str, *, uid: str, grace: int | None) -> None:
         self.deleted.append(uid)
         self.objects[kind.plural, name] = pod(name, flag="new")
 
