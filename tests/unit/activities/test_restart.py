@@ -75,6 +75,7 @@ def pod(name: str, flag: str = "existing", state: str = "running") -> Object:
     return {
         "metadata": {
             "name": name,
+            "namespace": TARGET.user_cluster,
             "uid": f"uid-of-{name}",
             "ownerReferences": [{"uid": TARGET.stateful_set_uid}],
         },
