@@ -32,6 +32,7 @@ from activities.record import RecordActivities, RecoveryRecordActivities
 from activities.recovery_data import RecoveryDataActivities, RecoverySourceActivities
 from activities.recovery_departed import RecoveryDepartedActivities
 from activities.recovery_learners import RecoveryLearnerActivities
+from activities.recovery_members import RecoveryMemberActivities
 from activities.recovery_plan import RecoveryPlanActivities
 from activities.recovery_verification import RecoveryVerificationActivities
 from activities.recovery_workloads import RecoveryWorkloadActivities
@@ -88,6 +89,7 @@ STEPS = (
     RecoveryRecordActivities,
     RecoverySourceActivities,
     RecoveryDataActivities,
+    RecoveryMemberActivities,
     RecoveryWorkloadActivities,
     RecoveryVerificationActivities,
     RecoveryDepartedActivities,

@@ -1,13 +1,21 @@
 """The steps of a recovery on the members' data: examine it, restore the source beside it, and switch."""
 
 import asyncio
+from collections.abc import Sequence
 from contextlib import AsyncExitStack
 from datetime import UTC, datetime
 from pathlib import Path
 
 from activities import RecoveryActivities
 from replace_etcd.cluster import POD
-from replace_etcd.errors import NoProgress, NotYet, PreconditionFailed, SnapshotDamaged, SnapshotRefused
+from replace_etcd.errors import (
+    NoProgress,
+    NotYet,
+    PreconditionFailed,
+    RecordGone,
+    SnapshotDamaged,
+    SnapshotRefused,
+)
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
 from replace_etcd.kubernetes.pods.utility_pod import CLIENT_DIRECTORY, SCRATCH
 from replace_etcd.models.phase import Phase
@@ -33,13 +41,11 @@ from replace_etcd.recovery.pod import SHELL, recovery_pod_name
 from replace_etcd.recovery.pods import mount
 from replace_etcd.recovery.retries import with_few_attempts
 from replace_etcd.recovery.source import Reader, chunks_of, file_of
-from replace_etcd.recovery.volume import SOURCE, MemberVolume, directory_of
+from replace_etcd.recovery.volume import SILENCE_SECONDS, SOURCE, MemberVolume, directory_of
 from replace_etcd.runtime.gather import gather
 from replace_etcd.snapshot.file import mebibytes
 from replace_etcd.snapshot.on_worker import SnapshotOnWorker, folder_for, host, worker_side
 from replace_etcd.step import FIRST, HOUR, report_progress, reporting, step
-
-SILENCE_SECONDS = 30.0
 
 
 class RecoverySourceActivities(RecoveryActivities):
@@ -289,24 +295,29 @@ class RecoveryDataActivities(RecoveryActivities):
         async with with_few_attempts(), fenced(self._tools, input) as attempt:
             volumes = await gather(*(mount(self._tools, attempt, target, pod) for pod in input.pods))
             unprepared = [volume for volume in volumes if not await volume.is_prepared()]
-            path = Path(target.snapshot_path)
-            if unprepared and not await asyncio.to_thread(path.is_file):  # another worker has that file
-                path = Path((await self._fetch(attempt, target)).path)
             report_progress("restoring the snapshot on each volume")
-            await gather(*(_restore(attempt, volume, path) for volume in unprepared))
+            if unprepared:
+                await self._restore_all(attempt, target, volumes, unprepared)
         return TargetUpdated(
             target=target.with_members([each.member for each in volumes]), note=f"token {target.token}"
         )
 
     @step("look for volumes that are switched already", attempt=300, total=600)
     async def find_switched_volumes(self, input: PodsInput) -> SwitchedVolumes:
-        """If there is none, set the record back to before the switch, so that every later run may roll back, too."""
+        """If there is none, set the record back to before the switch, so that every later run may roll back, too.
+
+        The record stays if the source has lost its volume.
+        """
         async with fenced(self._tools, input) as attempt:
             volumes = await gather(*(mount(self._tools, attempt, input.target, pod) for pod in input.pods))
             pods = [each.member.pod for each in volumes if await each.has_begun_to_switch()]
-            if not pods:
+            unprepared = [each.member.pod for each in volumes if not await each.is_prepared()]
+            source = input.target.source.name if input.target.source else ""
+            if not pods and not any(
+                each.pod == source and each.needs_volume for each in input.target.members
+            ):
                 await attempt.write_down(phase=Phase.STOPPING, furthest=Phase.STOPPING)
-        return SwitchedVolumes(pods=pods, note=", ".join(pods) or "there is none")
+        return SwitchedVolumes(pods=pods, unprepared=unprepared, note=", ".join(pods) or "there is none")
 
     @step("switch the data on every volume", attempt=300, total=600)
     async def switch_data(self, input: SwitchInput) -> LeftInPlace:
@@ -320,20 +331,19 @@ class RecoveryDataActivities(RecoveryActivities):
             volumes = await gather(*(mount(self._tools, attempt, target, pod) for pod in input.pods))
             await self._must_be_stopped(target)
             await gather(*(_must_be_as_checked(each, input.fingerprints) for each in volumes))
+            # A volume that somebody has replaced since the restore has no old data to return to.
+            new = [each for each in volumes if following == "old" and not await each.has_begun_to_switch()]
             await attempt.check_before_change()
             try:
-                await gather(*(volume.exchange(aside, following) for volume in volumes))
+                await gather(*(each.exchange(aside, following) for each in volumes if each not in new))
             except PreconditionFailed as error:
                 raise NoProgress(str(error)) from error
         command = (
             f"replace-etcd recover --user-cluster {target.user_cluster} --stateful-set {target.stateful_set}"
         )
         place = f"{directory_of('POD')}/{target.token}/{aside}"
-        return LeftInPlace(
-            left=[
-                f"the former data is in {place} on each volume; delete it with: {command} --delete-old-data"
-            ]
-        )
+        kept = f"the former data is in {place} on each volume; delete it with: {command} --delete-old-data"
+        return LeftInPlace(left=[kept, *(f"the volume of {each.member.pod} has no old data" for each in new)])
 
     @step("delete the restored data, which was not used", attempt=300, gives_back=True, priority=FIRST)
     async def discard_restored_data(self, input: PodsInput) -> LeftInPlace:
@@ -344,7 +354,9 @@ class RecoveryDataActivities(RecoveryActivities):
             async def discard(pod: str) -> None:
                 try:
                     volume = await mount(self._tools, attempt, target, pod)
-                except NoProgress as error:
+                except RecordGone:
+                    raise
+                except (NoProgress, PreconditionFailed) as error:
                     left.append(f"{directory_of(pod)} may be left on the volume of {pod}: {error}")
                     return
                 await attempt.check_before_change()
@@ -375,6 +387,25 @@ class RecoveryDataActivities(RecoveryActivities):
             await gather(*(volume.delete_kept_data() for volume in volumes))
         return StepResult()
 
+    async def _restore_all(
+        self,
+        attempt: Attempt,
+        target: RecoveryTarget,
+        volumes: Sequence[MemberVolume],
+        unprepared: list[MemberVolume],
+    ) -> None:
+        """Restore the worker's snapshot; without it, the source's snapshot or the restored data of another volume."""
+        path = Path(target.snapshot_path)
+        if not await asyncio.to_thread(path.is_file):  # another worker has that file
+            if prepared := [each for each in volumes if each not in unprepared]:
+                # etcd may have run on a volume that is switched.
+                unused = [each for each in prepared if not await each.has_begun_to_switch()]
+                await gather(*(_copy_restored(attempt, each, (unused or prepared)[0]) for each in unprepared))
+                return
+            source = next((each for each in volumes if each.is_source), None)
+            path = Path((await self._fetch(attempt, target, source)).path)
+        await gather(*(_restore(attempt, volume, path) for volume in unprepared))
+
     async def _must_be_stopped(self, target: RecoveryTarget) -> None:
         if target.keeps_pods:
             if started := await in_place.not_stopped(self._tools, target):
@@ -387,14 +418,17 @@ class RecoveryDataActivities(RecoveryActivities):
     async def _has_pod(self, target: RecoveryTarget, pod: str) -> bool:
         return await self._tools.cluster.get(POD, pod, target.user_cluster) is not None
 
-    async def _fetch(self, attempt: Attempt, target: RecoveryTarget) -> Snapshot:
+    async def _fetch(
+        self, attempt: Attempt, target: RecoveryTarget, volume: MemberVolume | None = None
+    ) -> Snapshot:
         settings = self._tools.settings
-        volume = await mount(self._tools, attempt, target, target.source_pod, before_stop=True)
+        volume = volume or await mount(self._tools, attempt, target, target.source_pod, before_stop=True)
         size = await volume.size_of(SOURCE)
         if not size or target.source is None:
             name = recovery_pod_name(volume.member, settings)
             raise NoProgress(
                 f"pod {name} no longer has the snapshot, and this worker has no {target.snapshot_path or 'copy'}"
+                + (": copy that file to this worker" if target.snapshot_path else "")
             )
         if settings.snapshot_dir is None or (problem := await asyncio.to_thread(worker_side, settings, size)):
             raise SnapshotRefused(
@@ -443,4 +477,12 @@ async def _restore(attempt: Attempt, volume: MemberVolume, path: Path) -> None:
         await volume.upload(SOURCE, size, chunks_of(path))
     await attempt.check_before_change()
     await volume.prepare(attempt.token, size)
+    attempt.settled()
+
+
+async def _copy_restored(attempt: Attempt, volume: MemberVolume, other: MemberVolume) -> None:
+    await attempt.check_before_change()
+    size = await volume.receive_restored(other)
+    await attempt.check_before_change()
+    await volume.prepare(attempt.token, size, is_received=True)
     attempt.settled()

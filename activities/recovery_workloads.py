@@ -13,7 +13,7 @@ from replace_etcd.kubernetes.edits.headless_service import publish_all_pods, res
 from replace_etcd.kubernetes.edits.kept_volume import keep_volume
 from replace_etcd.kubernetes.edits.patches import added, guarded_delete, guarded_patch
 from replace_etcd.kubernetes.edits.scale import is_stopped_by_recovery, scaled_back, scaled_to_zero
-from replace_etcd.kubernetes.edits.stateful_set import pods_of
+from replace_etcd.kubernetes.edits.stateful_set import owned_pods, pods_of
 from replace_etcd.kubernetes.placement.nodes import NODE_LEASES, lease_renewed_at, node_is_ready
 from replace_etcd.kubernetes.placement.scheduling import labels_of, matches_labels
 from replace_etcd.kubernetes.pods.client_pod import is_owned_by_record
@@ -28,7 +28,7 @@ from replace_etcd.recovery import in_place
 from replace_etcd.recovery.answers import read_stateful_set
 from replace_etcd.recovery.clients import SCALABLE
 from replace_etcd.recovery.members import new_claim
-from replace_etcd.recovery.pod import LABEL, member_pod, owner_of
+from replace_etcd.recovery.pod import LABEL, member_pod, owner_of, recovery_pod_name
 from replace_etcd.recovery.pods import GONE_SECONDS, delete_pod
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import FIRST, report_progress, step
@@ -85,7 +85,12 @@ class RecoveryWorkloadActivities(RecoveryActivities):
             )
             lost = {node.name for node in target.lost_nodes}
             # Under OrderedReady the controller would wait for pods that are not Ready.
-            pods = await pods_of(tools, found)
+            # A member's pod may also belong to the record, or to a StatefulSet that was deleted.
+            names, pods = (
+                {each.pod for each in target.members},
+                await tools.cluster.find(POD, target.user_cluster),
+            )
+            pods = [pod for pod in pods if pod["metadata"]["name"] in names or owned_pods([pod], found)]
 
             async def stop(pod: Object) -> None:
                 grace = 0 if pod["spec"].get("nodeName") in lost else MEMBER_GRACE_SECONDS
@@ -114,10 +119,18 @@ class RecoveryWorkloadActivities(RecoveryActivities):
         async with fenced(tools, input) as attempt:
             if not is_rollback:
                 await publish_all_pods(tools, attempt, target)
-            if target.keeps_pods:
+            if target.keeps_pods or is_rollback:  # the run may have begun with pods that stay
                 await in_place.start(tools, attempt, target)
+            if target.keeps_pods:
                 return LeftInPlace(note=", ".join(each.pod for each in members))
-            found = await read_stateful_set(tools, target)
+            # In a rollback the annotation decides, also on a StatefulSet that somebody has created again.
+            read = (
+                tools.cluster.get(STATEFUL_SET, *_name(target))
+                if is_rollback
+                else read_stateful_set(tools, target)
+            )
+            if (found := await read) is None:
+                return LeftInPlace(left=[f"somebody has deleted StatefulSet {target.stateful_set}"])
             stopped = [] if is_rollback and not is_stopped_by_recovery(found) else members
             problems = await gather(*(self._create_pod(attempt, found, member) for member in stopped))
             resize = partial(scaled_back, at_least=0 if is_rollback else len(target.members))
@@ -142,9 +155,11 @@ class RecoveryWorkloadActivities(RecoveryActivities):
         target = input.target
         members = [each for each in target.members if each.needs_volume and isinstance(each.volume, Claim)]
         async with fenced(self._tools, input) as attempt:
+            await gather(*map(self._must_still_be_lost, target.lost_nodes))
             stateful_set = await read_stateful_set(self._tools, target)
+            for member in (each for each in target.members if each.needs_volume and not each.node):
+                await self._release_volume(attempt, target, member)
             for member in members:
-                await self._release_claim(attempt, target, member)
                 await attempt.check_before_change()
                 with suppress(Conflict):
                     await self._tools.cluster.create(
@@ -213,6 +228,10 @@ class RecoveryWorkloadActivities(RecoveryActivities):
             and not is_owned_by_record(pod, self._tools.settings)
         )
         if pod is not None and (is_condemned or "deletionTimestamp" in pod["metadata"]):
+            if (node := pod["spec"].get("nodeName")) and not node_is_ready(
+                await cluster.get(NODE, node) or {}
+            ):
+                return f"the former pod {member.pod} cannot terminate, because {node} is not Ready"
             try:
                 await delete_pod(self._tools, attempt, pod, grace=MEMBER_GRACE_SECONDS)
             except NotYet:
@@ -234,17 +253,20 @@ class RecoveryWorkloadActivities(RecoveryActivities):
         is_ours = pod is not None and is_owned_by_record(pod, self._tools.settings)
         return [added("/metadata/ownerReferences", [owner_of(stateful_set)])] if is_ours else []
 
-    async def _release_claim(self, attempt: Attempt, target: RecoveryTarget, member: RecoveryMember) -> None:
-        cluster, name, namespace = self._tools.cluster, str(member.volume), target.user_cluster
-        claim = await cluster.get(CLAIM, name, namespace)
-        if claim is None or claim["metadata"]["uid"] != member.claim_uid or member.lost_node is None:
-            return
-        if member.volume_to_keep:
-            await keep_volume(
-                self._tools, attempt, member.volume_to_keep, f"{namespace}/{name}", member.lost_node.name
-            )
-        await guarded_delete(self._tools, attempt, CLAIM, claim)
-        await until_gone(self._tools, CLAIM, name, namespace, member.claim_uid, seconds=GONE_SECONDS)
+    async def _release_volume(self, attempt: Attempt, target: RecoveryTarget, member: RecoveryMember) -> None:
+        """The volume is retained first: only the recovery Pod may still keep a claim that somebody has deleted."""
+        tools, name, namespace = self._tools, str(member.volume), target.user_cluster
+        claim = await tools.cluster.get(CLAIM, name, namespace) if member.claim_uid else None
+        is_old = claim is not None and claim["metadata"]["uid"] == member.claim_uid
+        if is_old and member.volume_to_keep:
+            lost = member.lost_node.name if member.lost_node else "that claim"
+            await keep_volume(tools, attempt, member.volume_to_keep, f"{namespace}/{name}", lost)
+        pod = await tools.cluster.get(POD, recovery_pod_name(member, tools.settings), namespace)
+        if pod is not None and LABEL in labels_of(pod):
+            await delete_pod(tools, attempt, pod, grace=0)
+        if claim is not None and is_old:
+            await guarded_delete(tools, attempt, CLAIM, claim)
+            await until_gone(tools, CLAIM, name, namespace, member.claim_uid, seconds=GONE_SECONDS)
 
 
 def _name(target: RecoveryTarget) -> tuple[str, str]:

@@ -2,7 +2,7 @@
 
 from replace_etcd.models import Message
 from replace_etcd.models.plan import Check, Member
-from replace_etcd.models.recovery import RecoveryRequest, RecoveryTarget
+from replace_etcd.models.recovery import RecoveryMember, RecoveryRequest, RecoveryTarget
 from replace_etcd.models.result import Outcome, Snapshot
 from replace_etcd.models.steps import Fence, LeftInPlace, StepInput, StepResult
 
@@ -63,6 +63,23 @@ class SwitchedVolumes(StepResult):
     """The pods on whose volumes the switch has begun."""
 
     pods: list[str]
+    unprepared: list[str] = []
+    """The pods whose volumes lack the restored data, as after somebody has replaced a claim."""
+
+
+class MembersObserved(StepResult):
+    """What differs from the target after a hold or an interruption."""
+
+    stateful_set_uid: str = ""
+    members: list[RecoveryMember] = []
+    """The members whose volume is not where the target says, or is on a lost node; as they are now."""
+    failed: list[str] = []
+    """The pods that do not serve, if a majority of the restored members does."""
+
+    @property
+    def lost(self) -> list[str]:
+        """The pods whose volume cannot be mounted any more."""
+        return [each.pod for each in self.members if each.needs_volume]
 
 
 class Verified(LeftInPlace):

@@ -76,7 +76,8 @@ def _can_be_used(pod: Object, volume: Object) -> bool:
     mounted = pod["spec"]["volumes"][0].get(kind)
     has_volume = mounted is not None and all(mounted.get(key, "") == value for key, value in source.items())
     is_over = "deletionTimestamp" in pod["metadata"] or has_ended(pod)
-    return LABEL in (pod["metadata"].get("labels") or {}) and has_volume and not is_over
+    is_placed = "nodeName" in pod["spec"]  # an unscheduled Pod may wait for the node of a former volume
+    return LABEL in (pod["metadata"].get("labels") or {}) and has_volume and is_placed and not is_over
 
 
 async def _until_ready(tools: Toolbox, pod: Object, member: RecoveryMember) -> Object:

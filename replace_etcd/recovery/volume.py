@@ -4,6 +4,7 @@ Beside the data directory, `.replace-etcd-recovery-POD/TOKEN/` has `new` (restor
 before the switch) and `undone` (the restored data after `--undo`). Data is only renamed between these, never deleted.
 """
 
+import asyncio
 import posixpath
 from collections.abc import AsyncIterator
 
@@ -17,12 +18,14 @@ from replace_etcd.kubernetes.shapes.known_shapes import MEMBER_ID_FILE, REMOVAL_
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
 from replace_etcd.recovery import identity
 from replace_etcd.recovery.pod import ETCD, SHELL, recovery_pod_name
+from replace_etcd.runtime.gather import gather
 from replace_etcd.snapshot.file import free_bytes, mebibytes, space_needed
 from replace_etcd.step import reporting
 from replace_etcd.toolbox import Toolbox
 
 SOURCE = f"{SCRATCH}/source.db"
-SHORT_SECONDS, LONG_SECONDS = 15.0, 900.0
+RECEIVED = f"{SCRATCH}/received.db"
+SHORT_SECONDS, SILENCE_SECONDS, LONG_SECONDS = 15.0, 30.0, 900.0
 WAL_BYTES = 2 * 64 * 2**20
 """A restored member allocates one WAL segment, and a second when it starts."""
 IN_USE = 22
@@ -197,24 +200,46 @@ class MemberVolume:
         """Whether the switch to the restored data has moved anything."""
         return bool(await self.shell("test", '[ ! -d "$work/old" ] || echo yes'))
 
-    async def prepare(self, attempt: str, size: int) -> None:
-        """Restore `SOURCE` beside the old data, as this member of the new cluster, in the attempt's own directory."""
+    async def receive_restored(self, other: "MemberVolume") -> int:
+        """Copy the restored database of another volume into this Pod, and return its size."""
+        path = f"{other._work}/new/member/snap/db"
+        path = path if await other.size_of(path) else f"{other.data}/member/snap/db"
+        size, queue = await other.size_of(path), asyncio.Queue[bytes](1)
+
+        async def send() -> None:
+            output_of(
+                f"reading {path}",
+                await other.stream(SHELL, ["cat", path], queue.put, silence=SILENCE_SECONDS),
+            )
+
+        async def chunks() -> AsyncIterator[bytes]:
+            left = size
+            while left > 0:
+                yield (chunk := await queue.get())
+                left -= len(chunk)
+
+        await self.must_have_room(SCRATCH, size)
+        await gather(send(), self.upload(RECEIVED, size, chunks()))
+        return size
+
+    async def prepare(self, attempt: str, size: int, *, is_received: bool = False) -> None:
+        """Restore `SOURCE` beside the old data, as this member of the new cluster, in the attempt's own directory.
+
+        A database that `is_received` from another volume has no checksum, and its revision is raised already.
+        """
         target, member, partial = self._target, self.member, f"{self._work}/partial-{attempt}"
         await self.shell("making a directory on the volume", 'mkdir -p "$work"; rm -rf "$work"/partial-*')
         await self.must_have_room(DATA, size + WAL_BYTES)
+        bump = [f"--bump-revision={target.revision_bump}", "--mark-compacted"] if target.revision_bump else []
         await self.restore(
-            SOURCE,
+            RECEIVED if is_received else SOURCE,
             partial,
             f"--name={member.name}",
             f"--initial-cluster={identity.initial_cluster(target)}",
             f"--initial-cluster-token={target.token}",
             f"--initial-advertise-peer-urls={member.peer_url}",
             *([f"--wal-dir={partial}/log"] if self._log else []),
-            *(
-                [f"--bump-revision={target.revision_bump}", "--mark-compacted"]
-                if target.revision_bump
-                else []
-            ),
+            *(["--skip-hash-check"] if is_received else bump),
         )
         member_id = identity.member_id(target, member) if target.has_start_scripts else ""
         await self.shell("finishing the restored data", FINISH, partial, member_id)

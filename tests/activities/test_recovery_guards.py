@@ -42,7 +42,13 @@ pytestmark = [
 shared = pytest_asyncio.fixture(scope="module", loop_scope="module")
 CORRUPT, LOST, SURVIVOR = REPLICAS
 DEPARTED = CORRUPT
-WITHOUT_A_FENCE = {"plan_recovery", "confirm_lost_quorum", "claim_recovery_record", "take_over_recovery"}
+WITHOUT_A_FENCE = {
+    "plan_recovery",
+    "confirm_lost_quorum",
+    "observe_members",
+    "claim_recovery_record",
+    "take_over_recovery",
+}
 
 
 @asynccontextmanager

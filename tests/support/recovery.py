@@ -51,7 +51,11 @@ async def corrupt(product, pod):
 
 async def lose_node(product, pod):
     """Power off the node of a pod, and return the node's name."""
-    node = (await product.kube.get("pods", pod, NAMESPACE))["spec"]["nodeName"]
+    return await power_off(product, (await product.kube.get("pods", pod, NAMESPACE))["spec"]["nodeName"])
+
+
+async def power_off(product, node):
+    """Power off a node, and return its name."""
     await product.lab.power_off(node)
     # The node controller would take almost a minute to write this.
     silent = {"type": "Ready", "status": "Unknown", "reason": "NodeStatusUnknown"}

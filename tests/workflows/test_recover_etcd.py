@@ -29,7 +29,7 @@ START = [
     "delete_recovery_record",
 ]
 BEFORE, AFTER = [*EXAMINE, *PREPARE, *STOP], [*SWITCH, *START]
-AGAIN = ["find_switched_volumes", "confirm_lost_quorum", *STOP]
+AGAIN = ["observe_members", "find_switched_volumes", "confirm_lost_quorum", *STOP]
 CLEAN_UP = ["delete_recovery_pods", "delete_recovery_record"]
 ROLLBACK = [
     "discard_restored_data",
@@ -118,7 +118,7 @@ async def test_a_failure_after_the_switch_holds_and_retry_goes_on(scripted, scri
         script.calls.clear()
         await run.execute_update("resolve", {"choice": "retry", "by": "ann"})
         assert (await in_time(run.result())).outcome is Outcome.RECOVERED
-        assert script.calls == ([*AGAIN, *AFTER] if step in SWITCH else START), (
+        assert script.calls == ([*AGAIN, *AFTER] if step in SWITCH else ["observe_members", *START]), (
             "started members are not stopped again"
         )
 
@@ -198,8 +198,8 @@ async def test_a_run_that_ended_before_the_switch_is_rolled_back_and_planned_aga
 async def test_a_run_that_ended_after_the_switch_is_only_finished(scripted, script):
     for phase, rest in (
         (Phase.SWITCHING, [*AGAIN, *AFTER]),
-        (Phase.STARTING, START),
-        (Phase.RESTORING, START),
+        (Phase.STARTING, ["observe_members", *START]),
+        (Phase.RESTORING, ["observe_members", *START]),
     ):
         script_recovery(script, resume=phase)
         result = await in_time((await approved(scripted)).result())
@@ -231,7 +231,12 @@ async def test_undo_and_the_deletion_of_the_old_data(scripted, script):
     found = [*EXAMINE[:2], "find_kept_data"]
     script_recovery(script, Action.UNDO)
     await in_time((await approved(scripted, action="undo")).result())
-    assert script.calls == [*found, "stop_clients", *(step for step in AFTER if step != "verify_recovery")]
+    assert script.calls == [
+        *found,
+        "find_kept_data",
+        "stop_clients",
+        *(step for step in AFTER if step != "verify_recovery"),
+    ]
 
     script_recovery(script, Action.DELETE_OLD_DATA)
     await in_time((await approved(scripted, action="delete_old_data")).result())

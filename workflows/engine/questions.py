@@ -129,7 +129,8 @@ class Questions:
         await self._ask(
             NODE_DOWN, ["confirm_node_down", "abort"], limit, lambda: self._node_down is not None, why
         )
-        return self._node_down
+        down, self._node_down = self._node_down, None
+        return down
 
     async def _ask(
         self,

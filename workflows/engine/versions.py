@@ -75,6 +75,16 @@ def recovery_looks_again() -> bool:
     return workflow.patched("a-recovery-looks-again")
 
 
+def recovery_observes_members() -> bool:
+    """Whether a recovery reads the members' nodes and claims again after a hold or an interruption."""
+    return workflow.patched("a-recovery-observes-its-members")
+
+
+def undo_looks_again() -> bool:
+    """Whether an undo checks after its approval that every volume still has the old data."""
+    return workflow.patched("an-undo-looks-again")
+
+
 def mark_earlier_changes_inherited() -> None:
     """Mark that the run takes responsibility for what earlier runs have changed or sent."""
     workflow.deprecate_patch("nothing-begun-is-forgotten")

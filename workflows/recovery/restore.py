@@ -10,6 +10,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.record import RecoveryRecordActivities as Record
     from activities.recovery_data import RecoveryDataActivities as Data
     from activities.recovery_data import RecoverySourceActivities as Source
+    from activities.recovery_members import RecoveryMemberActivities as Members
     from activities.recovery_verification import RecoveryVerificationActivities as Verification
     from activities.recovery_workloads import RecoveryWorkloadActivities as Workloads
     from replace_etcd.errors import PreconditionFailed
@@ -20,6 +21,10 @@ UNSOUND = (Cause.DAMAGED_DATA, Cause.LOST_DATA, Cause.OTHER_CLUSTER, Cause.DIFFE
 COMPENSATIONS = ("discard_restored_data", "delete_recovery_pods", "start_members", "start_clients")
 SET_ASIDE = (
     "writes that etcd has acknowledged since the plan are only in the old data, to which --undo returns"
+)
+WITHOUT = (
+    "a majority serves the restored data, but not {}, so hashes, alarms and a write were not verified;"
+    " next: replace-etcd diagnose --user-cluster {}"
 )
 
 
@@ -39,8 +44,7 @@ async def carry_out(run: Run) -> str:
         await run.step(Data.keep_source_snapshot)
         await run.step(Data.restore_beside_old_data, pods=_mountable(run))    # before the first pod stops
         await _stop(run)
-    await run.with_holds(_switch_and_start)
-    return SET_ASIDE if run.sets_writes_aside else ""
+    return await run.with_holds(_switch_and_start)
 
 
 async def _stop(run: Run) -> None:
@@ -53,41 +57,73 @@ async def _stop(run: Run) -> None:
         await run.step(Data.restore_beside_old_data, pods=run.with_volume)
 
 
-async def _switch_and_start(run: Run) -> None:
+async def _switch_and_start(run: Run) -> str:
     if not run.is_switched:
+        is_prepared = not (run.lacks_a_volume or run.target.keeps_pods)       # a deleted pod has a new emptyDir
         if run.steps.furthest is Phase.SWITCHING and versions.recovery_looks_again():
-            await _look_again(run)                                            # after a hold or an interruption
+            is_prepared &= await _look_again(run)                             # after a hold or an interruption
         run.pass_point_of_no_return()
         run.steps.enter(Phase.SWITCHING)
         await run.step(Workloads.stop_members)
         if run.lacks_a_volume:                                                # a lost node, or a missing claim
             await run.step(Workloads.renew_lost_volumes)
-        if run.lacks_a_volume or run.target.keeps_pods:                       # a deleted pod has a new emptyDir
+        if not is_prepared:
             await run.step(Data.restore_beside_old_data)
         await run.step(Data.switch_data)
     run.steps.enter(Phase.STARTING)
     await run.step(Workloads.delete_recovery_pods)
     await run.step(Workloads.start_members)
     run.steps.enter(Phase.VERIFYING)
-    run.report.members = (await run.step(Verification.verify_recovery)).members
+    unverified = await _verify(run)
     run.steps.enter(Phase.RESTORING)
     await run.step(Workloads.start_clients)
     await run.step(Record.delete_recovery_record)
+    return "; ".join(filter(None, [SET_ASIDE if run.sets_writes_aside else "", unverified]))
 # fmt: on
 
 
-async def _look_again(run: Run) -> None:
-    """Repeat the checks that have justified the switch. While no volume is switched, a refusal rolls back."""
+async def _verify(run: Run) -> str:
+    """Verify the cluster. After a hold or an interruption a majority is enough, and the result names the other pods."""
+    failed = list[str]()
+    if (
+        run.observed and run.observed.lost
+    ):  # the verification would wait in vain for a member that is still lost
+        found = await run.step(Members.observe_members)
+        failed = found.failed if found.lost else []
+    if not failed:
+        try:
+            run.report.members = (await run.step(Verification.verify_recovery)).members
+        except StepFailed as error:
+            if run.observed and not error.lost_lock:
+                failed = (await run.step(Members.observe_members)).failed
+            if not failed:
+                raise
+    return WITHOUT.format(", ".join(failed), run.target.user_cluster) if failed else ""
+
+
+async def _look_again(run: Run) -> bool:
+    """Repeat the checks that have justified the switch, and return whether every mounted volume has the restored data.
+
+    While no volume is switched, a refusal rolls back.
+    """
     run.steps.enter(Phase.SWITCHING)
-    switched = (await run.step(Data.find_switched_volumes, pods=run.mounted)).pods
+    found = await run.step(Data.find_switched_volumes, pods=run.mounted)
     run.fingerprints = {}
-    if not switched:
+    if switched := found.pods or _source_on_new_volume(run):
+        run.forget_lost_nodes()
+        if not run.sets_writes_aside:
+            await _ask_about_new_writes(run, switched)
+    else:
         run.return_before_the_switch(COMPENSATIONS)
         await _stop(run)
-        return
-    run.forget_lost_nodes()
-    if not run.sets_writes_aside:
-        await _ask_about_new_writes(run, switched)
+    return not found.unprepared
+
+
+def _source_on_new_volume(run: Run) -> list[str]:
+    """A source that has left its volume counts as switched: a rollback would start the members without its data."""
+    source = run.target.source.name if run.target.source else ""
+    has_left = run.observed and source not in run.observed.lost
+    return [each.pod for each in run.target.members if has_left and each.pod == source and each.needs_volume]
 
 
 async def _ask_about_new_writes(run: Run, switched: list[str]) -> None:

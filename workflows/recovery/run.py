@@ -5,23 +5,29 @@ from typing import Any
 
 from temporalio import workflow
 
+from workflows.engine import versions
 from workflows.engine.activities import Activity, InputT, ResultT
 from workflows.engine.errors import StepFailed, Stopped
 from workflows.engine.run import BaseRun
 
 with workflow.unsafe.imports_passed_through():
     from activities.record import RecoveryRecordActivities as Record
+    from activities.recovery_members import RecoveryMemberActivities as Members
     from replace_etcd.errors import ALWAYS_FINAL, FINAL, NoProgress, PreconditionFailed
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.recovery import Action, RecoveryRequest, RecoveryTarget
-    from replace_etcd.models.recovery_steps import TargetUpdated
-    from replace_etcd.models.request import Choice
+    from replace_etcd.models.recovery_steps import MembersObserved, TargetUpdated
+    from replace_etcd.models.request import Choice, Resolution
     from replace_etcd.models.result import Outcome
     from replace_etcd.models.steps import StepResult
     from replace_etcd.temporal.details import held
 
 STAYS = "the clients stay stopped, and the old data is kept on each volume; do not scale etcd yourself"
-OR_UNDO = "; to return to the old data instead, resolve abandon, and then recover with --undo"
+OR_NEW_VOLUME = "; a member that has lost its node or its claim gets a new volume after retry"
+OR_UNDO = (
+    "; if a majority serves, retry finishes without the other members; to return to the old data instead,"
+    " resolve abandon, and then recover with --undo"
+)
 GIVES_UP = "this run changes nothing any more"
 
 
@@ -48,6 +54,8 @@ class Run(BaseRun[RecoveryRequest]):
         """By pod, the write-ahead log that was checked after its member had stopped."""
         self.sets_writes_aside = False
         """Whether people were asked about writes that the rest of the switch sets aside."""
+        self.observed: MembersObserved | None = None
+        """What was found after the last hold or interruption."""
 
     @property
     def with_volume(self) -> list[str]:
@@ -84,8 +92,10 @@ class Run(BaseRun[RecoveryRequest]):
         self.steps.enter(Phase.STOPPING)
 
     def forget_lost_nodes(self) -> None:
-        """Once a volume is switched, every member has left its lost node, so that node may return."""
-        self.target = self.target.without_lost_nodes()
+        """Once a volume is switched, a lost node may return, so only the nodes that still have a member count."""
+        self.target = self.target.without_lost_nodes().with_members(
+            self.observed.members if self.observed else []
+        )
 
     async def wait_until_nodes_are_off(self) -> None:
         """Ask people to confirm that no member runs on a node that is not Ready."""
@@ -101,27 +111,69 @@ class Run(BaseRun[RecoveryRequest]):
             unanswered = Ended(Outcome.DECLINED, f"nobody confirmed that {nodes} is off")
             raise Stopped if self.steps.stop_requested else unanswered
 
-    async def with_holds(self, steps: Callable[["Run"], Awaitable[None]]) -> None:
+    async def with_holds(self, steps: Callable[["Run"], Awaitable[str]]) -> str:
         """Run these steps. If one fails past the point of no return, hold, and after `retry` run them again."""
+        is_continued = self.plan.resume is not None
         while True:
             try:
+                if is_continued and versions.recovery_observes_members():
+                    await self._observe_members()
                 return await steps(self)
             except StepFailed as error:
                 if self.steps.can_roll_back:
                     raise
                 await self._hold(error)
+            is_continued = True
+
+    async def _observe_members(self) -> None:
+        """Bring the target up to date. A member leaves a node only once somebody has confirmed that the node is off.
+
+        After the switch the members keep their volumes: a member may have voted, and must not start again without its
+        data.
+        """
+        while True:
+            self.steps.enter(Phase.STARTING if self.is_switched else Phase.SWITCHING)
+            self.observed = found = await self.step(Members.observe_members)
+            uid = found.stateful_set_uid or self.target.stateful_set_uid
+            self.target = self.target.model_copy(update={"stateful_set_uid": uid})
+            if self.is_switched:
+                return
+            now = self.target.with_members(found.members)
+            nodes = ", ".join(node.name for node in now.lost_nodes if node not in self.target.lost_nodes)
+            if not nodes or await self._hold_for_nodes(nodes, ", ".join(found.lost)):
+                break
+        # A member can leave a claim or a hostPath only while it has no pod.
+        if any(each.needs_volume and each.volume.outlives_pod for each in found.members):
+            now = now.model_copy(update={"keeps_pods": False})
+        self.target = now
+
+    async def _hold_for_nodes(self, nodes: str, pods: str) -> bool:
+        """Return True if somebody confirms that the machines are off, and False after `retry`."""
+        why = (
+            f"not Ready: {nodes}. Bring each node back and resolve retry; or, if you know that each machine is off,"
+            f" confirm it, and the recovery continues without the volume of {pods}, which is kept"
+        )
+        self.steps.enter(Phase.HELD)
+        await self._write_into_record(why)
+        resolution, is_off = await self.questions.hold_for_node(self.request.limits.hold, why, may_move=True)
+        if is_off is None:
+            await self._end_unless_retried(resolution, f"not Ready: {nodes}")
+        return is_off is not None
 
     async def _hold(self, error: StepFailed) -> None:
         """Ask people how to go on; returns only if somebody answers `retry`."""
         if error.lost_lock:
             self.report.fail(Outcome.LEFT_INCOMPLETE, f"{error}; {GIVES_UP}")
-        can_undo = self.is_switched and self.target.action is Action.RESTORE
-        reason = held(error.why, [], STAYS + (OR_UNDO if can_undo else ""))
+        otherwise = OR_UNDO if self.is_switched else OR_NEW_VOLUME
+        reason = held(error.why, [], STAYS + (otherwise if self.target.action is Action.RESTORE else ""))
         self.steps.enter(Phase.HELD)
         await self._write_into_record(reason)
         resolution, _ = await self.questions.hold(self.request.limits.hold, reason)
+        await self._end_unless_retried(resolution, str(error))
+
+    async def _end_unless_retried(self, resolution: Resolution | None, why: str) -> None:
         if resolution is None or resolution.choice is Choice.ABANDON:
-            reason = f"{error}; {STAYS}; the next recovery continues here"
+            reason = f"{why}; {STAYS}; the next recovery continues here"
             await self._write_into_record(reason, Outcome.LEFT_INCOMPLETE)
             self.report.fail(Outcome.LEFT_INCOMPLETE, reason)
 

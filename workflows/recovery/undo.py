@@ -3,7 +3,8 @@
 from temporalio import workflow
 
 from workflows.engine import versions
-from workflows.recovery.run import Run
+from workflows.recovery.rollback import UNCHANGED
+from workflows.recovery.run import Ended, Run
 
 with workflow.unsafe.imports_passed_through():
     from activities.record import RecoveryRecordActivities as Record
@@ -11,6 +12,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.recovery_data import RecoverySourceActivities as Source
     from activities.recovery_workloads import RecoveryWorkloadActivities as Workloads
     from replace_etcd.models.phase import Phase
+    from replace_etcd.models.result import Outcome
 
 
 async def examine(run: Run) -> None:
@@ -21,13 +23,26 @@ async def examine(run: Run) -> None:
 async def carry_out(run: Run) -> str:
     """Undo the last restore, also one that has failed its verification; or finish the undo of an earlier run."""
     if not run.plan.resume:
+        if versions.undo_looks_again():
+            await _confirm_old_data(run)
         run.steps.enter(Phase.STOPPING)
         await run.step(Workloads.stop_clients)
-    await run.with_holds(_switch_and_start)
-    return "the members have their old data again"
+    return await run.with_holds(_switch_and_start)
 
 
-async def _switch_and_start(run: Run) -> None:
+async def _confirm_old_data(run: Run) -> None:
+    """The approval may be hours old, and covers only the return to this recovery's old data on every volume."""
+    approved = run.target.token
+    run.steps.enter(Phase.EXAMINING)
+    await examine(run)
+    if run.plan.refusals or run.target.token != approved:
+        why = "".join(f"; {check.evidence}" for check in run.plan.refusals)
+        raise Ended(
+            Outcome.REFUSED, f"the old data has changed since the plan was approved{why}; {UNCHANGED}"
+        )
+
+
+async def _switch_and_start(run: Run) -> str:
     """The members stop past the point of no return: with a quorum, nothing undoes what a preStop hook does."""
     if not run.is_switched:
         is_repeated = run.steps.furthest is Phase.SWITCHING
@@ -36,10 +51,12 @@ async def _switch_and_start(run: Run) -> None:
         if is_repeated and versions.recovery_looks_again():
             await run.step(Workloads.stop_clients)
         await run.step(Workloads.stop_members)
-        await run.step(Data.switch_data)
+        await run.step(Data.switch_data, pods=run.mounted)
     run.steps.enter(Phase.STARTING)
     await run.step(Workloads.delete_recovery_pods)
     await run.step(Workloads.start_members)
     run.steps.enter(Phase.RESTORING)
     await run.step(Workloads.start_clients)
     await run.step(Record.delete_recovery_record)
+    lost = ", ".join(each.pod for each in run.target.members if each.pod not in run.mounted)
+    return f"the members have their old data again{lost and f', except {lost}, whose volume is lost'}"

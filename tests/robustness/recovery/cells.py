@@ -61,6 +61,7 @@ STEPS = {
     },
     Path.HELD: {
         "note_recovery_reason": ("PUT .*/configmaps",),
+        "observe_members": (READ,),
         "find_switched_volumes": ("PUT .*/configmaps",),
     },
     Path.LOST_NODE: {
