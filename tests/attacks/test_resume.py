@@ -94,3 +94,29 @@ async def test_held_run_continues_on_retry(tmp_path: Path) -> None:
         await nothing_left(product)
         report = await product.judgement()
     replaced(result, report)
+
+
+@pytest.mark.needs("kubernetes")
+async def test_retry_continues_with_a_stateful_set_that_was_created_again(tmp_path: Path) -> None:
+    """Only the real controller adopts the orphaned pods."""
+    async with product_in_lab(etcd_35("real"), tmp_path) as product:
+        await product.destroy()
+        handle = await into_the_window(product, limits=SOON)
+        await asked(product, handle)
+        kube, place = product.kube, ("statefulsets", "kube-etcd", NAMESPACE)
+        etcd = await kube.get(*place)
+        await kube.delete(*place, {"propagationPolicy": "Orphan"})
+
+        async def is_gone() -> bool:
+            return await kube.find(*place) is None
+
+        await until(is_gone)
+        await kube.create("statefulsets", etcd | {"metadata": {"name": "kube-etcd"}}, NAMESPACE)
+        await let_it_start(product)
+        await until(lambda: a_learner_serves(product), within=240)
+        await handle.execute_update("resolve", {"choice": "retry", "by": "ann"})
+        result = await product.result(handle)
+        await nothing_left(product)
+        report = await product.judgement()
+    replaced(result, report)
+    assert report.after.update_strategy == ROLLING
