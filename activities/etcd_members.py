@@ -8,6 +8,7 @@ from functools import partial
 
 from temporalio import activity
 
+from activities import Activities
 from replace_etcd.cluster import POD, STATEFUL_SET
 from replace_etcd.diagnosis.waiting import with_diagnosis
 from replace_etcd.errors import (
@@ -21,7 +22,7 @@ from replace_etcd.errors import (
     Unreachable,
 )
 from replace_etcd.etcd import removal
-from replace_etcd.etcd.client import EtcdClient, output_of
+from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.command_results import CommandOutcome, answer_of
 from replace_etcd.etcd.etcdctl import CORRUPT
 from replace_etcd.etcd.joining import (
@@ -39,7 +40,6 @@ from replace_etcd.etcd.removal import SentRemoval, is_listed
 from replace_etcd.etcd.survivors import (
     GONE_PROBE_SECONDS,
     LAST_PROBE_SECONDS,
-    Survivors,
     container_runs,
     pods_of_survivors,
 )
@@ -65,17 +65,13 @@ from replace_etcd.preflight.recheck import Moment, recheck_before_change
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.record.template_guard import edit_is_undone, guarded_edit
 from replace_etcd.runtime.gather import gather
-from replace_etcd.step import FIRST, MONTH, report_progress, step
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.step import FIRST, MONTH, report_progress, reporting, step
+
+LATE_REMOVAL = "watching the member list, because a removal that was sent earlier may still be applied"
 
 
-class EtcdMemberActivities:
+class EtcdMemberActivities(Activities):
     """Activities that change the etcd membership, or wait for a change to take effect."""
-
-    def __init__(self, tools: Toolbox) -> None:
-        self._tools = tools
-        self._etcd = EtcdClient(tools)
-        self._survivors = Survivors(tools)
 
     @step("remove member {target.member_id} ({target.member_name})", attempt=120, total=400)
     async def remove_member(self, input: StepInput) -> MemberRemoved:
@@ -103,7 +99,8 @@ class EtcdMemberActivities:
                 return await self._accept_removal(members, target, attempt)
         may_be_sent, alarm_stands = await self._check_before_removal(target, attempt, record, checked)
         await self._send_removal(target, attempt, sent_before=may_be_sent)
-        members = await removal.wait_until_applied(self._survivors, target)
+        with reporting(f"waiting until no survivor lists member {target.member_id}"):
+            members = await removal.wait_until_applied(self._survivors, target)
         await attempt.end_with_result()
         note = f"member {target.member_id} ({target.member_name})"
         return MemberRemoved(members=members, note=note, alarm_stands=alarm_stands)
@@ -167,9 +164,13 @@ class EtcdMemberActivities:
         That removal may be hours old. Once it is certain never to be applied, a rollback is possible again, and the
         record's phase is reset accordingly.
         """
-        if not await removal.is_lost(self._survivors, target):
+        if not await self._is_lost(target):
             raise NotYet(f"a removal of member {target.member_id} that was sent earlier may still be applied")
         await attempt.check_before_change(_phase_before_removal(target))
+
+    async def _is_lost(self, target: ReplacementTarget) -> bool:
+        with reporting(LATE_REMOVAL):
+            return await removal.is_lost(self._survivors, target)
 
     async def _must_be_safe(self, target: ReplacementTarget, attempt: Attempt) -> bool:
         """Run every check that can forbid the removal, and return whether the member has raised an alarm.
@@ -194,7 +195,7 @@ class EtcdMemberActivities:
         If the command never started, and no earlier one was sent, the record's phase is reset to allow a rollback.
         """
         try:
-            await self._etcd.run_in_any(target, ["member", "remove", target.member_id])
+            await self._survivors.run_in_any(target, ["member", "remove", target.member_id])
         except NotStarted as error:
             if sent_before:
                 raise
@@ -233,7 +234,7 @@ class EtcdMemberActivities:
                 raise PreconditionFailed(f"other members have active alarms: {', '.join(map(str, alarms))}")
             if not is_corrupt and any(alarm.alarm == CORRUPT for alarm in alarms):
                 raise NotYet("the alarm CORRUPT was raised just now, and the hashes are not compared yet")
-            output_of("etcdctl alarm disarm", await self._etcd.run_in_any(target, ["alarm", "disarm"]))
+            output_of("etcdctl alarm disarm", await self._survivors.run_in_any(target, ["alarm", "disarm"]))
         return StepResult(note=str(alarms[0]))
 
     @step("check whether a removal was sent", attempt=120, priority=FIRST)
@@ -250,7 +251,7 @@ class EtcdMemberActivities:
         may_be_sent = record is None or record.furthest in PAST_THE_REMOVAL
         try:
             if record is not None and (record.furthest is Phase.REMOVING or follows_earlier_removal):
-                may_be_sent = not await removal.is_lost(self._survivors, input.target)
+                may_be_sent = not await self._is_lost(input.target)
                 if not may_be_sent:
                     await attempt.check_before_change(_phase_before_removal(input.target))
         except NotSent:
@@ -298,7 +299,8 @@ class EtcdMemberActivities:
         name = stateful_set_name(target)
         if edit_is_undone(await self._tools.cluster.get(STATEFUL_SET, name, target.user_cluster), target):
             return SentRemoval.LOST
-        return await removal.determine_outcome(self._survivors, target)
+        with reporting(LATE_REMOVAL):
+            return await removal.determine_outcome(self._survivors, target)
 
     @step(
         lambda input: (

@@ -14,6 +14,7 @@ from functools import partial
 from temporalio import activity
 from temporalio.exceptions import ApplicationError, ApplicationErrorCategory
 
+from activities import Activities
 from replace_etcd.cluster import NODE, POD, Eviction, Object, Patch
 from replace_etcd.diagnosis.waiting import explaining_timeout
 from replace_etcd.errors import (
@@ -29,7 +30,6 @@ from replace_etcd.etcd.failure_watch import recorded_seconds, seen_just_now, sti
 from replace_etcd.etcd.survivors import (
     LAST_PROBE_SECONDS,
     LEFT_TO_EVICTION_SECONDS,
-    Survivors,
     last_probe,
 )
 from replace_etcd.kubernetes.edits.cordon import (
@@ -42,10 +42,10 @@ from replace_etcd.kubernetes.edits.cordon import (
     release_node,
     uncordon,
 )
-from replace_etcd.kubernetes.edits.drain import Drain
-from replace_etcd.kubernetes.edits.eviction import evict_until_decided
+from replace_etcd.kubernetes.edits.drain import Drain, evict_until_decided
 from replace_etcd.kubernetes.edits.patches import guarded_patch
 from replace_etcd.kubernetes.placement.nodes import is_planned_node
+from replace_etcd.kubernetes.waits import until_gone
 from replace_etcd.models.steps import (
     DrainInput,
     EvictionInput,
@@ -63,19 +63,14 @@ from replace_etcd.record.node_holders import holder_names, locking_run, release_
 from replace_etcd.record.template_guard import guarded_while_waiting
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import FIRST, report_progress, step
-from replace_etcd.toolbox import Toolbox
 
 EVICTED_SECONDS = 45.0
 WATCH_SECONDS = 60.0
 TURN_SECONDS = 600.0
 
 
-class NodeActivities:
+class NodeActivities(Activities):
     """Activities that act on the node of the failed replica."""
-
-    def __init__(self, tools: Toolbox) -> None:
-        self._tools = tools
-        self._survivors = Survivors(tools)
 
     @step(
         "lock node {target.node}",
@@ -278,14 +273,9 @@ class NodeActivities:
         detect. Raises `PreconditionFailed` if a new pod exists and is scheduled on a node.
         """
         target = input.target
-        report_progress(f"waiting until pod {target.replica} ({target.pod_uid}) has ended")
         async with explaining_timeout(self._tools, target, target.replica):
-            successor = await self._tools.cluster.wait_for(
-                POD,
-                target.replica,
-                target.user_cluster,
-                lambda pod: pod is None or pod["metadata"]["uid"] != target.pod_uid,
-                seconds=EVICTED_SECONDS,
+            successor = await until_gone(
+                self._tools, POD, target.replica, target.user_cluster, target.pod_uid, seconds=EVICTED_SECONDS
             )
         must_be_unscheduled(successor, target)
         return StepResult()

@@ -1,41 +1,45 @@
-"""Stops and starts etcd's clients and members. Each workload's size is kept in an annotation on that workload."""
+"""The steps of a recovery on Kubernetes' objects: etcd's clients, the members' pods and claims, and the recovery Pods.
+
+The size of a stopped workload is kept in an annotation on that workload.
+"""
 
 from contextlib import suppress
 from functools import partial
 
-from replace_etcd.cluster import LEASE, NODE, POD, STATEFUL_SET, Object, Patch
+from activities import RecoveryActivities
+from replace_etcd.cluster import CLAIM, LEASE, NODE, POD, STATEFUL_SET, Object, Patch
 from replace_etcd.errors import Conflict, Forbidden, Invalid, NotYet, PreconditionFailed
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods, restore_headless_service
-from replace_etcd.kubernetes.edits.patches import added, guarded_patch
+from replace_etcd.kubernetes.edits.kept_volume import keep_volume
+from replace_etcd.kubernetes.edits.patches import added, guarded_delete, guarded_patch
 from replace_etcd.kubernetes.edits.scale import is_stopped_by_recovery, scaled_back, scaled_to_zero
-from replace_etcd.kubernetes.edits.stateful_set import pods_of
+from replace_etcd.kubernetes.edits.stateful_set import owned_pods, pods_of
 from replace_etcd.kubernetes.placement.nodes import NODE_LEASES, lease_renewed_at, node_is_ready
 from replace_etcd.kubernetes.placement.scheduling import labels_of, matches_labels
 from replace_etcd.kubernetes.pods.client_pod import is_owned_by_record
+from replace_etcd.kubernetes.waits import until_gone, until_observed
+from replace_etcd.models.data_volume import Claim
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovery import Client, LostNode, RecoveryMember, RecoveryTarget
 from replace_etcd.models.recovery_steps import RecoveryInput
 from replace_etcd.models.steps import LeftInPlace, StepResult
 from replace_etcd.record.fence import Attempt, fenced
-from replace_etcd.recovery import for_recovery, in_place
+from replace_etcd.recovery import in_place
 from replace_etcd.recovery.answers import read_stateful_set
 from replace_etcd.recovery.clients import SCALABLE
-from replace_etcd.recovery.pod import member_pod, owner_of
-from replace_etcd.recovery.pods import delete_pod
+from replace_etcd.recovery.members import new_claim
+from replace_etcd.recovery.pod import LABEL, member_pod, owner_of, recovery_pod_name
+from replace_etcd.recovery.pods import GONE_SECONDS, delete_pod
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import FIRST, report_progress, step
-from replace_etcd.toolbox import Toolbox
 
 MEMBER_GRACE_SECONDS = 5
 """Without a quorum a member has nothing to hand over, and neither etcd nor a preStop hook would end by itself."""
 OBSERVED_SECONDS = 5.0
 
 
-class RecoveryWorkloadActivities:
-    """Steps that scale workloads."""
-
-    def __init__(self, tools: Toolbox) -> None:
-        self._tools = for_recovery(tools)
+class RecoveryWorkloadActivities(RecoveryActivities):
+    """Steps that stop and start pods."""
 
     @step("stop etcd's clients", attempt=300, total=600, interruptible=True, undo=("start_clients",))
     async def stop_clients(self, input: RecoveryInput) -> StepResult:
@@ -80,16 +84,19 @@ class RecoveryWorkloadActivities:
                 tools, attempt, STATEFUL_SET, *_name(target), change=scaled_to_zero, found=found
             )
             lost = {node.name for node in target.lost_nodes}
-            pods = await pods_of(
-                tools, found
-            )  # under OrderedReady the controller would wait for pods that are not Ready
-            graces = [0 if pod["spec"].get("nodeName") in lost else MEMBER_GRACE_SECONDS for pod in pods]
-            await gather(
-                *(
-                    delete_pod(tools.cluster, attempt, pod, grace=grace)
-                    for pod, grace in zip(pods, graces, strict=True)
-                )
+            # Under OrderedReady the controller would wait for pods that are not Ready.
+            # A member's pod may also belong to the record, or to a StatefulSet that was deleted.
+            names, pods = (
+                {each.pod for each in target.members},
+                await tools.cluster.find(POD, target.user_cluster),
             )
+            pods = [pod for pod in pods if pod["metadata"]["name"] in names or owned_pods([pod], found)]
+
+            async def stop(pod: Object) -> None:
+                grace = 0 if pod["spec"].get("nodeName") in lost else MEMBER_GRACE_SECONDS
+                await delete_pod(tools, attempt, pod, grace=grace)
+
+            await gather(*map(stop, pods))
             found = await read_stateful_set(tools, target)
             if found["spec"]["replicas"]:
                 raise PreconditionFailed(
@@ -112,28 +119,68 @@ class RecoveryWorkloadActivities:
         async with fenced(tools, input) as attempt:
             if not is_rollback:
                 await publish_all_pods(tools, attempt, target)
-            if target.keeps_pods:
+            if target.keeps_pods or is_rollback:  # the run may have begun with pods that stay
                 await in_place.start(tools, attempt, target)
+            if target.keeps_pods:
                 return LeftInPlace(note=", ".join(each.pod for each in members))
-            found = await read_stateful_set(tools, target)
+            # In a rollback the annotation decides, also on a StatefulSet that somebody has created again.
+            read = (
+                tools.cluster.get(STATEFUL_SET, *_name(target))
+                if is_rollback
+                else read_stateful_set(tools, target)
+            )
+            if (found := await read) is None:
+                return LeftInPlace(left=[f"somebody has deleted StatefulSet {target.stateful_set}"])
             stopped = [] if is_rollback and not is_stopped_by_recovery(found) else members
             problems = await gather(*(self._create_pod(attempt, found, member) for member in stopped))
-            change = partial(scaled_back, at_least=0 if is_rollback else len(target.members))
-            scaled = await guarded_patch(tools, attempt, STATEFUL_SET, *_name(target), change=change) or found
-            await self._until_observed(scaled)
+            resize = partial(scaled_back, at_least=0 if is_rollback else len(target.members))
+            scaled = await guarded_patch(tools, attempt, STATEFUL_SET, *_name(target), change=resize) or found
+            # A controller that still sees 0 replicas would delete the pods that it is handed.
+            with suppress(NotYet):  # an older controller writes no status while it cannot create its pods
+                await until_observed(tools, scaled, OBSERVED_SECONDS)
+            change = partial(self._handed_to, found)
             for member in members:
-                await guarded_patch(
-                    tools,
-                    attempt,
-                    POD,
-                    member.pod,
-                    target.user_cluster,
-                    change=partial(self._handed_to, found),
-                )
+                await guarded_patch(tools, attempt, POD, member.pod, target.user_cluster, change=change)
         return LeftInPlace(
             note=", ".join(each.pod for each in stopped) or "none was stopped",
             left=[each for each in problems if each],
         )
+
+    @step("create new claims, and keep the lost volumes", attempt=240, total=600)
+    async def renew_lost_volumes(self, input: RecoveryInput) -> LeftInPlace:
+        """Retain each volume on a lost node, and create its claim anew.
+
+        Idempotent: the old claim is deleted by UID, so a retry keeps the new claim.
+        """
+        target = input.target
+        members = [each for each in target.members if each.needs_volume and isinstance(each.volume, Claim)]
+        async with fenced(self._tools, input) as attempt:
+            await gather(*map(self._must_still_be_lost, target.lost_nodes))
+            stateful_set = await read_stateful_set(self._tools, target)
+            for member in (each for each in target.members if each.needs_volume and not each.node):
+                await self._release_volume(attempt, target, member)
+            for member in members:
+                await attempt.check_before_change()
+                with suppress(Conflict):
+                    await self._tools.cluster.create(
+                        CLAIM, new_claim(stateful_set, member), target.user_cluster
+                    )
+                attempt.settled()
+        kept = [each.volume_to_keep for each in members if each.volume_to_keep]
+        left = [f"PersistentVolume {name} is kept, with the old data: see its annotation" for name in kept]
+        return LeftInPlace(note=", ".join(str(each.volume) for each in members), left=left)
+
+    @step("delete the recovery Pods", attempt=180, total=900, gives_back=True, priority=FIRST)
+    async def delete_recovery_pods(self, input: RecoveryInput) -> StepResult:
+        """Delete the Pods, so that the members can mount their volumes. Idempotent: only existing Pods are deleted.
+
+        They are not waited for on their nodes: a node may have died, and no command of theirs is still needed.
+        """
+        cluster, target = self._tools.cluster, input.target
+        async with fenced(self._tools, input) as attempt:
+            pods = await cluster.find(POD, target.user_cluster, labels=f"{LABEL}={target.stateful_set}")
+            await gather(*(delete_pod(self._tools, attempt, pod, grace=0) for pod in pods))
+        return StepResult(note=", ".join(pod["metadata"]["name"] for pod in pods) or "there was none")
 
     async def _stop_client(self, attempt: Attempt, client: Client, off: set[str]) -> list[str]:
         """Return the pods that have not ended in time. No kubelet would report that for the nodes that are `off`."""
@@ -147,7 +194,7 @@ class RecoveryWorkloadActivities:
 
         async def stop(pod: Object) -> None:
             try:
-                await delete_pod(cluster, attempt, pod)
+                await delete_pod(self._tools, attempt, pod)
             except (NotYet, Forbidden):
                 staying.append(pod["metadata"]["name"])
 
@@ -181,8 +228,12 @@ class RecoveryWorkloadActivities:
             and not is_owned_by_record(pod, self._tools.settings)
         )
         if pod is not None and (is_condemned or "deletionTimestamp" in pod["metadata"]):
+            if (node := pod["spec"].get("nodeName")) and not node_is_ready(
+                await cluster.get(NODE, node) or {}
+            ):
+                return f"the former pod {member.pod} cannot terminate, because {node} is not Ready"
             try:
-                await delete_pod(cluster, attempt, pod, grace=MEMBER_GRACE_SECONDS)
+                await delete_pod(self._tools, attempt, pod, grace=MEMBER_GRACE_SECONDS)
             except NotYet:
                 return f"the former pod {member.pod} does not terminate"
         elif pod is not None:
@@ -198,23 +249,24 @@ class RecoveryWorkloadActivities:
             attempt.settled()
         return ""
 
-    async def _until_observed(self, stateful_set: Object) -> None:
-        """A controller that still sees 0 replicas would delete the pods that it is handed."""
-        name, namespace, generation = (
-            stateful_set["metadata"][key] for key in ("name", "namespace", "generation")
-        )
-
-        def is_observed(now: Object | None) -> bool:
-            return now is None or (now.get("status") or {}).get("observedGeneration", 0) >= generation
-
-        with suppress(NotYet):  # an older controller writes no status while it cannot create its pods
-            await self._tools.cluster.wait_for(
-                STATEFUL_SET, name, namespace, is_observed, seconds=OBSERVED_SECONDS
-            )
-
     def _handed_to(self, stateful_set: Object, pod: Object | None) -> Patch:
         is_ours = pod is not None and is_owned_by_record(pod, self._tools.settings)
         return [added("/metadata/ownerReferences", [owner_of(stateful_set)])] if is_ours else []
+
+    async def _release_volume(self, attempt: Attempt, target: RecoveryTarget, member: RecoveryMember) -> None:
+        """The volume is retained first: only the recovery Pod may still keep a claim that somebody has deleted."""
+        tools, name, namespace = self._tools, str(member.volume), target.user_cluster
+        claim = await tools.cluster.get(CLAIM, name, namespace) if member.claim_uid else None
+        is_old = claim is not None and claim["metadata"]["uid"] == member.claim_uid
+        if is_old and member.volume_to_keep:
+            lost = member.lost_node.name if member.lost_node else "that claim"
+            await keep_volume(tools, attempt, member.volume_to_keep, f"{namespace}/{name}", lost)
+        pod = await tools.cluster.get(POD, recovery_pod_name(member, tools.settings), namespace)
+        if pod is not None and LABEL in labels_of(pod):
+            await delete_pod(tools, attempt, pod, grace=0)
+        if claim is not None and is_old:
+            await guarded_delete(tools, attempt, CLAIM, claim)
+            await until_gone(tools, CLAIM, name, namespace, member.claim_uid, seconds=GONE_SECONDS)
 
 
 def _name(target: RecoveryTarget) -> tuple[str, str]:

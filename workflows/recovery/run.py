@@ -1,31 +1,33 @@
 """One run of `RecoverEtcd`: its plan, its target so far, and the engine that runs the steps."""
 
 from collections.abc import Awaitable, Callable, Iterable
-from typing import Any, cast
+from typing import Any
 
 from temporalio import workflow
 
+from workflows.engine import versions
 from workflows.engine.activities import Activity, InputT, ResultT
-from workflows.engine.audit import AuditTrail
 from workflows.engine.errors import StepFailed, Stopped
-from workflows.engine.questions import Questions
-from workflows.engine.report import Report
-from workflows.engine.steps import Steps
+from workflows.engine.run import BaseRun
 
 with workflow.unsafe.imports_passed_through():
-    from activities.recovery_record import RecoveryRecordActivities as Record
+    from activities.record import RecoveryRecordActivities as Record
+    from activities.recovery_members import RecoveryMemberActivities as Members
     from replace_etcd.errors import ALWAYS_FINAL, FINAL, NoProgress, PreconditionFailed
     from replace_etcd.models.phase import Phase
-    from replace_etcd.models.plan import Plan
     from replace_etcd.models.recovery import Action, RecoveryRequest, RecoveryTarget
-    from replace_etcd.models.recovery_steps import TargetUpdated
-    from replace_etcd.models.request import Choice
+    from replace_etcd.models.recovery_steps import MembersObserved, TargetUpdated
+    from replace_etcd.models.request import Choice, Resolution
     from replace_etcd.models.result import Outcome
+    from replace_etcd.models.steps import StepResult
     from replace_etcd.runs.web_ui import held
-    from replace_etcd.step import options_of
 
 STAYS = "the clients stay stopped, and the old data is kept on each volume; do not scale etcd yourself"
-OR_UNDO = "; to return to the old data instead, resolve abandon, and then recover with --undo"
+OR_NEW_VOLUME = "; a member that has lost its node or its claim gets a new volume after retry"
+OR_UNDO = (
+    "; if a majority serves, retry finishes without the other members; to return to the old data instead,"
+    " resolve abandon, and then recover with --undo"
+)
 GIVES_UP = "this run changes nothing any more"
 
 
@@ -37,35 +39,23 @@ class Ended(Exception):
         self.outcome = outcome
 
 
-class Run:
+class Run(BaseRun[RecoveryRequest]):
     """What the procedures of one recovery share."""
 
     def __init__(self) -> None:
-        self.audit = AuditTrail(self.publish)
-        self.steps = Steps(self.publish, self.audit.step)
+        super().__init__()
         self.steps.covers_earlier_runs = True  # every compensation finds what to undo in the cluster
         # Unlike a replacement, a recovery waits for Pods and learners while it can still roll back.
         self.steps.final_errors = [*FINAL, NoProgress.type_name]
         # Nobody has service meanwhile, so a precondition that fails past the point of no return holds at once.
         self.steps.final_errors_afterwards = [*ALWAYS_FINAL, PreconditionFailed.type_name]
-        self.questions = Questions(self.steps, self.audit, self.publish)
-        self.report = Report(self.steps, self.questions, self.audit)
         self.target: RecoveryTarget
         self.fingerprints: dict[str, str] = {}
         """By pod, the write-ahead log that was checked after its member had stopped."""
         self.sets_writes_aside = False
         """Whether people were asked about writes that the rest of the switch sets aside."""
-
-    @property
-    def request(self) -> RecoveryRequest:
-        """The input of the workflow."""
-        return cast("RecoveryRequest", self.report.request)
-
-    @property
-    def plan(self) -> Plan:
-        """The plan, with all that the steps have added to it."""
-        assert self.report.plan is not None  # noqa: S101 - the plan is the first step
-        return self.report.plan
+        self.observed: MembersObserved | None = None
+        """What was found after the last hold or interruption."""
 
     @property
     def with_volume(self) -> list[str]:
@@ -87,15 +77,6 @@ class Run:
         """Whether every volume is switched."""
         return self.steps.furthest in (Phase.STARTING, Phase.VERIFYING, Phase.RESTORING)
 
-    async def step(self, activity: Activity[InputT, ResultT], /, **fields: Any) -> ResultT:
-        """Run a step, by default for all pods, and keep what it has found."""
-        result = await self.steps.run(activity, **self._fields(activity) | fields)
-        if isinstance(result, TargetUpdated):
-            self.target = result.target
-            self.report.plan = self.plan.with_checks(result.checks)
-            self.report.snapshot = result.snapshot or self.report.snapshot
-        return result
-
     async def compensate(self, activity: Activity[InputT, ResultT], /, **fields: Any) -> None:
         """Run a step that is retried until it succeeds."""
         await self.steps.run_compensation(activity, **self._fields(activity) | fields)
@@ -111,8 +92,10 @@ class Run:
         self.steps.enter(Phase.STOPPING)
 
     def forget_lost_nodes(self) -> None:
-        """Once a volume is switched, every member has left its lost node, so that node may return."""
-        self.target = self.target.without_lost_nodes()
+        """Once a volume is switched, a lost node may return, so only the nodes that still have a member count."""
+        self.target = self.target.without_lost_nodes().with_members(
+            self.observed.members if self.observed else []
+        )
 
     async def wait_until_nodes_are_off(self) -> None:
         """Ask people to confirm that no member runs on a node that is not Ready."""
@@ -128,31 +111,69 @@ class Run:
             unanswered = Ended(Outcome.DECLINED, f"nobody confirmed that {nodes} is off")
             raise Stopped if self.steps.stop_requested else unanswered
 
-    async def with_holds(self, steps: Callable[["Run"], Awaitable[None]]) -> None:
+    async def with_holds(self, steps: Callable[["Run"], Awaitable[str]]) -> str:
         """Run these steps. If one fails past the point of no return, hold, and after `retry` run them again."""
+        is_continued = self.plan.resume is not None
         while True:
             try:
+                if is_continued and versions.recovery_observes_members():
+                    await self._observe_members()
                 return await steps(self)
             except StepFailed as error:
                 if self.steps.can_roll_back:
                     raise
                 await self._hold(error)
+            is_continued = True
 
-    def publish(self, upserts_phase: bool = True) -> None:
-        """Update the run's page in the Web UI, and the search attribute of its phase."""
-        self.report.show(upserts_phase)
+    async def _observe_members(self) -> None:
+        """Bring the target up to date. A member leaves a node only once somebody has confirmed that the node is off.
+
+        After the switch the members keep their volumes: a member may have voted, and must not start again without its
+        data.
+        """
+        while True:
+            self.steps.enter(Phase.STARTING if self.is_switched else Phase.SWITCHING)
+            self.observed = found = await self.step(Members.observe_members)
+            uid = found.stateful_set_uid or self.target.stateful_set_uid
+            self.target = self.target.model_copy(update={"stateful_set_uid": uid})
+            if self.is_switched:
+                return
+            now = self.target.with_members(found.members)
+            nodes = ", ".join(node.name for node in now.lost_nodes if node not in self.target.lost_nodes)
+            if not nodes or await self._hold_for_nodes(nodes, ", ".join(found.lost)):
+                break
+        # A member can leave a claim or a hostPath only while it has no pod.
+        if any(each.needs_volume and each.volume.outlives_pod for each in found.members):
+            now = now.model_copy(update={"keeps_pods": False})
+        self.target = now
+
+    async def _hold_for_nodes(self, nodes: str, pods: str) -> bool:
+        """Return True if somebody confirms that the machines are off, and False after `retry`."""
+        why = (
+            f"not Ready: {nodes}. Bring each node back and resolve retry; or, if you know that each machine is off,"
+            f" confirm it, and the recovery continues without the volume of {pods}, which is kept"
+        )
+        self.steps.enter(Phase.HELD)
+        await self._write_into_record(why)
+        resolution, is_off = await self.questions.hold_for_node(self.request.limits.hold, why, may_move=True)
+        if is_off is None:
+            await self._end_unless_retried(resolution, f"not Ready: {nodes}")
+        return is_off is not None
 
     async def _hold(self, error: StepFailed) -> None:
         """Ask people how to go on; returns only if somebody answers `retry`."""
         if error.lost_lock:
             self.report.fail(Outcome.LEFT_INCOMPLETE, f"{error}; {GIVES_UP}")
-        can_undo = self.is_switched and self.target.action is Action.RESTORE
-        reason = held(error.why, [], STAYS + (OR_UNDO if can_undo else ""))
+        otherwise = OR_UNDO if self.is_switched else OR_NEW_VOLUME
+        reason = held(error.why, [], STAYS + (otherwise if self.target.action is Action.RESTORE else ""))
         self.steps.enter(Phase.HELD)
         await self._write_into_record(reason)
         resolution, _ = await self.questions.hold(self.request.limits.hold, reason)
+        await self._end_unless_retried(resolution, str(error))
+
+    async def _end_unless_retried(self, resolution: Resolution | None, why: str) -> None:
         if resolution is None or resolution.choice is Choice.ABANDON:
-            reason = f"{error}; {STAYS}; the next recovery continues here"
+            reason = f"{why}; {STAYS}; the next recovery continues here"
             await self._write_into_record(reason, Outcome.LEFT_INCOMPLETE)
             self.report.fail(Outcome.LEFT_INCOMPLETE, reason)
 
@@ -162,13 +183,16 @@ class Run:
         except StepFailed as lost:
             self.report.fail(Outcome.LEFT_INCOMPLETE, f"{reason}; {lost}")
 
-    def _fields(self, activity: Activity[InputT, ResultT]) -> dict[str, Any]:
-        known = {
+    def _known_fields(self) -> dict[str, Any]:
+        return {
             "target": self.target,
             "pods": [each.pod for each in self.target.members],
             "request": self.request,
             "fingerprints": self.fingerprints,
         }
-        return {
-            name: value for name, value in known.items() if name in options_of(activity).input.model_fields
-        }
+
+    def _remember(self, result: StepResult) -> None:
+        if isinstance(result, TargetUpdated):
+            self.target = result.target
+            self.report.plan = self.plan.with_checks(result.checks)
+            self.report.snapshot = result.snapshot or self.report.snapshot

@@ -8,8 +8,7 @@ from functools import partial
 
 from replace_etcd.cluster import Eviction
 from replace_etcd.kubernetes.edits.disruption_budget import controller_of
-from replace_etcd.kubernetes.edits.drain import WORKER, drain_verdicts
-from replace_etcd.kubernetes.edits.eviction import evict_until_decided
+from replace_etcd.kubernetes.edits.drain import WORKER, drain_verdicts, evict_until_decided
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.plan import REPLICA_RECOMMENDED, DrainedPod
 from replace_etcd.models.request import PdbMode

@@ -51,7 +51,7 @@ class FakeAdminCluster(ScriptedEtcd):
                 found[part][field] = operation.get("value", False)
         return found
 
-    async def delete(self, kind: Kind, name: str, namespace: str, *, uid: str) -> None:
+    async def delete(self, kind: Kind, name: str, namespace: str, *, uid: str, grace: int | None) -> None:
         self.deleted.append(uid)
         self.objects[kind.plural, name] = pod(name, flag="new")
 
@@ -75,6 +75,7 @@ def pod(name: str, flag: str = "existing", state: str = "running") -> Object:
     return {
         "metadata": {
             "name": name,
+            "namespace": TARGET.user_cluster,
             "uid": f"uid-of-{name}",
             "ownerReferences": [{"uid": TARGET.stateful_set_uid}],
         },
