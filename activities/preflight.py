@@ -8,6 +8,7 @@ from dataclasses import replace
 
 from temporalio import activity
 
+from activities import Activities
 from replace_etcd.kubernetes.cluster_identity import identify_for_plan
 from replace_etcd.models.etcd_diagnosis import Cause
 from replace_etcd.models.plan import Findings
@@ -34,14 +35,10 @@ from replace_etcd.preflight.trial import (
 )
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import step
-from replace_etcd.toolbox import Toolbox
 
 
-class PreflightActivities:
+class PreflightActivities(Activities):
     """The preflight step. Its only changes to the cluster are trial Pods, which it deletes again."""
-
-    def __init__(self, tools: Toolbox) -> None:
-        self._tools = tools
 
     @step(attempt=90, total=600, interruptible=True, only_reads=True)
     async def preflight(self, request: ReplacementRequest) -> PreflightResult:
@@ -76,15 +73,9 @@ class PreflightActivities:
 
 async def _check_the_rest(state: PreflightState) -> ReplacementTarget | None:
     """Run the remaining checks, and return the target; None if a check refuses before the Pods can be tried."""
-    others = (
-        check_rights,
-        check_survivors,
-        choose_client_endpoint,
-        check_rollout,
-        check_new_member,
-        check_node,
-    )
-    await run_checks(state, *others)
+    await run_checks(state, check_rights, check_survivors, choose_client_endpoint)
+    if state.findings.may_go_on:
+        await run_checks(state, check_rollout, check_new_member, check_node)
     if state.findings.refused:
         return None
     target = await admit_pods(state, target_of(state))

@@ -119,7 +119,7 @@ async def _refuse_too_few(state: PreflightState, why: str, *, with_pods: bool) -
 
 async def _find_stateful_set(state: PreflightState) -> Object | None:
     """Find the StatefulSet. Refuse if another one has an unfinished replacement: a namespace has only one record."""
-    request, target = state.request, state.record.target if state.record else None
+    request, target = state.request, state.begun
     begun = stateful_set_name(target) if target else None
     named = request.stateful_set or (None if request.failed_replica else begun)
     found = await find_stateful_set(state.tools, state.namespace, named=named, replica=request.failed_replica)
@@ -232,7 +232,7 @@ async def _read_config_maps(state: PreflightState, template: Object) -> None:
         first_pod=first_pod(state.stateful_set),
         known=state.config_maps,
     )
-    target = state.record.target if state.record else None
+    target = state.begun
     if (
         target
         and needs_copy(target)

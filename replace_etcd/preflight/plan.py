@@ -16,11 +16,7 @@ from replace_etcd.preflight.etcd import check_etcd
 from replace_etcd.preflight.members.resume import original_flag
 from replace_etcd.preflight.members.survivors import check_survivors
 from replace_etcd.preflight.objects import check_objects
-from replace_etcd.preflight.state import (
-    PreflightCheck,
-    PreflightState,
-    run_check,
-)
+from replace_etcd.preflight.state import PreflightCheck, PreflightState, run_check
 from replace_etcd.step import report_progress
 
 TRIES = 8  # about 45 s including the pauses, enough for an API server to restart
@@ -41,7 +37,7 @@ def target_of(state: PreflightState) -> ReplacementTarget:
     request = state.request
     member, node = state.failed_member, state.node
     version = state.statuses[state.survivors[0].pod].version
-    earlier = state.record.target if state.record and state.record.target else None
+    earlier = state.begun
     strategy = state.stateful_set["spec"]["updateStrategy"]
     removed_id = earlier.member_id if earlier and state.is_removed else member.id
     if state.resume and state.resume.new_member_id == removed_id:

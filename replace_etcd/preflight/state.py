@@ -30,7 +30,7 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import DrainedPod, Findings, Member, Resume
 from replace_etcd.models.record import Record
 from replace_etcd.models.request import DrainMode, ReplacementRequest
-from replace_etcd.models.target import EtcdctlAccess, Survivor
+from replace_etcd.models.target import EtcdctlAccess, ReplacementTarget, Survivor
 from replace_etcd.models.variants import EditPolicy, Joining, edit_policy_for, joining_for
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.files import NO_PROGRAM
@@ -127,11 +127,8 @@ class PreflightState:
     def adopt(self, observed: Observation) -> None:
         """Base the later checks on this observation."""
         self.observed, self.diagnosis = observed, assess(observed)
-        self.pods, self.etcdctl, self.asked_at = (
-            self.pods | observed.pods,
-            observed.etcdctl,
-            observed.asked_at,
-        )
+        self.pods = self.pods | observed.pods
+        self.etcdctl, self.asked_at = observed.etcdctl, observed.asked_at
         self.members, read = observed.majority.members or [], observed.certificates_in_pods
         has_no_cat = not read.found and any(NO_PROGRAM in error for error in read.errors)
         self.unread_certificates = read.paths if has_no_cat else []
@@ -143,6 +140,16 @@ class PreflightState:
         return replace(found, etcdctl=self.etcdctl)
 
     @property
+    def begun(self) -> ReplacementTarget | None:
+        """The target of the unfinished replacement that this run continues."""
+        return self.record.target if self.record else None
+
+    @property
+    def surviving(self) -> dict[str, Object]:
+        """The survivors' pods, by name."""
+        return {survivor.pod: self.pods[survivor.pod] for survivor in self.survivors}
+
+    @property
     def advice(self) -> WayOut:
         """The next action, as every command gives it."""
         action = assess(self.observed or self.objects).next
@@ -152,7 +159,7 @@ class PreflightState:
     @property
     def utility_image_fields(self) -> dict[str, Any]:
         """The target's fields that describe the utility Pod."""
-        pods = [self.pods[survivor.pod] for survivor in self.survivors]
+        pods = list(self.surviving.values())
         return utility_image_fields(self.stateful_set, self.etcd_container, pods, self.tools.settings)
 
     @property
@@ -192,8 +199,7 @@ class PreflightState:
     @property
     def is_proved_wrong(self) -> bool:
         """Whether the failed member answers, but its data differs from the majority's. The record remembers this."""
-        earlier = self.record.target if self.record else None
-        if earlier is not None and earlier.replica == self.replica and earlier.is_proved_wrong:
+        if (earlier := self.begun) and earlier.replica == self.replica and earlier.is_proved_wrong:
             return self.is_removed or earlier.member_id == self.failed_member.id
         answers = self.observed is not None and self.replica in self.observed.statuses
         return answers and self.cause in (Cause.OTHER_CLUSTER, Cause.NEWER_DATA, Cause.DIFFERENT_DATA)
@@ -201,8 +207,7 @@ class PreflightState:
     @property
     def keeps_old_data(self) -> bool:
         """Whether the old data is kept until the new member is a voter. A resumed run keeps the earlier decision."""
-        earlier = self.record.target if self.record else None
-        decided = earlier is not None and earlier.replica == self.replica and earlier.keeps_old_data
+        decided = self.begun and self.begun.replica == self.replica and self.begun.keeps_old_data
         can_keep = self.pod_volume is None or self.pod_volume.outlives_pod
         return decided or (can_keep and self.cause is Cause.UNKNOWN_ERROR and not self.is_removed)
 

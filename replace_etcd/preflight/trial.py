@@ -47,7 +47,8 @@ FIND_TOOLS = 'for tool; do command -v "$tool" >/dev/null || echo "$tool"; done'
 async def delete_left_over_trial(state: PreflightState) -> None:
     """Delete an earlier attempt's trial Pod, which later checks would report as a foreign user of the volume."""
     if not state.request.dry_run:
-        await trial_pod.delete_left_over(state.tools.cluster, state.tools.settings, state.namespace)
+        name = trial_pod.trial_pod_name(state.tools.settings)
+        await trial_pod.delete_left_over(state.tools.cluster, name, state.namespace)
 
 
 async def try_image_and_volume(state: PreflightState, target: ReplacementTarget) -> None:

@@ -9,7 +9,7 @@ from dataclasses import replace
 from functools import partial
 from urllib.parse import urlsplit
 
-from replace_etcd.cluster import POD, Object
+from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.remedies import LOGIN_FAILED, WRONG_PASSWORD
 from replace_etcd.errors import NotSent, NotStarted, ReplacementError
 from replace_etcd.etcd.client import EtcdClient
@@ -76,9 +76,7 @@ async def _start(state: PreflightState, member: str) -> None:
     target = await _partial_target(state, member)
     manifest = _manifest(member, state, target)
     name = manifest["metadata"]["name"]
-    left = await cluster.get(POD, name, state.namespace)
-    if left is not None and trial_pod.is_trial(left):  # of a worker that was killed
-        await cluster.delete(POD, name, state.namespace, uid=left["metadata"]["uid"], grace=0)
+    await trial_pod.delete_left_over(cluster, name, state.namespace)
     report_progress(f"starting pod {name}, to ask etcd as root")
     pod = await state.clean_up.enter_async_context(trial_pod.started(cluster, manifest))
     if not is_ready(pod):

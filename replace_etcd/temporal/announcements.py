@@ -7,10 +7,11 @@ run's memo, and not in the request, because workers of earlier releases refuse a
 import shlex
 
 from replace_etcd.models import Message
+from replace_etcd.models.etcd_diagnosis import ActionKind
 from replace_etcd.models.plan import Plan
 from replace_etcd.models.recovered import needs_no_replacement
 from replace_etcd.models.request import ReplacementRequest
-from replace_etcd.models.result import Outcome
+from replace_etcd.models.result import Outcome, ReplacementResult
 
 MEMO = "announcement"
 
@@ -34,6 +35,14 @@ def is_news(outcome: Outcome, plan: Plan | None, earlier_findings: list[str]) ->
     if outcome is Outcome.REFUSED:
         return not (plan and needs_no_replacement(plan)) and finding_of(plan) not in earlier_findings
     return outcome is Outcome.PLANNED
+
+
+def next_commands(request: ReplacementRequest, result: ReplacementResult) -> list[str]:
+    """The command that carries out an alert's plan; for a refused plan, those of the next action instead."""
+    if result.outcome is Outcome.PLANNED:
+        return [start_command(request, result.replica)]
+    action = result.plan and result.plan.diagnosis and result.plan.diagnosis.next
+    return action.way_out.commands if action and action.kind is not ActionKind.REPLACE else []
 
 
 def start_command(request: ReplacementRequest, replica: str | None) -> str:

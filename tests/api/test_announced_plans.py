@@ -4,10 +4,11 @@ import shlex
 
 import pytest
 
-from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis
+from replace_etcd.models.etcd_diagnosis import ActionKind, Cure, EtcdDiagnosis, NextAction
 from replace_etcd.models.plan import NOTHING_TO_REPLACE, Check, Verdict
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import PreflightResult
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.temporal import replacements
 from tests.support.api import standing, working
 from tests.support.script import PLAN, REFUSING
@@ -67,6 +68,18 @@ async def test_plan_of_a_person_is_not_announced(client, api, script, user_clust
 
 
 @pytest.mark.tier("ci")
+@pytest.mark.parametrize("kind", [ActionKind.RESTORE, ActionKind.REPLACE])
+async def test_refusal_is_announced_with_the_next_action_unless_that_was_refused(client, script, fire, kind):
+    action = NextAction(kind=kind, way_out=WayOut(sentence="do this", commands=["replace-etcd recover"]))
+    diagnosis = EtcdDiagnosis(cure=Cure.RESTORE, summary="The quorum is lost.", next=action)
+    script.answers["preflight"] = PreflightResult(
+        plan=refusing("quorum").plan.model_copy(update={"diagnosis": diagnosis})
+    )
+    async with working(client, script):
+        await fire("etcdNoLeader")
+    assert ("replace-etcd recover" in script.notices[0].commands) is (kind is ActionKind.RESTORE)
+
+
 async def test_refusal_is_announced_only_if_it_is_news(client, script, fire):
     async def announced(alert, answer):
         script.answers["preflight"], before = answer, len(script.notices)

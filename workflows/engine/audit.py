@@ -137,8 +137,7 @@ class AuditTrail:
         if memo is None or not announcements.is_news(result.outcome, result.plan, memo.earlier_findings):
             return
         if versions.plan_of_an_alert_is_announced():
-            is_planned = result.outcome is Outcome.PLANNED
-            commands = [announcements.start_command(request, result.replica)] if is_planned else []
+            commands = announcements.next_commands(request, result)
             self._last_notice = self._notice(result.outcome, result.reason, dry_run=True, commands=commands)
 
     def note(self, kind: EventKind, *, outcome: Outcome | None = None, **data: Any) -> None:

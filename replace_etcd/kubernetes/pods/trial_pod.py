@@ -95,9 +95,8 @@ def must_run(pod: Object) -> None:
         raise NotStarted(f"pod {pod['metadata']['name']} does not run: {why_failed(failure)}")
 
 
-async def delete_left_over(cluster: AdminCluster, settings: Settings, namespace: str) -> None:
-    """Delete the trial Pod if a killed worker has left it behind."""
-    name = trial_pod_name(settings)
+async def delete_left_over(cluster: AdminCluster, name: str, namespace: str) -> None:
+    """Delete the trial Pod of this name if a killed worker has left it behind."""
     left = await cluster.get(POD, name, namespace)
     if left is not None and is_trial(left):
         await cluster.delete(POD, name, namespace, uid=left["metadata"]["uid"], grace=0)

@@ -33,7 +33,7 @@ def check_client_secret(state: PreflightState) -> None:
 def choose_client_secret(state: PreflightState) -> str:
     """Choose the Secret of the request, of an unfinished replacement, or the default; return the remedy, or ""."""
     allowed, default = client_secrets(state.objects, state.tools.settings)
-    begun = state.record.target.client_secret if state.record and state.record.target else ""
+    begun = state.begun.client_secret if state.begun else ""
     secret = state.request.client_secret or begun or default
     if secret not in allowed:
         return (

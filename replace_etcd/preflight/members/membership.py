@@ -103,13 +103,9 @@ def _as_flag(members: list[tuple[str, str]]) -> str:
     return ",".join(f"{name}={url}" for name, url in members)
 
 
-def _host(url: str) -> str:
-    """Return the first label of the URL's host, which is the pod's name under a headless Service."""
-    return (urlsplit(url).hostname or "").split(".")[0]
-
-
 def _endpoint(url: str) -> tuple[str, str, int | None]:
+    """Under a headless Service, the first label of the host is the pod's name; the others are optional."""
     parts = urlsplit(url)
     host = parts.hostname or ""
     is_address = host.replace(".", "").isdigit() or ":" in host
-    return parts.scheme, host if is_address else _host(url), parts.port
+    return parts.scheme, host if is_address else host.split(".")[0], parts.port

@@ -24,7 +24,6 @@ from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.phase import BEFORE_THE_EDIT, PAST_THE_REMOVAL, Phase
 from replace_etcd.models.plan import Member, Resume
 from replace_etcd.models.record import Record
-from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.members.membership import listed_by_template
 from replace_etcd.preflight.state import PreflightState
@@ -126,7 +125,7 @@ async def _chain(state: PreflightState, record: Record) -> Chain:
 
 def original_flag(state: PreflightState) -> FlagPlace:
     """Return `--initial-cluster-state` as it was before any edit, from the record or from the survivors' pods."""
-    flag, target = state.flag, _target(state)
+    flag, target = state.flag, state.begun
     if not state.joining.edits_flag:
         return flag
     if target is not None and flag.original in (target.flag.original, target.flag.existing):
@@ -266,7 +265,7 @@ def _resume(state: PreflightState, step: Phase, why: str) -> None:
 
 def _removed_member(state: PreflightState) -> Member:
     """Return the removed member as the record describes it, or else as the options in the pod template do."""
-    target = _target(state)
+    target = state.begun
     if target is not None and target.replica == state.replica:
         return Member(
             id=target.member_id,
@@ -275,7 +274,3 @@ def _removed_member(state: PreflightState) -> Member:
             client_urls=target.client_urls,
         )
     return listed_by_template(state)
-
-
-def _target(state: PreflightState) -> ReplacementTarget | None:
-    return state.record.target if state.record else None

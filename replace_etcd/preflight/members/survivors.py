@@ -145,8 +145,7 @@ async def may_administer(state: PreflightState, survivors: EtcdClient, pod: str)
 
 async def check_hashes(state: PreflightState, survivors: EtcdClient) -> None:
     """Refuse unless all survivors have the same `hashkv`, because the new member could copy corrupt data."""
-    way_out = WHOSE_DATA
-    pods = [survivor.pod for survivor in state.survivors]
+    way_out, pods = WHOSE_DATA, [survivor.pod for survivor in state.survivors]
     known = (state.observed.majority.hashes if state.observed else None) or {}
     try:
         hashes = known if set(pods) <= set(known) else await read_hashes(survivors, state, pods)

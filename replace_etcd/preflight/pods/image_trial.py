@@ -15,7 +15,7 @@ from replace_etcd.kubernetes.pods.image_trial_pod import (
     without_requests,
 )
 from replace_etcd.kubernetes.pods.new_pod import all_containers
-from replace_etcd.kubernetes.pods.trial_pod import is_trial, owner_of_trial
+from replace_etcd.kubernetes.pods.trial_pod import delete_left_over, owner_of_trial
 from replace_etcd.preflight.state import PreflightState
 from replace_etcd.step import report_progress
 
@@ -65,9 +65,7 @@ async def _run_trial_pod(state: PreflightState, pod: Object, node: str) -> str:
     claim, own = state.claim.get("metadata", {}), state.node["metadata"]
     owner = owner_of_trial(claim.get("name", ""), claim.get("uid", ""), own["name"], own.get("uid", ""))
     manifest = image_trial(pod, name=name, etcd=state.container, node=node, owner=owner)
-    left = await cluster.get(POD, name, namespace)
-    if left is not None and is_trial(left):
-        await cluster.delete(POD, name, namespace, uid=left["metadata"]["uid"], grace=0)
+    await delete_left_over(cluster, name, namespace)
     try:
         trial = await cluster.create(POD, without_requests(manifest), namespace)
     except (Forbidden, Invalid):  # a LimitRange or a policy may demand the template's own requests

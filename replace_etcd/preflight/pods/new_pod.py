@@ -66,17 +66,13 @@ async def check_template_of_new_pod(state: PreflightState) -> None:
     _check_scheduler(state, state.pods[state.replica])
 
 
-def _survivors(state: PreflightState) -> list[Object]:
-    return [state.pods[survivor.pod] for survivor in state.survivors]
-
-
 def _check_old_pod(state: PreflightState) -> None:
     """Check that the old pod will terminate. The eviction's grace period already limits its preStop hook."""
     name, pod, found = "end of the old pod", state.pods[state.replica], state.stateful_set
     of_template = (found["spec"]["template"].get("metadata") or {}).get("finalizers") or []
     is_overdue = overdue_seconds(pod, state.tools.cluster.now()) > OVERDUE_SECONDS
     # No controller is expected to remove a finalizer that the template sets, or that is still on an overdue pod.
-    lasting = lasting_finalizers(pod, [] if of_template or is_overdue else _survivors(state))
+    lasting = lasting_finalizers(pod, [] if of_template or is_overdue else [*state.surviving.values()])
     if finalizers := list(dict.fromkeys([*lasting, *of_template])):
         change = {"metadata": {"$deleteFromPrimitiveList/finalizers": finalizers}}
         commands = [patch(state.namespace, "pod", state.replica, change)] if lasting else []

@@ -7,7 +7,7 @@ from replace_etcd.cluster import PDB, POD, Object
 from replace_etcd.errors import Forbidden, NotYet
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.edits.disruption_budget import controller_of, limit_of, usual_budget_name
-from replace_etcd.kubernetes.placement.scheduling import matches_labels
+from replace_etcd.kubernetes.placement.scheduling import labels_of, matches_labels
 from replace_etcd.models.phase import PAST_THE_REMOVAL
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.preflight.state import PreflightState
@@ -19,7 +19,7 @@ NAME = "PodDisruptionBudget"
 
 async def check_budget(state: PreflightState) -> None:
     """Find the PodDisruptionBudget and report its limit. If none exists, the replacement creates a temporary PDB."""
-    begun = state.record.target if state.record else None
+    begun = state.begun
     state.pdb_name = begun.pdb if begun else usual_budget_name(state.stateful_set_name, state.tools.settings)
     state.pdb = await state.tools.cluster.get(PDB, state.pdb_name, state.namespace)
     # Do not search during an unfinished replacement, which may have deleted the PDB that its record names.
@@ -42,11 +42,15 @@ async def find_budget(tools: Toolbox, stateful_set: Object) -> Object | None:
         return None  # the permission to list PDBs is optional
     labels = stateful_set["spec"]["template"]["metadata"].get("labels") or {}
     uid = stateful_set["metadata"]["uid"]
-    others = [pod for pod in pods if all(owner["uid"] != uid for owner in _owners(pod))]
+    others = [
+        pod
+        for pod in pods
+        if all(owner["uid"] != uid for owner in pod["metadata"].get("ownerReferences") or [])
+    ]
     found = [
         budget
         for budget in budgets
-        if _selects(budget, labels) and not any(_selects(budget, _labels(pod)) for pod in others)
+        if _selects(budget, labels) and not any(_selects(budget, labels_of(pod)) for pod in others)
     ]
     return found[0] if len(found) == 1 else None
 
@@ -86,14 +90,6 @@ async def must_keep_quorum(tools: Toolbox, target: ReplacementTarget) -> None:
 def _selects(budget: Object, labels: dict[str, str]) -> bool:
     selector = budget["spec"].get("selector")
     return selector is not None and matches_labels(selector, labels)
-
-
-def _owners(pod: Object) -> list[Object]:
-    return pod["metadata"].get("ownerReferences") or []
-
-
-def _labels(pod: Object) -> dict[str, str]:
-    return pod["metadata"].get("labels") or {}
 
 
 def _report_editable_budget(state: PreflightState) -> None:

@@ -34,7 +34,7 @@ def refuse_if_others_replace(state: PreflightState, stateful_set: Object) -> boo
         return False
     signs = ", ".join(etcd.evidence)
     # An unfinished replacement may have set `existing` itself. That does not change who adds the member.
-    begun = state.record.target if state.record else None
+    begun = state.begun
     flag_was_edited = etcd.joins_by_itself and begun is not None and begun.joining.edits_flag
     if etcd.join_method is JoinMethod.ADDED or flag_was_edited:
         product = f"{etcd.recognised_as}: {signs}" if signs else "no known product"

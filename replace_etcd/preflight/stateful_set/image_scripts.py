@@ -47,7 +47,7 @@ async def check_image_scripts(state: PreflightState) -> None:
 async def _check_entrypoint(state: PreflightState) -> None:
     scripts, unread = "", ""
     try:
-        scripts = await read_entrypoint(state.tools.cluster, state.objects, _survivors(state))
+        scripts = await read_entrypoint(state.tools.cluster, state.objects, state.surviving)
     except NotRead as error:
         unread = f"the start scripts were not read: {error}"
     if not state.joining.workflow_adds_member:
@@ -68,13 +68,9 @@ async def _check_entrypoint(state: PreflightState) -> None:
         await _check_restores(state)
 
 
-def _survivors(state: PreflightState) -> list[str]:
-    return [survivor.pod for survivor in state.survivors]
-
-
 def _choose_who_adds_after_the_edit(state: PreflightState, scripts: str, unread: str) -> None:
     """Leave the adding to scripts that do it once the state is `existing`. An unfinished run keeps its choice."""
-    begun = state.record.target if state.record else None
+    begun = state.begun
     if unread and not (begun and begun.joining.edits_flag):
         evidence = f"{unread}, so it is not known whether the image accepts a member that replace-etcd adds"
         sentence = "set the variable as an upgrade of the chart does, so that the image adds the member"
@@ -137,7 +133,7 @@ async def _check_restores(state: PreflightState) -> None:
         return
     try:
         if not await read_files(
-            state.tools.cluster, state.objects, container, [RECOVERY_MARKER], _survivors(state)
+            state.tools.cluster, state.objects, container, [RECOVERY_MARKER], state.surviving
         ):
             return
         found = f"{RECOVERY_MARKER} exists"

@@ -74,10 +74,9 @@ async def _what_it_does(state: PreflightState, container: Object) -> str:
     if "exec" not in hook:
         return "" if "sleep" in hook else "sends a request, which may remove the member"
     text = _without_shell(hook["exec"].get("command") or [])
-    survivors = [each.pod for each in state.survivors]
     for path in dict.fromkeys(_SCRIPT.findall(text)):
         try:
-            script = await read_files(state.tools.cluster, state.objects, container, [path], survivors)
+            script = await read_files(state.tools.cluster, state.objects, container, [path], state.surviving)
         except NotRead as error:
             return f"may remove the member: {path} was not read ({error})"
         text = text.replace(path, f"\n{without_comments(script)}\n") if script else text

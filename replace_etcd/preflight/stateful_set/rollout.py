@@ -98,15 +98,11 @@ def _judge_rollout(state: PreflightState, behind: list[str], evidence: str) -> N
         findings.warn(NAME, f"{evidence}; {proof}")
 
 
-def _survivors(state: PreflightState) -> dict[str, Object]:
-    return {survivor.pod: state.pods[survivor.pod] for survivor in state.survivors}
-
-
 def _would_be_restarted(state: PreflightState) -> list[str]:
     """Return the survivors that the rollout has yet to restart."""
     found = state.stateful_set
     strategy = found["spec"]["updateStrategy"]
-    return [name for name, pod in _survivors(state).items() if would_restart(pod, found, strategy)]
+    return [name for name, pod in state.surviving.items() if would_restart(pod, found, strategy)]
 
 
 def _is_stuck_at_failed_pod(state: PreflightState, waiting: list[str]) -> bool:
@@ -127,7 +123,7 @@ def _is_stuck_at_failed_pod(state: PreflightState, waiting: list[str]) -> bool:
 
 def _proof_of_template(state: PreflightState, behind: list[str]) -> str:
     """Return the evidence that a new member can start from the template; empty if there is no such evidence."""
-    survivors, template = _survivors(state), state.stateful_set["spec"]["template"]
+    survivors, template = state.surviving, state.stateful_set["spec"]["template"]
     if ahead := [name for name in survivors if name not in behind]:
         return f"the template is proved by {', '.join(ahead)}"
     differs_only_at_start = any(_same_for_a_running_member(pod, template) for pod in survivors.values())
@@ -143,8 +139,8 @@ def _proof_of_template(state: PreflightState, behind: list[str]) -> str:
 
 
 def _is_template_of_record(state: PreflightState) -> bool:
-    target = state.record.target if state.record else None
-    return target is not None and target.template_digest == template_digest(state.stateful_set, state.flag)
+    digest = template_digest(state.stateful_set, state.flag)
+    return state.begun is not None and state.begun.template_digest == digest
 
 
 def _stop_rollout(state: PreflightState) -> WayOut:
@@ -157,7 +153,7 @@ def _stop_rollout(state: PreflightState) -> WayOut:
 
 def _way_back(state: PreflightState) -> WayOut:
     """Return the remedy that reverts to a survivor's template. Only the failed pod is restarted, and only if needed."""
-    name, survivor = next(iter(_survivors(state).items()))
+    name, survivor = next(iter(state.surviving.items()))
     commands = kubectl_commands.return_to_template_of(state.stateful_set, survivor)
     # The deletion of a pod on a dead node would never end.
     may_delete = state.cause is not Cause.NODE_DOWN and not kubectl_commands.is_without_claims(

@@ -72,7 +72,7 @@ def _accept(state: PreflightState, binding: Binding, only_there: str, places: li
 
 def claim_being_left(state: PreflightState) -> str:
     """Return the UID of the claim that an earlier `--new-volume` run was about to delete; empty if there is none."""
-    target = state.record.target if state.record and state.is_removed else None
+    target = state.begun if state.is_removed else None
     return target.claim_uid if target and target.volume_to_leave else ""
 
 
