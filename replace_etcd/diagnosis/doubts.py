@@ -37,17 +37,10 @@ def doubts_about(observed: Observation) -> list[Doubt]:
 
 def _not_ready(member: MemberEvidence, now: datetime) -> str:
     conditions = ((member.pod or {}).get("status") or {}).get("conditions") or []
-    since = next(
-        (
-            each.get("lastTransitionTime")
-            for each in conditions
-            if (each["type"], each["status"]) == ("Ready", "False")
-        ),
-        None,
-    )
-    return (
-        f"is not Ready since {since}" if since and now - datetime.fromisoformat(since) > UNREADY_FOR else ""
-    )
+    unready = (each for each in conditions if (each["type"], each["status"]) == ("Ready", "False"))
+    since = next((each.get("lastTransitionTime") for each in unready), None)
+    is_lasting = since and now - datetime.fromisoformat(since) > UNREADY_FOR
+    return f"is not Ready since {since}" if is_lasting else ""
 
 
 def _lags(member: MemberEvidence, newest: int) -> str:

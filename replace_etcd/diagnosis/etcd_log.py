@@ -88,10 +88,8 @@ def read_log(text: str) -> LogFinding | None:
         return _running_trouble(before)
     finding = _match(messages.FATAL, ending, fatal=True)
     if finding and finding.trouble is Trouble.PEERS_UNREACHABLE:
-        return (
-            _match(messages.PEER_CAUSES, _entries_starting_with(before, messages.PEER_WARNINGS), fatal=True)
-            or finding
-        )
+        peers = _entries_starting_with(before, messages.PEER_WARNINGS)
+        return _match(messages.PEER_CAUSES, peers, fatal=True) or finding
     if finding and finding.trouble not in _DAMAGE:
         return finding
     causes = messages.STORAGE_CAUSES + (messages.SNAPSHOT_DAMAGE if finding else ())

@@ -5,12 +5,12 @@ data directory. Without this check they would appear only after the old member i
 """
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from itertools import chain
 
 from replace_etcd.cluster import Object, Patch
 from replace_etcd.etcd.survivors import container_runs
-from replace_etcd.kubernetes import kubectl_commands
+from replace_etcd.kubernetes import kubectl_commands as kubectl
 from replace_etcd.kubernetes.edits.patches import replaced, tested
 from replace_etcd.kubernetes.shapes.config_maps import ORIGIN, Origin
 from replace_etcd.kubernetes.shapes.known_shapes import has_start_scripts
@@ -36,10 +36,20 @@ def check_etcd_start(findings: Findings, observed: Observation, joining: Joining
     _other_membership_changes(findings, observed, joining, allowed)
 
 
+def _etcd_of(observed: Observation, pod: Object) -> Object:
+    container: Object = pod["spec"]["containers"][container_index(pod["spec"], observed.container["name"])]
+    return container
+
+
 def _container(observed: Observation) -> tuple[Object, str]:
     spec = observed.stateful_set["spec"]["template"]["spec"]
     index = container_index(spec, observed.container["name"])
     return spec["containers"][index], f"/spec/template/spec/containers/{index}"
+
+
+def _running(observed: Observation) -> list[Object]:
+    name = observed.container["name"]
+    return [_etcd_of(observed, pod) for pod in observed.pods.values() if container_runs(pod, name)]
 
 
 def _options(findings: Findings, observed: Observation) -> None:
@@ -49,8 +59,9 @@ def _options(findings: Findings, observed: Observation) -> None:
         findings.ok(name, "etcd takes its options from its config file alone")
         return
     variables = variables_of(container, observed.config_maps)
-    twice = _set_twice(container, list(variables.found)) - _accepted(observed)
-    if twice:
+    # If a running pod also sets an option twice, its script unsets the variable.
+    accepted = {found for each in _running(observed) for found in _set_twice(each, in_template(each))}
+    if twice := _set_twice(container, variables.found) - accepted:
         places = [
             f"{_flag(each)} in its command line and {each} {_where(variables.found[each])}" for each in twice
         ]
@@ -68,24 +79,10 @@ def _options(findings: Findings, observed: Observation) -> None:
         findings.ok(name, "each option is set only once, as a flag or as a variable")
 
 
-def _set_twice(container: Object, variables: list[str]) -> set[str]:
+def _set_twice(container: Object, variables: Iterable[str]) -> set[str]:
     text = " ".join(without_comments(word) for word in arguments(container))
-    flags = {_variable(flag) for flag in _OPTION.findall(text)}
+    flags = {"ETCD_" + flag.upper().replace("-", "_") for flag in _OPTION.findall(text)}
     return flags.intersection(variables)
-
-
-def _accepted(observed: Observation) -> set[str]:
-    """Return the options that a running pod also sets twice, which shows that its script unsets the variable."""
-    accepted: set[str] = set()
-    for pod in observed.pods.values():
-        if container_runs(pod, observed.container["name"]):
-            container = pod["spec"]["containers"][container_index(pod["spec"], observed.container["name"])]
-            accepted |= _set_twice(container, list(in_template(container)))
-    return accepted
-
-
-def _variable(flag: str) -> str:
-    return "ETCD_" + flag.upper().replace("-", "_")
 
 
 def _flag(variable: str) -> str:
@@ -99,10 +96,7 @@ def _where(variable: Variable) -> str:
 def _list_variables(observed: Observation, sources: list[str]) -> WayOut:
     return WayOut(
         sentence="check that no ETCD_INITIAL_CLUSTER_STATE is among them",
-        commands=[
-            kubectl_commands.kubectl(observed.namespace, "describe", *each.lower().split())
-            for each in sources
-        ],
+        commands=[kubectl.kubectl(observed.namespace, "describe", *each.lower().split()) for each in sources],
     )
 
 
@@ -118,37 +112,33 @@ def _set_once(observed: Observation, variables: dict[str, Variable]) -> WayOut:
         return _remove_flags(observed, needed)
     own = [(each.position, name) for name, each in variables.items() if each.position is not None]
     operations = [
-        kubectl_commands.removal(f"{base}/env/{position}", "/name", name)
+        kubectl.removal(f"{base}/env/{position}", "/name", name)
         for position, name in sorted(own, reverse=True)
     ]
-    commands = [kubectl_commands.edit_template(found, list(chain(*operations)))] if operations else []
+    commands = [kubectl.edit_template(found, list(chain(*operations)))] if operations else []
     for each in variables.values():
         if each.config_map:
-            commands += kubectl_commands.edit_config_map(found, each.config_map, {"data": {each.key: None}})
+            commands += kubectl.edit_config_map(found, each.config_map, {"data": {each.key: None}})
     return WayOut(
         sentence="remove the variable; the pod that fails may start again once it is deleted",
         commands=list(dict.fromkeys(commands)),
-        afterwards=kubectl_commands.afterwards(found),
+        afterwards=kubectl.afterwards(found),
     )
 
 
 def _is_relied_on(observed: Observation, variable: str) -> bool:
     """Whether a running pod gets the option only from a ConfigMap, which it reads again if its container restarts."""
-    running = [
-        pod["spec"] for pod in observed.pods.values() if container_runs(pod, observed.container["name"])
-    ]
-    containers = [spec["containers"][container_index(spec, observed.container["name"])] for spec in running]
     return any(
         variable in variables_of(each, observed.config_maps).found and not _set_twice(each, [variable])
-        for each in containers
+        for each in _running(observed)
     )
 
 
 def _remove_flags(observed: Observation, variables: list[str]) -> WayOut:
     return WayOut(
         sentence=f"remove {', '.join(map(_flag, variables))} from the command line: running members need the ConfigMap",
-        commands=kubectl_commands.edit_by_hand(observed.stateful_set),
-        afterwards=kubectl_commands.afterwards(observed.stateful_set),
+        commands=kubectl.edit_by_hand(observed.stateful_set),
+        afterwards=kubectl.afterwards(observed.stateful_set),
     )
 
 
@@ -160,7 +150,7 @@ def _force_new_cluster(findings: Findings, observed: Observation) -> None:
         findings.refuse(name, f"{origin} has it; {danger}", _unforce_config_map(observed, origin))
         return
     found = list(_forced(container))
-    pods = [pod for pod, each in observed.pods.items() if _pod_is_forced(observed, each)]
+    pods = [pod for pod, each in observed.pods.items() if any(_forced(_etcd_of(observed, each)))]
     if found:
         evidence = (
             f"container {container['name']} has it in {', '.join(place for place, _ in found)}; {danger}"
@@ -168,14 +158,14 @@ def _force_new_cluster(findings: Findings, observed: Observation) -> None:
         operations = list(chain(*(_without(f"{base}/{place}", text) for place, text in reversed(found))))
         way_out: WayOut | str = WayOut(
             sentence="remove it",
-            commands=[kubectl_commands.edit_template(observed.stateful_set, operations)],
-            afterwards=kubectl_commands.afterwards(observed.stateful_set),
+            commands=[kubectl.edit_template(observed.stateful_set, operations)],
+            afterwards=kubectl.afterwards(observed.stateful_set),
         )
         findings.refuse(name, evidence, way_out)
     elif pods:
         way_out = "once every member is healthy, delete these pods one at a time; each comes back without it"
-        if kubectl_commands.is_without_claims(observed.stateful_set):
-            way_out = f"only a new pod is without it, but {kubectl_commands.LOSES_DATA}"
+        if kubectl.is_without_claims(observed.stateful_set):
+            way_out = f"only a new pod is without it, but {kubectl.LOSES_DATA}"
         findings.warn(name, f"{', '.join(pods)} started with it; {danger}", way_out)
     else:
         findings.ok(name, "not set")
@@ -186,18 +176,14 @@ def _unforce_config_map(observed: Observation, origin: Origin) -> WayOut:
     change = None if origin.is_file else {"data": {origin.key: "false"}}
     return WayOut(
         sentence="set it to false",
-        commands=kubectl_commands.edit_config_map(observed.stateful_set, origin.config_map, change),
-        afterwards=kubectl_commands.afterwards(observed.stateful_set),
+        commands=kubectl.edit_config_map(observed.stateful_set, origin.config_map, change),
+        afterwards=kubectl.afterwards(observed.stateful_set),
     )
 
 
 def _forced_by_config_map(container: Object) -> Origin | None:
     forced: Object = next((entry for entry in container["env"] if entry["name"] == _FORCED), {})
     return forced.get(ORIGIN) if str(forced.get("value")).lower() in _TRUE else None
-
-
-def _pod_is_forced(observed: Observation, pod: Object) -> bool:
-    return any(_forced(pod["spec"]["containers"][container_index(pod["spec"], observed.container["name"])]))
 
 
 def _forced(container: Object) -> Iterator[tuple[str, str]]:
@@ -215,13 +201,11 @@ def _forced(container: Object) -> Iterator[tuple[str, str]]:
 def _without(path: str, text: str) -> Patch:
     """Return the patch that removes `--force-new-cluster` from an argument, or the whole argument or variable."""
     if not text:
-        return kubectl_commands.removal(path, "/name", _FORCED)
+        return kubectl.removal(path, "/name", _FORCED)
     rest = _FORCE.sub("", text)
-    return (
-        [tested(path, text), replaced(path, rest)]
-        if rest.strip()
-        else kubectl_commands.removal(path, "", text)
-    )
+    if not rest.strip():
+        return kubectl.removal(path, "", text)
+    return [tested(path, text), replaced(path, rest)]
 
 
 def _other_membership_changes(
@@ -239,10 +223,10 @@ def _other_membership_changes(
         stateful_set = observed.stateful_set
         way_out = WayOut(
             sentence="remove the script until the end of the replacement",
-            commands=[kubectl_commands.edit_template(stateful_set, removable)]
+            commands=[kubectl.edit_template(stateful_set, removable)]
             if removable
-            else kubectl_commands.edit_by_hand(stateful_set),
-            afterwards=kubectl_commands.afterwards(stateful_set),
+            else kubectl.edit_by_hand(stateful_set),
+            afterwards=kubectl.afterwards(stateful_set),
         )
         findings.refuse(name, evidence, way_out)
         return

@@ -6,6 +6,7 @@ data is intact.
 
 import shlex
 from collections import defaultdict
+from functools import partial
 
 from replace_etcd.diagnosis.process import why_silent, why_without_leader
 from replace_etcd.etcd.etcdctl import NOBODY
@@ -62,26 +63,24 @@ def _way_to_renew(observed: Observation, expired: list[CertificateFile]) -> WayO
     spec = observed.stateful_set["spec"]["template"]["spec"]
     paths = dict.fromkeys(path for file in expired for path in _with_key(observed, file))
     sources = [secret_key_of(spec, observed.container, path) for path in paths]
-    is_reread = not any(file.is_authority for file in expired) and not any(
-        source and source.by_sub_path for source in sources
+    needs_restart = any(file.is_authority for file in expired) or any(
+        each and each.by_sub_path for each in sources
     )
-    afterwards = REREAD if is_reread else NOT_REREAD
+    afterwards = NOT_REREAD if needs_restart else REREAD
     if not all(sources):
         return WayOut(sentence=f"renew {', '.join(paths)}, which are not all in a Secret")
     keys: dict[str, list[str]] = defaultdict(list)
     for source in filter(None, sources):
         keys[source.secret].append(source.key)
-    commands = []
+    commands, wanted = [], []
     for secret, names in keys.items():
+        wanted += [shlex.quote(f"{secret}/{name}") for name in dict.fromkeys(names)]
         files = [f"--from-file={name}={secret}/{name}" for name in dict.fromkeys(names)]
         data = kubectl(observed.namespace, "create", "secret", "generic", secret, *files, "--dry-run=client")
         patch = kubectl(
             observed.namespace, "patch", "secret", secret, "--type=merge", "--patch-file=/dev/stdin"
         )
         commands.append(f"{data} -o json | {patch}")
-    wanted = dict.fromkeys(
-        shlex.quote(f"{secret}/{name}") for secret, names in keys.items() for name in names
-    )
     sentence = (
         "if a controller issues these certificates, have it renew them. Otherwise issue them again for the same names"
         f" and by the same authority, save them as {', '.join(wanted)}, and store them"
@@ -94,11 +93,6 @@ def _with_key(observed: Observation, file: CertificateFile) -> list[str]:
     container, access = observed.container, observed.etcdctl
     pairs = [(option(container, cert), option(container, key)) for cert, key in KEY_OPTIONS.items()]
     pairs += [(access.cert, access.key)] if access else []
-    keys = {
-        expand(cert, container, file.pod, observed.namespace): expand(
-            key, container, file.pod, observed.namespace
-        )
-        for cert, key in pairs
-        if cert and key
-    }
+    in_pod = partial(expand, container=container, pod=file.pod, namespace=observed.namespace)
+    keys = {in_pod(cert): in_pod(key) for cert, key in pairs if cert and key}
     return [file.path, keys[file.path]] if file.path in keys else [file.path]

@@ -1,17 +1,16 @@
-"""Derives a diagnosis from evidence, without I/O: which members have failed, why, and whether a replacement helps."""
+"""Derives a diagnosis from evidence, without I/O: which members have failed, why, and whether a replacement helps.
+
+Only a majority that follows one leader is authoritative. A member outside the majority, or with different data, counts
+as failed even if it reports itself as healthy.
+"""
 
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Hashable, Mapping
 
 from replace_etcd.cluster import Object
-from replace_etcd.diagnosis.alarms import way_to_end_corrupt_alarm, way_to_free_space
+from replace_etcd.diagnosis.alarms import Statuses, way_to_end_corrupt_alarm, way_to_free_space
 from replace_etcd.diagnosis.doubts import doubts_about
 from replace_etcd.diagnosis.expiry import expired_certificates
-from replace_etcd.diagnosis.majority import (
-    have_different_data,
-    members_with_wrong_data,
-    why_outside,
-)
 from replace_etcd.diagnosis.membership import (
     after_members_left,
     after_pods_left,
@@ -20,7 +19,7 @@ from replace_etcd.diagnosis.membership import (
 )
 from replace_etcd.diagnosis.never_formed import NEVER_FORMED, has_no_history, way_to_form
 from replace_etcd.diagnosis.pod import Finding, why_not_started
-from replace_etcd.diagnosis.process import why_silent
+from replace_etcd.diagnosis.process import why_silent, why_without_leader
 from replace_etcd.diagnosis.quoting import quoted, without_passwords
 from replace_etcd.diagnosis.remedies import way_out_of
 from replace_etcd.etcd.etcdctl import ALL_MEMBERS, CORRUPT, Alarm, MemberStatus, alarms_in, belongs_to
@@ -67,63 +66,52 @@ def diagnose(observed: Observation) -> EtcdDiagnosis:
     can_have_quorum = observed.voters - len(lost) >= observed.quorum
     if can_have_quorum and (expired := expired_certificates(observed)):
         text, way_out = expired
-        return _repair(
-            Problem.EXPIRED_CERTIFICATE, " ".join([text, *_sentences(lost)]), way_out, found.failed
-        )
+        return _repair(Problem.EXPIRED_CERTIFICATE, [text, *_sentences(lost)], way_out, found.failed)
     if found.cure is Cure.RESTORE and all(map(has_no_history, observed.members)):
-        text = " ".join([NEVER_FORMED, *_sentences(found.failed)])
-        return _repair(Problem.NEVER_FORMED, text, way_to_form(observed, found.failed), found.failed)
+        sentences = [NEVER_FORMED, *_sentences(found.failed)]
+        return _repair(Problem.NEVER_FORMED, sentences, way_to_form(observed, found.failed), found.failed)
     return found
 
 
 def _by_members(observed: Observation) -> EtcdDiagnosis:
-    following = observed.following
-    if left := pods_that_left(observed, following):
+    if left := pods_that_left(observed, observed.following):
         return after_members_left(observed, left)
     if not observed.has_majority:
-        return _without_majority(observed, following)
-    wrong = members_with_wrong_data(observed, following)
+        return _without_majority(observed)
+    wrong = _members_with_wrong_data(observed)
     failed = [
         diagnose_member(finding, member, observed.stateful_set)
         for member in observed.members
-        if (finding := wrong.get(member.name) or _why_failed(member, observed, following))
+        if (finding := wrong.get(member.name) or _why_failed(member, observed))
     ]
-    survivors = {pod: status for pod, status in following.items() if pod not in wrong}
-    if problem := _problem_of_survivors(observed, survivors, explains_alarm=_explains_alarm(observed, wrong)):
+    if problem := _problem_of_survivors(observed, wrong):
         kind, text, way_out = problem
-        return _repair(kind, " ".join([*_sentences(failed), text]), way_out, failed)
+        return _repair(kind, [*_sentences(failed), text], way_out, failed)
     if observed.members_without_pod:
         text, way_out = after_pods_left(observed)
-        return _repair(
-            None, " ".join([*_sentences(failed), f"{text[0].upper()}{text[1:]}."]), way_out, failed
-        )
+        return _repair(None, [*_sentences(failed), f"{text[0].upper()}{text[1:]}."], way_out, failed)
     return _with_majority(observed, failed)
 
 
-def _why_failed(
-    member: MemberEvidence, observed: Observation, following: Mapping[str, MemberStatus]
-) -> Finding | None:
+def _why_failed(member: MemberEvidence, observed: Observation) -> Finding | None:
     if status := member.status:
-        if member.name not in following:
-            return why_outside(member, status, following)
+        if member.name not in observed.following:
+            return _why_outside(member, status, observed.following)
         return Finding(Cause.NOT_PROMOTED, "is a learner that was not promoted") if status.learner else None
     if member.is_only_ready:
         return None
-    if (
-        member.answer and member.denies_status
-    ):  # its log may warn of the failed member, which is not its problem
+    # Its log may warn of the failed member, which is not its problem.
+    if member.answer and member.denies_status:
         said = quoted(member.answer.words)
         return Finding(Cause.NOT_ASKED, f"runs, but denies its status to etcdctl ({said})")
-    return _why_without_answer(member, observed, following)
+    return _why_without_answer(member, observed)
 
 
-def _why_without_answer(
-    member: MemberEvidence, observed: Observation, following: Mapping[str, MemberStatus]
-) -> Finding:
+def _why_without_answer(member: MemberEvidence, observed: Observation) -> Finding:
     finding = why_not_started(member) or _why_started_member_is_silent(member, observed)
     # A pod whose member was removed fails in many ways. Network and probe failures need not affect a new member.
     could_start = finding.cause.cure is not Cure.REPAIR or finding.cause in (Cause.NETWORK, Cause.PROBE)
-    if _is_removed(member, observed, following) and could_start and finding.cause is not Cause.NODE_DOWN:
+    if _is_removed(member, observed) and could_start and finding.cause is not Cause.NODE_DOWN:
         return Finding(Cause.REMOVED, "has no member: it was removed from the cluster")
     listed = observed.majority.members or []
     if finding.cause is Cause.REMOVED and any(
@@ -146,12 +134,12 @@ def _why_started_member_is_silent(member: MemberEvidence, observed: Observation)
     return finding
 
 
-def _is_removed(member: MemberEvidence, observed: Observation, following: Mapping[str, MemberStatus]) -> bool:
+def _is_removed(member: MemberEvidence, observed: Observation) -> bool:
     """Whether the pod's member was removed: the member list has fewer entries than there are pods, and none for it."""
     listed = observed.majority.members
     if listed is None or len(listed) >= len(observed.members):
         return False
-    answering = {status.member_id for status in following.values()}
+    answering = {status.member_id for status in observed.following.values()}
     return not any(belongs_to(each, member.name) for each in listed if each.id not in answering)
 
 
@@ -181,9 +169,8 @@ def _with_majority(observed: Observation, failed: list[MemberDiagnosis]) -> Etcd
     worst = max(failed, key=lambda member: list(CONCLUSIONS).index(member.cause.cure))
     cure = worst.cause.cure
     conclusion = CONCLUSIONS_BY_CAUSE.get(worst.cause, CONCLUSIONS[cure])
-    if worst.cause is Cause.UNKNOWN_ERROR and any(
-        data_ends_with_pod(each.pod, each.container) for each in observed.members if each.name == worst.pod
-    ):
+    evidence = observed.member(worst.pod)
+    if worst.cause is Cause.UNKNOWN_ERROR and data_ends_with_pod(evidence.pod, evidence.container):
         conclusion = "A replacement may cure this; the old data is deleted with the pod."
     if len(failed) > 1 and cure is Cure.REPLACE:
         conclusion = "They form a quorum, so new members cure this."
@@ -192,7 +179,7 @@ def _with_majority(observed: Observation, failed: list[MemberDiagnosis]) -> Etcd
     return EtcdDiagnosis(cure=cure, summary=summary, failed=failed, way_out=worst.way_out, doubts=doubts)
 
 
-def _without_majority(observed: Observation, following: Mapping[str, MemberStatus]) -> EtcdDiagnosis:
+def _without_majority(observed: Observation) -> EtcdDiagnosis:
     """Diagnose a cluster in which no majority was seen to follow one leader.
 
     The quorum counts as lost only if the members that could not be queried are too few to complete a majority.
@@ -201,10 +188,10 @@ def _without_majority(observed: Observation, following: Mapping[str, MemberStatu
         diagnose_member(finding, member, observed.stateful_set)
         for member in observed.members
         # Without a majority there is no reference, so a member that answers is not counted as failed.
-        if not member.status and (finding := _why_failed(member, observed, following))
+        if not member.status and (finding := _why_failed(member, observed))
     ]
     not_asked = sum(member.could_not_be_asked or member.is_only_ready for member in observed.members)
-    if len(following) + not_asked >= observed.quorum or observed.is_led_from_outside:
+    if len(observed.following) + not_asked >= observed.quorum or observed.is_led_from_outside:
         summary = " ".join([*_sentences(failed), "It is not known whether a majority follows one leader."])
         return EtcdDiagnosis(cure=Cure.UNKNOWN, summary=summary, failed=failed)
     lost = f"No majority of the {_number(observed.voters)} members follows one leader: the quorum is lost."
@@ -230,24 +217,16 @@ def may_regain_quorum(observed: Observation, failed: list[MemberDiagnosis]) -> b
 def recover_instead(stateful_set: Object, sentence: str = f"{NO_QUORUM}. {RECOVER}") -> WayOut:
     """Return the remedy for a lost quorum. The recovery itself refuses if something less than a restore helps."""
     namespace, name = stateful_set["metadata"]["namespace"], stateful_set["metadata"]["name"]
-    return WayOut(
-        sentence=sentence, commands=[f"replace-etcd recover --user-cluster {namespace} --stateful-set {name}"]
-    )
-
-
-def _explains_alarm(observed: Observation, wrong: Mapping[str, Finding]) -> bool:
-    """Whether a member with wrong data explains a CORRUPT alarm, whichever member the alarm names.
-
-    The leader raises the alarm for every member whose hash differs from its own, even if the leader's data is wrong.
-    """
-    return bool(wrong) and have_different_data(observed, observed.following)
+    command = f"replace-etcd recover --user-cluster {namespace} --stateful-set {name}"
+    return WayOut(sentence=sentence, commands=[command])
 
 
 def _problem_of_survivors(
-    observed: Observation, survivors: Mapping[str, MemberStatus], *, explains_alarm: bool
+    observed: Observation, wrong: Mapping[str, Finding]
 ) -> tuple[Problem, str, WayOut] | None:
     """Return the problem of the members that a replacement would keep, and its remedy; None if they are healthy."""
-    if have_different_data(observed, survivors):
+    survivors = {pod: status for pod, status in observed.following.items() if pod not in wrong}
+    if _have_different_data(observed, survivors):
         text = f"The data of {' and '.join(survivors)} differs, and no majority shows which data is correct."
         return Problem.DATA_DIFFERS, text, WayOut(sentence=WHOSE_DATA)
     pods = {status.member_id: pod for pod, status in survivors.items()} | {ALL_MEMBERS: "all members"}
@@ -255,6 +234,9 @@ def _problem_of_survivors(
     none_has_failed = len(survivors) == len(observed.members) and not any(
         each.learner for each in survivors.values()
     )
+    # A member with wrong data explains a CORRUPT alarm, whichever member the alarm names: the leader raises the alarm
+    # for every member whose hash differs from its own, even if the leader's data is wrong.
+    explains_alarm = bool(wrong) and _have_different_data(observed, observed.following)
     alarms = [
         alarm
         for alarm in _alarms(observed, survivors)
@@ -269,7 +251,7 @@ def _problem_of_survivors(
     return Problem.DATABASE_FULL, text, way_to_free_space(observed, survivors)
 
 
-def _alarms(observed: Observation, survivors: Mapping[str, MemberStatus]) -> list[Alarm]:
+def _alarms(observed: Observation, survivors: Statuses) -> list[Alarm]:
     """Return the listed alarms; without that list, the NOSPACE alarms in a status. CORRUPT needs the hashes, too."""
     if observed.majority.alarms is not None or not survivors:
         return observed.majority.alarms or []
@@ -278,9 +260,9 @@ def _alarms(observed: Observation, survivors: Mapping[str, MemberStatus]) -> lis
 
 
 def _repair(
-    problem: Problem | None, text: str, way_out: WayOut, failed: list[MemberDiagnosis]
+    problem: Problem | None, sentences: list[str], way_out: WayOut, failed: list[MemberDiagnosis]
 ) -> EtcdDiagnosis:
-    summary = f"{text} {CONCLUSIONS[Cure.REPAIR]}"
+    summary = " ".join([*sentences, CONCLUSIONS[Cure.REPAIR]])
     return EtcdDiagnosis(cure=Cure.REPAIR, summary=summary, failed=failed, way_out=way_out, problem=problem)
 
 
@@ -290,3 +272,67 @@ def _sentences(failed: list[MemberDiagnosis]) -> list[str]:
 
 def _number(count: int) -> str:
     return NUMBERS[count] if count < len(NUMBERS) else str(count)
+
+
+def _why_outside(member: MemberEvidence, status: MemberStatus, majority: Statuses) -> Finding:
+    """Return why a member that answers does not follow the leader of the majority."""
+    theirs = next(iter(majority.values()), None)
+    if theirs is None or (status.cluster_id == theirs.cluster_id and status.leader_id != status.member_id):
+        return why_without_leader(member)
+    text = "leads a cluster of its own, as after --force-new-cluster"
+    if status.cluster_id != theirs.cluster_id:
+        text = f"belongs to another cluster ({status.cluster_id}, while the majority has {theirs.cluster_id})"
+    revision = max(each.revision for each in majority.values())
+    if status.revision > revision:
+        # The others may have been wiped, and have formed a new, empty cluster: then this is the only copy of the data.
+        return Finding(
+            Cause.NEWER_DATA, f"{text}, and has more data (revision {status.revision}, not {revision})"
+        )
+    return Finding(
+        Cause.OTHER_CLUSTER, f"{text}; the majority does not have the data that clients wrote to this member"
+    )
+
+
+def _members_with_wrong_data(observed: Observation) -> dict[str, Finding]:
+    """Return, by pod, the voters whose data differs from the majority's data, or that have a CORRUPT alarm."""
+    majority, needed = observed.following, observed.quorum
+    fingerprints, measure = _fingerprints(observed, majority)
+    alarmed = {alarm.member_id for alarm in observed.majority.alarms or [] if alarm.alarm == CORRUPT}
+    if len(set(fingerprints.values())) > 1:
+        usual, count = Counter(fingerprints.values()).most_common(1)[0]
+        versions = {majority[pod].version for pod, own in fingerprints.items() if own == usual}
+        alarm = ", alarm CORRUPT" if alarmed else ""
+        return {
+            pod: Finding(
+                Cause.DIFFERENT_DATA,
+                f"has other data than the majority ({measure} {own}, not {usual}{alarm})",
+            )
+            for pod, own in fingerprints.items()
+            # Hashes are comparable only within one etcd version, because releases differ in which data they hash.
+            if own != usual and count >= needed and majority[pod].version in versions
+        }
+    named = [pod for pod, status in majority.items() if status.member_id in alarmed]
+    if len(named) != 1 or len(majority) - 1 < needed:
+        return {}
+    text = "has a CORRUPT alarm, which makes etcd refuse reads and writes"
+    return {named[0]: Finding(Cause.DIFFERENT_DATA, text)}
+
+
+def _have_different_data(observed: Observation, pods: Statuses) -> bool:
+    """Whether these members are known to disagree about the data."""
+    return len(set(_fingerprints(observed, pods)[0].values())) > 1
+
+
+def _fingerprints(observed: Observation, statuses: Statuses) -> tuple[dict[str, Hashable], str]:
+    """Return, by pod, a value that is equal for equal data, and the name of that value: "hashkv" or "revision".
+
+    A member that has lost its newest writes cannot compute a hash at the other members' revision. The revisions are
+    compared in that case, because members that have applied the same Raft entries must have the same revision.
+    """
+    if hashes := observed.majority.hashes:
+        return {pod: f"{hashes[pod].hash:x}" for pod in statuses if pod in hashes}, "hashkv"
+    voters = {pod: status for pod, status in statuses.items() if not status.learner}
+    was_tried = bool(observed.majority.why_no_hashes)
+    if was_tried and len({status.raft_applied_index for status in voters.values()}) == 1:
+        return {pod: status.revision for pod, status in voters.items()}, "revision"
+    return {}, ""

@@ -44,10 +44,8 @@ def pods_without_vote(
 
 def pods_that_left(observed: Observation, following: Mapping[str, MemberStatus]) -> list[str]:
     """Return the pods without a voter, if so many have none that a replacement cannot add them."""
-    left, pods = (
-        pods_without_vote(observed, following, observed.majority.members or []),
-        len(observed.members),
-    )
+    left = pods_without_vote(observed, following, observed.majority.members or [])
+    pods = len(observed.members)
     return left if pods - len(left) < quorum(pods) else []
 
 
@@ -78,9 +76,8 @@ def after_members_left(observed: Observation, left: list[str]) -> EtcdDiagnosis:
         MemberDiagnosis(pod=pod, cause=Cause.REMOVED, finding="has no voting member in the cluster")
         for pod in left
     ]
-    by_recovery = recovery_adds_members(
-        observed.stateful_set, observed.container or {"name": observed.members[0].container}
-    )
+    container = observed.container or {"name": observed.members[0].container}
+    by_recovery = recovery_adds_members(observed.stateful_set, container)
     return EtcdDiagnosis(
         cure=Cure.REPAIR,
         summary=summary,

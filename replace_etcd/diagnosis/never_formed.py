@@ -8,6 +8,7 @@ import re
 
 from replace_etcd.diagnosis.pod import seconds_running
 from replace_etcd.kubernetes import kubectl_commands as kubectl
+from replace_etcd.kubernetes.edits.patches import replaced, tested
 from replace_etcd.kubernetes.shapes.pod_template import FLAG, NotFound, find_flag, is_ready, option
 from replace_etcd.models.etcd_diagnosis import MemberDiagnosis
 from replace_etcd.models.way_out import WayOut
@@ -63,14 +64,10 @@ def way_to_form(observed: Observation, failed: list[MemberDiagnosis]) -> WayOut:
             afterwards="if it does already, compare --initial-cluster with the names of the pods and the Service",
         )
     pods = {member.name for member in observed.members if member.pod}
-    own = [
-        member.way_out for member in sorted(failed, key=lambda each: each.pod not in pods) if member.way_out
-    ]
-    return (
-        own[0]
-        if own
-        else WayOut(sentence="make the members reach each other at the URLs in --initial-cluster")
-    )
+    for member in sorted(failed, key=lambda each: each.pod not in pods):
+        if member.way_out:
+            return member.way_out
+    return WayOut(sentence="make the members reach each other at the URLs in --initial-cluster")
 
 
 def _fails_probes(member: MemberEvidence, probes: list[str], observed: Observation) -> bool:
@@ -93,9 +90,8 @@ def _flag_to_new(observed: Observation) -> list[str]:
         return kubectl.edit_by_hand(stateful_set)
     if flag.original.count("existing") != 1:
         return kubectl.edit_by_hand(stateful_set)
-    test = {"op": "test", "path": flag.path, "value": flag.original}
-    change = {"op": "replace", "path": flag.path, "value": flag.original.replace("existing", "new")}
-    return [kubectl.edit_template(stateful_set, [test, change])]
+    change = replaced(flag.path, flag.original.replace("existing", "new"))
+    return [kubectl.edit_template(stateful_set, [tested(flag.path, flag.original), change])]
 
 
 def _with_restart(sentence: str, edit: list[str], observed: Observation) -> WayOut:

@@ -145,9 +145,8 @@ def _unsettled(observed: Observation, survivors: ClusterHealth, failed: list[str
         return WAIT, _advise(
             f"wait until {why}", f"replace-etcd diagnose --user-cluster {observed.namespace}"
         )
-    is_complete = len(listed) == len(
-        observed.members
-    )  # otherwise the alarm may be that of the removed member
+    # If a member was removed, the alarm may be that of the removed member.
+    is_complete = len(listed) == len(observed.members)
     if is_complete and any(alarm.is_left_behind(listed) for alarm in observed.majority.alarms or []):
         return REPAIR, way_to_free_space(observed, survivors.statuses)
     return None

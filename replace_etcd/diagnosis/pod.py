@@ -100,12 +100,11 @@ def _initializing(member: MemberEvidence) -> Finding | None:
     status = member.unfinished_init_container
     if not status:
         return None
-    name, state = status["name"], status.get("state") or {}
-    ended = state.get("terminated") or (status.get("lastState") or {}).get("terminated")
+    name, ended = status["name"], last_termination(status)
     if finding := _waiting(member, status):
         return finding
     log = tuple(last_lines(member.logs.current or member.logs.previous))
-    if ended and ended.get("exitCode"):
+    if ended.get("exitCode"):
         said = f": {quoted(log[-1])}" if log else ""
         text = f"does not start: its init container {name} fails ({describe_exit(ended)}{said})"
         return Finding(Cause.INIT_CONTAINER, text, log)
@@ -158,6 +157,12 @@ def _pull_error(member: MemberEvidence) -> str:
 
 def _reason_of(state: Object) -> str:
     return quoted(": ".join(state[key] for key in ("reason", "message") if state.get(key)))
+
+
+def last_termination(status: Object) -> Object:
+    """Return how the container with this status has last ended; empty if it has never ended."""
+    ended = (status.get("state") or {}).get("terminated") or (status.get("lastState") or {}).get("terminated")
+    return ended or {}
 
 
 def describe_exit(terminated: Object) -> str:

@@ -7,7 +7,7 @@ from datetime import datetime
 from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.etcd_log import LogFinding, is_etcd_log, last_error, last_lines, read_log
 from replace_etcd.diagnosis.etcd_messages import Trouble
-from replace_etcd.diagnosis.pod import Finding, describe_exit, seconds_running
+from replace_etcd.diagnosis.pod import Finding, describe_exit, last_termination, seconds_running
 from replace_etcd.diagnosis.quoting import quoted
 from replace_etcd.models.etcd_diagnosis import Cause, Cure
 from replace_etcd.observation.value import Logs, MemberEvidence
@@ -62,9 +62,8 @@ def why_without_leader(member: MemberEvidence) -> Finding:
     symptom = "runs, but is cut off from the other members"
     logged = read_log(member.logs.recent)
     finding = _finding_from_log(symptom, logged) if logged else None
-    if (
-        finding and finding.cause.cure is Cure.REPAIR
-    ):  # a logged cluster ID mismatch may be about another process
+    # A logged cluster ID mismatch may be about another process.
+    if finding and finding.cause.cure is Cure.REPAIR:
         return finding
     return Finding(Cause.NETWORK, f"{symptom}: it does not follow their leader")
 
@@ -107,7 +106,7 @@ def _hangs_or_starts(member: MemberEvidence, now: datetime) -> Finding:
     if (lines := last_lines(logs.current)) and not is_etcd_log(logs.current):
         text = f"runs, but its start script has not started etcd ({quoted(lines[-1])})"
         return Finding(Cause.STARTING, text, tuple(lines))
-    ended, age = _last_termination(member), seconds_running(member, now)
+    ended, age = last_termination(member.container_status), seconds_running(member, now)
     if SERVING not in logs.current and age < CRASH_LOOP_SECONDS and _was_killed_before_serving(member, ended):
         return _diagnose_kill(member, ended)
     if SERVING not in logs.current and age < STARTUP_SECONDS:
@@ -122,7 +121,7 @@ def _was_killed_before_serving(member: MemberEvidence, ended: Object) -> bool:
 
 
 def _diagnose_exited(member: MemberEvidence, logged: LogFinding | None) -> Finding:
-    ended = _last_termination(member)
+    ended = last_termination(member.container_status)
     if ended.get("reason") in NOT_STARTED:
         said = quoted(ended.get("message") or describe_exit(ended))
         return Finding(Cause.CONTAINER, f"does not start: its command cannot be run ({said})")
@@ -162,9 +161,3 @@ def _diagnose_kill(member: MemberEvidence, ended: Object) -> Finding:
     probe = failed_probe(member)
     said = [message for message in failures if message.lower().startswith(probe.removesuffix("Probe"))]
     return Finding(Cause.PROBE, f"is restarted by its {probe}" + (f" ({quoted(said[-1])})" if said else ""))
-
-
-def _last_termination(member: MemberEvidence) -> Object:
-    status = member.container_status
-    ended: Object = (status.get("state") or {}).get("terminated") or {}
-    return ended or (status.get("lastState") or {}).get("terminated") or {}

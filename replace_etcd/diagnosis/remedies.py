@@ -7,6 +7,7 @@ import math
 from collections.abc import Collection
 
 from replace_etcd.cluster import Object
+from replace_etcd.diagnosis.alarms import MEBIBYTE
 from replace_etcd.diagnosis.process import failed_probe
 from replace_etcd.etcd.command_results import denial_in
 from replace_etcd.kubernetes import kubectl_commands as kubectl
@@ -17,7 +18,6 @@ from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.access import NO_ENV, OF_VARIABLES
 from replace_etcd.observation.value import MemberEvidence
 
-MEBIBYTE = 2**20
 LEAST_MEMORY = 512 * MEBIBYTE
 """The lowest memory limit that is suggested, because doubling a limit that is far too low does not help."""
 REMEDIES = {
