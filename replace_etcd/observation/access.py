@@ -70,10 +70,8 @@ async def try_other_accesses(
 
     if not asked.health.denied:
         said = [answer.words for answer in asked.health.silent.values()]
-        search, found = (
-            AccessSearch(asked.container, tools.settings, asked.namespace, said),
-            ClusterHealth({}),
-        )
+        search = AccessSearch(asked.container, tools.settings, asked.namespace, said)
+        found = ClusterHealth({})
         for access in search:
             found = await ask(access, running)
             if found.statuses or found.denied:

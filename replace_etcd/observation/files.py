@@ -5,6 +5,7 @@ from dataclasses import replace
 
 from replace_etcd.cluster import AdminCluster, Object
 from replace_etcd.errors import NotSent, OutcomeUnknown, ReplacementError
+from replace_etcd.kubernetes.pods.new_pod import all_containers
 from replace_etcd.kubernetes.shapes.known_shapes import ENTRYPOINT
 from replace_etcd.kubernetes.shapes.pod_template import expand, option
 from replace_etcd.models.advice_text import printable
@@ -62,10 +63,8 @@ async def read_entrypoint(cluster: AdminCluster, observed: Observation, pods: It
 
 
 def _runs_image(pod: Object, container: Object) -> bool:
-    containers = [*pod["spec"]["containers"], *(pod["spec"].get("initContainers") or [])]
-    return any(
-        (each["name"], each["image"]) == (container["name"], container["image"]) for each in containers
-    )
+    images = [(each["name"], each["image"]) for each in all_containers(pod["spec"])]
+    return (container["name"], container["image"]) in images
 
 
 async def read_certificates(cluster: AdminCluster, observed: Observation) -> Observation:

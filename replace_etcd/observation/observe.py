@@ -18,7 +18,7 @@ from replace_etcd.etcd.client_pod import TrialClient
 from replace_etcd.etcd.command_results import CommandOutcome, answer_of
 from replace_etcd.etcd.etcdctl import ALARM_LIST, MEMBER_LIST, HashKv
 from replace_etcd.etcd.health import prefetch_with_hashes, read_statuses
-from replace_etcd.etcd.keyspace import read_hashes
+from replace_etcd.etcd.keyspace import difference_of, read_hashes
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
 from replace_etcd.kubernetes.ordinals import first_pod
 from replace_etcd.kubernetes.shapes.config_maps import read_config_maps
@@ -64,18 +64,15 @@ async def read_objects(
     tools: Toolbox, stateful_set: Object, pods: Iterable[Object] | None = None
 ) -> Observation:
     """Return what Kubernetes has of an etcd, before any member is asked. The pods are listed unless they are given."""
-    namespace, name = (
-        stateful_set["metadata"]["namespace"],
-        container_name(stateful_set, tools.settings.container),
-    )
+    namespace = stateful_set["metadata"]["namespace"]
+    name = container_name(stateful_set, tools.settings.container)
     specs = [stateful_set["spec"]["template"]["spec"]]
     config_maps = await read_config_maps(
         tools.cluster, namespace, specs, name, first_pod=first_pod(stateful_set)
     )
-    named = {
-        pod["metadata"]["name"]: pod for pod in (await pods_of(tools, stateful_set) if pods is None else pods)
-    }
-    return of_objects(stateful_set, name, config_maps, named)
+    if pods is None:
+        pods = await pods_of(tools, stateful_set)
+    return of_objects(stateful_set, name, config_maps, {pod["metadata"]["name"]: pod for pod in pods})
 
 
 async def observe(
@@ -103,10 +100,8 @@ async def observe(
 
     begun = time.monotonic()
     asked, read = await gather(_ask_first(tools, objects, None, limits), read_certificates(cluster, objects))
-    asked, is_first = (
-        replace(read, members=asked.members, etcdctl=asked.etcdctl, asked_at=asked.asked_at),
-        True,
-    )
+    asked = replace(read, members=asked.members, etcdctl=asked.etcdctl, asked_at=asked.asked_at)
+    is_first = True
     while True:
         if as_root and asked.health.denied:
             asked, as_root, begun = replace(asked, trial_client=await as_root(asked)), None, time.monotonic()
@@ -135,10 +130,8 @@ async def _ask_first(
 async def _ask(
     etcd: EtcdClient, observed: Observation, seconds: float, only: Collection[str] | None = None
 ) -> Observation:
-    asked_at, pods = (
-        time.monotonic(),
-        [each.name for each in observed.members if each.pod] if only is None else only,
-    )
+    asked_at = time.monotonic()
+    pods = [each.name for each in observed.members if each.pod] if only is None else only
     health = await read_statuses(etcd, ReachedBy.of(observed), pods, seconds=seconds, tries=TRIES)
     _raise_if_not_sent(health.silent.values())
     return replace(observed.with_answers(health), asked_at=asked_at)
@@ -209,10 +202,8 @@ async def _with_the_rest(cluster: AdminCluster, observed: Observation) -> Observ
 
 async def _ask_majority(etcd: EtcdClient, observed: Observation) -> MajorityView:
     """Read the member list, the alarms and the hashes from the voters, with one exec in each. Learners serve none."""
-    place, voters = (
-        ReachedBy.of(observed),
-        [pod for pod, status in observed.following.items() if not status.learner],
-    )
+    place = ReachedBy.of(observed)
+    voters = [pod for pod, status in observed.following.items() if not status.learner]
     if not voters or observed.locked:
         return MajorityView()
     if not observed.has_majority:  # the others may have left the cluster
@@ -239,7 +230,7 @@ async def _ask_majority(etcd: EtcdClient, observed: Observation) -> MajorityView
 async def _confirmed_hashes(etcd: EtcdClient, place: ReachedBy, pods: Sequence[str]) -> dict[str, HashKv]:
     """Read the members' data hashes, and read them again if they differ: a compaction makes them differ briefly."""
     hashes = await read_hashes(etcd, place, pods)
-    if len({each.hash for each in hashes.values()}) == 1:
+    if not difference_of(hashes):
         return hashes
     await asyncio.sleep(CONFIRM_SECONDS)
     return await read_hashes(etcd, place, pods)

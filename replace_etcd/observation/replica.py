@@ -34,6 +34,7 @@ RECENTLY = timedelta(minutes=5)
 """How far back the restarts and the log of a member that serves count: the kubelet's longest back-off."""
 LOG_IS_GONE = ("unable to retrieve container logs", "failed to try resolving symlinks")
 """The kubelet sends these texts in place of a log, with status 200."""
+TO_KUBELET = {"default", "stdout", "stderr", "/dev/stdout", "/dev/stderr"}
 STORAGE = "claims and volumes"
 
 
@@ -183,9 +184,7 @@ def _written_elsewhere(member: MemberEvidence) -> str:
     outputs = next(
         (option(each, "log-outputs") for each in containers if each["name"] == member.container), None
     )
-    is_elsewhere = outputs and {"default", "stdout", "stderr", "/dev/stdout", "/dev/stderr"}.isdisjoint(
-        outputs.split(",")
-    )
+    is_elsewhere = outputs and TO_KUBELET.isdisjoint(outputs.split(","))
     return f"etcd writes its log to {outputs}" if is_elsewhere else ""
 
 
@@ -201,8 +200,6 @@ async def _log(read: Callable[[], Awaitable[str]], *, wanted: bool = True) -> Co
         )
     except (ClusterError, Unreachable) as error:
         return CommandOutcome(error=error)
-    return (
-        CommandOutcome(error=Unreachable(text))
-        if text.startswith(LOG_IS_GONE)
-        else CommandOutcome(value=text)
-    )
+    if text.startswith(LOG_IS_GONE):
+        return CommandOutcome(error=Unreachable(text))
+    return CommandOutcome(value=text)

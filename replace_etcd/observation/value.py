@@ -120,10 +120,7 @@ class MemberEvidence:
     def could_not_be_asked(self) -> bool:
         """Whether the member may be healthy although it gave no status, for example because the exec was refused."""
         may_run = self.is_running and not (self.answer is None and self.node and not self.node.is_ready)
-        was_asked = self.answer is not None and self.answer.kind in (
-            OutcomeKind.OK,
-            OutcomeKind.NOT_REACHABLE,
-        )
+        was_asked = self.answer and self.answer.kind in (OutcomeKind.OK, OutcomeKind.NOT_REACHABLE)
         return self.denies_status or (may_run and (self.is_database_locked or not was_asked))
 
     @property
@@ -316,9 +313,8 @@ class Observation:
 
     def with_answers(self, health: ClusterHealth) -> Self:
         """Return the observation with newer answers of some members."""
-        answers = {
-            pod: CommandOutcome(value=status) for pod, status in health.statuses.items()
-        } | health.silent
+        answers = {pod: CommandOutcome(value=status) for pod, status in health.statuses.items()}
+        answers |= health.silent
         return replace(self, members=[replace(m, answer=answers.get(m.name, m.answer)) for m in self.members])
 
 
@@ -326,10 +322,8 @@ def of_objects(
     stateful_set: Object, container: str, config_maps: ConfigMaps, pods: Mapping[str, Object]
 ) -> Observation:
     """Return the observation of an etcd whose members were not asked."""
-    spec, names = (
-        spec_as_started(stateful_set["spec"]["template"], container, config_maps),
-        pod_names(stateful_set),
-    )
+    spec = spec_as_started(stateful_set["spec"]["template"], container, config_maps)
+    names = pod_names(stateful_set)
     return Observation(
         stateful_set,
         [MemberEvidence(name, container, pods.get(name)) for name in names],

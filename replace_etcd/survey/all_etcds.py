@@ -3,7 +3,7 @@
 `survey` runs this in a worker, and `diagnose` in the command's own process, so the two cannot disagree.
 """
 
-from collections import Counter
+from collections import Counter, defaultdict
 from dataclasses import dataclass
 from functools import partial
 
@@ -64,15 +64,12 @@ async def examine_all(
     etcds = await gather(*(examine(*each, is_alone=in_namespace[each[0].namespace] == 1) for each in found))
     if survey.without_logs:
         not_read.append(f"no log may be read in {some_of(survey.without_logs)}: {GRANT_LOGS}")
-    unread = [
-        (fact.what, each.etcd.namespace)
-        for each in etcds
-        if each.evidence
-        for fact in each.evidence.all_unread
-    ]
-    for what in sorted({what for what, _ in unread} - {STATUS, "nodes"}):
-        where = some_of({namespace for other, namespace in unread if other == what})
-        not_read.append(f"{what} may not be read in {where}, so the diagnosis is less exact")
+    unread: dict[str, set[str]] = defaultdict(set)
+    for each in etcds:
+        for fact in each.evidence.all_unread if each.evidence else ():
+            unread[fact.what].add(each.etcd.namespace)
+    for what in sorted(unread.keys() - {STATUS, "nodes"}):
+        not_read.append(f"{what} may not be read in {some_of(unread[what])}, so the diagnosis is less exact")
     return AllEtcds(list(etcds), not_seen, not_read)
 
 

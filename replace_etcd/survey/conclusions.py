@@ -4,7 +4,8 @@ This module maps the diagnosis to the survey's `Health` and `Replacement` values
 preflight runs all checks.
 """
 
-from collections.abc import Collection, Iterable
+from collections import Counter
+from collections.abc import Collection
 
 from replace_etcd.cluster import Object
 from replace_etcd.etcd.etcdctl import NOBODY
@@ -70,7 +71,8 @@ def forecast_replacement(
     members: Collection[SurveyedMember], etcd: HostedEtcd, rollout: str, diagnosis: EtcdDiagnosis | None
 ) -> tuple[Replacement, str]:
     """Return whether a replacement is needed and possible, and the reason. Without a diagnosis, no pod was read."""
-    failed, unknown, voters = _count(members, Health.FAILED), _count(members, Health.UNKNOWN), len(members)
+    count = Counter(member.health for member in members)
+    failed, unknown, voters = count[Health.FAILED], count[Health.UNKNOWN], len(members)
     cure, action = (diagnosis.cure, diagnosis.next) if diagnosis else (None, None)
     kind, advice = (action.kind, str(action.way_out)) if action else (None, "")
     answers = [
@@ -101,14 +103,9 @@ def unfinished_rollout(stateful_set: Object, pods: dict[str, MemberPod]) -> str:
         and pod.revision != revision
         and not is_below_partition(name, stateful_set, strategy)
     )
-    return (
-        names
-        and f"a rollout or a replacement is not finished: the template has changed since {names} started"
-    )
-
-
-def _count(members: Iterable[SurveyedMember], health: Health) -> int:
-    return sum(member.health is health for member in members)
+    if not names:
+        return ""
+    return f"a rollout or a replacement is not finished: the template has changed since {names} started"
 
 
 def matches_filters(etcd: SurveyedEtcd, request: SurveyRequest) -> bool:

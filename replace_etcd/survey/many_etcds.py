@@ -119,15 +119,10 @@ class EtcdSurvey:
             why, spec = f"{recovery.evidence}; {recovery.way_out}", stateful_set["spec"]
             stopped = pod_names(stateful_set | {"spec": spec | {"replicas": size_of(stateful_set)}})
             members = members or [member_of(name, None, None) for name in stopped]
-        if (
-            observed
-            and diagnosis
-            and (recovery or (not diagnosis.is_healthy and (thoroughly or not trusts_ready)))
-        ):
-            replica, way_out = (
-                await self._replica_being_replaced(observed),
-                recovery.way_out if recovery else None,
-            )
+        in_detail = thoroughly or not trusts_ready
+        if observed and diagnosis and (recovery or (in_detail and not diagnosis.is_healthy)):
+            replica = await self._replica_being_replaced(observed)
+            way_out = recovery.way_out if recovery else None
             observed = replace(observed, unfinished_recovery=way_out, unfinished_replacement=replica)
             diagnosis = assess(observed, obstacle=etcd.why_not or rollout, is_alone=is_alone)
         surveyed = SurveyedEtcd(
@@ -150,9 +145,8 @@ class EtcdSurvey:
         all_ready = all(member.is_only_ready for member in members)
         if not members or (all_ready and trusts_ready and not thoroughly):
             return listed
-        if (
-            not thoroughly and all_ready
-        ):  # one status shows all alarms, a lost quorum, and an expired certificate
+        if not thoroughly and all_ready:
+            # One status shows all alarms, a lost quorum, and an expired certificate.
             observed = await self._asking(listed, [members[0].name])
             if members[0].name in observed.health.healthy_voters:
                 return observed
@@ -192,9 +186,8 @@ class EtcdSurvey:
         return None
 
     async def _replica_being_replaced(self, observed: Observation) -> str:
-        with suppress(
-            Forbidden, KeyError, ValueError
-        ):  # the preflight of `plan` and `start` reports these cases
+        # The preflight of `plan` and `start` reports these cases.
+        with suppress(Forbidden, KeyError, ValueError):
             found = await self._tools.cluster.get(CONFIG_MAP, self._tools.settings.record, observed.namespace)
             replica = Record.to_show(found["data"]).replica if found else ""
             return replica if replica in pod_names(observed.stateful_set) else ""
@@ -206,11 +199,8 @@ def _needs_examination(observed: Observation) -> bool:
     diagnosis = diagnose(observed)
     if diagnosis.cure is Cure.RESTORE:  # a Ready pod may be all that is left of the member list
         is_new = not observed.statuses and any(map(has_no_history, observed.members))
-        return (
-            is_new
-            or any(member.is_only_ready for member in observed.members)
-            or len(observed.members) < FEWEST
-        )
+        has_ready_pod = any(member.is_only_ready for member in observed.members)
+        return is_new or has_ready_pod or len(observed.members) < FEWEST
     return len(diagnosis.failed) > 1 or any(map(alarms_in, observed.statuses.values()))
 
 
