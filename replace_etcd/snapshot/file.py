@@ -26,9 +26,8 @@ def size_of_database(beginning: bytes) -> int:
     magic, page_size, pages = _META.unpack_from(beginning.ljust(_META.size))
     if magic != _MAGIC:
         return 0
-    magic, _, other = _META.unpack_from(
-        beginning[page_size:].ljust(_META.size)
-    )  # either may be the newer one
+    # Either of the two pages may be the newer one.
+    magic, _, other = _META.unpack_from(beginning[page_size:].ljust(_META.size))
     return int(page_size * max(pages, other if magic == _MAGIC else 0))
 
 

@@ -7,8 +7,8 @@ removes their files (docs/contract.md, Fencing, 7).
 
 from replace_etcd.cluster import CommandResult, Sink
 from replace_etcd.errors import CommandFailed, PreconditionFailed, SnapshotDamaged
-from replace_etcd.etcd.etcdctl import etcdctl, parse_status
-from replace_etcd.etcd.survivors import output_of
+from replace_etcd.etcd.client import EXEC_MARGIN_SECONDS, output_of
+from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, etcdctl, parse_status
 from replace_etcd.kubernetes.pods.utility_pod import (
     CONTAINER,
     SCRATCH,
@@ -26,7 +26,6 @@ SAVE_SECONDS = 600
 STATUS_SECONDS = 180
 STREAM_SECONDS = 900
 SILENCE_SECONDS = 30.0
-EXEC_MARGIN_SECONDS = 10.0
 NOT_THE_POD = 21
 # $1 directory of the files, $2 uid of the Pod. A .pid file has the pid of an attempt's command. Pids are reused, so the
 # command line must also contain the attempt's token.
@@ -91,9 +90,7 @@ class SnapshotInPod:
         access = access_in_utility_pod(self._input.target, self._tools.settings)
         failures = []
         for url in survivor.client_urls:
-            command = etcdctl(
-                ["endpoint", "status", "-w", "json"], access, endpoint=url, seconds=PROBE_SECONDS
-            )
+            command = etcdctl(ENDPOINT_STATUS, access, endpoint=url, seconds=PROBE_SECONDS)
             answer = await self._execute(command, PROBE_SECONDS)
             if answer.exit_code != 0:
                 failures.append(f"{url}: {' '.join(answer.stderr.strip().splitlines()[-2:])}")

@@ -10,7 +10,6 @@ import shutil
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from pathlib import Path
-from types import TracebackType
 from typing import BinaryIO, Self
 
 from replace_etcd.settings import Settings
@@ -29,29 +28,24 @@ class SnapshotOnWorker:
         self.path = path
         self.checksum = TrailingChecksum()
         self._part = path.with_name(path.name + PART)
-        self._file: BinaryIO | None = None
 
     def __enter__(self) -> Self:
         self._file = _create(self._part)
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        self._close()
+    def __exit__(self, *_: object) -> None:
+        self._file.close()
         self._part.unlink(missing_ok=True)
 
     def write(self, chunk: bytes) -> None:
         """Append the next chunk to the file."""
-        assert self._file is not None  # noqa: S101 - it is open inside the block
         self._file.write(chunk)
         self.checksum.feed(chunk)
 
     def keep(self, description: str) -> None:
         """Flush the file to disk, give it its final name, and write the description next to it."""
-        assert self._file is not None  # noqa: S101 - it is open inside the block
         _flush(self._file)
-        self._close()
+        self._file.close()
         self._part.rename(self.path)
         with _create(self.path.with_suffix(".json")) as file:
             file.write(description.encode())
@@ -61,11 +55,6 @@ class SnapshotOnWorker:
             os.fsync(folder)
         finally:
             os.close(folder)
-
-    def _close(self) -> None:
-        if self._file is not None:
-            self._file.close()
-            self._file = None
 
 
 class Transfer:
