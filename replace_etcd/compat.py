@@ -124,7 +124,7 @@ MOVED = {
     "replace_etcd.survey.hosted_etcds": "replace_etcd.preflight.template",
     "replace_etcd.etcd": "replace_etcd.etcd.etcdctl",
     "replace_etcd.etcd.answers": "replace_etcd.etcd.command_results",
-    "replace_etcd.etcd.at_once": "replace_etcd.etcd.batch",
+    "replace_etcd.etcd.at_once": "replace_etcd.etcd.client",
     "replace_etcd.field_owners": "replace_etcd.kubernetes.edits.field_owners",
     "replace_etcd.file_stamp": "replace_etcd.temporal.encryption_keys",
     "replace_etcd.gather": "replace_etcd.runtime.gather",

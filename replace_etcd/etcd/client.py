@@ -1,6 +1,7 @@
 """Runs `etcdctl` in the members' own pods, with the certificates there: the worker never connects to etcd itself."""
 
 import asyncio
+import re
 import shlex
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
@@ -17,7 +18,6 @@ from replace_etcd.errors import (
     OutcomeUnknown,
     ReplacementError,
 )
-from replace_etcd.etcd.batch import in_one_command, split_results
 from replace_etcd.etcd.client_pod import ClientPod, TrialClient, needs_client_pod
 from replace_etcd.etcd.command_results import denial_in, error_message
 from replace_etcd.etcd.etcdctl import (
@@ -50,6 +50,16 @@ QUOTED_CHARACTERS = 380
 """How much of a failed attempt as root is quoted, so that the denial after it fits into an error message."""
 Known = dict[tuple[str, ...], CommandResult | ReplacementError]
 """The prefetched results of one pod, keyed by the arguments of `etcdctl`."""
+END = "end of answer"
+RUN_EACH = rf"""
+for question; do
+  eval "$question"
+  code=$?
+  printf '\n{END} %s\n' "$code"
+  printf '\n{END}\n' >&2
+  [ "$code" = 0 ] || exit 0
+done
+"""
 
 
 class Place(Protocol):
@@ -106,7 +116,7 @@ class EtcdClient:
         limit = seconds or self.tools.settings.command_timeout_seconds
         if isinstance(place, Target) and needs_client_pod(place, arguments):
             return await self._run_as_root(place, pod, arguments, endpoint, limit)
-        access = self._access(place, arguments)
+        access = self._access(place)
         command = etcdctl(arguments, access, endpoint=endpoint or access.endpoint_in(pod), seconds=limit)
         answer = await self.tools.cluster.execute(
             place.user_cluster, pod, place.container, command, seconds=limit + EXEC_MARGIN_SECONDS
@@ -145,15 +155,14 @@ class EtcdClient:
 
     def by_hand(self, place: Place, pod: str, arguments: list[str]) -> str:
         """Return the `kubectl exec` command line with which a person does the same as `run`."""
-        access, where = self._access(place, arguments), f"{pod} -c {place.container}"
+        access, where = self._access(place), f"{pod} -c {place.container}"
         if isinstance(place, Target) and needs_client_pod(place, arguments):
+            access = access_in_client_pod(place, self.tools.settings)
             where = f"{client_pod_name(self.tools.settings)} -c {CONTAINER}"
         command = etcdctl(arguments, access, endpoint=access.endpoint_in(pod), seconds=BY_HAND_SECONDS)
         return f"kubectl -n {place.user_cluster} exec {where} -- {shlex.join(command)}"
 
-    def _access(self, place: Place, arguments: list[str]) -> EtcdctlAccess:
-        if isinstance(place, Target) and needs_client_pod(place, arguments):
-            return access_in_client_pod(place, self.tools.settings)
+    def _access(self, place: Place) -> EtcdctlAccess:
         return place.etcdctl or documented_access(self.tools.settings)
 
     async def run_in_any(
@@ -214,7 +223,7 @@ class EtcdClient:
         allowed = not any(needs_client_pod(target, asked) for asked in questions.values())
         if not (reachable and allowed and all(survivor.client_urls for survivor in others)):
             return self
-        access = target.etcdctl or documented_access(tools.settings)
+        access = self._access(target)
         endpoints = {pod: access.endpoint_in(pod)} | {each.pod: each.client_urls[0] for each in others}
         commands = [
             etcdctl(questions[of], access, endpoint=endpoint, seconds=THROUGH_SECONDS)
@@ -244,7 +253,7 @@ class EtcdClient:
             questions = [question for question in questions if not needs_client_pod(place, question)]
         if len(questions) < 2 or place.user_cluster in self.tools.without_shell:
             return {}
-        access = place.etcdctl or documented_access(self.tools.settings)
+        access = self._access(place)
         limit, endpoint = self.tools.settings.command_timeout_seconds, access.endpoint_in(pod)
         commands = [etcdctl(question, access, endpoint=endpoint, seconds=limit) for question in questions]
         keys = [tuple(question) for question in questions]
@@ -345,3 +354,21 @@ def output_of(command: str, answer: CommandResult) -> str:
     if answer.exit_code != 0:
         raise CommandFailed(command, answer.exit_code, error_message(answer.stderr or answer.stdout))
     return answer.stdout
+
+
+def in_one_command(commands: Sequence[list[str]]) -> list[str]:
+    """Return a shell command that runs all the given commands, and marks the end of each output.
+
+    An exec costs more than etcd's answer. The commands run in sequence, because several `etcdctl` processes that start
+    at once delay etcd's writes. The batch stops at the first failure, because each further command could take its
+    whole timeout.
+    """
+    return ["sh", "-c", RUN_EACH, "sh", *map(shlex.join, commands)]
+
+
+def split_results(result: CommandResult) -> list[CommandResult]:
+    """Split a batch's output into one result for each command that ran; empty if the image has no shell."""
+    outputs = re.split(rf"\n{END} (\d+)\n", result.stdout)
+    errors = result.stderr.split(f"\n{END}\n")
+    parts = zip(outputs[:-1:2], errors[:-1], outputs[1::2], strict=False)
+    return [CommandResult(output, error, int(code)) for output, error, code in parts]

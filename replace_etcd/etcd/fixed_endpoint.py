@@ -35,10 +35,11 @@ async def only_of_own_member(
 
 
 async def _is_own(cluster: AdminCluster, namespace: str, pod: str, endpoint: str) -> bool:
-    host = _host(endpoint)
+    url = endpoint if "://" in endpoint else f"//{endpoint}"
+    host = urlsplit(url).hostname or ""
     if endpoint.startswith("unix") or host in (*LOOPBACK, *UNSPECIFIED) or host.partition(".")[0] == pod:
         return True
-    found = await cluster.get(POD, pod, namespace) if is_address(_url(endpoint)) else None
+    found = await cluster.get(POD, pod, namespace) if is_address(url) else None
     status: Object = (found or {}).get("status") or {}
     return host in (status.get("podIP"), *(each["ip"] for each in status.get("podIPs") or []))
 
@@ -62,11 +63,3 @@ def status_at(url: str, of_all: CommandResult, *, may_be_removed: bool) -> Comma
 def _entries(answer: CommandResult) -> list[Object]:
     """Return the statuses in the output. `etcdctl` prints those that it has received even if another request fails."""
     return (json.loads(answer.stdout) or []) if answer.stdout.lstrip().startswith("[") else []
-
-
-def _url(endpoint: str) -> str:
-    return endpoint if "://" in endpoint else f"//{endpoint}"
-
-
-def _host(endpoint: str) -> str:
-    return urlsplit(_url(endpoint)).hostname or ""

@@ -117,11 +117,8 @@ async def read_statuses(
     etcd: EtcdClient, place: Place, pods: Collection[str], *, seconds: float | None = None, tries: int = 1
 ) -> ClusterHealth:
     """Query the member of each pod for its status, concurrently."""
-
-    async def ask(pod: str) -> CommandOutcome[MemberStatus]:
-        return await answer_of(partial(etcd.status, place, pod, seconds=seconds), tries=tries)
-
-    answers = dict(zip(pods, await gather(*(ask(pod) for pod in pods)), strict=True))
+    queries = (answer_of(partial(etcd.status, place, pod, seconds=seconds), tries=tries) for pod in pods)
+    answers = dict(zip(pods, await gather(*queries), strict=True))
     return ClusterHealth(
         statuses={pod: answer.value for pod, answer in answers.items() if answer.value is not None},
         silent={pod: answer for pod, answer in answers.items() if answer.value is None},

@@ -76,10 +76,7 @@ async def add_until_listed(
 
 
 async def wait_for_image(
-    tools: Toolbox,
-    survivors: Survivors,
-    target: ReplacementTarget,
-    explained: Callable[[Reached], Reached] = lambda reached: reached,
+    tools: Toolbox, survivors: Survivors, target: ReplacementTarget, explained: Callable[[Reached], Reached]
 ) -> MemberAdded:
     """Wait until the etcd image's start script has added the new member and started it; `NotYet` on a timeout.
 
@@ -210,9 +207,8 @@ async def serving_members(
     etcd = await survivors.prefetch_through(target, target.replica, MEMBER_LIST, own=ENDPOINT_STATUS)
     members = await etcd.agreed_members(target, pods_of_survivors(target))
     member = find_member(members, member_id)
-    progress.see(
-        "started" if member.started else "listed"
-    )  # counts as progress even if the status query fails
+    # This counts as progress even if the status query fails.
+    progress.see("started" if member.started else "listed")
     status = await etcd.status(target, target.replica)
     trouble = f"; {status.why_not_healthy}" if status.why_not_healthy else ""
     progress.report(

@@ -49,9 +49,8 @@ async def _comparable_hashes(etcd: EtcdClient, place: Place, pods: Sequence[str]
     own = parse_hash(output_of("etcdctl endpoint hashkv", newest))
     question = hash_at_revision_of(newest)
     hashes = {first: own}
-    for pod, answer in zip(
-        others, await gather(*(etcd.ask(place, pod, question) for pod in others)), strict=True
-    ):
+    answers = await gather(*(etcd.ask(place, pod, question) for pod in others))
+    for pod, answer in zip(others, answers, strict=True):
         if answer.exit_code != 0:
             raise NotYet(f"{pod}: {error_message(answer.stderr)}")
         other = hashes[pod] = parse_hash(answer.stdout)

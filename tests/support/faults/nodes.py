@@ -26,7 +26,7 @@ from lab.fixture.names import CERTIFICATES, DATA_DIRECTORY, REPLICAS
 from lab.history import restart_count
 from lab.judge import Sighting
 from lab.kube_client import ApiError, Json, KubeClient
-from replace_etcd.etcd.batch import END, in_one_command
+from replace_etcd.etcd.client import END, in_one_command
 from replace_etcd.kubernetes.pods.volume_contents import CONTENTS
 from replace_etcd.kubernetes.pods.wipe import DELETE_OLD_DATA
 from tests.support.faults import etcdctl

@@ -8,8 +8,7 @@ import pytest
 
 from replace_etcd.cluster import CommandResult
 from replace_etcd.errors import NotYet
-from replace_etcd.etcd.batch import END, in_one_command, split_results
-from replace_etcd.etcd.client import EtcdClient
+from replace_etcd.etcd.client import END, EtcdClient, in_one_command, split_results
 from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, MEMBER_LIST
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.models.target import ReplacementTarget
