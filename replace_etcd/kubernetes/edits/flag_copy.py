@@ -6,11 +6,12 @@ ConfigMap that the new member needs to restart. If restarting a pod at the end w
 the pod keeps using the copy. That pod then becomes the owner, and Kubernetes deletes both together.
 """
 
-from replace_etcd.cluster import CONFIG_MAP, POD, STATEFUL_SET, Kind, Object
+from replace_etcd.cluster import CONFIG_MAP, POD, STATEFUL_SET, Object
 from replace_etcd.errors import Conflict, Forbidden, Invalid, PreconditionFailed
 from replace_etcd.kubernetes.edits.patches import ChangePermit
 from replace_etcd.kubernetes.edits.stateful_set import flag_in_pod, flag_of, pods_of, stateful_set_name
 from replace_etcd.kubernetes.shapes.flag_in_config_map import COPY_OF, copied_from, needs_copy, with_existing
+from replace_etcd.kubernetes.shapes.pod_template import owner_reference
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.toolbox import Toolbox
 
@@ -56,19 +57,20 @@ async def release_flag_copy(tools: Toolbox, target: ReplacementTarget) -> None:
     if flag_of(stateful_set, target) == target.flag.existing:
         return  # somebody has pointed the template at the copy, so it is still needed
     users = [
-        pod for pod in await pods_of(tools, stateful_set) if flag_in_pod(pod, target) == target.flag.existing
+        owner_reference(POD, pod["metadata"]["name"], pod["metadata"]["uid"])
+        for pod in await pods_of(tools, stateful_set)
+        if flag_in_pod(pod, target) == target.flag.existing
     ]
     metadata = found["metadata"]
     if users:
-        owners = {"ownerReferences": [_owner(pod, POD) for pod in users]}
-        await tools.cluster.replace(CONFIG_MAP, found | {"metadata": metadata | owners})
+        await tools.cluster.replace(CONFIG_MAP, found | {"metadata": metadata | {"ownerReferences": users}})
     else:
         await tools.cluster.delete(CONFIG_MAP, metadata["name"], target.user_cluster, uid=metadata["uid"])
 
 
 def copy_of(original: Object, target: ReplacementTarget) -> Object:
     """Return the manifest of the copy: all of the original's data, with the initial cluster state `existing`."""
-    stateful_set = {"metadata": {"name": stateful_set_name(target), "uid": target.stateful_set_uid}}
+    owner = owner_reference(STATEFUL_SET, stateful_set_name(target), target.stateful_set_uid)
     binary = {"binaryData": original["binaryData"]} if "binaryData" in original else {}
     return {
         "apiVersion": CONFIG_MAP.api_version,
@@ -77,20 +79,10 @@ def copy_of(original: Object, target: ReplacementTarget) -> Object:
             "name": target.flag.existing,
             "namespace": target.user_cluster,
             "annotations": {COPY_OF: target.flag.original},
-            "ownerReferences": [_owner(stateful_set, STATEFUL_SET)],
+            "ownerReferences": [owner],
         },
         "data": with_existing(original.get("data") or {}, target.flag),
         **binary,
-    }
-
-
-def _owner(found: Object, kind: Kind) -> Object:
-    metadata = found["metadata"]
-    return {
-        "apiVersion": kind.api_version,
-        "kind": kind.kind,
-        "name": metadata["name"],
-        "uid": metadata["uid"],
     }
 
 

@@ -5,7 +5,7 @@ root. The record owns the Pod, so that Kubernetes deletes both together: at the 
 manual clean-up.
 """
 
-from replace_etcd.cluster import Object
+from replace_etcd.cluster import CONFIG_MAP, Object
 from replace_etcd.kubernetes.pods.utility_pod import (
     CLIENT_VOLUME,
     access_in_utility_pod,
@@ -14,8 +14,9 @@ from replace_etcd.kubernetes.pods.utility_pod import (
     common_container_fields,
     common_pod_fields,
     credentials_of_client,
+    pod_manifest,
 )
-from replace_etcd.kubernetes.shapes.pod_template import is_ready
+from replace_etcd.kubernetes.shapes.pod_template import is_ready, owner_reference
 from replace_etcd.models.recovery import Target
 from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.settings import Settings
@@ -35,35 +36,21 @@ def access_in_client_pod(target: Target, settings: Settings) -> EtcdctlAccess:
 
 def client_pod(target: Target, settings: Settings, record: Object) -> Object:
     """Return the manifest of the client Pod, which may run on any node that accepts etcd's pods."""
-    metadata = record["metadata"]
-    owner = {
-        "apiVersion": "v1",
-        "kind": "ConfigMap",
-        "name": metadata["name"],
-        "uid": metadata["uid"],
-        "controller": True,  # so that `kubectl drain` evicts it: it is created again when it is needed
-    }
+    owner = owner_reference(CONFIG_MAP, record["metadata"]["name"], record["metadata"]["uid"])
+    owner["controller"] = True  # so that `kubectl drain` evicts it: it is created again when it is needed
     container = {
         "name": CONTAINER,
         **common_container_fields(target, settings),
         "env": credentials_of_client(target),
         "volumeMounts": certificate_mounts(target, settings),
     }
-    return {
-        "apiVersion": "v1",
-        "kind": "Pod",
-        "metadata": {
-            "name": client_pod_name(settings),
-            "namespace": target.user_cluster,
-            "ownerReferences": [owner],
-        },
-        "spec": {
-            "containers": [container],
-            "volumes": certificate_sources(target),
-            "tolerations": target.tolerations,
-            **common_pod_fields(target),
-        },
+    spec = {
+        "containers": [container],
+        "volumes": certificate_sources(target),
+        "tolerations": target.tolerations,
+        **common_pod_fields(target),
     }
+    return pod_manifest(client_pod_name(settings), target.user_cluster, spec, ownerReferences=[owner])
 
 
 def is_owned_by_record(pod: Object, settings: Settings) -> bool:

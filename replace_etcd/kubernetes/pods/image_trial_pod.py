@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.pods.new_pod import all_containers
 from replace_etcd.kubernetes.pods.trial_pod import LABEL, LIFE_SECONDS, NOT_CREATED, NOT_PULLED
+from replace_etcd.kubernetes.pods.utility_pod import pod_manifest
 
 NO_PROGRAM = "/replace-etcd-runs-nothing"
 """A nonexistent command for unknown images: it fails only after the image is pulled and the container is created."""
@@ -85,25 +86,17 @@ def image_trial(pod: Object, *, name: str, etcd: str, node: str, owner: Object) 
         }
         for each in all_containers(spec)
     ]
-    return {
-        "apiVersion": "v1",
-        "kind": "Pod",
-        "metadata": {
-            "name": name,
-            "namespace": pod["metadata"]["namespace"],
-            "labels": {LABEL: "template"},
-            "ownerReferences": [owner],
-        },
-        "spec": {
-            **{field: spec[field] for field in _COPIED_POD_FIELDS if field in spec},
-            "nodeName": node,  # another replacement may have cordoned the node
-            "containers": containers,
-            "volumes": volumes,
-            "restartPolicy": "Never",
-            "automountServiceAccountToken": False,
-            "activeDeadlineSeconds": LIFE_SECONDS,
-        },
+    trial = {
+        **{field: spec[field] for field in _COPIED_POD_FIELDS if field in spec},
+        "nodeName": node,  # another replacement may have cordoned the node
+        "containers": containers,
+        "volumes": volumes,
+        "restartPolicy": "Never",
+        "automountServiceAccountToken": False,
+        "activeDeadlineSeconds": LIFE_SECONDS,
     }
+    namespace = pod["metadata"]["namespace"]
+    return pod_manifest(name, namespace, trial, labels={LABEL: "template"}, ownerReferences=[owner])
 
 
 def _version_command(container: Object) -> list[str]:

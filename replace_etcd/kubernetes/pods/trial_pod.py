@@ -7,10 +7,16 @@ the node owns the Pod, and `activeDeadlineSeconds` stops the Pod if the worker i
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
-from replace_etcd.cluster import POD, AdminCluster, Object
+from replace_etcd.cluster import CLAIM, NODE, POD, AdminCluster, Object
 from replace_etcd.errors import NotStarted, NotYet
-from replace_etcd.kubernetes.pods.utility_pod import CONTAINER, mounts_data, utility_pod, why_not_ready
-from replace_etcd.kubernetes.shapes.pod_template import is_ready
+from replace_etcd.kubernetes.pods.utility_pod import (
+    CONTAINER,
+    mounts_data,
+    pod_manifest,
+    utility_pod,
+    why_not_ready,
+)
+from replace_etcd.kubernetes.shapes.pod_template import is_ready, owner_reference
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.settings import Settings
 
@@ -38,8 +44,8 @@ def owner_of_trial(claim: str, claim_uid: str, node: str, node_uid: str) -> Obje
 
     The owner is marked as the controller, so that the Pod does not block a drain.
     """
-    kind, name, uid = ("PersistentVolumeClaim", claim, claim_uid) if claim else ("Node", node, node_uid)
-    return {"apiVersion": "v1", "kind": kind, "name": name, "uid": uid, "controller": True}
+    owner = owner_reference(CLAIM, claim, claim_uid) if claim else owner_reference(NODE, node, node_uid)
+    return owner | {"controller": True}
 
 
 def trial_pod(target: ReplacementTarget, settings: Settings) -> Object:
@@ -48,23 +54,14 @@ def trial_pod(target: ReplacementTarget, settings: Settings) -> Object:
     spec = utility_pod(target, settings, RUN, 0)["spec"]
     (container,) = spec["containers"]
     volume = spec["volumes"][0] if can_mount_volume(target) else {"name": "data", "emptyDir": {}}
-    return {
-        "apiVersion": "v1",
-        "kind": "Pod",
-        "metadata": {
-            "name": trial_pod_name(settings),
-            "namespace": target.user_cluster,
-            "labels": {LABEL: "image"},
-            "ownerReferences": [owner],
-        },
-        "spec": {
-            **spec,
-            "containers": [container | {"volumeMounts": container["volumeMounts"][:1]}],
-            "volumes": [volume],
-            "restartPolicy": "Never",
-            "activeDeadlineSeconds": LIFE_SECONDS,
-        },
+    spec |= {
+        "containers": [container | {"volumeMounts": container["volumeMounts"][:1]}],
+        "volumes": [volume],
+        "restartPolicy": "Never",
+        "activeDeadlineSeconds": LIFE_SECONDS,
     }
+    name = trial_pod_name(settings)
+    return pod_manifest(name, target.user_cluster, spec, labels={LABEL: "image"}, ownerReferences=[owner])
 
 
 def is_trial(pod: Object) -> bool:

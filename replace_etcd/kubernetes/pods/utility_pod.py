@@ -76,27 +76,40 @@ def utility_pod(
     If that volume is abandoned on a dead node, the Pod runs on a survivor's node and serves only for the snapshot.
     `credentials` are the environment variables with which `etcdctl` logs in.
     """
-    labels = {RUN_LABEL: run, "replace-etcd/generation": str(generation)}
-    return {
-        "apiVersion": "v1",
-        "kind": "Pod",
-        "metadata": {
-            "name": utility_pod_name(target, settings),
-            "namespace": target.user_cluster,
-            "labels": labels,
-        },
-        "spec": {
-            "containers": [_container(target, settings, run, credentials)],
-            "volumes": _volumes(target),
-            # The runbook's second label names one user cluster, and a node may have pods of many.
-            "nodeSelector": {HOSTNAME: target.node_hostname}
-            if target.node_hostname and not target.utility_node
-            else {},
-            "affinity": node_affinity(target.utility_node or target.node),
-            "tolerations": tolerations_of(target),
-            **common_pod_fields(target),
-        },
+    uid = {"name": "POD_UID", "valueFrom": {"fieldRef": {"fieldPath": "metadata.uid"}}}
+    container = {
+        "name": CONTAINER,
+        **common_container_fields(target, settings),
+        "env": [uid, {"name": "RUN_TOKEN", "value": run}, *credentials],
+        "volumeMounts": [
+            {"name": "data", "mountPath": DATA},
+            *certificate_mounts(target, settings),
+            {"name": "snapshot", "mountPath": SCRATCH},
+        ],
     }
+    spec = {
+        "containers": [container],
+        "volumes": [
+            {"name": "data", **(target.data_volume.source if mounts_data(target) else {"emptyDir": {}})},
+            *certificate_sources(target),
+            {"name": "snapshot", "emptyDir": {}},
+        ],
+        # The runbook's second label names one user cluster, and a node may have pods of many.
+        "nodeSelector": {HOSTNAME: target.node_hostname}
+        if target.node_hostname and not target.utility_node
+        else {},
+        "affinity": node_affinity(target.utility_node or target.node),
+        "tolerations": tolerations_of(target),
+        **common_pod_fields(target),
+    }
+    labels = {RUN_LABEL: run, "replace-etcd/generation": str(generation)}
+    return pod_manifest(utility_pod_name(target, settings), target.user_cluster, spec, labels=labels)
+
+
+def pod_manifest(name: str, namespace: str, spec: Object, **metadata: object) -> Object:
+    """Return the manifest of a Pod."""
+    metadata = {"name": name, "namespace": namespace, **metadata}
+    return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}
 
 
 def common_pod_fields(target: Target) -> Object:
@@ -161,36 +174,13 @@ def node_affinity(name: str) -> Object:
 
 def tolerations_of(target: Target) -> list[Object]:
     """Return the vendor's tolerations and the failed pod's, so that the utility Pod can run on the same node."""
-    own = [
-        _toleration("node.kubernetes.io/not-ready", "NoExecute", 300),
-        _toleration("node.kubernetes.io/unreachable", "NoExecute", 300),
-        _toleration("node.kubernetes.io/unschedulable", "NoSchedule", None),
+    for_a_while = {"operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 300}
+    own: list[Object] = [
+        {"key": "node.kubernetes.io/not-ready", **for_a_while},
+        {"key": "node.kubernetes.io/unreachable", **for_a_while},
+        {"key": "node.kubernetes.io/unschedulable", "operator": "Exists", "effect": "NoSchedule"},
     ]
     return own + [toleration for toleration in target.tolerations if toleration not in own]
-
-
-def _container(
-    target: ReplacementTarget, settings: Settings, run: str, credentials: Sequence[Object]
-) -> Object:
-    uid = {"name": "POD_UID", "valueFrom": {"fieldRef": {"fieldPath": "metadata.uid"}}}
-    return {
-        "name": CONTAINER,
-        **common_container_fields(target, settings),
-        "env": [uid, {"name": "RUN_TOKEN", "value": run}, *credentials],
-        "volumeMounts": [
-            {"name": "data", "mountPath": DATA},
-            *certificate_mounts(target, settings),
-            {"name": "snapshot", "mountPath": SCRATCH},
-        ],
-    }
-
-
-def _volumes(target: ReplacementTarget) -> list[Object]:
-    return [
-        {"name": "data", **(target.data_volume.source if mounts_data(target) else {"emptyDir": {}})},
-        *certificate_sources(target),
-        {"name": "snapshot", "emptyDir": {}},
-    ]
 
 
 def certificate_mounts(target: Target, settings: Settings) -> list[Object]:
@@ -218,8 +208,3 @@ def _certificates(target: Target) -> dict[str, Object]:
     """Return the etcd container's certificate volumes, keyed by their names in the utility Pod."""
     volumes = enumerate(target.certificate_volumes)
     return {f"certificates-{number}" if number else "certificates": volume for number, volume in volumes}
-
-
-def _toleration(key: str, effect: str, seconds: int | None) -> Object:
-    toleration: Object = {"key": key, "operator": "Exists", "effect": effect}
-    return toleration if seconds is None else toleration | {"tolerationSeconds": seconds}

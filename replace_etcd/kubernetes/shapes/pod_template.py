@@ -14,7 +14,7 @@ import re
 from collections.abc import Iterator
 from typing import Any
 
-from replace_etcd.cluster import Object
+from replace_etcd.cluster import Kind, Object
 from replace_etcd.models.flag import FlagPlace
 
 FLAG = "--initial-cluster-state"
@@ -244,3 +244,8 @@ def is_ready(pod: Object | None) -> bool:
         return False
     conditions = pod.get("status", {}).get("conditions") or []
     return any(c["type"] == "Ready" and c["status"] == "True" for c in conditions)
+
+
+def owner_reference(kind: Kind, name: str, uid: str) -> Object:
+    """Return the entry of `ownerReferences` that names this object."""
+    return {"apiVersion": kind.api_version, "kind": kind.kind, "name": name, "uid": uid}
