@@ -70,12 +70,8 @@ async def drain_verdicts(
         )
         if metadata["uid"] in workers and (evict or objection) and not has_ended(pod):
             evict, reason, objection = False, WORKER, ""
-        name, namespace = metadata["name"], metadata["namespace"]
-        rows.append(
-            DrainedPod(
-                namespace=namespace, name=name, uid=metadata["uid"], evict=evict, reason=reason or objection
-            )
-        )
+        name, namespace, uid = metadata["name"], metadata["namespace"], metadata["uid"]
+        rows.append(DrainedPod(namespace=namespace, name=name, uid=uid, evict=evict, reason=reason))
         if objection:
             forbidden.append(f"{namespace}/{name}: {objection}")
     return rows, forbidden
@@ -88,7 +84,6 @@ class Drain:
         self._tools = tools
         self._input = input
         self._permit = permit
-        self._skip = {*input.skip_uids, input.target.pod_uid}
         self._listed: dict[str, Object] = {}
         self._total = 0
         self._remaining: dict[str, str] = {}  # the pods that are not gone yet, and what each waits for
@@ -106,7 +101,7 @@ class Drain:
             pods,
             delete_emptydir_data=self._input.delete_emptydir_data,
             force=self._input.force,
-            skip=self._skip,
+            skip={*self._input.skip_uids, self._input.target.pod_uid},
         )
         if forbidden:
             raise DrainBlocked("; ".join(forbidden))
@@ -173,7 +168,7 @@ class Drain:
             )
         except NotYet as error:
             raise NotYet(
-                f"pod {row.namespace}/{row.name} was evicted, but is still terminating after {GONE_SECONDS:.0f} s"
+                f"pod {_name(row)} was evicted, but is still terminating after {GONE_SECONDS:.0f} s"
             ) from error
 
 

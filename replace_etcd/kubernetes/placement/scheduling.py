@@ -93,8 +93,7 @@ def volume_fits(volume: Object, node: Object) -> bool:
 
 def soft_anti_affinity(pod: Object) -> bool:
     """Whether the pod's anti-affinity is only a preference, so that it may start beside another member."""
-    anti = (pod["spec"].get("affinity") or {}).get("podAntiAffinity") or {}
-    return not anti.get("requiredDuringSchedulingIgnoredDuringExecution")
+    return not required(pod["spec"], "podAntiAffinity")
 
 
 def required(spec: Object, kind: str) -> Any:

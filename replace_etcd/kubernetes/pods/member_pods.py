@@ -11,8 +11,9 @@ from datetime import datetime
 
 from replace_etcd.cluster import CLAIM, NODE, POD, VOLUME, Object
 from replace_etcd.errors import Forbidden
+from replace_etcd.kubernetes.ordinals import first_ordinal
 from replace_etcd.kubernetes.placement.nodes import node_is_ready, node_of_volume
-from replace_etcd.kubernetes.placement.scheduling import HOSTNAME
+from replace_etcd.kubernetes.placement.scheduling import HOSTNAME, labels_of
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.runtime.gather import gather
 from replace_etcd.toolbox import Toolbox
@@ -55,9 +56,8 @@ class MemberPods:
 
 def pod_names(stateful_set: Object) -> list[str]:
     """Return the names that the pods of a StatefulSet have, whether they exist or not."""
-    spec = stateful_set["spec"]
-    first = (spec.get("ordinals") or {}).get("start", 0)
-    return [f"{stateful_set['metadata']['name']}-{first + n}" for n in range(spec.get("replicas", 1))]
+    first, replicas = first_ordinal(stateful_set), stateful_set["spec"].get("replicas", 1)
+    return [f"{stateful_set['metadata']['name']}-{first + n}" for n in range(replicas)]
 
 
 def claim_names(stateful_set: Object, pod: str) -> list[str]:
@@ -77,6 +77,7 @@ async def read_member_pods(tools: Toolbox, containers: dict[PodName, str], selec
     forbidden: set[str] = set()
     namespaces = sorted({namespace for namespace, _ in containers})
     wanted = sorted(selectors) if len(selectors) <= FEW_SELECTORS and "" not in selectors else [""]
+    at_once = asyncio.Semaphore(NAMESPACES_AT_ONCE)
 
     async def read(namespace: str | None) -> None:
         for labels in wanted:
@@ -86,7 +87,7 @@ async def read_member_pods(tools: Toolbox, containers: dict[PodName, str], selec
                     if name in containers:
                         pods[name] = _read_pod(pod, containers[name])
 
-    async def read_one(namespace: str, at_once: asyncio.Semaphore) -> None:
+    async def read_one(namespace: str) -> None:
         async with at_once:
             try:
                 await read(namespace)
@@ -94,13 +95,10 @@ async def read_member_pods(tools: Toolbox, containers: dict[PodName, str], selec
                 forbidden.add(namespace)
 
     if len(namespaces) > 1:
-        try:
+        with suppress(Forbidden):  # the permission may be granted per namespace
             await read(None)
             return MemberPods(pods, frozenset())
-        except Forbidden:
-            pass  # the permission may be granted per namespace
-    at_once = asyncio.Semaphore(NAMESPACES_AT_ONCE)
-    await gather(*(read_one(namespace, at_once) for namespace in namespaces))
+    await gather(*(read_one(namespace) for namespace in namespaces))
     return MemberPods(pods, frozenset(forbidden))
 
 
@@ -110,7 +108,7 @@ async def read_ready_nodes(tools: Toolbox) -> dict[str, bool] | None:
     try:
         async for page in tools.cluster.pages(NODE):
             for node in page:
-                host = (node["metadata"].get("labels") or {}).get(HOSTNAME)
+                host = labels_of(node).get(HOSTNAME)
                 nodes |= dict.fromkeys({node["metadata"]["name"], host} - {None}, node_is_ready(node))
     except Forbidden:
         return None
@@ -165,7 +163,7 @@ def _read_pod(pod: Object, container: str) -> MemberPod:
         running="running" in state,
         why="" if ready else _why_not_ready(pod, state, conditions)[:LONGEST_REASON],
         since=datetime.fromisoformat(since) if since and not ready else None,
-        revision=(pod["metadata"].get("labels") or {}).get("controller-revision-hash", ""),
+        revision=labels_of(pod).get("controller-revision-hash", ""),
         pod=_trimmed_pod(pod, conditions["Ready"]) if ready else pod,
     )
 

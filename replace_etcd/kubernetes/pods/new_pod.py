@@ -13,7 +13,7 @@ from replace_etcd.cluster import POD, AdminCluster, Object
 from replace_etcd.errors import Conflict, Forbidden, Invalid
 from replace_etcd.kubernetes.placement.resources import fits_quota_without
 from replace_etcd.kubernetes.shapes.flag_in_config_map import is_in_config_map
-from replace_etcd.kubernetes.shapes.pod_template import in_pod, read_pointer
+from replace_etcd.kubernetes.shapes.pod_template import in_pod, write_pointer
 from replace_etcd.models.flag import FlagPlace
 
 REMOVED_BY_KUBERNETES = ("foregroundDeletion", "orphan")
@@ -59,10 +59,8 @@ def with_existing(pod: Object, flag: FlagPlace) -> Object:
     If the state comes from a ConfigMap, the pod is unchanged, because the ConfigMap's copy does not exist yet.
     """
     edited = copy.deepcopy(pod)
-    path, _, last = in_pod(flag).rpartition("/")
     if not is_in_config_map(flag):
-        parent = read_pointer(edited, path)
-        parent[int(last) if isinstance(parent, list) else last] = flag.existing
+        write_pointer(edited, in_pod(flag), flag.existing)
     return edited
 
 

@@ -8,6 +8,7 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from replace_etcd.cluster import Object
+from replace_etcd.kubernetes.shapes.pod_template import mount_of_file
 from replace_etcd.models.target import EtcdctlAccess
 
 SOURCES = ("secret", "configMap", "projected")
@@ -25,14 +26,8 @@ def certificate_volumes(
     volumes = {volume["name"]: volume for volume in pod["spec"].get("volumes") or []}
     found: dict[str, Object] = {}
     for file in (access.cacert, access.cert, access.key, *others):
-        mounts = [
-            mount
-            for mount in container.get("volumeMounts") or []
-            if file and not posixpath.relpath(file, mount["mountPath"]).startswith("..")
-        ]
-        if not mounts:
+        if not file or (mount := mount_of_file(container, file)) is None:
             continue
-        mount = max(mounts, key=lambda each: len(each["mountPath"]))
         volume = volumes.get(mount["name"], {})
         source = {kind: volume[kind] for kind in SOURCES if kind in volume}
         if source:

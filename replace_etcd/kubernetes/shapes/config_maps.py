@@ -16,7 +16,13 @@ import yaml
 from replace_etcd.cluster import CONFIG_MAP, AdminCluster, Object
 from replace_etcd.errors import Forbidden
 from replace_etcd.kubernetes.shapes.etcdctl_access import ROOT_PASSWORD
-from replace_etcd.kubernetes.shapes.pod_template import container_index, expand, option
+from replace_etcd.kubernetes.shapes.pod_template import (
+    container_in,
+    container_index,
+    expand,
+    mount_of_file,
+    option,
+)
 
 CONFIG_FILE = "config-file"
 ORIGIN = "origin"
@@ -90,14 +96,14 @@ async def read_config_maps(
             continue
         await config_maps.read(cluster, namespace, names_in(spec, container, volumes=False))
         started = as_started(spec, container, config_maps)
-        if option(started["containers"][container_index(started, container)], CONFIG_FILE):
+        if option(container_in(started, container), CONFIG_FILE):
             await config_maps.read(cluster, namespace, names_in(spec, container))
     return config_maps
 
 
 def names_in(spec: Object, container: str, *, volumes: bool = True) -> list[str]:
     """Return the names of the ConfigMaps that a container uses, in a template or a pod."""
-    part = spec["containers"][container_index(spec, container)]
+    part = container_in(spec, container)
     sources = [source.get("configMapRef") for source in part.get("envFrom") or []]
     sources += [(entry.get("valueFrom") or {}).get("configMapKeyRef") for entry in part.get("env") or []]
     if volumes:
@@ -199,12 +205,7 @@ def _with_config_file(
 
 def _file(spec: Object, container: Object, path: str, pod: str) -> Origin | None:
     """Return the ConfigMap and the key of a file in the container; None if it is on another kind of volume."""
-    mounts = [
-        mount
-        for mount in container.get("volumeMounts") or []
-        if not posixpath.relpath(path, mount["mountPath"]).startswith("..")
-    ]
-    mount = max(mounts, key=lambda each: len(each["mountPath"]), default=None)
+    mount = mount_of_file(container, path)
     for position, volume in enumerate(spec.get("volumes") or []):
         if mount is None or volume["name"] != mount["name"] or "configMap" not in volume:
             continue

@@ -5,7 +5,13 @@ from dataclasses import dataclass
 
 from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.shapes.known_shapes import data_directory
-from replace_etcd.kubernetes.shapes.pod_template import NotFound, container_index, expand, option, uses_claim
+from replace_etcd.kubernetes.shapes.pod_template import (
+    NotFound,
+    container_in,
+    expand,
+    option,
+    uses_claim,
+)
 from replace_etcd.models.data_volume import Claim, DataVolume, EmptyDir, HostPath
 
 
@@ -32,7 +38,7 @@ def locate_data(pod: Object, container_name: str) -> DataLocation:
     The error is `LogElsewhere` if the WAL is on another volume: the wipe would miss it, and a new member does not start
     with the WAL of an earlier member.
     """
-    container = pod["spec"]["containers"][container_index(pod["spec"], container_name)]
+    container = container_in(pod["spec"], container_name)
     directory = data_directory_in_container(pod, container_name)
     mount = _mount_of(container, directory)
     if mount is None:
@@ -69,7 +75,7 @@ def data_ends_with_pod(pod: Object | None, container_name: str) -> bool:
 
 def data_directory_in_container(pod: Object, container_name: str) -> str:
     """Return the data directory's path in the etcd container; raise `NotFound` if the spec does not determine it."""
-    container = pod["spec"]["containers"][container_index(pod["spec"], container_name)]
+    container = container_in(pod["spec"], container_name)
     return _absolute(pod, container, data_directory(container), "--data-dir")
 
 

@@ -118,15 +118,15 @@ def password_file(container: Object) -> str:
     return next(filter(None, files), "")
 
 
+def option_in_any_pod(container: Object, name: str, namespace: str) -> str:
+    """Return an option of etcd with its variables expanded, and `POD` for the pod's name; empty if it is not set."""
+    return expand(option(container, name) or "", container, POD, namespace)
+
+
 def _files_of_peers(container: Object, own: dict[str, str], namespace: str) -> list[dict[str, str]]:
     """Return the peer certificate as a second candidate, if etcd's server certificate is the first and has its CA."""
-    of_etcd, of_peers = (
-        {
-            name: expand(option(container, flag) or "", container, POD, namespace)
-            for name, flag in flags.items()
-        }
-        for flags in (OF_ETCD, OF_PEERS)
-    )
+    of_etcd = {name: option_in_any_pod(container, flag, namespace) for name, flag in OF_ETCD.items()}
+    of_peers = {name: option_in_any_pod(container, flag, namespace) for name, flag in OF_PEERS.items()}
     is_other = own.get("cert") == of_etcd["cert"] != of_peers["cert"]
     usable = all(value and "$" not in value for value in of_peers.values())
     return [own | of_peers] if is_other and usable and of_peers["cacert"] == of_etcd["cacert"] else []
@@ -189,17 +189,14 @@ def _signs_own_certificate(container: Object) -> bool:
 
 
 def _serves_without_tls(container: Object, namespace: str) -> bool:
-    urls = [
-        url
-        for name in ("listen-client-urls", "advertise-client-urls")
-        for url in _urls(container, name, namespace)
-    ]
+    urls = _urls(container, "listen-client-urls", namespace)
+    urls += _urls(container, "advertise-client-urls", namespace)
     return bool(urls) and all(url.startswith("http://") for url in urls)
 
 
 def _urls(container: Object, name: str, namespace: str) -> list[str]:
-    text = expand(option(container, name) or "", container, POD, namespace)
-    return [url for url in text.split(",") if url.startswith("http") and "$" not in url]
+    urls = option_in_any_pod(container, name, namespace).split(",")
+    return [url for url in urls if url.startswith("http") and "$" not in url]
 
 
 def _variables(container: Object) -> list[str]:

@@ -17,10 +17,11 @@ from replace_etcd.kubernetes.shapes.config_maps import (
     options_of,
 )
 from replace_etcd.kubernetes.shapes.pod_template import (
+    STATES,
     VARIABLE,
     FlagNotSet,
     NotFound,
-    container_index,
+    container_in,
     find_flag,
     read_pointer,
 )
@@ -29,7 +30,7 @@ from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.settings import Settings
 
 COPY_OF = "replace-etcd/copy-of"
-_STATES = ("new", "existing")
+_IN_FILE = re.compile(r"""(?<![\w-])(initial-cluster-state["']?\s*:\s*["']?)new(?![\w-])""")
 
 
 class WrongConfigMap(NotFound):
@@ -38,9 +39,6 @@ class WrongConfigMap(NotFound):
     def __init__(self, message: str, config_map: str) -> None:
         super().__init__(message)
         self.config_map = config_map
-
-
-_IN_FILE = re.compile(r"""(?<![\w-])(initial-cluster-state["']?\s*:\s*["']?)new(?![\w-])""")
 
 
 def copy_name(settings: Settings) -> str:
@@ -67,9 +65,9 @@ def copied_from(config_map: Object | None) -> str:
 def find_flag_anywhere(spec: Object, container: str, config_maps: ConfigMaps, copy: str) -> FlagPlace:
     """Return where `--initial-cluster-state` is set: in the pod template, or in a ConfigMap that the template uses."""
     started = as_started(spec, container, config_maps)
-    part = started["containers"][container_index(started, container)]
+    part = container_in(started, container)
     entry: Object = next((each for each in part["env"] if each["name"] == VARIABLE), {})
-    if isinstance(origin := entry.get(ORIGIN), Origin) and entry["value"] not in _STATES:
+    if isinstance(origin := entry.get(ORIGIN), Origin) and entry["value"] not in STATES:
         wrong = f"{origin} has {entry['value']!r} as the initial cluster state"
         raise WrongConfigMap(wrong, origin.config_map)
     try:
@@ -85,9 +83,11 @@ def find_flag_anywhere(spec: Object, container: str, config_maps: ConfigMaps, co
     found = read_pointer({"spec": {"template": {"spec": started}}}, place.pointer.removesuffix("/value"))
     origin = found.get(ORIGIN) if isinstance(found, dict) else None
     if isinstance(found, dict) and ORIGIN in found and origin is None:
-        raise FlagNotSet(
-            f"{', '.join(_names(part['envFrom']))} was not read, and may set {found['name']} again"
-        )
+        kinds = {"configMapRef": "ConfigMap", "secretRef": "Secret"}
+        unread = [
+            f"{kinds[ref]} {each[ref]['name']}" for each in part["envFrom"] for ref in kinds if ref in each
+        ]
+        raise FlagNotSet(f"{', '.join(unread)} was not read, and may set {found['name']} again")
     if not isinstance(origin, Origin):
         return find_flag(spec, container)
     return _place(origin, config_maps, copy if place.original == "new" else origin.config_map)
@@ -100,12 +100,6 @@ def _missing_keys(container: Object, config_maps: ConfigMaps) -> list[str]:
         for each in references
         if each and config_maps.data(each["name"]) is not None
     ]
-
-
-def _names(sources: list[Object]) -> list[str]:
-    """Name the sources of variables that were not read."""
-    kinds = {"configMapRef": "ConfigMap", "secretRef": "Secret"}
-    return [f"{kinds[kind]} {source[kind]['name']}" for source in sources for kind in kinds if kind in source]
 
 
 def _place(origin: Origin, config_maps: ConfigMaps, existing: str) -> FlagPlace:
@@ -128,7 +122,7 @@ def flag_in_config_map_of(pod: Object, container: str, flag: FlagPlace) -> str |
 def with_existing(data: dict[str, str], flag: FlagPlace) -> dict[str, str]:
     """Return the data of a ConfigMap with the initial cluster state set to `existing`."""
     return {
-        key: "existing" if key == flag.config_map_key and text in _STATES else _file_with_existing(text)
+        key: "existing" if key == flag.config_map_key and text in STATES else _file_with_existing(text)
         for key, text in data.items()
     }
 

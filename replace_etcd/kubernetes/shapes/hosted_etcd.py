@@ -12,6 +12,7 @@ from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.ordinals import first_pod
 from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps, spec_as_started
 from replace_etcd.kubernetes.shapes.data_directory import locate_data, must_be_of_one_replica
+from replace_etcd.kubernetes.shapes.etcdctl_access import option_in_any_pod
 from replace_etcd.kubernetes.shapes.flag_in_config_map import find_flag_anywhere
 from replace_etcd.kubernetes.shapes.known_shapes import (
     KUBECEPTION,
@@ -25,7 +26,7 @@ from replace_etcd.kubernetes.shapes.pod_template import (
     FlagNotSet,
     NotFound,
     arguments,
-    container_index,
+    container_in,
     etcd_container,
     expand,
     option,
@@ -48,15 +49,17 @@ def read_etcd(stateful_set: Object, config_maps: ConfigMaps | None = None) -> Ho
     if in_template is None:
         return None
     config_maps = config_maps or ConfigMaps()
-    as_written, stateful_set = stateful_set, _as_started(stateful_set, in_template["name"], config_maps)
-    spec = stateful_set["spec"]["template"]["spec"]
-    container = spec["containers"][container_index(spec, in_template["name"])]
+    as_written, template = stateful_set, stateful_set["spec"]["template"]
+    spec = spec_as_started(template, in_template["name"], config_maps)
+    stateful_set = {**as_written, "spec": {**as_written["spec"], "template": {**template, "spec": spec}}}
+    container = container_in(spec, in_template["name"])
     metadata, replicas = stateful_set["metadata"], stateful_set["spec"].get("replicas", 1)
     namespace = metadata["namespace"]
     shape, evidence = recognise(stateful_set, container)
     if shape.join_method is JoinMethod.IMAGE and (lacking := why_not_adding(stateful_set, container)):
         shape, evidence = _without_adding(shape), [*evidence, f"but {lacking}"]
     data, no_data = _data(stateful_set, container)
+    managed = f"{shape.name} manages it; its own way: {shape.own_way}" if shape.own_way else ""
     return HostedEtcd(
         namespace=namespace,
         name=metadata["name"],
@@ -74,7 +77,7 @@ def read_etcd(stateful_set: Object, config_maps: ConfigMaps | None = None) -> Ho
         own_way=shape.own_way,
         is_reconciled=shape.is_reconciled,
         provided_that=HAS_SCRIPTS if _relies_on_scripts(stateful_set, container, shape) else "",
-        why_not=_why_managed_by_others(shape)
+        why_not=managed
         or too_few(replicas)
         or _why_flag_is_missing(as_written, in_template["name"], shape, config_maps)
         or no_data,
@@ -100,12 +103,6 @@ def _without_adding(shape: KnownShape) -> KnownShape:
         )
         return replace(shape, join_method=JoinMethod.OPERATOR, own_way=own_way)
     return replace(shape, join_method=JoinMethod.ADDED)
-
-
-def _as_started(stateful_set: Object, container: str, config_maps: ConfigMaps) -> Object:
-    spec, template = stateful_set["spec"], stateful_set["spec"]["template"]
-    started = spec_as_started(template, container, config_maps)
-    return {**stateful_set, "spec": {**spec, "template": {**template, "spec": started}}}
 
 
 def _etcd_container(containers: list[Object]) -> Object | None:
@@ -172,19 +169,15 @@ def _flags_from(container: Object) -> list[str]:
     return found
 
 
-def _value(container: Object, namespace: str, name: str) -> str:
-    return expand(option(container, name) or "", container, POD, namespace)
-
-
 def _listed(container: Object, namespace: str, name: str) -> list[str]:
-    return [each for each in _value(container, namespace, name).split(",") if each]
+    return [each for each in option_in_any_pod(container, name, namespace).split(",") if each]
 
 
 def _certificates(container: Object, namespace: str, prefix: str) -> Certificates:
     return Certificates(
-        certificate=_value(container, namespace, f"{prefix}cert-file"),
-        key=_value(container, namespace, f"{prefix}key-file"),
-        ca=_value(container, namespace, f"{prefix}trusted-ca-file"),
+        certificate=option_in_any_pod(container, f"{prefix}cert-file", namespace),
+        key=option_in_any_pod(container, f"{prefix}key-file", namespace),
+        ca=option_in_any_pod(container, f"{prefix}trusted-ca-file", namespace),
     )
 
 
@@ -227,10 +220,6 @@ def _pod(stateful_set: Object, claim_templates: list[str]) -> Object:
     others = [volume for volume in spec.get("volumes") or [] if volume["name"] not in claim_templates]
     metadata = {"name": POD, "namespace": stateful_set["metadata"]["namespace"]}
     return {"metadata": metadata, "spec": {**spec, "volumes": [*claims, *others]}}
-
-
-def _why_managed_by_others(shape: KnownShape) -> str:
-    return f"{shape.name} manages it; its own way: {shape.own_way}" if shape.own_way else ""
 
 
 def too_few(replicas: int) -> str:

@@ -227,7 +227,8 @@ def _signs(shape: KnownShape, stateful_set: Object, container: Object) -> Iterat
         if shape.owner and owner["apiVersion"].partition("/")[0] == shape.owner:
             yield f"owner {owner['kind']} {owner['name']} ({shape.owner})"
     key, value = shape.label
-    if key and value in (_labels(metadata).get(key), _labels(template.get("metadata") or {}).get(key)):
+    labels = [each.get("labels") or {} for each in (metadata, template.get("metadata") or {})]
+    if key and any(each.get(key) == value for each in labels):
         yield f"label {key}: {value}"
     if shape.init_container in _names(template["spec"].get("initContainers")):
         yield f"init container {shape.init_container}"
@@ -244,10 +245,6 @@ def _command(shape: KnownShape, container: Object) -> str:
         return ""
     in_a_path = re.compile(rf"(?<!/){re.escape(shape.command)}")
     return next(filter(in_a_path.search, " ".join(arguments(container)).split()), "")
-
-
-def _labels(metadata: Object) -> Object:
-    return metadata.get("labels") or {}
 
 
 def _names(items: list[Object] | None) -> list[str]:

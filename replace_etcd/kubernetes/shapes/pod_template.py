@@ -10,6 +10,7 @@ the new member would start with `new`.
 import copy
 import hashlib
 import json
+import posixpath
 import re
 from collections.abc import Iterator
 from typing import Any
@@ -19,7 +20,7 @@ from replace_etcd.models.flag import FlagPlace
 
 FLAG = "--initial-cluster-state"
 VARIABLE = "ETCD_INITIAL_CLUSTER_STATE"
-_STATES = ("new", "existing")
+STATES = ("new", "existing")
 _MENTION = re.compile(rf"(?<![\w-])--?initial-cluster-state(?![\w-])|(?<![\w$]){VARIABLE}(?==)")
 _GIVES = rf"(?:--?initial-cluster-state(?:=|\s+)|{VARIABLE}=)[\"']?"
 _LITERAL = re.compile(rf"(?P<head>{_GIVES})(?P<value>new|existing)(?![\w-])")
@@ -42,6 +43,12 @@ def container_index(pod_spec: Object, name: str) -> int:
     if name not in names:
         raise NotFound(f"the pod template has no container {name!r}, only {', '.join(names)}")
     return names.index(name)
+
+
+def container_in(pod_spec: Object, name: str) -> Object:
+    """Return the container with this name."""
+    container: Object = pod_spec["containers"][container_index(pod_spec, name)]
+    return container
 
 
 def etcd_container(pod_spec: Object, preferred: str) -> str:
@@ -99,7 +106,7 @@ def _in_command_line(container: Object, base: str) -> Iterator[FlagPlace]:
         for position, token in enumerate(tokens):
             for mention in _mentions(token):
                 after = tokens[position + 1] if position + 1 < len(tokens) else ""
-                if mention.end() == len(token) and after in _STATES:
+                if mention.end() == len(token) and after in STATES:
                     pointer = f"{base}/{field}/{position + 1}"
                     yield FlagPlace(pointer=pointer, original=after, existing="existing")
                 elif literal := _LITERAL.match(token, mention.start()):
@@ -142,7 +149,7 @@ def _in_variable(container: Object, base: str, name: str) -> list[FlagPlace]:
     return [
         FlagPlace(pointer=f"{base}/env/{position}/value", original=variable["value"], existing="existing")
         for position, variable in enumerate(container.get("env") or [])
-        if variable["name"] == name and variable.get("value") in _STATES
+        if variable["name"] == name and variable.get("value") in STATES
     ]
 
 
@@ -168,6 +175,13 @@ def read_pointer(document: Any, pointer: str) -> Any:
     return document
 
 
+def write_pointer(document: Any, pointer: str, value: object) -> None:
+    """Set the value at a JSON pointer whose parent exists."""
+    path, _, last = pointer.rpartition("/")
+    parent = read_pointer(document, path)
+    parent[int(last) if isinstance(parent, list) else last] = value
+
+
 def in_pod(flag: FlagPlace) -> str:
     """Return the flag's JSON pointer in a pod instead of in the StatefulSet."""
     return flag.path.removeprefix("/spec/template")
@@ -178,9 +192,7 @@ def template_digest(stateful_set: Object, flag: FlagPlace) -> str:
     if read_pointer(stateful_set, flag.path) is None:
         return "the flag is at another place"
     template: Object = copy.deepcopy({"spec": {"template": stateful_set["spec"]["template"]}})
-    *path, last = flag.path.strip("/").split("/")
-    parent = read_pointer(template, "/".join(path))
-    parent[int(last) if isinstance(parent, list) else last] = flag.existing
+    write_pointer(template, flag.path, flag.existing)
     for pointer, lifecycle in flag.lifecycles.items():
         if read_pointer(template, pointer) == lifecycle:
             del read_pointer(template, pointer)["preStop"]
@@ -230,6 +242,13 @@ def option(container: Object, name: str) -> str | None:
             return value.strip("\"'") or (after and after.strip("\"'"))
     variable = "ETCD_" + name.upper().replace("-", "_")
     return next((v.get("value") for v in container.get("env") or [] if v["name"] == variable), None)
+
+
+def mount_of_file(container: Object, file: str) -> Object | None:
+    """Return the innermost mount that contains the file."""
+    mounts: list[Object] = container.get("volumeMounts") or []
+    around = [mount for mount in mounts if not posixpath.relpath(file, mount["mountPath"]).startswith("..")]
+    return max(around, key=lambda each: len(each["mountPath"]), default=None)
 
 
 def uses_claim(pod: Object, claim: str) -> bool:
