@@ -1,7 +1,5 @@
 """The commands behind `make programs` and `make lock-programs`: fill the cache, or update the lock file."""
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import json

@@ -5,8 +5,6 @@ therefore complete, and readers need no lock. The kernel releases the lock of a 
 deletes its staging folder.
 """
 
-from __future__ import annotations
-
 import asyncio
 import fcntl
 import os

@@ -4,8 +4,6 @@ A mirror is taken from conda's settings (CONDA_CHANNEL_ALIAS; `custom_channels` 
 from pixi's. py-rattler itself reads HTTPS_PROXY, NO_PROXY and SSL_CERT_FILE.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import os

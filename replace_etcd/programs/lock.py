@@ -3,8 +3,6 @@
 The lock file contains no URLs, so the same packages can be fetched from any mirror of the channel.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import platform
