@@ -6,10 +6,11 @@ Each replacement that needs the cordon (a holder) adds its own annotation, and o
 from replace_etcd.cluster import NODE, Object, Patch
 from replace_etcd.errors import PreconditionFailed
 from replace_etcd.kubernetes.edits.out_of_service import TAINT_PREFIX, taint_removal
-from replace_etcd.kubernetes.edits.patches import ChangePermit, guarded_patch
+from replace_etcd.kubernetes.edits.patches import ChangePermit, added, annotations_of, guarded_patch
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.toolbox import Toolbox
 
+UNSCHEDULABLE = "/spec/unschedulable"
 HOLDER_PREFIX = "replace-etcd/cordon."
 EXCLUSIVE = "replace-etcd/exclusive"  # names the user cluster whose replacement has locked the node
 RUN_PREFIX = "replace-etcd/run."  # names the Temporal run that has locked the node; the record may be deleted
@@ -43,13 +44,12 @@ async def keep_cordoned(tools: Toolbox, permit: ChangePermit, target: Replacemen
 
 def cordon_holders(node: Object) -> dict[str, str]:
     """Return the node's cordon annotations, one for each replacement that holds the cordon."""
-    annotations = node["metadata"].get("annotations") or {}
-    return {key: value for key, value in annotations.items() if key.startswith(HOLDER_PREFIX)}
+    return {key: value for key, value in annotations_of(node).items() if key.startswith(HOLDER_PREFIX)}
 
 
 def exclusive_holder(node: Object | None) -> str:
     """Return the user cluster whose replacement has locked the node; empty if the node is not locked."""
-    return str(((node or {"metadata": {}})["metadata"].get("annotations") or {}).get(EXCLUSIVE, ""))
+    return annotations_of(node).get(EXCLUSIVE, "") if node else ""
 
 
 def cordon(node: Object, holder: str, *, adopt: bool = False) -> tuple[Patch, str]:
@@ -62,18 +62,15 @@ def cordon(node: Object, holder: str, *, adopt: bool = False) -> tuple[Patch, st
     unschedulable = bool(node["spec"].get("unschedulable"))
     if holder in holders:
         # Somebody may have uncordoned the node by hand.
-        return ([] if unschedulable else [_unschedulable(True)]), "cordoned already"
+        return ([] if unschedulable else [added(UNSCHEDULABLE, True)]), "cordoned already"
     if unschedulable and not holders and not adopt:
         raise PreconditionFailed(
             f"somebody else cordoned {node['metadata']['name']}: the new member could not start there"
         )
-    annotations = {**(node["metadata"].get("annotations") or {}), holder: "cordoned"}
-    operations: Patch = [{"op": "add", "path": "/metadata/annotations", "value": annotations}]
-    if not unschedulable:
-        operations.append(_unschedulable(True))
+    held = added("/metadata/annotations", annotations_of(node) | {holder: "cordoned"})
     if unschedulable:
-        return operations, f"was cordoned already by {', '.join(holders) or 'a person'}"
-    return operations, "cordoned"
+        return [held], f"was cordoned already by {', '.join(holders) or 'a person'}"
+    return [held, added(UNSCHEDULABLE, True)], "cordoned"
 
 
 async def release_node(
@@ -102,7 +99,7 @@ def uncordon(node: Object, holder: str, *, keep_exclusive: bool = False) -> tupl
     `keep_exclusive` the node stays locked against other replacements.
     """
     holders = cordon_holders(node)
-    annotations = node["metadata"].get("annotations") or {}
+    annotations = annotations_of(node)
     user_cluster = holder.removeprefix(HOLDER_PREFIX)
     removed = {holder, TAINT_PREFIX + user_cluster, *([] if keep_exclusive else [RUN_PREFIX + user_cluster])}
     if annotations.get(EXCLUSIVE) == user_cluster and not keep_exclusive:
@@ -110,18 +107,11 @@ def uncordon(node: Object, holder: str, *, keep_exclusive: bool = False) -> tupl
     kept = {key: value for key, value in annotations.items() if key not in removed}
     if kept == annotations:
         return [], "this replacement had not cordoned the node"
-    operations: Patch = [{"op": "add", "path": "/metadata/annotations", "value": kept}]
-    operations += taint_removal(node, user_cluster)
+    operations = [added("/metadata/annotations", kept), *taint_removal(node, user_cluster)]
     if others := sorted(set(holders) - {holder}):
         return operations, f"still cordoned by {', '.join(others)}"
     if holder not in holders:
         return operations, "not cordoned by this replacement"
     if node["spec"].get("unschedulable"):
-        operations.append(_unschedulable(False))
+        operations.append({"op": "remove", "path": UNSCHEDULABLE})
     return operations, "schedulable again"
-
-
-def _unschedulable(value: bool) -> dict[str, object]:
-    if value:
-        return {"op": "add", "path": "/spec/unschedulable", "value": True}
-    return {"op": "remove", "path": "/spec/unschedulable"}

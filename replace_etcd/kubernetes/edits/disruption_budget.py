@@ -5,7 +5,7 @@ from typing import Any
 
 from replace_etcd.cluster import AdminCluster, Kind, Object, Patch
 from replace_etcd.errors import Forbidden, PreconditionFailed
-from replace_etcd.kubernetes.edits.patches import added
+from replace_etcd.kubernetes.edits.patches import added, annotations_of
 from replace_etcd.models.in_words import in_words
 from replace_etcd.models.plan import Backup
 from replace_etcd.models.steps import BudgetInput
@@ -96,11 +96,9 @@ def strict_patch(budget: Object, input: BudgetInput) -> Patch:
     backup = input.backup.manifest
     if is_temporary(budget) or backup is None or budget["spec"] != backup["spec"]:
         return []
-    annotations = {**(budget["metadata"].get("annotations") or {}), **temporary_annotations(input)}
-    return [
-        added("/metadata/annotations", annotations),
-        added("/spec", strict_spec(budget["spec"]["selector"])),
-    ]
+    annotations = annotations_of(budget) | temporary_annotations(input)
+    strict = strict_spec(budget["spec"]["selector"])
+    return [added("/metadata/annotations", annotations), added("/spec", strict)]
 
 
 def restoring_patch(budget: Object, wanted: Object) -> Patch:
@@ -111,8 +109,7 @@ def restoring_patch(budget: Object, wanted: Object) -> Patch:
     ours = (strict_spec(wanted["spec"]["selector"]), wanted["spec"])
     if not is_temporary(budget) or budget["spec"] not in ours:
         return []
-    annotations = wanted["metadata"].get("annotations") or {}
-    return [added("/metadata/annotations", annotations), added("/spec", wanted["spec"])]
+    return [added("/metadata/annotations", annotations_of(wanted)), added("/spec", wanted["spec"])]
 
 
 def missing_budget(name: str) -> str:
@@ -128,7 +125,7 @@ def strict_spec(selector: Object) -> Object:
 
 def is_temporary(budget: Object) -> bool:
     """Whether a replacement has created the PDB or made it strict."""
-    return TEMPORARY in (budget["metadata"].get("annotations") or {})
+    return TEMPORARY in annotations_of(budget)
 
 
 async def with_existing_owners(cluster: AdminCluster, manifest: Object) -> Object:

@@ -43,7 +43,7 @@ async def restore_headless_service(tools: Toolbox, permit: ChangePermit, target:
     stale attempt fails.
     """
     if name := target.service_to_widen:
-        for change in (_restored, _untouched):
+        for change in (_restored, untouch):
             await guarded_patch(tools, permit, SERVICE, name, target.user_cluster, change=change)
 
 
@@ -98,7 +98,3 @@ def _restored(found: Object | None) -> Patch:
         *([f"/spec/{ALL_PODS}"] if publishes_all_pods(found) else []),
     ]
     return [{"op": "remove", "path": path} for path in paths]
-
-
-def _untouched(found: Object | None) -> Patch:
-    return untouch(found) if found else []

@@ -10,7 +10,7 @@ Each replacement that needs the taint has an annotation with the reason, and the
 """
 
 from replace_etcd.cluster import Object, Patch
-from replace_etcd.kubernetes.edits.patches import added
+from replace_etcd.kubernetes.edits.patches import added, annotations_of
 from replace_etcd.kubernetes.kubectl_commands import kubectl
 from replace_etcd.models.way_out import WayOut
 
@@ -26,7 +26,7 @@ def is_out_of_service(node: Object) -> bool:
 
 def taint_holders(node: Object) -> set[str]:
     """Return the user clusters whose replacements need the taint."""
-    return {key.removeprefix(TAINT_PREFIX) for key in _annotations(node) if key.startswith(TAINT_PREFIX)}
+    return {key.removeprefix(TAINT_PREFIX) for key in annotations_of(node) if key.startswith(TAINT_PREFIX)}
 
 
 def taint(node: Object, user_cluster: str, reason: str) -> Patch:
@@ -34,7 +34,7 @@ def taint(node: Object, user_cluster: str, reason: str) -> Patch:
     if is_out_of_service(node) and (OUR_TAINT not in _taints(node) or user_cluster in taint_holders(node)):
         return []
     return [
-        added("/metadata/annotations", {**_annotations(node), TAINT_PREFIX + user_cluster: reason}),
+        added("/metadata/annotations", {**annotations_of(node), TAINT_PREFIX + user_cluster: reason}),
         added("/spec/taints", [*_other_taints(node), OUR_TAINT]),
     ]
 
@@ -43,7 +43,7 @@ def untaint(node: Object, user_cluster: str) -> Patch:
     """Return the patch that removes this user cluster's annotation, and with the last annotation the taint."""
     if user_cluster not in taint_holders(node):
         return []
-    kept = {key: value for key, value in _annotations(node).items() if key != TAINT_PREFIX + user_cluster}
+    kept = {key: value for key, value in annotations_of(node).items() if key != TAINT_PREFIX + user_cluster}
     return [added("/metadata/annotations", kept), *taint_removal(node, user_cluster)]
 
 
@@ -62,10 +62,6 @@ def way_to_detach(node: str) -> WayOut:
         afterwards="the taint also frees the volumes of the node's other terminating pods, and has to be removed"
         " before the machine is turned on again",
     )
-
-
-def _annotations(node: Object) -> dict[str, str]:
-    return node["metadata"].get("annotations") or {}
 
 
 def _taints(node: Object) -> list[Object]:

@@ -46,15 +46,19 @@ def added(path: str, value: object) -> dict[str, object]:
     return {"op": "add", "path": path, "value": value}
 
 
+def annotations_of(found: Object) -> dict[str, str]:
+    """Return the annotations of an object."""
+    return found["metadata"].get("annotations") or {}
+
+
 def touch(found: Object) -> dict[str, object]:
     """Return a JSON patch operation that adds a harmless annotation, only to change the resourceVersion."""
-    annotations = {**(found["metadata"].get("annotations") or {}), TOUCHED: "1"}
-    return {"op": "add", "path": "/metadata/annotations", "value": annotations}
+    return added("/metadata/annotations", annotations_of(found) | {TOUCHED: "1"})
 
 
-def untouch(found: Object) -> Patch:
+def untouch(found: Object | None) -> Patch:
     """Return the patch that removes the annotation of `touch`."""
-    if TOUCHED not in (found["metadata"].get("annotations") or {}):
+    if not found or TOUCHED not in annotations_of(found):
         return []
     return [{"op": "remove", "path": "/metadata/annotations/" + TOUCHED.replace("/", "~1")}]
 

@@ -5,7 +5,7 @@ the size, so that the controller never sees one change without the other.
 """
 
 from replace_etcd.cluster import Object, Patch
-from replace_etcd.kubernetes.edits.patches import added
+from replace_etcd.kubernetes.edits.patches import added, annotations_of
 
 REPLICAS = "replace-etcd/replicas-before-restore"
 WHEN_SCALED = "replace-etcd/when-scaled-before-restore"
@@ -14,12 +14,12 @@ POLICY = "persistentVolumeClaimRetentionPolicy"
 
 def size_of(workload: Object) -> int:
     """The number of replicas; for a workload that a recovery has stopped, the number before that."""
-    return int(workload["spec"].get("replicas", 1) or _annotations(workload).get(REPLICAS, 0))
+    return int(workload["spec"].get("replicas", 1) or annotations_of(workload).get(REPLICAS, 0))
 
 
 def is_stopped_by_recovery(workload: Object) -> bool:
     """Whether a recovery has stopped the workload and not started it again, even if somebody else has scaled it up."""
-    return REPLICAS in _annotations(workload)
+    return REPLICAS in annotations_of(workload)
 
 
 def scaled_to_zero(workload: Object | None) -> Patch:
@@ -30,20 +30,16 @@ def scaled_to_zero(workload: Object | None) -> Patch:
     if (workload["spec"].get(POLICY) or {}).get("whenScaled") == "Delete":
         noted[WHEN_SCALED] = "Delete"
         patch.append(added(f"/spec/{POLICY}/whenScaled", "Retain"))
-    return [*patch, added("/metadata/annotations", _annotations(workload) | noted)]
+    return [*patch, added("/metadata/annotations", annotations_of(workload) | noted)]
 
 
 def scaled_back(workload: Object | None, at_least: int = 0) -> Patch:
     """Return the patch that undoes `scaled_to_zero`. A size that somebody else has set since then stays."""
     if workload is None:
         return []
-    noted, size = _annotations(workload), size_of(workload) or at_least
+    noted, size = annotations_of(workload), size_of(workload) or at_least
     patch = [] if size == workload["spec"].get("replicas", 1) else [added("/spec/replicas", size)]
     if WHEN_SCALED in noted:
         patch.append(added(f"/spec/{POLICY}/whenScaled", noted[WHEN_SCALED]))
     others = {key: value for key, value in noted.items() if key not in (REPLICAS, WHEN_SCALED)}
     return patch if others == noted else [*patch, added("/metadata/annotations", others)]
-
-
-def _annotations(workload: Object) -> dict[str, str]:
-    return workload["metadata"].get("annotations") or {}
