@@ -2,12 +2,12 @@
 
 import json
 from collections.abc import Iterable, Mapping
+from difflib import get_close_matches
 from typing import Any
 
 from pydantic import BaseModel, ValidationError
 
 from replace_etcd.models.durations import EXAMPLES
-from replace_etcd.models.near import did_you_mean
 
 LONGEST_QUOTE = 80
 _EXPECTED = {
@@ -47,6 +47,7 @@ _PATTERNS = {  # by a part that only this pattern has
     "[^/]+/[^/]+": "must be NAMESPACE/NAME",
     "^/": "must be an absolute path",
 }
+LONGEST_NAME = 300  # comparing longer text takes quadratic time, and no name is as long
 
 
 def problems(error: ValidationError, model: type[BaseModel] | None = None) -> list[str]:
@@ -109,3 +110,10 @@ def _fields(model: type[BaseModel] | None, path: Iterable[int | str]) -> list[st
         field = getattr(inner, "model_fields", {}).get(name)
         inner = field and field.annotation
     return list(getattr(inner, "model_fields", ()))
+
+
+def did_you_mean(name: str, known: Iterable[str]) -> str:
+    """Return `; did you mean X?` for the nearest known name, or nothing if no name is near."""
+    by_lower_case = {each.lower(): each for each in known}
+    near = get_close_matches(name[:LONGEST_NAME].lower(), by_lower_case, n=1)
+    return f"; did you mean {by_lower_case[near[0]]}?" if near else ""

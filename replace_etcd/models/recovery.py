@@ -7,7 +7,6 @@ from pydantic import Field, StringConstraints, model_validator
 from pydantic.json_schema import SkipJsonSchema
 
 from replace_etcd.models import Input, Message
-from replace_etcd.models.addition import Addition
 from replace_etcd.models.data_volume import Claim, EmptyDir, HostPath, UnknownVolume
 from replace_etcd.models.request import (
     WRITABLE,
@@ -33,6 +32,28 @@ ID_PREFIX = "recover-etcd."
 RECORD_SUFFIX = "-recovery"
 """Follows the name of a replacement's record. A recovery has its own record: a replacement may be on hold meanwhile."""
 THE_FILE = "the snapshot file"
+
+
+class Addition(Message):
+    """The cluster that is left, the pods that join it, and the parts of the StatefulSet that change meanwhile.
+
+    If members have left and the others have a quorum, a recovery adds members, and restores nothing.
+    """
+
+    cluster_id: str
+    voters: list[str]
+    """The pods of the remaining members. No step stops them."""
+    departed: list[str]
+    """The pods without a voting member, in the order of their ordinals."""
+    update_strategy: dict[str, Any]
+    revision: str
+    """The StatefulSet's revision of the unedited pod template."""
+    command: list[str] = []
+    """The `command` of etcd's container in the unedited template."""
+    skips_scripts: bool = False
+    """Whether the image has start scripts that change members, and that a learner must therefore not run."""
+    trusts_voters: bool = False
+    """Whether the request names a remaining member as the source, whatever the other volumes hold."""
 
 
 class Action(StrEnum):

@@ -12,7 +12,7 @@ from replace_etcd.cluster import Object, Patch
 from replace_etcd.kubernetes.edits.patches import added
 from replace_etcd.kubernetes.shapes.known_shapes import RUN_ETCD, usual_start
 from replace_etcd.kubernetes.shapes.pod_template import container_index
-from replace_etcd.models.addition import Addition
+from replace_etcd.models.recovery import Addition
 from replace_etcd.models.variants import ON_DELETE
 
 FINALIZER = "replace-etcd/keep-stopped"

@@ -1,16 +1,20 @@
 """Reads the etcd StatefulSet and its pods, and builds the patches that restore its flag and its update strategy.
 
 "The flag" is etcd's `--initial-cluster-state`, which a replacement sets to `existing` in the pod template.
+
+PreStop hooks leave the pod template together with the edit of the flag, and return with the original flag.
+The new member's pod is restarted once, to get the original flag, and a hook that removes the member would undo the
+replacement at that moment. A pod runs the hook of its own spec, so the pod that is created during the edit has none.
 """
 
 from replace_etcd.cluster import POD, STATEFUL_SET, Object, Patch
 from replace_etcd.errors import PreconditionFailed
 from replace_etcd.kubernetes import kubectl_commands
-from replace_etcd.kubernetes.edits.hooks import restore_hooks, suspend_hooks
-from replace_etcd.kubernetes.edits.patches import replaced
+from replace_etcd.kubernetes.edits.patches import added, replaced
 from replace_etcd.kubernetes.ordinals import is_below_partition
 from replace_etcd.kubernetes.shapes.flag_in_config_map import flag_in_config_map_of, is_in_config_map
 from replace_etcd.kubernetes.shapes.pod_template import flag_text_in, read_pointer, template_digest
+from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.in_words import in_words
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.models.variants import ON_DELETE
@@ -161,3 +165,21 @@ def flag_in_pod(pod: Object, target: ReplacementTarget) -> str | None:
     ):
         return target.flag.original
     return text
+
+
+def suspend_hooks(flag: FlagPlace, found: Object | None = None) -> Patch:
+    """Return the operations that take the hooks out; given the StatefulSet, only those that it has as planned."""
+    return [
+        added(pointer, flag.without_hook(pointer))
+        for pointer, lifecycle in flag.lifecycles.items()
+        if found is None or read_pointer(found, pointer) == lifecycle
+    ]
+
+
+def restore_hooks(flag: FlagPlace, found: Object | None = None) -> Patch:
+    """Return the operations that put the hooks back; given the StatefulSet, not where somebody else has edited them."""
+    return [
+        added(pointer, lifecycle)
+        for pointer, lifecycle in flag.lifecycles.items()
+        if found is None or read_pointer(found, pointer) == flag.without_hook(pointer)
+    ]

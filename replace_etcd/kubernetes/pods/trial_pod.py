@@ -1,14 +1,20 @@
-"""The trial Pod: a utility Pod without certificates, for commands before or after the utility Pod's lifetime.
+"""The two trial Pods. The claim or the node owns each, and `activeDeadlineSeconds` stops it if the worker is killed.
 
-The preflight uses it to test the image and the wipe, and the last step uses it to delete kept old data. The claim or
-the node owns the Pod, and `activeDeadlineSeconds` stops the Pod if the worker is killed.
+The trial Pod is a utility Pod without certificates, for commands before or after the utility Pod's lifetime. The
+preflight uses it to test the image and the wipe, and the last step uses it to delete kept old data.
+
+The image trial Pod tests whether a node can start the containers of etcd's pod template. It has the template's images,
+variables, Secrets and ConfigMaps, but no claim, and none of the template's labels or commands. So no Service sends
+requests to the Pod, and it never starts a member.
 """
 
-from collections.abc import AsyncIterator
+import posixpath
+from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
 
 from replace_etcd.cluster import CLAIM, NODE, POD, AdminCluster, Object
 from replace_etcd.errors import NotStarted, NotYet
+from replace_etcd.kubernetes.pods.new_pod import all_containers
 from replace_etcd.kubernetes.pods.utility_pod import (
     CONTAINER,
     mounts_data,
@@ -27,6 +33,34 @@ NOT_CREATED = ("CreateContainerConfigError", "CreateContainerError")
 LIFE_SECONDS = 600
 START_SECONDS = 40.0
 """A container runtime waits 30 s for a registry that does not answer."""
+NO_PROGRAM = "/replace-etcd-runs-nothing"
+"""A nonexistent command for unknown images: it fails only after the image is pulled and the container is created."""
+NOT_RUN = ("StartError", "ContainerCannotRun", "ContainerStatusUnknown")
+_START_FAILURES = (
+    *NOT_PULLED,
+    *NOT_CREATED,
+    "RunContainerError",
+    "ImageInspectError",
+    "SignatureValidationFailed",
+)
+_COPIED_POD_FIELDS = (
+    "serviceAccountName",
+    "imagePullSecrets",
+    "securityContext",
+    "runtimeClassName",
+    "tolerations",
+    "os",
+)
+_COPIED_CONTAINER_FIELDS = (
+    "name",
+    "image",
+    "imagePullPolicy",
+    "env",
+    "envFrom",
+    "securityContext",
+    "resources",
+)
+_WITHOUT_DATA = {"secret", "configMap", "projected", "downwardAPI"}
 
 
 def trial_pod_name(settings: Settings) -> str:
@@ -121,3 +155,116 @@ async def started(cluster: AdminCluster, manifest: Object) -> AsyncIterator[Obje
         yield found or pod
     finally:
         await cluster.delete(POD, name, namespace, uid=pod["metadata"]["uid"], grace=0)
+
+
+def unproved_images(pod: Object, old: Object, node: str) -> dict[str, str]:
+    """Return the containers that need a trial, each with the reason why the old pod does not prove that it starts."""
+    had = {each["name"]: each.get("image") for each in all_containers(old["spec"])}
+    statuses, found = _statuses(old), {}
+    for container in all_containers(pod["spec"]):
+        name, image = container["name"], container["image"]
+        if old["spec"].get("nodeName") != node or had.get(name) != image or not _has_run(statuses.get(name)):
+            found[name] = f"the old pod does not show that {image} runs on {node}"
+        elif container.get("imagePullPolicy") == "Always":
+            found[name] = f"{image} is pulled for each start"
+    return found
+
+
+def _has_run(status: Object | None) -> bool:
+    state, last = (status or {}).get("state") or {}, (status or {}).get("lastState") or {}
+    if (state.get("waiting") or {}).get("reason") in _START_FAILURES:
+        return False
+    ended = state.get("terminated") or last.get("terminated")
+    return "running" in state or (ended is not None and ended.get("reason") not in NOT_RUN)
+
+
+def _statuses(pod: Object) -> dict[str, Object]:
+    status = pod.get("status") or {}
+    both = [*(status.get("initContainerStatuses") or []), *(status.get("containerStatuses") or [])]
+    return {each["name"]: each for each in both}
+
+
+def image_trial(pod: Object, *, name: str, etcd: str, node: str, owner: Object) -> Object:
+    """Return the manifest of the image trial Pod for the new `pod`; init containers become regular containers.
+
+    `etcd` is the name of the container that runs etcd.
+    """
+    spec = pod["spec"]
+    volumes = [volume for volume in spec["volumes"] if not _WITHOUT_DATA.isdisjoint(volume)]
+    kept = {volume["name"] for volume in volumes}
+    containers = [
+        {
+            **{field: each[field] for field in _COPIED_CONTAINER_FIELDS if field in each},
+            "command": _version_command(each) if each["name"] == etcd else [NO_PROGRAM],
+            "volumeMounts": [mount for mount in each.get("volumeMounts") or [] if mount["name"] in kept],
+            "terminationMessagePolicy": "FallbackToLogsOnError",
+        }
+        for each in all_containers(spec)
+    ]
+    trial = {
+        **{field: spec[field] for field in _COPIED_POD_FIELDS if field in spec},
+        "nodeName": node,  # another replacement may have cordoned the node
+        "containers": containers,
+        "volumes": volumes,
+        "restartPolicy": "Never",
+        "automountServiceAccountToken": False,
+        "activeDeadlineSeconds": LIFE_SECONDS,
+    }
+    namespace = pod["metadata"]["namespace"]
+    return pod_manifest(name, namespace, trial, labels={LABEL: "template"}, ownerReferences=[owner])
+
+
+def _version_command(container: Object) -> list[str]:
+    """Return `etcd --version` if the container runs etcd directly, and otherwise `etcdctl version`."""
+    program = (container.get("command") or [""])[0]
+    return [program, "--version"] if posixpath.basename(program) == "etcd" else ["etcdctl", "version"]
+
+
+def without_requests(trial: Object) -> Object:
+    """Return the trial Pod with resource requests of zero, so that it fits on the node beside the old pod."""
+    containers = []
+    for each in trial["spec"]["containers"]:
+        resources = each.get("resources") or {}
+        stated = {*(resources.get("requests") or {}), *(resources.get("limits") or {})}
+        zero = dict.fromkeys(stated & {"cpu", "memory", "ephemeral-storage"}, "0")
+        requests = {**(resources.get("requests") or {}), **zero}
+        containers.append({**each, "resources": {**resources, "requests": requests}})
+    return {**trial, "spec": {**trial["spec"], "containers": containers}}
+
+
+def has_result(trial: Object | None) -> bool:
+    """Whether every container of the trial has ended or cannot start, or the kubelet has rejected the Pod."""
+    if trial is None or (trial.get("status") or {}).get("phase") == "Failed":
+        return True
+    return all(_result(trial, each["name"]) for each in _own_containers(trial))
+
+
+def failures(trial: Object) -> Iterator[str]:
+    """Yield Kubernetes' reason for each container of the trial Pod that could not start."""
+    status = trial.get("status") or {}
+    if status.get("phase") == "Failed" and status.get("reason"):
+        yield f"the kubelet rejects the pod: {status['reason']}: {status.get('message', '')}"
+        return
+    for container in _own_containers(trial):
+        result = _result(trial, container["name"])
+        message = str(result.get("message") or "").strip()[-300:]
+        is_expected = container["command"] == [NO_PROGRAM] and ("exitCode" in result or NO_PROGRAM in message)
+        if result.get("exitCode") != 0 and not is_expected:
+            detail = message or f"exit code {result.get('exitCode')}"
+            yield f"container {container['name']} ({container['image']}): {result.get('reason', 'no status')}: {detail}"
+
+
+def _own_containers(trial: Object) -> list[Object]:
+    """Return the containers of the trial, without those that a webhook has added."""
+    containers = trial["spec"]["containers"]
+    return [
+        each
+        for each in containers
+        if (each.get("command") or [""])[-1] in (NO_PROGRAM, "--version", "version")
+    ]
+
+
+def _result(trial: Object, container: str) -> Object:
+    state = _statuses(trial).get(container, {}).get("state") or {}
+    waiting: Object = state.get("waiting") or {}
+    return waiting if waiting.get("reason") in _START_FAILURES else state.get("terminated") or {}
