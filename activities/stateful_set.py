@@ -18,7 +18,6 @@ from replace_etcd.kubernetes.edits.headless_service import (
     restore_headless_service,
     way_to_restore,
 )
-from replace_etcd.kubernetes.edits.hooks import restore_hooks, suspend_hooks
 from replace_etcd.kubernetes.edits.patches import replaced, tested, touch, untouch
 from replace_etcd.kubernetes.edits.stateful_set import (
     flag_of,
@@ -26,7 +25,9 @@ from replace_etcd.kubernetes.edits.stateful_set import (
     on_delete_stays,
     pods_of,
     read_stateful_set,
+    restore_hooks,
     strategy_during_replacement,
+    suspend_hooks,
     way_to_roll_out,
     would_restart,
 )

@@ -23,8 +23,7 @@ from replace_etcd.cli.exits import CliError, Exit, print_message
 from replace_etcd.local import LocalError
 from replace_etcd.models import Message
 from replace_etcd.models.discovery import DiscoveryRequest
-from replace_etcd.models.invalid import invalid_setting
-from replace_etcd.models.near import did_you_mean
+from replace_etcd.models.invalid import did_you_mean, invalid_setting
 from replace_etcd.models.survey import SurveyRequest
 from replace_etcd.runs.answers import user_cluster_of
 from replace_etcd.runtime.waiting import waiting_for

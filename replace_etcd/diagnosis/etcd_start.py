@@ -12,10 +12,9 @@ from replace_etcd.cluster import Object, Patch
 from replace_etcd.etcd.survivors import container_runs
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.edits.patches import replaced, tested
-from replace_etcd.kubernetes.shapes.config_maps import ORIGIN, Origin
+from replace_etcd.kubernetes.shapes.config_maps import ORIGIN, Origin, Variable, in_template, variables_of
 from replace_etcd.kubernetes.shapes.known_shapes import has_start_scripts
 from replace_etcd.kubernetes.shapes.pod_template import arguments, container_index, without_comments
-from replace_etcd.kubernetes.shapes.variables import Variable, in_template, variables_of
 from replace_etcd.models.plan import Findings
 from replace_etcd.models.variants import Joining
 from replace_etcd.models.way_out import WayOut

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from replace_etcd.cluster import STATEFUL_SET, Object
 from replace_etcd.errors import Forbidden
 from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
-from replace_etcd.models.near import did_you_mean
+from replace_etcd.models.invalid import did_you_mean
 from replace_etcd.toolbox import Toolbox
 
 CHECK_NAMESPACE = "check that user_cluster is the namespace of the user cluster in the admin cluster"

@@ -15,7 +15,7 @@ from replace_etcd.kubernetes.shapes.certificate_volumes import (
     projected_secrets_of,
     secrets_of,
 )
-from replace_etcd.kubernetes.shapes.config_maps import read_config_maps
+from replace_etcd.kubernetes.shapes.config_maps import in_template, read_config_maps
 from replace_etcd.kubernetes.shapes.etcdctl_access import password_file
 from replace_etcd.kubernetes.shapes.flag_in_config_map import (
     WrongConfigMap,
@@ -33,7 +33,6 @@ from replace_etcd.kubernetes.shapes.pod_template import (
     container_index,
     nothing_to_edit,
 )
-from replace_etcd.kubernetes.shapes.variables import in_template
 from replace_etcd.models.phase import PAST_THE_REMOVAL
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.lookup import find_stateful_set

@@ -15,9 +15,13 @@ from replace_etcd.cluster import STATEFUL_SET, Object, Patch
 from replace_etcd.errors import ClusterError, LockLost, NotYet, PreconditionFailed, RecordGone, Unreachable
 from replace_etcd.kubernetes.edits.flag_copy import ensure_flag_copy
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods
-from replace_etcd.kubernetes.edits.hooks import suspend_hooks
 from replace_etcd.kubernetes.edits.patches import guarded_patch
-from replace_etcd.kubernetes.edits.stateful_set import flag_of, stateful_set_name, strategy_during_replacement
+from replace_etcd.kubernetes.edits.stateful_set import (
+    flag_of,
+    stateful_set_name,
+    strategy_during_replacement,
+    suspend_hooks,
+)
 from replace_etcd.kubernetes.shapes.flag_in_config_map import needs_copy
 from replace_etcd.models.phase import PAST_THE_REMOVAL, REJOINED, Phase
 from replace_etcd.models.target import ReplacementTarget

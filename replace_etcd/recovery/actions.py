@@ -1,7 +1,6 @@
 """What a recovery will do, as the clauses of its plan; each follows the word "will". No I/O."""
 
-from replace_etcd.models.addition import Addition
-from replace_etcd.models.recovery import Action, RecoveryTarget
+from replace_etcd.models.recovery import Action, Addition, RecoveryTarget
 from replace_etcd.recovery.choice import describe
 
 

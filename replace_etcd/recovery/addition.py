@@ -15,10 +15,9 @@ from replace_etcd.etcd.etcdctl import LEARNERS_SINCE, belongs_to, is_address, jo
 from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.kubernetes.ordinals import ordinal_of
 from replace_etcd.kubernetes.shapes.known_shapes import has_start_scripts
-from replace_etcd.models.addition import Addition
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.plan import Findings
-from replace_etcd.models.recovery import Action, Candidate, Reading, RecoveryRequest, RecoveryTarget
+from replace_etcd.models.recovery import Action, Addition, Candidate, Reading, RecoveryRequest, RecoveryTarget
 from replace_etcd.models.variants import joining_for
 from replace_etcd.observation.access import ReachedBy
 from replace_etcd.observation.files import NotRead, read_entrypoint

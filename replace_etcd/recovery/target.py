@@ -12,8 +12,12 @@ from replace_etcd.kubernetes.edits.stateful_set import revision_of
 from replace_etcd.kubernetes.kubectl_commands import stop_rollouts
 from replace_etcd.kubernetes.ordinals import partition_of
 from replace_etcd.kubernetes.pods.new_pod import new_pod, try_admission
-from replace_etcd.kubernetes.pods.pod_fields import resource_choices
-from replace_etcd.kubernetes.pods.utility_image import NOT_ADMITTED, smallest_admitted, utility_image_fields
+from replace_etcd.kubernetes.pods.utility_image import (
+    NOT_ADMITTED,
+    resource_choices,
+    smallest_admitted,
+    utility_image_fields,
+)
 from replace_etcd.kubernetes.shapes.certificate_volumes import certificate_volumes
 from replace_etcd.kubernetes.shapes.etcdctl_access import credentials_of, password_file
 from replace_etcd.kubernetes.shapes.known_shapes import has_start_scripts, is_on, recognise

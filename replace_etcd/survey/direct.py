@@ -14,7 +14,7 @@ from replace_etcd.kubernetes.client.kubeconfig import default_kubeconfig
 from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
 from replace_etcd.models.diagnosed import Diagnosed, DiagnosedEtcd, DiagnosedMember, State
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cure
-from replace_etcd.models.near import did_you_mean
+from replace_etcd.models.invalid import did_you_mean
 from replace_etcd.models.survey import SurveyedMember
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.value import Observation

@@ -6,9 +6,8 @@ from collections.abc import Callable
 import pytest
 
 from replace_etcd.cluster import AdminCluster
-from replace_etcd.kubernetes.shapes.config_maps import read_config_maps
+from replace_etcd.kubernetes.shapes.config_maps import Variables, read_config_maps, variables_of
 from replace_etcd.kubernetes.shapes.flag_in_config_map import copy_name
-from replace_etcd.kubernetes.shapes.variables import Variables, variables_of
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.plan import Check, Findings, Verdict
 from replace_etcd.models.request import ReplacementRequest

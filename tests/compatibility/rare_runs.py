@@ -5,12 +5,11 @@ import uuid
 
 import pytest
 
-from replace_etcd.models.addition import Addition
 from replace_etcd.models.discovery import DiscoveryResult
 from replace_etcd.models.doctor import DoctorResult
 from replace_etcd.models.janitor import RecoveryTakenOver
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.recovery import Action
+from replace_etcd.models.recovery import Action, Addition
 from replace_etcd.models.recovery_steps import TargetUpdated
 from replace_etcd.models.steps import NodeTaken, PreflightResult
 from replace_etcd.models.survey import SurveyResult

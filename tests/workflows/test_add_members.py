@@ -7,9 +7,9 @@ import pytest
 from temporalio.client import WorkflowFailureError
 from temporalio.exceptions import ApplicationError
 
-from replace_etcd.models.addition import Addition
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Resume
+from replace_etcd.models.recovery import Addition
 from replace_etcd.models.recovery_steps import TargetUpdated, Verified
 from replace_etcd.models.result import Outcome, ReplacementResult
 from tests.support.script import VOTERS

@@ -17,7 +17,7 @@ from typing import Any
 import yaml
 
 from replace_etcd.kubernetes.client.configuration import ConfigException as ConfigException  # noqa: PLC0414
-from replace_etcd.models.near import did_you_mean
+from replace_etcd.models.invalid import did_you_mean
 from replace_etcd.runtime.text_file import read_text
 
 CHOOSE = "set --context or REPLACE_ETCD_CONTEXT to one of these"

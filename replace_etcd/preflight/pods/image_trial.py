@@ -7,15 +7,16 @@ Pod, and `plan` only warns.
 from replace_etcd.cluster import EVENT, POD, Object
 from replace_etcd.errors import Forbidden, Invalid, NotYet
 from replace_etcd.kubernetes.placement.nodes import node_is_ready
-from replace_etcd.kubernetes.pods.image_trial_pod import (
+from replace_etcd.kubernetes.pods.new_pod import all_containers
+from replace_etcd.kubernetes.pods.trial_pod import (
     failures,
     has_result,
     image_trial,
+    is_trial,
+    owner_of_trial,
     unproved_images,
     without_requests,
 )
-from replace_etcd.kubernetes.pods.new_pod import all_containers
-from replace_etcd.kubernetes.pods.trial_pod import is_trial, owner_of_trial
 from replace_etcd.preflight.state import PreflightState
 from replace_etcd.step import report_progress
 

@@ -7,8 +7,8 @@ restarted and the flag must not be restored (docs/contract.md, Order of the step
 from replace_etcd.etcd.member_id_file import fill_command
 from replace_etcd.kubernetes.edits.cordon import HOLDER_PREFIX
 from replace_etcd.kubernetes.edits.headless_service import ALL_PODS, widen_by_kubectl
-from replace_etcd.kubernetes.edits.hooks import restore_hooks, suspend_hooks
 from replace_etcd.kubernetes.edits.patches import replaced, tested
+from replace_etcd.kubernetes.edits.stateful_set import restore_hooks, suspend_hooks
 from replace_etcd.kubernetes.placement.storage import KEPT_FOR, RETAIN
 from replace_etcd.kubernetes.pods.trial_pod import trial_pod, trial_pod_name
 from replace_etcd.kubernetes.pods.utility_pod import CONTAINER, data_directory, utility_pod

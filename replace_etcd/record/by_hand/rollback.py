@@ -1,8 +1,7 @@
 """The manual steps that roll back a replacement before the removal (docs/contract.md, Stop and resume, 2)."""
 
-from replace_etcd.kubernetes.edits.hooks import restore_hooks
 from replace_etcd.kubernetes.edits.patches import replaced, tested
-from replace_etcd.kubernetes.edits.stateful_set import stateful_set_name
+from replace_etcd.kubernetes.edits.stateful_set import restore_hooks, stateful_set_name
 from replace_etcd.kubernetes.ordinals import ordinal_of, partition_of
 from replace_etcd.models.in_words import in_words
 from replace_etcd.models.variants import ON_DELETE

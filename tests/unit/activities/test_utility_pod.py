@@ -15,7 +15,7 @@ from temporalio.testing import ActivityEnvironment
 
 from activities import utility_pod as steps
 from replace_etcd.errors import NotYet
-from replace_etcd.kubernetes.pods.pod_fields import security_contexts
+from replace_etcd.kubernetes.pods.utility_image import security_contexts
 from replace_etcd.kubernetes.pods.utility_pod import SLEEP_UNTIL_TERM, utility_pod, why_not_ready
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Findings, Verdict

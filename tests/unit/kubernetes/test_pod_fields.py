@@ -3,8 +3,8 @@
 import pytest
 
 from replace_etcd.kubernetes.pods.client_pod import client_pod
-from replace_etcd.kubernetes.pods.pod_fields import pod_fields, resource_choices
 from replace_etcd.kubernetes.pods.trial_pod import trial_pod
+from replace_etcd.kubernetes.pods.utility_image import pod_fields, resource_choices
 from replace_etcd.kubernetes.pods.utility_pod import utility_pod, why_not_ready
 from replace_etcd.models.plan import Findings
 from replace_etcd.models.request import ReplacementRequest

@@ -4,7 +4,7 @@ from decimal import Decimal
 
 import pytest
 
-from replace_etcd.kubernetes.pods.pod_fields import resource_choices
+from replace_etcd.kubernetes.pods.utility_image import resource_choices
 from replace_etcd.kubernetes.quantity import quantity
 
 

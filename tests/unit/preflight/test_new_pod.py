@@ -6,8 +6,8 @@ import pytest
 
 from replace_etcd.cluster import CONFIG_MAP
 from replace_etcd.errors import Forbidden
-from replace_etcd.kubernetes.pods.image_trial_pod import NO_PROGRAM, failures, image_trial, unproved_images
 from replace_etcd.kubernetes.pods.new_pod import new_pod, required_keys
+from replace_etcd.kubernetes.pods.trial_pod import NO_PROGRAM, failures, image_trial, unproved_images
 from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
 from replace_etcd.models.discovery import JoinMethod
 from replace_etcd.models.plan import Verdict
