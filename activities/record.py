@@ -135,7 +135,7 @@ async def _find_or_take_over(tools: Toolbox, input: FencedInput, wanted: Record)
     await wait_for_lease_end(record)
     # The undo of an unfinished restore has its own switch before it.
     is_undo = record.recovery and wanted.recovery and record.recovery.action is not wanted.recovery.action
-    kept = {} if is_undo else record.model_dump(include={"furthest", "backup", "new_member_id"})
+    kept = {} if is_undo else record.model_dump(include={"furthest", "backup", "new_member_id", "learners"})
     inherited = Record.model_validate(wanted.model_dump() | kept)
     await tools.cluster.replace(CONFIG_MAP, config_map | {"data": record_data(tools, inherited)})
     return f"taken over from {record.workflow_id}, run {record.first_run_id}"

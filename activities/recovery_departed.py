@@ -38,6 +38,7 @@ from replace_etcd.recovery.departed import (
     edit_stateful_set,
     has_claim,
     keep_stopped,
+    learners_of,
     restore_command,
     without_leftovers,
 )
@@ -116,6 +117,8 @@ class RecoveryDepartedActivities:
         """
         tools, target = self._tools, input.target
         async with fenced(tools, input) as attempt:
+            if learners_of(attempt) is None:
+                await attempt.write_down(learners={})
             await edit_stateful_set(tools, attempt, target, departed_pods.on_delete)
             await publish_all_pods(tools, attempt, target)
             pods = await without_leftovers(tools, attempt, target, input.pods)

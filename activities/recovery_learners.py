@@ -54,7 +54,9 @@ from replace_etcd.recovery.departed import (
     change_members,
     edit_stateful_set,
     has_claim,
+    is_own,
     keep_stopped,
+    learners_of,
     restore_command,
     without_leftovers,
 )
@@ -84,7 +86,7 @@ class RecoveryLearnerActivities(RecoveryActivities):
     async def add_learner(self, input: LearnerInput) -> StepResult:
         """Add the learner while its pod is stopped, and put its first log in the place of the old data.
 
-        Idempotent: a learner that is listed while the pod is stopped is kept, and markers show how far the volume is.
+        Idempotent: its own learner is kept while the pod is stopped, and markers show how far the volume is.
         """
         tools, target, name = self._tools, input.target, input.pod
         async with with_few_attempts(), fenced(tools, input) as attempt:
@@ -206,27 +208,36 @@ class RecoveryLearnerActivities(RecoveryActivities):
     async def remove_learner(self, input: RecoveryInput) -> LeftInPlace:
         """Undo `add_learner` for a member that is no voter. Idempotent: markers show how far each volume is.
 
+        A member that somebody else has added stays, and so do its pod and its data.
+
         Voters that do not answer, and a volume that cannot be mounted, must not block the rollback: a restore may be
         the next thing to do.
         """
         tools, target, departed = self._tools, input.target, addition_of(input.target).departed
+        place = f"{directory_of('POD')}/{target.token}/old"
         try:
             async with fenced(tools, input) as attempt:
-                pods = await without_leftovers(tools, attempt, target, departed)
+                pods = await without_leftovers(tools, attempt, target, departed, only=learners_of(attempt))
                 for pod in pods:
                     await self._put_old_data_back(attempt, target, pod)
-                for pod in (each for each in departed if each not in pods):
+                listed = [pod for pod in departed if pod not in pods]
+                voting = [*filter((await ask_voters(tools, target)).votes, listed)] if listed else []
+                for pod in voting:
                     await self._allow_scripts(attempt, target, pod)
         except (CommandFailed, NoProgress, NotStarted, NotYet, PreconditionFailed) as error:
             is_final = isinstance(error, NoProgress) or activity.info().attempt >= ATTEMPTS
             if isinstance(error, RecordGone) or not is_final:
                 raise
-            place = f"{directory_of('POD')}/{target.token}/old"
             return LeftInPlace(
                 left=[f"a learner may be listed, and its pod's old data may be in {place}: {error}"]
             )
-        voting = ", ".join(pod for pod in departed if pod not in pods)
-        return LeftInPlace(note=", ".join(pods), left=[f"the new voters stay: {voting}"] if voting else [])
+        left = [f"the new voters stay: {', '.join(voting)}"] if voting else []
+        left += [
+            f"the member that somebody else has added for {pod} stays; the pod's old data may be in {place}"
+            for pod in listed
+            if pod not in voting
+        ]
+        return LeftInPlace(note=", ".join(pods), left=left)
 
     async def _created(self, target: RecoveryTarget, name: str, *, may_terminate: bool = True) -> Object:
         def exists(pod: Object | None) -> bool:
@@ -239,20 +250,27 @@ class RecoveryLearnerActivities(RecoveryActivities):
         """etcd refuses a member until the voters have been connected for 5 s, which is not so after a promotion."""
         tools, own, found = self._tools, target.member(pod), list[Member]()
 
+        async def note(member_id: str) -> None:
+            learners = learners_of(attempt) or {}
+            if learners.get(pod) != member_id:
+                await attempt.write_down(learners=learners | {pod: member_id})
+
         async def is_listed(_: Progress) -> bool:
             report_progress(f"adding {own.name}")
             voters = await ask_voters(tools, target)
             if member := voters.member_of(pod):
                 found.append(member)
             else:
+                await note("")  # first, because the answer may be lost
                 await change_members(
                     tools, attempt, voters, "add", own.name, "--learner", f"--peer-urls={own.peer_url}"
                 )
             return bool(found)
 
         await wait_until(is_listed, f"adding {own.name}", tools=tools, seconds=ADD_SECONDS)
-        if not found[0].learner or found[0].started:
+        if not found[0].learner or found[0].started or not is_own(found[0], pod, learners_of(attempt)):
             raise PreconditionFailed(f"somebody else has added member {found[0].id} for {pod}")
+        await note(found[0].id)
         return found[0]
 
     async def _must_serve(self, target: RecoveryTarget, name: str, seconds: float) -> None:

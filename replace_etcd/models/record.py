@@ -64,6 +64,10 @@ class Record(Successor):
     """In place of `target`, in the record of a recovery."""
     backup: Backup | None = None
     new_member_id: str | None = None
+    learners: dict[str, str] | None = Field(default=None, exclude_if=lambda learners: learners is None)
+    """By pod, the ID of the learner that a recovery has added; empty from before `member add` until the ID is known.
+
+    None if that is not known: the record was created again, or an earlier release has written it."""
     interrupted_workflow_id: str = ""
     interrupted_run_id: str = ""
     """Set if the janitor holds the record: the interrupted run, by which people and the audit know the replacement."""

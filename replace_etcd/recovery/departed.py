@@ -23,6 +23,8 @@ GRACE_SECONDS = 5
 POD_SECONDS = 180.0
 """Under `OrderedReady` a pod is created only once the pod before it is Ready, and a probe may begin after a minute."""
 OBSERVED_SECONDS = 60.0
+Learners = dict[str, str] | None
+"""As in `Record.learners`."""
 
 
 @dataclass(frozen=True)
@@ -51,6 +53,23 @@ class Voters:
         """Whether the pod's member is a voter that has started, so that nothing may stop it."""
         member = self.member_of(pod)
         return member is not None and member.started and not member.learner
+
+    def leftover_of(self, pod: str, learners: Learners = None) -> Member | None:
+        """Return the pod's member unless it votes; with `learners`, only if this recovery has added the member."""
+        member = self.member_of(pod)
+        return member if member and not self.votes(pod) and is_own(member, pod, learners) else None
+
+
+def learners_of(attempt: Attempt) -> Learners:
+    """Return the learners that the record names."""
+    return None if attempt.namespace_is_gone else attempt.record.learners
+
+
+def is_own(member: Member, pod: str, learners: Learners) -> bool:
+    """Whether this recovery has added the pod's member, or may have: the answer to `member add` can be lost."""
+    if learners is None:
+        return True
+    return learners.get(pod) == member.id or (learners.get(pod) == "" and member.learner)
 
 
 async def ask_voters(tools: Toolbox, target: RecoveryTarget) -> Voters:
@@ -81,20 +100,21 @@ async def change_members(tools: Toolbox, attempt: Attempt, voters: Voters, *word
 
 
 async def without_leftovers(
-    tools: Toolbox, attempt: Attempt, target: RecoveryTarget, pods: list[str]
+    tools: Toolbox, attempt: Attempt, target: RecoveryTarget, pods: list[str], only: Learners = None
 ) -> list[str]:
     """Remove the learners and the unstarted members of these pods, and return the pods that then have no member.
 
     A pod may be stopped only after this: had its learner been promoted just now, the stop could end the quorum.
+    With `only`, a member that somebody else has added stays.
     """
     voters = await ask_voters(tools, target)
     for pod in pods:
-        if (member := voters.member_of(pod)) and not voters.votes(pod):
+        if member := voters.leftover_of(pod, only):
             await change_members(tools, attempt, voters, "remove", member.id)
             voters = await ask_voters(tools, target)
-    if listed := [pod for pod in pods if voters.member_of(pod) and not voters.votes(pod)]:
+    if listed := [pod for pod in pods if voters.leftover_of(pod, only)]:
         raise NotYet(f"something adds members for {', '.join(listed)}")
-    return [pod for pod in pods if not voters.votes(pod)]
+    return [pod for pod in pods if voters.member_of(pod) is None]
 
 
 async def has_claim(tools: Toolbox, target: RecoveryTarget, pod: str) -> bool:
