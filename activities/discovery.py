@@ -1,21 +1,18 @@
 """Lists the etcd StatefulSets that the worker is permitted to read. Read-only."""
 
+from activities import Activities
 from replace_etcd.kubernetes.cluster_identity import identify
 from replace_etcd.models.discovery import DiscoveryRequest, DiscoveryResult
 from replace_etcd.preflight.template import describe
 from replace_etcd.step import FIRST, step
 from replace_etcd.survey.hosted_etcds import find_etcds
-from replace_etcd.toolbox import Toolbox
 
 MOST = 500  # results listed; Temporal limits a result to 2 MB
 MOST_TO_COMPARE = 20
 
 
-class DiscoveryActivities:
+class DiscoveryActivities(Activities):
     """The step that finds etcd StatefulSets."""
-
-    def __init__(self, tools: Toolbox) -> None:
-        self._tools = tools
 
     @step(attempt=30, total=60, priority=FIRST, only_reads=True)
     async def discover_etcd(self, request: DiscoveryRequest) -> DiscoveryResult:

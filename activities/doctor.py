@@ -6,6 +6,7 @@ from contextlib import suppress
 from dataclasses import replace
 from importlib.metadata import PackageNotFoundError, version
 
+from activities import Activities
 from replace_etcd.cluster import STATEFUL_SET, Object
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.errors import Forbidden, ReplacementError
@@ -45,11 +46,8 @@ MEMBERS_SECONDS = 20.0
 """The time limit for the members. The other checks need the rest of the activity's timeout."""
 
 
-class DoctorActivities:
+class DoctorActivities(Activities):
     """The activity that checks the worker's own setup."""
-
-    def __init__(self, tools: Toolbox) -> None:
-        self._tools = tools
 
     @step(attempt=30, total=60, priority=FIRST, only_reads=True)
     async def diagnose(self, request: DoctorRequest) -> DoctorResult:

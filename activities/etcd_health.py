@@ -1,21 +1,18 @@
 """Reports the health of every etcd cluster that the worker is permitted to read. Read-only."""
 
+from activities import Activities
 from replace_etcd.kubernetes.cluster_identity import identify_for_plan
 from replace_etcd.models.survey import SurveyRequest, SurveyResult
 from replace_etcd.preflight.template import describe
 from replace_etcd.step import FIRST, step
 from replace_etcd.survey.all_etcds import examine_all
 from replace_etcd.survey.conclusions import matches_filters, truncate_to_payload, urgency_key
-from replace_etcd.toolbox import Toolbox
 
 NARROW = "ask for one user cluster, one node, or only the failed"
 
 
-class SurveyActivities:
+class SurveyActivities(Activities):
     """The step that finds failed members."""
-
-    def __init__(self, tools: Toolbox) -> None:
-        self._tools = tools
 
     @step(attempt=45, total=70, priority=FIRST, only_reads=True)
     async def survey_etcd(self, request: SurveyRequest) -> SurveyResult:

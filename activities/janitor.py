@@ -27,14 +27,13 @@ from replace_etcd.models.janitor import (
     TakeOverInput,
 )
 from replace_etcd.models.phase import IRREVERSIBLE, Phase
-from replace_etcd.models.plan import Backup
 from replace_etcd.models.record import Record
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import StepResult
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.preflight.credentials.rights import GRANT_LIST
 from replace_etcd.record.config_map import record_data
-from replace_etcd.record.node_holders import release_from_gone_holders
+from replace_etcd.record.node_holders import read_record, release_from_gone_holders
 from replace_etcd.record.ownership import must_not_be_taken_by_hand, wait_for_lease_end
 from replace_etcd.record.unfinished_recovery import STATES, how_to_continue
 from replace_etcd.recovery import for_recovery
@@ -83,7 +82,17 @@ class JanitorActivities(Activities):
         Raises `LockLost`, without any change, if another run has taken the record, if the record's run is still open,
         or if the record has an outcome and no person has asked for the takeover.
         """
-        return await self._taken_over(await self._take(input))
+        record = await self._take(input)
+        target, backup = _target_of(record), record.backup
+        if backup is None:  # a re-created record has none, but the temporary PodDisruptionBudget stores it
+            backup = backup_of(await self._tools.cluster.get(PDB, target.pdb, target.user_cluster), None)
+        return TakenOver(
+            target=target,
+            backup=backup,
+            furthest=record.furthest,
+            previous_run_ids=record.previous_run_ids,
+            note=f"from run {record.previous_run_ids[-1]}, which had reached the phase {record.furthest.value}",
+        )
 
     @step(attempt=150, total=900, priority=FIRST)
     async def take_over_recovery(self, input: TakeOverInput) -> RecoveryTakenOver:
@@ -106,10 +115,7 @@ class JanitorActivities(Activities):
         take over the record.
         """
         activity.logger.error(f"a replacement makes no progress: {input.why}")
-        config_map = await self._tools.cluster.get(
-            CONFIG_MAP, self._tools.settings.record, input.user_cluster
-        )
-        record = Record.from_data(config_map["data"]) if config_map else None
+        record = await read_record(self._tools, input.user_cluster)
         if record is None or record.backup is None or record.backup.manifest is None:
             return StepResult(note="the record has no backup of a PodDisruptionBudget")
         wanted = record.backup.manifest
@@ -200,8 +206,8 @@ class JanitorActivities(Activities):
         # A recovery takes no PodDisruptionBudget away, and writes no phase while it waits for its approval.
         if chain is not Chain.CLOSED and record.recovery is None and idle > self._longest_idle(record):
             why = (
-                f"{record.workflow_id} has made no progress in phase {record.phase.value} for {_minutes(idle)};"
-                f" its run is {chain.value}{held and f', and {held}'}"
+                f"{record.workflow_id} has made no progress in phase {record.phase.value}"
+                f" for {idle.total_seconds() / 60:.0f} minutes; its run is {chain.value}{held and f', and {held}'}"
             )
             return _found(user_cluster, record, JanitorAction.STUCK, why)
         return _found(user_cluster, record, VERDICTS[chain], "; ".join(filter(None, [held, record.reason])))
@@ -267,20 +273,6 @@ class JanitorActivities(Activities):
             }
         )
 
-    async def _taken_over(self, record: Record) -> TakenOver:
-        target = _target_of(record)
-        return TakenOver(
-            target=target,
-            backup=record.backup or await self._backup_in_the_budget(target),
-            furthest=record.furthest,
-            previous_run_ids=record.previous_run_ids,
-            note=f"from run {record.previous_run_ids[-1]}, which had reached the phase {record.furthest.value}",
-        )
-
-    async def _backup_in_the_budget(self, target: ReplacementTarget) -> Backup:
-        """Return the backup stored on the temporary PodDisruptionBudget, for a re-created record that has no backup."""
-        return backup_of(await self._tools.cluster.get(PDB, target.pdb, target.user_cluster), None)
-
 
 def _target_of(record: Record) -> ReplacementTarget:
     if record.target is None:
@@ -299,7 +291,3 @@ def _found(user_cluster: str, record: Record, verdict: JanitorAction, reason: st
         action=record.recovery.action if record.recovery else None,
         **fields,
     )
-
-
-def _minutes(idle: timedelta) -> str:
-    return f"{idle.total_seconds() / 60:.0f} minutes"

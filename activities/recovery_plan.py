@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 
 from temporalio import activity
 
-from replace_etcd.cluster import CONFIG_MAP, Object
+from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.kubernetes.cluster_identity import identify_for_plan
 from replace_etcd.kubernetes.edits.scale import size_of
@@ -21,6 +21,7 @@ from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.lookup import find_stateful_set
 from replace_etcd.observation.observe import BRIEFLY, observe, read_objects
 from replace_etcd.observation.replica import with_unused_volumes
+from replace_etcd.record.node_holders import read_record
 from replace_etcd.recovery import for_recovery
 from replace_etcd.recovery.addition import plan_addition
 from replace_etcd.recovery.findings import UNDO_LOSES, check_next_action, differs_from
@@ -90,10 +91,6 @@ class RecoveryPlanActivities:
         objects = await read_objects(self._tools, stateful_set)
         return len((await with_unused_volumes(self._tools.cluster, objects)).former)
 
-    async def _record(self, name: str, namespace: str) -> Record | None:
-        found = await self._tools.cluster.get(CONFIG_MAP, name, namespace)
-        return Record.from_data(found["data"]) if found else None
-
     async def _state_of(self, record: Record) -> Chain:
         """Temporal allows one open run for each workflow ID, so a record with this run's ID is of a closed run."""
         here, info = self._tools.temporal, activity.info()
@@ -103,15 +100,13 @@ class RecoveryPlanActivities:
         return Chain.CLOSED if record.outcome or is_earlier_run else await self._tools.runs.state_of(record)
 
     async def _unfinished(self, request: RecoveryRequest, findings: Findings) -> Plan | None:
-        name, record = (
-            "no other recovery",
-            await self._record(self._tools.settings.record, request.user_cluster),
-        )
+        name, record = "no other recovery", await read_record(self._tools, request.user_cluster)
         if record is None or record.recovery is None:
             findings.ok(name, "no recovery has a record in this namespace")
             return None
         chain, holder = await self._state_of(record), f" of {record.held_by}" if record.held_by else ""
         evidence = f"{record.workflow_id}{holder} is in phase {record.phase.value}"
+        runs = [*record.previous_run_ids, record.first_run_id]
         if chain is Chain.UNKNOWN and not request.take_over:
             findings.refuse(
                 name, f"{evidence}; its Temporal cannot be asked", "if that run is gone, add --take-over WHY"
@@ -127,7 +122,6 @@ class RecoveryPlanActivities:
                 name, f"{evidence}, and has ended after its switch; this run returns to the old data"
             )
             findings.warn("lost writes", UNDO_LOSES)
-            runs = [*record.previous_run_ids, record.first_run_id]
             resume = Resume(step=Phase.SWITCHING, why=record.reason, previous_run_ids=runs)
             undo = record.recovery.without_lost_nodes().model_copy(update={"action": Action.UNDO})
             return _plan(recovery=undo, resume=resume)
@@ -144,14 +138,14 @@ class RecoveryPlanActivities:
             )
         else:
             findings.warn(name, f"{evidence}, and has ended unfinished; this run continues it")
-            runs = [*record.previous_run_ids, record.first_run_id]
             resume = Resume(step=record.furthest, why=record.reason, previous_run_ids=runs)
             return _plan(recovery=record.recovery, resume=resume)
         return None
 
     async def _check_replacement(self, namespace: str, findings: Findings) -> bool:
         """Return whether a replacement is unfinished. Unless it holds, it could wipe a volume, or change members."""
-        name, record = "no running replacement", await self._record(self._replacement_record, namespace)
+        name = "no running replacement"
+        record = await read_record(self._tools, namespace, self._replacement_record)
         if record is None:
             findings.ok(name, "no replacement has a record in this namespace")
             return False

@@ -30,9 +30,8 @@ from replace_etcd.models.steps import LONG_AGO, Fence
 from replace_etcd.temporal.runs import Chain
 from replace_etcd.toolbox import Toolbox
 
-_LOG = logging.getLogger(
-    __name__
-)  # not the activity's: `diagnose` imports this module, and must not import Temporal
+# Not the activity's logger: `diagnose` imports this module, and must not import Temporal.
+_LOG = logging.getLogger(__name__)
 
 
 class HolderState(Enum):
@@ -87,9 +86,9 @@ def holder_names(node: Object) -> list[str]:
     return sorted({exclusive_holder(node), *cordoning, *taint_holders(node)} - {""})
 
 
-async def read_record(tools: Toolbox, user_cluster: str) -> Record | None:
-    """Read a user cluster's record without taking it; None if there is none."""
-    config_map = await tools.cluster.get(CONFIG_MAP, tools.settings.record, user_cluster)
+async def read_record(tools: Toolbox, user_cluster: str, name: str = "") -> Record | None:
+    """Read a user cluster's record, by default that of the tools, without taking it; None if there is none."""
+    config_map = await tools.cluster.get(CONFIG_MAP, name or tools.settings.record, user_cluster)
     return Record.from_data(config_map["data"]) if config_map else None
 
 

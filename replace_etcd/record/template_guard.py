@@ -16,7 +16,7 @@ from replace_etcd.errors import ClusterError, LockLost, NotYet, PreconditionFail
 from replace_etcd.kubernetes.edits.flag_copy import ensure_flag_copy
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods
 from replace_etcd.kubernetes.edits.hooks import suspend_hooks
-from replace_etcd.kubernetes.edits.patches import guarded_patch
+from replace_etcd.kubernetes.edits.patches import guarded_patch, replaced
 from replace_etcd.kubernetes.edits.stateful_set import flag_of, stateful_set_name, strategy_during_replacement
 from replace_etcd.kubernetes.shapes.flag_in_config_map import needs_copy
 from replace_etcd.models.phase import PAST_THE_REMOVAL, REJOINED, Phase
@@ -125,10 +125,17 @@ async def _guard_stateful_set(
     tools: Toolbox, attempt: Attempt, target: ReplacementTarget, flag: bool
 ) -> None:
     """Watch the StatefulSet, and restore the edit. Request errors are retried; losing the record ends the guard."""
+    place = (STATEFUL_SET, stateful_set_name(target), target.user_cluster)
+    restoring = partial(_restoring_patch, target=target, flag=flag)
     while True:
         try:
-            await _until_reverted(tools, target, flag)
-            await _restore_edit(tools, attempt, target, flag)
+            await tools.cluster.wait_for(
+                *place, lambda found: bool(restoring(found)), seconds=WATCH_SECONDS, exists=True
+            )
+            await guarded_patch(tools, attempt, *place, change=restoring)
+            report_progress(
+                "somebody reverted the edit of the StatefulSet while a member is missing; it was restored"
+            )
         except NotYet:
             continue  # nobody reverted it during this watch
         except RecordGone:
@@ -138,33 +145,6 @@ async def _guard_stateful_set(
         except (ClusterError, Unreachable) as error:
             report_progress(f"the edit of the StatefulSet cannot be watched: {error}")
             await asyncio.sleep(RETRY_SECONDS)
-
-
-async def _until_reverted(tools: Toolbox, target: ReplacementTarget, flag: bool) -> None:
-    name = stateful_set_name(target)
-    await tools.cluster.wait_for(
-        STATEFUL_SET,
-        name,
-        target.user_cluster,
-        lambda found: bool(_restoring_patch(found, target, flag)),
-        seconds=WATCH_SECONDS,
-        exists=True,
-    )
-
-
-async def _restore_edit(tools: Toolbox, attempt: Attempt, target: ReplacementTarget, flag: bool) -> None:
-    name = stateful_set_name(target)
-    await guarded_patch(
-        tools,
-        attempt,
-        STATEFUL_SET,
-        name,
-        target.user_cluster,
-        change=lambda found: _restoring_patch(found, target, flag),
-    )
-    report_progress(
-        "somebody reverted the edit of the StatefulSet while a member is missing; it was restored"
-    )
 
 
 def edit_is_undone(found: Object | None, target: ReplacementTarget) -> bool:
@@ -180,9 +160,7 @@ def _restoring_patch(found: Object | None, target: ReplacementTarget, flag: bool
         return []
     operations: Patch = []
     if found["spec"]["updateStrategy"] != strategy_during_replacement(target):
-        operations.append(
-            {"op": "replace", "path": "/spec/updateStrategy", "value": strategy_during_replacement(target)}
-        )
+        operations.append(replaced("/spec/updateStrategy", strategy_during_replacement(target)))
     if flag and flag_of(found, target) == target.flag.original != target.flag.existing:
-        operations.append({"op": "replace", "path": target.flag.path, "value": target.flag.existing})
+        operations.append(replaced(target.flag.path, target.flag.existing))
     return [*operations, *suspend_hooks(target.flag, found)] if flag else operations

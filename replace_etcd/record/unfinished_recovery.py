@@ -5,13 +5,14 @@ Its etcd may look merely scaled to 0. Scaled up with only some volumes switched,
 
 from dataclasses import dataclass
 
-from replace_etcd.cluster import CONFIG_MAP, Object
+from replace_etcd.cluster import Object
 from replace_etcd.errors import Forbidden, UnknownRecord
 from replace_etcd.kubernetes.edits.scale import is_stopped_by_recovery
 from replace_etcd.models.phase import IRREVERSIBLE
 from replace_etcd.models.record import Record
 from replace_etcd.models.recovery import RECORD_SUFFIX, Action
 from replace_etcd.models.way_out import WayOut
+from replace_etcd.record.node_holders import read_record
 from replace_etcd.runs.phases import ADDITION, RESTORE
 from replace_etcd.toolbox import Toolbox
 
@@ -36,8 +37,7 @@ async def unfinished_recovery(tools: Toolbox, stateful_set: Object) -> Unfinishe
     namespace, name = stateful_set["metadata"]["namespace"], stateful_set["metadata"]["name"]
     record_name = tools.settings.record + RECORD_SUFFIX
     try:
-        config_map = await tools.cluster.get(CONFIG_MAP, record_name, namespace)
-        record = Record.from_data(config_map["data"]) if config_map else None
+        record = await read_record(tools, namespace, record_name)
     except UnknownRecord as error:
         return UnfinishedRecovery(
             f"a recovery may hold {namespace}/{name}: {error}",

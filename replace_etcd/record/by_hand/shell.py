@@ -15,6 +15,7 @@ from typing import Any
 WIDTH = 110
 END = "EOF"
 quote = shlex.quote
+command_line = shlex.join
 
 
 @dataclass(frozen=True)
@@ -55,11 +56,6 @@ def _rendered(number: int, step: Step) -> str:
     if step.only_if:
         return "\n".join([*lines, f"if {step.only_if}; then", *step.commands, "fi"])
     return "\n".join([*lines, *step.commands])
-
-
-def command_line(command: Sequence[str]) -> str:
-    """Join the words of a command into a shell line, quoted as needed."""
-    return shlex.join(command)
 
 
 def as_json(value: Any) -> str:
