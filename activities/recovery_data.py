@@ -44,7 +44,7 @@ from replace_etcd.recovery.pod import SHELL, recovery_pod_name
 from replace_etcd.recovery.pods import mount
 from replace_etcd.recovery.retries import with_few_attempts
 from replace_etcd.recovery.source import Reader, chunks_of, file_of
-from replace_etcd.recovery.volume import SILENCE_SECONDS, SOURCE, MemberVolume, directory_of
+from replace_etcd.recovery.volume import SILENCE_SECONDS, SOURCE, MemberVolume, directory_of, how_to_delete
 from replace_etcd.runtime.gather import gather
 from replace_etcd.snapshot.file import mebibytes
 from replace_etcd.snapshot.on_worker import SnapshotOnWorker, folder_for, host, worker_side
@@ -345,11 +345,7 @@ class RecoveryDataActivities(RecoveryActivities):
                 await gather(*(each.exchange(aside, following) for each in volumes if each not in new))
             except PreconditionFailed as error:
                 raise NoProgress(str(error)) from error
-        command = (
-            f"replace-etcd recover --user-cluster {target.user_cluster} --stateful-set {target.stateful_set}"
-        )
-        place = f"{directory_of('POD')}/{target.token}/{aside}"
-        kept = f"the former data is in {place} on each volume; delete it with: {command} --delete-old-data"
+        kept = f"the former data is {how_to_delete(target, aside)}"
         return LeftInPlace(left=[kept, *(f"the volume of {each.member.pod} has no old data" for each in new)])
 
     @step("delete the restored data, which was not used", attempt=300, gives_back=True, priority=FIRST)
@@ -370,9 +366,9 @@ class RecoveryDataActivities(RecoveryActivities):
                 await volume.discard()
 
             # An exclusive claim can be mounted only while its member has no pod.
-            members = [target.member(pod) for pod in input.pods]
+            exclusive = [pod for pod in input.pods if target.member(pod).is_exclusive]
             in_use = [
-                each.pod for each in members if each.is_exclusive and await self._has_pod(target, each.pod)
+                pod for pod in exclusive if await self._tools.cluster.get(POD, pod, target.user_cluster)
             ]
             await gather(*(discard(pod) for pod in input.pods if pod not in in_use))
         return LeftInPlace(left=left)
@@ -421,9 +417,6 @@ class RecoveryDataActivities(RecoveryActivities):
         stateful_set = await read_stateful_set(self._tools, target)
         if stateful_set["spec"]["replicas"] or await pods_of(self._tools, stateful_set):
             raise NoProgress(f"somebody has scaled {target.stateful_set} up again: pause its controller")
-
-    async def _has_pod(self, target: RecoveryTarget, pod: str) -> bool:
-        return await self._tools.cluster.get(POD, pod, target.user_cluster) is not None
 
     async def _fetch(
         self, attempt: Attempt, target: RecoveryTarget, volume: MemberVolume | None = None

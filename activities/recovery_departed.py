@@ -2,10 +2,11 @@
 
 from contextlib import AsyncExitStack, suppress
 
+from activities import RecoveryActivities
 from replace_etcd.cluster import POD, STATEFUL_SET, Object, Patch
 from replace_etcd.diagnosis.remedies import ASK_FOR_SECRET
 from replace_etcd.errors import CommandFailed, NotYet, PreconditionFailed
-from replace_etcd.etcd.client import EtcdClient, output_of
+from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.command_results import denial_in, error_message
 from replace_etcd.etcd.etcdctl import USER_LIST, parse_hash
 from replace_etcd.etcd.health import read_health
@@ -22,7 +23,6 @@ from replace_etcd.models.variants import ON_DELETE
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.observe import read_objects
 from replace_etcd.record.fence import Attempt, fenced
-from replace_etcd.recovery import for_recovery
 from replace_etcd.recovery.addition import (
     addition_of,
     check_data,
@@ -50,17 +50,12 @@ from replace_etcd.recovery.source import Reader
 from replace_etcd.recovery.volume import SHORT_SECONDS, MemberVolume
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import FIRST, HOUR, step
-from replace_etcd.toolbox import Toolbox
 
 BEGINNING_OF_LOG = 'for file in "$log"/*.wal; do [ ! -e "$file" ] || exec od -An -v -tx1 -N128 "$file"; done'
 
 
-class RecoveryDepartedActivities:
+class RecoveryDepartedActivities(RecoveryActivities):
     """Steps that act on all pods without a voter."""
-
-    def __init__(self, tools: Toolbox) -> None:
-        self._tools = for_recovery(tools)
-        self._etcd = EtcdClient(self._tools)
 
     @step(
         "examine the data of the members that have left",
@@ -84,9 +79,8 @@ class RecoveryDepartedActivities:
             pods = [each.pod for each in members if not (each.needs_volume or each.is_exclusive)]
             volumes = await gather(*(mount(tools, attempt, target, pod) for pod in pods))
             read = await gather(*(self._read(target, volume) for volume in volumes))
-            revision = (
-                await ask_voters(tools, target)
-            ).status.revision  # asked last, so that no member is ahead
+            # Asked last, so that no member is ahead.
+            revision = (await ask_voters(tools, target)).status.revision
             if not addition.trusts_voters and any(is_newer(each, revision) for each in read):
                 restore = input.target.model_copy(update={"addition": None})
                 return TargetUpdated(target=restore, note="a volume has newer data than the running members")
@@ -94,7 +88,7 @@ class RecoveryDepartedActivities:
             target = target.with_members([volume.member for volume in volumes])
             target = target.model_copy(update={"candidates": candidates, "serving_revision": revision})
             check_data(findings, target)
-            health = await read_health(self._etcd, target, addition.voters, listed_by=addition.voters)
+            health = await read_health(self._survivors, target, addition.voters, listed_by=addition.voters)
             if problems := [*filter(None, [health.why_silent]), *health.unanswered]:
                 raise NotYet("; ".join(problems))
             objects = await read_objects(tools, await read_stateful_set(tools, target))
@@ -146,7 +140,7 @@ class RecoveryDepartedActivities:
                 if not voters.votes(pod) and await has_claim(tools, target, pod)
             ]
             volumes = await gather(*(mount(tools, attempt, target, pod) for pod in pods))
-            changed = [each for each in volumes if before.get(each.member.pod) != (await each.inspect())[2]]
+            changed = [each for each in volumes if before.get(each.member.pod) != await each.fingerprint()]
             for found in await gather(*(self._read(target, volume) for volume in changed)):
                 if doubt := doubt_about(found, addition.cluster_id, voters.status.revision):
                     raise PreconditionFailed(f"{found.name} has other data than the plan knew: {doubt}")
@@ -198,7 +192,7 @@ class RecoveryDepartedActivities:
         pod, said = addition_of(target).voters[0], ""
         without_secret = target.model_copy(update={"client_secret": "", "client_password_key": ""})
         for tried in (without_secret, *([target] if target.client_secret else [])):
-            answer = await self._etcd.run(tried, pod, USER_LIST)
+            answer = await self._survivors.run(tried, pod, USER_LIST)
             if not denial_in(answer.stderr):
                 output_of("etcdctl user list", answer)
                 return tried
@@ -225,7 +219,7 @@ class RecoveryDepartedActivities:
         if own is None or own.compact_revision >= revision:
             return False
         question = ["endpoint", "hashkv", f"--rev={revision}", "-w", "json"]
-        answer = await self._etcd.run(target, addition_of(target).voters[0], question)
+        answer = await self._survivors.run(target, addition_of(target).voters[0], question)
         try:
             theirs = parse_hash(output_of("etcdctl endpoint hashkv", answer))
         except CommandFailed as error:

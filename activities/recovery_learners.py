@@ -63,7 +63,14 @@ from replace_etcd.recovery.departed import (
 from replace_etcd.recovery.pod import recovery_pod_name
 from replace_etcd.recovery.pods import delete_pod, mount
 from replace_etcd.recovery.retries import ATTEMPTS, with_few_attempts
-from replace_etcd.recovery.volume import FINISH, SHORT_SECONDS, WAL_BYTES, MemberVolume, directory_of
+from replace_etcd.recovery.volume import (
+    FINISH,
+    SHORT_SECONDS,
+    WAL_BYTES,
+    MemberVolume,
+    directory_of,
+    how_to_delete,
+)
 from replace_etcd.step import FIRST, MONTH, report_progress, step
 
 ADD_SECONDS = 60.0
@@ -76,7 +83,6 @@ mkdir -p "$1/member/snap" "$1/${3%/*}"
 printf "$4" >"$1/$3"
 [ -z "$5" ] || : >"$1/$5"
 """
-HAS_OLD_DATA = '[ ! -d "$work/old" ] || echo yes'
 
 
 class RecoveryLearnerActivities(RecoveryActivities):
@@ -107,7 +113,11 @@ class RecoveryLearnerActivities(RecoveryActivities):
                 await _write_first_data(volume, target, learner, attempt.token)
             await volume.exchange("old", "new")
             attempt.settled()
-            await self._unmount(attempt, target, name)
+            mounting = recovery_pod_name(target.member(name), tools.settings)
+            if found := await tools.cluster.get(POD, mounting, target.user_cluster):
+                await delete_pod(
+                    tools, attempt, found, grace=0
+                )  # a ReadWriteOncePod claim has room for one Pod
         return StepResult(note=f"learner {learner.id}")
 
     @step("start {pod} on its new data", attempt=400, total=600, interruptible=True)
@@ -194,13 +204,8 @@ class RecoveryLearnerActivities(RecoveryActivities):
 
         async with fenced(tools, input, changes=False):
             await wait_until(is_whole, "the members", tools=tools, seconds=READY_SECONDS)
-        command = (
-            f"replace-etcd recover --user-cluster {target.user_cluster} --stateful-set {target.stateful_set}"
-        )
-        departed = ", ".join(addition_of(target).departed)
         kept = (
-            f"the former data of {departed} is in {directory_of('POD')}/{target.token}/old"
-            f" on each volume; delete it with: {command} --delete-old-data"
+            f"the former data of {', '.join(addition_of(target).departed)} is {how_to_delete(target, 'old')}"
         )
         return Verified(members=members, note=f"{len(members)} voters, equal hashkv, no alarm", left=[kept])
 
@@ -307,18 +312,12 @@ class RecoveryLearnerActivities(RecoveryActivities):
         if target.member(pod).is_exclusive:
             await keep_stopped(self._tools, attempt, target, pod)
         volume = await mount(self._tools, attempt, target, pod)
-        if await volume.shell("test", HAS_OLD_DATA):
+        if await volume.has_begun_to_switch():
             await keep_stopped(self._tools, attempt, target, pod)
             await attempt.check_before_change()
             await volume.exchange("old", "new")  # only a finished exchange can be reversed
             await volume.exchange("undone", "old")
             attempt.settled()
-
-    async def _unmount(self, attempt: Attempt, target: RecoveryTarget, pod: str) -> None:
-        """A ReadWriteOncePod claim has room for one Pod."""
-        name = recovery_pod_name(target.member(pod), self._tools.settings)
-        if found := await self._tools.cluster.get(POD, name, target.user_cluster):
-            await delete_pod(self._tools, attempt, found, grace=0)
 
 
 async def _write_first_data(

@@ -1,29 +1,22 @@
 """Observes a recovery's members again after a hold or an interruption: the target has only what the plan has seen."""
 
 from activities import RecoveryActivities
-from replace_etcd.cluster import CLAIM, LEASE, NODE, POD, STATEFUL_SET, VOLUME, Object
+from replace_etcd.cluster import CLAIM, NODE, POD, STATEFUL_SET, VOLUME, Object
 from replace_etcd.errors import NotYet, PreconditionFailed
 from replace_etcd.etcd.quorum import quorum
-from replace_etcd.kubernetes.placement.nodes import (
-    NODE_LEASES,
-    lease_renewed_at,
-    node_is_ready,
-    node_of_volume,
-)
-from replace_etcd.kubernetes.placement.resources import has_ended
+from replace_etcd.kubernetes.placement.nodes import node_is_ready, node_of_volume
 from replace_etcd.kubernetes.placement.scheduling import volume_fits
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.models.data_volume import Claim
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.recovery import Action, LostNode, RecoveryMember, RecoveryTarget
+from replace_etcd.models.recovery import Action, RecoveryMember, RecoveryTarget
 from replace_etcd.models.recovery_steps import MembersObserved, RecoveryInput
 from replace_etcd.recovery import identity
 from replace_etcd.recovery.answers import ask_running_members, with_quorum
-from replace_etcd.recovery.pod import recovery_pod_name
+from replace_etcd.recovery.members import WITHOUT_VOLUME, on_lost_node
+from replace_etcd.recovery.pod import is_over, recovery_pod_name
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import step
-
-WITHOUT_VOLUME: Object = {"needs_volume": True, "node": "", "pod_ip": "", "is_exclusive": False}
 
 
 class RecoveryMemberActivities(RecoveryActivities):
@@ -74,13 +67,10 @@ class RecoveryMemberActivities(RecoveryActivities):
         lost, update = next((name for name in nodes if name and name not in ready), ""), dict[str, object]()
         if isinstance(member.volume, Claim):
             lost, update = await self._of_claim(namespace, member, lost, ready)
-        elif not member.volume.outlives_pod and (
-            not pod or has_ended(pod) or "deletionTimestamp" in pod["metadata"]
-        ):
+        elif not member.volume.outlives_pod and (not pod or is_over(pod)):
             update = WITHOUT_VOLUME
         if lost:
-            lease = "" if " " in lost else lease_renewed_at(await cluster.get(LEASE, lost, NODE_LEASES))
-            update = update | WITHOUT_VOLUME | {"lost_node": LostNode(name=lost, lease=lease)}
+            return await on_lost_node(cluster, member.model_copy(update=update), lost)
         return member.model_copy(update=update) if update else None
 
     async def _of_claim(

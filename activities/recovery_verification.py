@@ -4,35 +4,30 @@ import asyncio
 import time
 from dataclasses import replace
 
+from activities import RecoveryActivities
 from replace_etcd.diagnosis.judge import diagnose
 from replace_etcd.errors import NoProgress
 from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.command_results import denial_in
 from replace_etcd.etcd.health import ClusterHealth, read_statuses
 from replace_etcd.etcd.keyspace import hash_difference
-from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.recovery_steps import RecoveryInput, Verified
 from replace_etcd.observation.access import try_other_accesses
 from replace_etcd.observation.observe import observe, read_objects
 from replace_etcd.record.fence import Attempt, fenced
-from replace_etcd.recovery import for_recovery, identity
+from replace_etcd.recovery import identity
 from replace_etcd.recovery.answers import ANSWER_SECONDS, read_stateful_set
 from replace_etcd.recovery.choice import certain_revision
 from replace_etcd.step import report_progress, step
-from replace_etcd.toolbox import Toolbox
 
 START_SECONDS = 300.0
 PAUSE_SECONDS = 0.5
 KEY = "/replace-etcd/recovery"
 
 
-class RecoveryVerificationActivities:
+class RecoveryVerificationActivities(RecoveryActivities):
     """The step that verifies a recovery."""
-
-    def __init__(self, tools: Toolbox) -> None:
-        self._tools = for_recovery(tools)
-        self._etcd = Survivors(self._tools)
 
     @step("verify the recovered cluster", attempt=START_SECONDS + 180, total=3 * START_SECONDS, waits=True)
     async def verify_recovery(self, input: RecoveryInput) -> Verified:
@@ -41,7 +36,7 @@ class RecoveryVerificationActivities:
             target, health = await self._until_all_follow_one_leader(input.target)
             first, pods = target.members[0].pod, list(health.statuses)
             _must_be_the_new_cluster(target, health)
-            members = await self._etcd.agreed_members(target, pods)
+            members = await self._survivors.agreed_members(target, pods)
             if {each.id for each in members} != {status.member_id for status in health.statuses.values()}:
                 raise NoProgress(
                     f"the member list has other members than the pods: {', '.join(m.name or m.id for m in members)}"
@@ -50,9 +45,9 @@ class RecoveryVerificationActivities:
             if denial := await self._write(attempt, target, first):
                 left = f"hashes, alarms and a write were not verified, because etcd denies them to the pods: {denial}"
                 return Verified(members=members, note=note, left=[left])
-            if difference := await hash_difference(self._etcd, target, pods):
+            if difference := await hash_difference(self._survivors, target, pods):
                 raise NoProgress(difference)
-            if alarms := await self._etcd.alarms_by(target, first):
+            if alarms := await self._survivors.alarms_by(target, first):
                 raise NoProgress(
                     f"etcd has raised {', '.join(map(str, alarms))}; for the remedy run: replace-etcd diagnose"
                 )
@@ -68,7 +63,7 @@ class RecoveryVerificationActivities:
             objects = replace(objects, etcdctl=target.etcdctl)
             running = [member.name for member in objects.members if member.is_running]
             if len(running) == len(target.members):
-                health = await read_statuses(self._etcd, target, running, seconds=ANSWER_SECONDS)
+                health = await read_statuses(self._survivors, target, running, seconds=ANSWER_SECONDS)
                 asked = await try_other_accesses(self._tools, objects.with_answers(health), ANSWER_SECONDS)
                 target = target.model_copy(update={"etcdctl": asked.etcdctl})
                 if asked.health.leader and len(asked.statuses) == len(running):
@@ -84,7 +79,7 @@ class RecoveryVerificationActivities:
         """Write a key and delete it; return etcd's words if it denies that."""
         for words in (["put", KEY, target.token], ["del", KEY]):
             await attempt.check_before_change()
-            answer = await self._etcd.run(target, pod, words)
+            answer = await self._survivors.run(target, pod, words)
             attempt.settled()
             if answer.exit_code and (denial := denial_in(answer.stderr)):
                 return denial

@@ -86,10 +86,8 @@ class RecoveryWorkloadActivities(RecoveryActivities):
             lost = {node.name for node in target.lost_nodes}
             # Under OrderedReady the controller would wait for pods that are not Ready.
             # A member's pod may also belong to the record, or to a StatefulSet that was deleted.
-            names, pods = (
-                {each.pod for each in target.members},
-                await tools.cluster.find(POD, target.user_cluster),
-            )
+            names = {each.pod for each in target.members}
+            pods = await tools.cluster.find(POD, target.user_cluster)
             pods = [pod for pod in pods if pod["metadata"]["name"] in names or owned_pods([pod], found)]
 
             async def stop(pod: Object) -> None:

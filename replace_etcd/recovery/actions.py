@@ -27,20 +27,15 @@ def actions_of(target: RecoveryTarget) -> list[str]:
             f"return to the data from before the recovery {target.token}, and keep the present data",
             start,
         ]
+    source = target.source.name if target.source else None
+    source_first = sorted(target.candidates, key=lambda each: each.name != source)
     return [
-        *candidates_of(target),
+        *(f"{'restore' if each.name == source else 'not use'} {describe(each)}" for each in source_first),
         stop,
         *_new_volumes(target),
         _switch(target),
         f"{start}, and verify the cluster",
     ]
-
-
-def candidates_of(target: RecoveryTarget) -> list[str]:
-    """Return one clause for each candidate, the source first."""
-    source = target.source.name if target.source else None
-    ordered = sorted(target.candidates, key=lambda each: each.name != source)
-    return [f"{'restore' if each.name == source else 'not use'} {describe(each)}" for each in ordered]
 
 
 def _additions(target: RecoveryTarget, addition: Addition) -> list[str]:

@@ -59,10 +59,8 @@ def check_need(
     action: NextAction | None = None,
 ) -> None:
     """Refuse if there is nothing to restore, or if less than a restore helps. `action` is for members that serve."""
-    source, newest = (
-        target.source,
-        choose([each for each in target.candidates if each.reading is not Reading.FILE]),
-    )
+    source = target.source
+    newest = choose([each for each in target.candidates if each.reading is not Reading.FILE])
     serving = [each.name for each in target.candidates if each.reading is Reading.SERVING]
     sound = sound_members(target.candidates, newest, unsound) if newest else []
     seen = "; ".join(map(describe, target.candidates))

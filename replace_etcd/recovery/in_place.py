@@ -12,7 +12,6 @@ from replace_etcd.cluster import POD, Object, Patch
 from replace_etcd.errors import Conflict, NotYet
 from replace_etcd.kubernetes.edits.patches import guarded_patch, replaced
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
-from replace_etcd.kubernetes.placement.resources import has_ended
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.pods.utility_pod import why_not_ready
 from replace_etcd.kubernetes.shapes.pod_template import container_index
@@ -20,6 +19,7 @@ from replace_etcd.kubernetes.waits import wait_for
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
 from replace_etcd.record.fence import Attempt
 from replace_etcd.recovery.answers import read_stateful_set
+from replace_etcd.recovery.pod import is_over
 from replace_etcd.recovery.pods import GONE_SECONDS, delete_pod
 from replace_etcd.runtime.gather import gather
 from replace_etcd.toolbox import Toolbox
@@ -36,7 +36,8 @@ async def stop(
 
     async def stop_one(member: RecoveryMember) -> None:
         pod = await tools.cluster.get(POD, member.pod, namespace)
-        if pod and member.needs_volume and _is_lost(pod, member):
+        is_on_lost_node = pod and member.lost_node and pod["spec"].get("nodeName") == member.lost_node.name
+        if pod and member.needs_volume and (is_on_lost_node or is_over(pod)):
             await delete_pod(tools, attempt, pod, grace=0)
             pod = None
         if pod is None:
@@ -74,11 +75,6 @@ def stopped_pod(stateful_set: Object, target: RecoveryTarget, member: RecoveryMe
     pod = copy.deepcopy(new_pod(stateful_set, member.pod))
     pod["spec"]["containers"][container_index(pod["spec"], target.container)]["image"] += STOPPED
     return pod
-
-
-def _is_lost(pod: Object, member: RecoveryMember) -> bool:
-    is_on_lost_node = member.lost_node is not None and pod["spec"].get("nodeName") == member.lost_node.name
-    return is_on_lost_node or has_ended(pod) or "deletionTimestamp" in pod["metadata"]
 
 
 def _image_patch(container: str, suffix: str, pod: Object | None) -> Patch:

@@ -9,7 +9,7 @@ from replace_etcd.kubernetes.placement.nodes import (
     node_is_ready,
     node_of_volume,
 )
-from replace_etcd.kubernetes.placement.resources import demands, has_ended
+from replace_etcd.kubernetes.placement.resources import demands
 from replace_etcd.kubernetes.placement.scheduling import obstacles, volume_fits
 from replace_etcd.kubernetes.placement.storage import claim_problem, claims_of
 from replace_etcd.kubernetes.pods.member_pods import pod_names
@@ -23,6 +23,9 @@ from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import LostNode, RecoveryMember
 from replace_etcd.observation.replica import STORAGE
 from replace_etcd.observation.value import Observation
+from replace_etcd.recovery.pod import is_over
+
+WITHOUT_VOLUME: Object = {"needs_volume": True, "node": "", "pod_ip": "", "is_exclusive": False}
 
 
 async def describe_members(cluster: AdminCluster, observed: Observation) -> list[RecoveryMember]:
@@ -95,7 +98,7 @@ async def _place(
     if isinstance(member.volume, EmptyDir):
         member = _in_its_pod(observed, member, member.volume)
     if not isinstance(member.volume, Claim):
-        return await _on_lost_node(cluster, member, lost) if lost else member
+        return await on_lost_node(cluster, member, lost) if lost else member
     replica = observed.member(member.pod)
     if unread := [fact.why for fact in replica.unread if fact.what == STORAGE]:
         raise NotFound(f"the claim of {member.pod} or its volume cannot be read: {unread[0]}")
@@ -111,7 +114,7 @@ async def _place(
         lost = node_of_volume(volume, claim) or f"the node of {name}"
     if lost:
         kept = member.model_copy(update={"claim_uid": claim["metadata"]["uid"], "volume_to_keep": name})
-        return await _on_lost_node(cluster, kept, lost)
+        return await on_lost_node(cluster, kept, lost)
     is_exclusive = bool(member.node) and "ReadWriteOncePod" in claim["spec"]["accessModes"]
     # A pod may be Pending because the only node of its volume is cordoned. The data is there all the same.
     node = member.node or (places[0] if len(places) == 1 else "")
@@ -121,17 +124,18 @@ async def _place(
 def _in_its_pod(observed: Observation, member: RecoveryMember, volume: EmptyDir) -> RecoveryMember:
     """An `emptyDir` counts against its own limit, and on disk also against the pod's limit of ephemeral storage."""
     pod = observed.pods.get(member.pod) or new_pod(observed.stateful_set, member.pod)
-    if "deletionTimestamp" in pod["metadata"] or has_ended(pod):
-        return member.model_copy(update={"needs_volume": True, "node": "", "pod_ip": ""})
+    if is_over(pod):
+        return member.model_copy(update=WITHOUT_VOLUME)
     of_pod = 0 if volume.in_memory else demands(pod, "limits").get("ephemeral-storage", 0)
     size_limit = min(filter(None, [int(quantity(volume.size_limit or 0)), int(of_pod)]), default=0)
     return member.model_copy(update={"needs_volume": not member.node, "size_limit": size_limit})
 
 
-async def _on_lost_node(cluster: AdminCluster, member: RecoveryMember, node: str) -> RecoveryMember:
+async def on_lost_node(cluster: AdminCluster, member: RecoveryMember, node: str) -> RecoveryMember:
+    """Return the member without its volume, and with the Lease of its lost node."""
     lease = lease_renewed_at(await cluster.get(LEASE, node, NODE_LEASES)) if " " not in node else ""
     lost = LostNode(name=node, lease=lease)
-    return member.model_copy(update={"needs_volume": True, "node": "", "pod_ip": "", "lost_node": lost})
+    return member.model_copy(update=WITHOUT_VOLUME | {"lost_node": lost})
 
 
 async def _must_have_new_volumes(

@@ -64,6 +64,7 @@ class OpenedCopy:
     def __init__(self, volume: MemberVolume, directory: str) -> None:
         self.volume, self._directory = volume, directory
         self._port = 10000 + 2 * secrets.randbelow(5000)  # the copy of an earlier attempt may still listen
+        self._url = f"https://127.0.0.1:{self._port}"
         self._certificate, self._key = f"{directory}.crt", f"{directory}.key"
         self._log, self._is_ready = b"", asyncio.Event()
         self.commit_index = 0
@@ -121,37 +122,33 @@ class OpenedCopy:
             await self.etcdctl("snapshot", "save", file)
 
     def _command(self, *words: str, logs_in: bool = False) -> list[str]:
-        endpoint, files = (
-            f"https://127.0.0.1:{self._port}",
-            {"cacert": self._certificate, "cert": self._certificate},
+        access = EtcdctlAccess(
+            endpoint=self._url,
+            cacert=self._certificate,
+            cert=self._certificate,
+            key=self._key,
+            logs_in_as_root=logs_in,
         )
-        access = EtcdctlAccess.model_validate(
-            {"endpoint": endpoint, "key": self._key, "logs_in_as_root": logs_in, **files}
-        )
-        return etcdctl(list(words), access, endpoint=endpoint, seconds=LONG_SECONDS)
+        return etcdctl(list(words), access, endpoint=self._url, seconds=LONG_SECONDS)
 
     async def serve(self) -> None:
         """Run etcd until this task is cancelled. If etcd exits, raise with its last error."""
-        client, files = (
-            f"https://127.0.0.1:{self._port}",
-            zip((self._certificate, self._key), _identity_of_root(), strict=True),
-        )
+        files = zip((self._certificate, self._key), _identity_of_root(), strict=True)
         await gather(*(self.volume.upload(path, len(pem), _once(pem)) for path, pem in files))
         command = [
-            *(
-                "etcd",
-                f"--data-dir={self._directory}",
-                "--force-new-cluster",
-                f"--quota-backend-bytes={QUOTA}",
-            ),
+            "etcd",
+            f"--data-dir={self._directory}",
+            "--force-new-cluster",
+            f"--quota-backend-bytes={QUOTA}",
             f"--listen-peer-urls=http://127.0.0.1:{self._port + 1}",
-            *(f"--listen-client-urls={client}", f"--advertise-client-urls={client}", "--client-cert-auth"),
-            *(
-                f"--cert-file={self._certificate}",
-                f"--key-file={self._key}",
-                f"--trusted-ca-file={self._certificate}",
-            ),
-            *("--enable-grpc-gateway=false", "--log-outputs=stdout"),
+            f"--listen-client-urls={self._url}",
+            f"--advertise-client-urls={self._url}",
+            "--client-cert-auth",
+            f"--cert-file={self._certificate}",
+            f"--key-file={self._key}",
+            f"--trusted-ca-file={self._certificate}",
+            "--enable-grpc-gateway=false",
+            "--log-outputs=stdout",
         ]
         ended = await self.volume.stream(ETCD, command, self._read_log, silence=2 * LONG_SECONDS)
         log = f"{self._log.decode(errors='replace')}\n{ended.stderr}"

@@ -8,6 +8,7 @@ from urllib.parse import urlsplit
 
 from replace_etcd.cluster import Object
 from replace_etcd.etcd.etcdctl import is_address
+from replace_etcd.kubernetes.placement.resources import has_ended
 from replace_etcd.kubernetes.placement.scheduling import HOSTNAME
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.pods.utility_pod import (
@@ -49,6 +50,11 @@ def volume_source(member: RecoveryMember, settings: Settings) -> Object:
     return HostPath(
         path=f"{of_pod}/volumes/kubernetes.io~empty-dir/{member.volume.name}", type="Directory"
     ).source
+
+
+def is_over(pod: Object) -> bool:
+    """Whether the pod terminates or has ended, so that it never runs again."""
+    return "deletionTimestamp" in pod["metadata"] or has_ended(pod)
 
 
 def owner_of(found: Object) -> Object:

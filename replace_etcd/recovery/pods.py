@@ -5,7 +5,7 @@ from contextlib import suppress
 from replace_etcd.cluster import POD, AdminCluster, Object
 from replace_etcd.errors import Conflict, NoProgress, NotYet
 from replace_etcd.kubernetes.edits.patches import guarded_delete
-from replace_etcd.kubernetes.placement.resources import has_ended
+from replace_etcd.kubernetes.placement.scheduling import labels_of
 from replace_etcd.kubernetes.pods.trial_pod import NOT_CREATED, NOT_PULLED
 from replace_etcd.kubernetes.pods.utility_pod import where_to_copy, why_not_ready
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
@@ -13,7 +13,7 @@ from replace_etcd.kubernetes.waits import until_gone, wait_for
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
 from replace_etcd.record.fence import Attempt
 from replace_etcd.recovery.answers import read_stateful_set
-from replace_etcd.recovery.pod import LABEL, recovery_pod, recovery_pod_name, volume_source
+from replace_etcd.recovery.pod import LABEL, is_over, recovery_pod, recovery_pod_name, volume_source
 from replace_etcd.recovery.volume import MemberVolume
 from replace_etcd.toolbox import Toolbox
 
@@ -38,7 +38,7 @@ async def mount(
         {"emptyDir": {}} if before_stop and member.is_exclusive else volume_source(member, tools.settings)
     )
     if found is not None and not _can_be_used(found, source):
-        if LABEL not in (found["metadata"].get("labels") or {}):
+        if LABEL not in labels_of(found):
             raise NoProgress(f"there is a pod {name} that replace-etcd did not create: delete it")
         await delete_pod(tools, attempt, found)
         found = None
@@ -75,9 +75,8 @@ def _can_be_used(pod: Object, volume: Object) -> bool:
     ((kind, source),) = volume.items()
     mounted = pod["spec"]["volumes"][0].get(kind)
     has_volume = mounted is not None and all(mounted.get(key, "") == value for key, value in source.items())
-    is_over = "deletionTimestamp" in pod["metadata"] or has_ended(pod)
     is_placed = "nodeName" in pod["spec"]  # an unscheduled Pod may wait for the node of a former volume
-    return LABEL in (pod["metadata"].get("labels") or {}) and has_volume and is_placed and not is_over
+    return LABEL in labels_of(pod) and has_volume and is_placed and not is_over(pod)
 
 
 async def _until_ready(tools: Toolbox, pod: Object, member: RecoveryMember) -> Object:

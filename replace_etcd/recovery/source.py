@@ -50,8 +50,12 @@ class Reader:
             except (CommandFailed, SnapshotDamaged) as error:
                 problems.append(f"{reading.value}: {error}")
                 continue
-            identity = self._identity(copy) if reading is Reading.COPY else {}
-            if reading is Reading.SNAPSHOT and status:
+            identity = dict[str, object]()
+            if reading is Reading.COPY:
+                # `--force-new-cluster` has committed one entry for the removal of each other member.
+                raft_index = max(1, copy.commit_index - (len(self._target.members) - 1))
+                identity = {"cluster_id": copy.status.cluster_id, "raft_index": raft_index}
+            elif reading is Reading.SNAPSHOT and status:
                 copy.unchanged_snapshot = f"{directory}.db"
                 identity = {"cluster_id": status.cluster_id, "raft_index": status.raft_index}
             fields = _contents(copy) | identity | {"reading": reading, "problem": "; ".join(problems)}
@@ -109,11 +113,6 @@ class Reader:
         ):
             command = etcdctl(words, access, endpoint=url, seconds=seconds)
             output_of(f"etcdctl {' '.join(words[:2])}", await volume.run(SHELL, command))
-
-    def _identity(self, copy: OpenedCopy) -> dict[str, object]:
-        """`--force-new-cluster` has committed one entry for the removal of each other member."""
-        removals = len(self._target.members) - 1
-        return {"cluster_id": copy.status.cluster_id, "raft_index": max(1, copy.commit_index - removals)}
 
     async def _open(self, name: str, volume: MemberVolume, directory: str) -> OpenedCopy:
         self.copies[name] = await self._stack.enter_async_context(opened(volume, directory))
