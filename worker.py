@@ -29,12 +29,13 @@ from activities.notifications import NotificationActivities
 from activities.pod_disruption_budget import PodDisruptionBudgetActivities
 from activities.preflight import PreflightActivities
 from activities.record import RecordActivities, RecoveryRecordActivities
+from activities.recovery_cluster import (
+    RecoveryMemberActivities,
+    RecoveryPlanActivities,
+    RecoveryVerificationActivities,
+)
 from activities.recovery_data import RecoveryDataActivities, RecoverySourceActivities
-from activities.recovery_departed import RecoveryDepartedActivities
-from activities.recovery_learners import RecoveryLearnerActivities
-from activities.recovery_members import RecoveryMemberActivities
-from activities.recovery_plan import RecoveryPlanActivities
-from activities.recovery_verification import RecoveryVerificationActivities
+from activities.recovery_departed import RecoveryDepartedActivities, RecoveryLearnerActivities
 from activities.recovery_workloads import RecoveryWorkloadActivities
 from activities.replica_pod import ReplicaPodActivities
 from activities.restart import RestartActivities

@@ -41,8 +41,7 @@ from replace_etcd.recovery.answers import ask_running_members, read_stateful_set
 from replace_etcd.recovery.findings import check_need
 from replace_etcd.recovery.opened_copy import OpenedCopy, delete_copies
 from replace_etcd.recovery.pod import SHELL, recovery_pod_name
-from replace_etcd.recovery.pods import mount
-from replace_etcd.recovery.retries import with_few_attempts
+from replace_etcd.recovery.pods import mount, with_few_attempts
 from replace_etcd.recovery.source import Reader, chunks_of, file_of
 from replace_etcd.recovery.volume import SILENCE_SECONDS, SOURCE, MemberVolume, directory_of, how_to_delete
 from replace_etcd.runtime.gather import gather

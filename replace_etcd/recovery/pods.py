@@ -1,9 +1,12 @@
-"""Starts and deletes the recovery Pods, and waits for other pods to go."""
+"""Starts and deletes the recovery Pods, limits the attempts at their commands, and waits for other pods to go."""
 
-from contextlib import suppress
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+
+from temporalio import activity
 
 from replace_etcd.cluster import POD, AdminCluster, Object
-from replace_etcd.errors import Conflict, NoProgress, NotYet
+from replace_etcd.errors import CommandFailed, Conflict, NoProgress, NotStarted, NotYet, SnapshotDamaged
 from replace_etcd.kubernetes.edits.patches import guarded_delete
 from replace_etcd.kubernetes.placement.scheduling import labels_of
 from replace_etcd.kubernetes.pods.trial_pod import NOT_CREATED, NOT_PULLED
@@ -20,6 +23,7 @@ from replace_etcd.toolbox import Toolbox
 READY_SECONDS = 120.0
 GONE_SECONDS = 120.0
 NO_EMPTY_DIR = "; if the kubelet has another --root-dir, set REPLACE_ETCD_KUBELET_DIRECTORY to it"
+ATTEMPTS = 4
 
 
 async def mount(
@@ -104,3 +108,17 @@ def _failure(pod: Object | None) -> str:
             remedy = f"; {where_to_copy(container['image'])}" if waiting["reason"] in NOT_PULLED else ""
             return f"container {container['name']}: {waiting['reason']}: {waiting.get('message', '')}{remedy}"
     return ""
+
+
+@asynccontextmanager
+async def with_few_attempts() -> AsyncIterator[None]:
+    """From the fourth attempt on, a failed command is final. An API server that does not answer is still waited for.
+
+    The time limit of a long step is hours, and meanwhile etcd serves nobody.
+    """
+    try:
+        yield
+    except (CommandFailed, NotStarted, NotYet, SnapshotDamaged) as error:
+        if activity.info().attempt < ATTEMPTS:
+            raise
+        raise NoProgress(str(error)) from error

@@ -13,10 +13,12 @@ from replace_etcd.diagnosis.etcd_log import last_error, last_lines
 from replace_etcd.diagnosis.quoting import quoted
 from replace_etcd.errors import CommandFailed, NotStarted, OutcomeUnknown, PreconditionFailed
 from replace_etcd.etcd.client import output_of
+from replace_etcd.kubernetes.edits.departed_pods import LEARNER_FILE
 from replace_etcd.kubernetes.pods.utility_pod import DATA, SCRATCH
 from replace_etcd.kubernetes.shapes.known_shapes import MEMBER_ID_FILE, REMOVAL_MARKER
+from replace_etcd.models.addition import Addition
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
-from replace_etcd.recovery import identity
+from replace_etcd.recovery import first_log, identity
 from replace_etcd.recovery.pod import ETCD, SHELL, recovery_pod_name
 from replace_etcd.runtime.gather import gather
 from replace_etcd.snapshot.file import free_bytes, mebibytes, space_needed
@@ -44,6 +46,13 @@ COPY = r"""
 mkdir -p "$1/member/wal"
 [ ! -d "$data/member/snap" ] || cp -R "$data/member/snap" "$1/member/"
 cp "$log"/*.wal "$1/member/wal/"
+"""
+# $1 the new directory, $2 the member ID for start scripts, $3 the log in it, $4 the log's bytes, $5 a file or nothing.
+FIRST_DATA = r"""
+set -- "$work/$1" "$2" "$3" "$4" "$5"
+mkdir -p "$1/member/snap" "$1/${3%/*}"
+printf "$4" >"$1/$3"
+[ -z "$5" ] || : >"$1/$5"
 """
 # $1 the restored directory, $2 the new member ID or nothing. Root gives the files to the user that etcd runs as.
 FINISH = r"""
@@ -243,6 +252,19 @@ class MemberVolume:
         )
         member_id = identity.member_id(target, member) if target.has_start_scripts else ""
         await self.shell("finishing the restored data", FINISH, partial, member_id)
+
+    async def prepare_learner(self, attempt: str, member_id: str, addition: Addition) -> None:
+        """Write a learner's first log beside the old data, in the attempt's own directory."""
+        log = "".join(f"\\{byte:03o}" for byte in first_log.first_log(member_id, addition.cluster_id))
+        await self.shell(
+            "writing the learner's first log",
+            FIRST_DATA + FINISH,
+            f"partial-{attempt}",
+            member_id if self._target.has_start_scripts else "",
+            posixpath.join("log" if self.member.log_path else "member/wal", first_log.FILE),
+            log,
+            LEARNER_FILE if addition.skips_scripts else "",
+        )
 
     async def exchange(self, aside: str, following: str) -> None:
         """Move the present data into the directory `aside`, and the data of `following` into its place."""

@@ -10,7 +10,7 @@ from workflows.recovery.run import Run
 with workflow.unsafe.imports_passed_through():
     from activities.record import RecoveryRecordActivities as Record
     from activities.recovery_departed import RecoveryDepartedActivities as Departed
-    from activities.recovery_learners import RecoveryLearnerActivities as Learners
+    from activities.recovery_departed import RecoveryLearnerActivities as Learners
     from activities.recovery_workloads import RecoveryWorkloadActivities as Workloads
     from replace_etcd.models.phase import Phase
     from replace_etcd.recovery.addition import ONLY_FOR_A_RESTORE, addition_of

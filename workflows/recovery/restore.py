@@ -8,10 +8,10 @@ from workflows.recovery.run import Run
 
 with workflow.unsafe.imports_passed_through():
     from activities.record import RecoveryRecordActivities as Record
+    from activities.recovery_cluster import RecoveryMemberActivities as Members
+    from activities.recovery_cluster import RecoveryVerificationActivities as Verification
     from activities.recovery_data import RecoveryDataActivities as Data
     from activities.recovery_data import RecoverySourceActivities as Source
-    from activities.recovery_members import RecoveryMemberActivities as Members
-    from activities.recovery_verification import RecoveryVerificationActivities as Verification
     from activities.recovery_workloads import RecoveryWorkloadActivities as Workloads
     from replace_etcd.errors import PreconditionFailed
     from replace_etcd.models.etcd_diagnosis import Cause

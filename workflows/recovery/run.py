@@ -12,7 +12,7 @@ from workflows.engine.run import BaseRun
 
 with workflow.unsafe.imports_passed_through():
     from activities.record import RecoveryRecordActivities as Record
-    from activities.recovery_members import RecoveryMemberActivities as Members
+    from activities.recovery_cluster import RecoveryMemberActivities as Members
     from replace_etcd.errors import ALWAYS_FINAL, FINAL, NoProgress, PreconditionFailed
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.recovery import Action, RecoveryRequest, RecoveryTarget

@@ -7,7 +7,7 @@ from unittest.mock import AsyncMock
 import pytest
 from temporalio.testing import ActivityEnvironment
 
-from activities import recovery_learners
+from activities import recovery_departed
 from replace_etcd.errors import PreconditionFailed
 from replace_etcd.models.addition import Addition
 from replace_etcd.models.data_volume import Claim
@@ -49,7 +49,7 @@ class Recovery:
 
     def __init__(self):
         tools = ScriptedEtcd().tools()
-        self.steps = recovery_learners.RecoveryLearnerActivities(tools)
+        self.steps = recovery_departed.RecoveryLearnerActivities(tools)
         self.steps._put_old_data_back = self.put_old_data_back = AsyncMock()
         self.record = Record.from_data(new_record(tools, INPUT)["data"])
         self.members, self.loses_answer = [], False
@@ -83,10 +83,10 @@ class Recovery:
 async def recovery(monkeypatch):
     recovery = Recovery()
     await recovery.write_down(learners={})
-    monkeypatch.setattr(recovery_learners, "fenced", recovery.fenced)
-    monkeypatch.setattr(recovery_learners, "report_progress", print)
+    monkeypatch.setattr(recovery_departed, "fenced", recovery.fenced)
+    monkeypatch.setattr(recovery_departed, "report_progress", print)
     monkeypatch.setattr("replace_etcd.etcd.progress.report_progress", print)
-    for module in (departed, recovery_learners):
+    for module in (departed, recovery_departed):
         monkeypatch.setattr(module, "ask_voters", recovery.ask_voters)
         monkeypatch.setattr(module, "change_members", recovery.change_members)
     return recovery

@@ -1,0 +1,388 @@
+"""The steps of a recovery on the etcd cluster as a whole: plan, observe the members again, and verify the result.
+
+The members are observed again after a hold or an interruption, because the target has only what the plan has seen. The
+recovered cluster is verified before its clients are started.
+"""
+
+import asyncio
+import time
+from dataclasses import replace
+from datetime import UTC, datetime
+
+from temporalio import activity
+
+from activities import RecoveryActivities
+from replace_etcd.cluster import CLAIM, NODE, POD, STATEFUL_SET, VOLUME, Object
+from replace_etcd.diagnosis.judge import diagnose
+from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.errors import NoProgress, NotYet, PreconditionFailed
+from replace_etcd.etcd.client import output_of
+from replace_etcd.etcd.command_results import denial_in
+from replace_etcd.etcd.health import ClusterHealth, read_statuses
+from replace_etcd.etcd.keyspace import hash_difference
+from replace_etcd.etcd.quorum import quorum
+from replace_etcd.kubernetes.cluster_identity import identify_for_plan
+from replace_etcd.kubernetes.edits.scale import size_of
+from replace_etcd.kubernetes.fleet_stop import stop_reason
+from replace_etcd.kubernetes.placement.nodes import node_is_ready, node_of_volume
+from replace_etcd.kubernetes.placement.scheduling import volume_fits
+from replace_etcd.kubernetes.pods.new_pod import new_pod
+from replace_etcd.models.data_volume import Claim
+from replace_etcd.models.etcd_diagnosis import Problem
+from replace_etcd.models.phase import IRREVERSIBLE, Phase
+from replace_etcd.models.plan import Findings, Plan, Resume
+from replace_etcd.models.record import Record
+from replace_etcd.models.recovery import Action, RecoveryMember, RecoveryRequest, RecoveryTarget
+from replace_etcd.models.recovery_steps import MembersObserved, RecoveryInput, Verified
+from replace_etcd.models.steps import PreflightResult
+from replace_etcd.models.way_out import WayOut
+from replace_etcd.observation.access import try_other_accesses
+from replace_etcd.observation.lookup import find_stateful_set
+from replace_etcd.observation.observe import BRIEFLY, observe, read_objects
+from replace_etcd.observation.replica import with_unused_volumes
+from replace_etcd.record.fence import Attempt, fenced
+from replace_etcd.record.node_holders import read_record
+from replace_etcd.recovery import for_recovery, identity
+from replace_etcd.recovery.addition import plan_addition
+from replace_etcd.recovery.answers import ANSWER_SECONDS, ask_running_members, read_stateful_set, with_quorum
+from replace_etcd.recovery.choice import certain_revision
+from replace_etcd.recovery.findings import UNDO_LOSES, check_next_action, differs_from
+from replace_etcd.recovery.members import WITHOUT_VOLUME, on_lost_node
+from replace_etcd.recovery.pod import is_over, recovery_pod_name
+from replace_etcd.recovery.target import plan_target
+from replace_etcd.runtime.gather import gather
+from replace_etcd.step import report_progress, step
+from replace_etcd.temporal.runs import Chain
+from replace_etcd.toolbox import Toolbox
+
+LIMITS = replace(BRIEFLY, slow_answer=0.0, election=4.0)
+START_SECONDS = 300.0
+PAUSE_SECONDS = 0.5
+KEY = "/replace-etcd/recovery"
+
+
+class RecoveryPlanActivities:
+    """The step that plans a recovery."""
+
+    def __init__(self, tools: Toolbox) -> None:
+        self._replacement_record = tools.settings.record
+        self._tools = for_recovery(tools)
+
+    @step(attempt=120, total=300, interruptible=True, only_reads=True)
+    async def plan_recovery(self, request: RecoveryRequest) -> PreflightResult:
+        """Return a plan whose data is not examined yet, or the plan of an unfinished recovery. It only reads."""
+        findings = Findings()
+        plan = await self._unfinished(request, findings)
+        if plan is None and not findings.refused:
+            plan = await self._plan(request, findings)
+        cluster = await identify_for_plan(self._tools.cluster, self._tools.settings.admin_cluster)
+        plan = (plan or _plan()).model_copy(update={"checks": findings.checks, "cluster": cluster})
+        return PreflightResult(plan=plan, note=findings.summary)
+
+    async def _plan(self, request: RecoveryRequest, findings: Findings) -> Plan | None:
+        tools, namespace = self._tools, request.user_cluster
+        found = await find_stateful_set(tools, namespace, named=request.stateful_set, replica=request.source)
+        if found.stateful_set is None:
+            findings.refuse("StatefulSet", found.why_not, found.way_out)
+            return None
+        size = await self._size_of(found.stateful_set)
+        if not size:
+            findings.refuse(
+                "StatefulSet", "it is scaled to 0, and has no claims", "scale it to its former size"
+            )
+            return None
+        is_replacing = await self._check_replacement(namespace, findings)
+        at_full_size = found.stateful_set | {"spec": found.stateful_set["spec"] | {"replicas": size}}
+        observed = await observe(tools, await read_objects(tools, at_full_size), LIMITS)
+        diagnosis = assess(observed)
+        # An unfinished replacement adds its own member, unless too few voters are left for it.
+        may_add = not is_replacing or diagnosis.problem is Problem.MEMBERS_LEFT
+        addition = await plan_addition(tools, observed, request) if may_add else None
+        await self._check_settings(findings, restores=request.action is Action.RESTORE and not addition)
+        check_next_action(findings, request, observed, diagnosis)
+        run_id = activity.info().workflow_run_id or ""
+        target = None if findings.refused else await plan_target(tools, observed, findings, request, run_id)
+        if target and addition and all(isinstance(each.volume, Claim) for each in target.members):
+            target = target.model_copy(update={"addition": addition})
+        if target and request.action is not Action.RESTORE:
+            _check_mountable(findings, target)
+        if target and request.source and request.source not in [member.pod for member in target.members]:
+            findings.refuse(
+                "source", f"{target.stateful_set} has no pod {request.source}", "name one of its pods"
+            )
+        return _plan(diagnosis=diagnosis, recovery=None if findings.refused else target)
+
+    async def _size_of(self, stateful_set: Object) -> int:
+        """The number of members. If somebody has scaled the StatefulSet to 0, its claims show that number."""
+        if size := size_of(stateful_set):
+            return size
+        objects = await read_objects(self._tools, stateful_set)
+        return len((await with_unused_volumes(self._tools.cluster, objects)).former)
+
+    async def _state_of(self, record: Record) -> Chain:
+        """Temporal allows one open run for each workflow ID, so a record with this run's ID is of a closed run."""
+        here, info = self._tools.temporal, activity.info()
+        is_earlier_run = record.belongs_to(
+            here.cluster_id, here.namespace, info.workflow_id or "", record.first_run_id
+        )
+        return Chain.CLOSED if record.outcome or is_earlier_run else await self._tools.runs.state_of(record)
+
+    async def _unfinished(self, request: RecoveryRequest, findings: Findings) -> Plan | None:
+        name, record = "no other recovery", await read_record(self._tools, request.user_cluster)
+        if record is None or record.recovery is None:
+            findings.ok(name, "no recovery has a record in this namespace")
+            return None
+        chain, holder = await self._state_of(record), f" of {record.held_by}" if record.held_by else ""
+        evidence = f"{record.workflow_id}{holder} is in phase {record.phase.value}"
+        runs = [*record.previous_run_ids, record.first_run_id]
+        if chain is Chain.UNKNOWN and not request.take_over:
+            findings.refuse(
+                name, f"{evidence}; its Temporal cannot be asked", "if that run is gone, add --take-over WHY"
+            )
+        elif chain not in (Chain.CLOSED, Chain.UNKNOWN):
+            findings.refuse(
+                name,
+                evidence,
+                WayOut(sentence="follow it", commands=[f"replace-etcd watch {record.workflow_id}"]),
+            )
+        elif _undoes_a_finished_switch(record, request):
+            findings.warn(
+                name, f"{evidence}, and has ended after its switch; this run returns to the old data"
+            )
+            findings.warn("lost writes", UNDO_LOSES)
+            resume = Resume(step=Phase.SWITCHING, why=record.reason, previous_run_ids=runs)
+            undo = record.recovery.without_lost_nodes().model_copy(update={"action": Action.UNDO})
+            return _plan(recovery=undo, resume=resume)
+        elif record.furthest in IRREVERSIBLE and differs_from(record.recovery, request):
+            option = (
+                "--undo"
+                if record.recovery.action is Action.UNDO
+                else "no option for the action or the source"
+            )
+            findings.refuse(
+                name,
+                f"{evidence}, and has begun to switch the volumes to other data than this request asks for",
+                f"finish that switch first: start again with {option}",
+            )
+        else:
+            findings.warn(name, f"{evidence}, and has ended unfinished; this run continues it")
+            resume = Resume(step=record.furthest, why=record.reason, previous_run_ids=runs)
+            return _plan(recovery=record.recovery, resume=resume)
+        return None
+
+    async def _check_replacement(self, namespace: str, findings: Findings) -> bool:
+        """Return whether a replacement is unfinished. Unless it holds, it could wipe a volume, or change members."""
+        name = "no running replacement"
+        record = await read_record(self._tools, namespace, self._replacement_record)
+        if record is None:
+            findings.ok(name, "no replacement has a record in this namespace")
+            return False
+        evidence = (
+            f"the replacement of {record.replica} ({record.workflow_id}) is in phase {record.phase.value}"
+        )
+        if record.phase is Phase.HELD or await self._state_of(record) is not Chain.RUNNING:
+            findings.warn(name, evidence, "do not continue that replacement before the recovery has ended")
+        else:
+            stop = f"temporal workflow terminate --workflow-id {record.workflow_id}"
+            findings.refuse(
+                name, evidence, WayOut(sentence="wait until it holds, or end it", commands=[stop])
+            )
+        return True
+
+    async def _check_settings(self, findings: Findings, *, restores: bool) -> None:
+        if stopped := await stop_reason(self._tools):
+            findings.warn("fleet-wide stop", f"{stopped}; it does not apply to a recovery")
+        if restores and self._tools.settings.snapshot_dir is None:
+            evidence = (
+                "REPLACE_ETCD_SNAPSHOT_DIR is not set, so the worker cannot keep a snapshot of the source"
+            )
+            findings.refuse("snapshot directory", evidence, "set it for the worker, or use --local")
+
+
+def _undoes_a_finished_switch(record: Record, request: RecoveryRequest) -> bool:
+    """Whether `--undo` follows a restore that has switched every volume, and has then failed or was interrupted."""
+    is_switched = record.furthest in IRREVERSIBLE and record.furthest is not Phase.SWITCHING
+    is_restore = record.recovery is not None and record.recovery.action is Action.RESTORE
+    return request.action is Action.UNDO and is_restore and is_switched
+
+
+def _plan(**fields: object) -> Plan:
+    return Plan.model_validate({"checks": [], "actions": [], "made_at": datetime.now(UTC), **fields})
+
+
+def _check_mountable(findings: Findings, target: RecoveryTarget) -> None:
+    if pods := [each.pod for each in target.members if each.needs_volume or each.is_exclusive]:
+        way_out = "bring a lost node back; a ReadWriteOncePod claim can be mounted once its pod is gone"
+        findings.refuse("volumes", f"the volume of {', '.join(pods)} cannot be mounted", way_out)
+
+
+class RecoveryMemberActivities(RecoveryActivities):
+    """The step that observes the members."""
+
+    @step("check the members' nodes and claims", attempt=120, total=400, only_reads=True)
+    async def observe_members(self, input: RecoveryInput) -> MembersObserved:
+        """Find the members without their node or volume; after the switch, also those that do not serve."""
+        target = input.target.model_copy(update={"stateful_set_uid": await self._uid_of_etcd(input.target)})
+        ready = {
+            each["metadata"]["name"]: each
+            for each in await self._tools.cluster.find(NODE)
+            if node_is_ready(each)
+        }
+        changed = await gather(*(self._changed(target, each, ready) for each in target.members))
+        found = MembersObserved(stateful_set_uid=target.stateful_set_uid, members=[*filter(None, changed)])
+        if target.action is Action.RESTORE and input.fence.phase is not Phase.SWITCHING:
+            found = found.model_copy(update={"failed": await self._failed(target, found, input.fence.phase)})
+        return found.model_copy(update={"note": f"lost volumes: {', '.join(found.lost) or 'none'}"})
+
+    async def _uid_of_etcd(self, target: RecoveryTarget) -> str:
+        """A StatefulSet that was created again is the same etcd if its pods have the same container and claims."""
+        name = target.stateful_set
+        found = await self._tools.cluster.get(STATEFUL_SET, name, target.user_cluster)
+        if found is None:
+            raise PreconditionFailed(f"somebody has deleted StatefulSet {name}: create it again")
+        for member in target.members:
+            spec = new_pod(found, member.pod)["spec"]
+            claims = [
+                each.get("persistentVolumeClaim", {}).get("claimName") for each in spec.get("volumes") or []
+            ]
+            has_claim = not isinstance(member.volume, Claim) or member.volume.name in claims
+            if not has_claim or all(each["name"] != target.container for each in spec["containers"]):
+                raise PreconditionFailed(
+                    f"StatefulSet {name} no longer runs container {target.container} on {member.volume}:"
+                    " create it again from its former manifest"
+                )
+        return str(found["metadata"]["uid"])
+
+    async def _changed(
+        self, target: RecoveryTarget, member: RecoveryMember, ready: dict[str, Object]
+    ) -> RecoveryMember | None:
+        """Return the member as it is now; None if its volume can be used as the target says."""
+        cluster, namespace = self._tools.cluster, target.user_cluster
+        pod = await cluster.get(POD, member.pod, namespace)
+        mounting = await cluster.get(POD, recovery_pod_name(member, self._tools.settings), namespace)
+        nodes = [member.node, *(each["spec"].get("nodeName") for each in (pod, mounting) if each)]
+        lost, update = next((name for name in nodes if name and name not in ready), ""), dict[str, object]()
+        if isinstance(member.volume, Claim):
+            lost, update = await self._of_claim(namespace, member, lost, ready)
+        elif not member.volume.outlives_pod and (not pod or is_over(pod)):
+            update = WITHOUT_VOLUME
+        if lost:
+            return await on_lost_node(cluster, member.model_copy(update=update), lost)
+        return member.model_copy(update=update) if update else None
+
+    async def _of_claim(
+        self, namespace: str, member: RecoveryMember, lost: str, ready: dict[str, Object]
+    ) -> tuple[str, Object]:
+        """Return the member's lost node, if it has one, and the fields that its claim changes."""
+        claim = await self._tools.cluster.get(CLAIM, str(member.volume), namespace)
+        if claim is None:
+            return lost, WITHOUT_VOLUME
+        name = claim["spec"].get("volumeName", "")
+        volume = await self._tools.cluster.get(VOLUME, name) if name else None
+        places = [node for node in ready if volume and volume_fits(volume, ready[node])]
+        if volume and not places:
+            lost = lost or node_of_volume(volume, claim) or f"the node of {name}"
+        if lost or "deletionTimestamp" in claim["metadata"]:
+            return lost, WITHOUT_VOLUME | {"claim_uid": claim["metadata"]["uid"], "volume_to_keep": name}
+        return "", {"node": ""} if member.node and member.node not in places else {}
+
+    async def _failed(self, target: RecoveryTarget, found: MembersObserved, phase: Phase) -> list[str]:
+        needed, lost = quorum(len(target.members)), ", ".join(found.lost)
+        if len(target.members) - len(found.lost) < needed:
+            raise PreconditionFailed(
+                f"the restored cluster has no quorum without the lost volumes of {lost}; if they cannot come back,"
+                f" resolve abandon, delete ConfigMap {self._tools.settings.record}, and recover again"
+            )
+        if phase is not Phase.VERIFYING:
+            return []
+        statuses = await ask_running_members(
+            self._tools, target.without_lost_nodes().with_members(found.members)
+        )
+        restored = {identity.member_id(target, member) for member in target.members}
+        serving = with_quorum({pod: each for pod, each in statuses.items() if each.member_id in restored})
+        if len(serving) >= needed:
+            return [member.pod for member in target.members if member.pod not in serving]
+        if lost:
+            raise NotYet(
+                f"{len(serving)} of the members besides {lost} follow a leader, and {needed} are needed"
+            )
+        return []
+
+
+class RecoveryVerificationActivities(RecoveryActivities):
+    """The step that verifies a recovery."""
+
+    @step("verify the recovered cluster", attempt=START_SECONDS + 180, total=3 * START_SECONDS, waits=True)
+    async def verify_recovery(self, input: RecoveryInput) -> Verified:
+        """Check members, cluster ID, hashes, alarms and one write. Idempotent: the key is deleted again."""
+        async with fenced(self._tools, input) as attempt:
+            target, health = await self._until_all_follow_one_leader(input.target)
+            first, pods = target.members[0].pod, list(health.statuses)
+            _must_be_the_new_cluster(target, health)
+            members = await self._survivors.agreed_members(target, pods)
+            if {each.id for each in members} != {status.member_id for status in health.statuses.values()}:
+                raise NoProgress(
+                    f"the member list has other members than the pods: {', '.join(m.name or m.id for m in members)}"
+                )
+            note = f"{len(members)} voters of cluster {identity.cluster_id(target)}"
+            if denial := await self._write(attempt, target, first):
+                left = f"hashes, alarms and a write were not verified, because etcd denies them to the pods: {denial}"
+                return Verified(members=members, note=note, left=[left])
+            if difference := await hash_difference(self._survivors, target, pods):
+                raise NoProgress(difference)
+            if alarms := await self._survivors.alarms_by(target, first):
+                raise NoProgress(
+                    f"etcd has raised {', '.join(map(str, alarms))}; for the remedy run: replace-etcd diagnose"
+                )
+        return Verified(members=members, note=f"{note}, equal hashkv, no alarm, one write")
+
+    async def _until_all_follow_one_leader(
+        self, target: RecoveryTarget
+    ) -> tuple[RecoveryTarget, ClusterHealth]:
+        """Return the target with the `etcdctl` options that work, which no member could confirm before."""
+        deadline = time.monotonic() + START_SECONDS
+        while True:
+            objects = await read_objects(self._tools, await read_stateful_set(self._tools, target))
+            objects = replace(objects, etcdctl=target.etcdctl)
+            running = [member.name for member in objects.members if member.is_running]
+            if len(running) == len(target.members):
+                health = await read_statuses(self._survivors, target, running, seconds=ANSWER_SECONDS)
+                asked = await try_other_accesses(self._tools, objects.with_answers(health), ANSWER_SECONDS)
+                target = target.model_copy(update={"etcdctl": asked.etcdctl})
+                if asked.health.leader and len(asked.statuses) == len(running):
+                    return target, asked.health
+            if time.monotonic() > deadline:
+                raise NoProgress(diagnose(await observe(self._tools, objects)).summary)
+            report_progress(
+                f"{len(running)} of {len(target.members)} members run; waiting until all follow one leader"
+            )
+            await asyncio.sleep(PAUSE_SECONDS)
+
+    async def _write(self, attempt: Attempt, target: RecoveryTarget, pod: str) -> str:
+        """Write a key and delete it; return etcd's words if it denies that."""
+        for words in (["put", KEY, target.token], ["del", KEY]):
+            await attempt.check_before_change()
+            answer = await self._survivors.run(target, pod, words)
+            attempt.settled()
+            if answer.exit_code and (denial := denial_in(answer.stderr)):
+                return denial
+            if "database space exceeded" in answer.stderr:
+                raise NoProgress("the data exceeds etcd's quota; for the remedy run: replace-etcd diagnose")
+            output_of(f"etcdctl {words[0]}", answer)
+        return ""
+
+
+def _must_be_the_new_cluster(target: RecoveryTarget, health: ClusterHealth) -> None:
+    for member in target.members:
+        status = health.statuses[member.pod]
+        if (status.cluster_id, status.member_id) != (
+            identity.cluster_id(target),
+            identity.member_id(target, member),
+        ):
+            raise NoProgress(
+                f"{member.pod} is member {status.member_id} of cluster {status.cluster_id}, not the restored member"
+            )
+        if target.source and status.revision < certain_revision(target.source) + target.revision_bump:
+            raise NoProgress(
+                f"{member.pod} is at revision {status.revision}, below that of the restored data"
+            )
