@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import AsyncIterator
 from types import SimpleNamespace
-from typing import Any
+from typing import Any, cast
 
 import pytest
 from temporalio.testing import ActivityEnvironment
@@ -17,6 +17,8 @@ from replace_etcd.errors import Forbidden, OutcomeUnknown, Unreachable
 from replace_etcd.kubernetes.client.admin_cluster import Configuration, KubernetesCluster
 from replace_etcd.models.survey import Health, Replacement, SurveyRequest, SurveyResult
 from replace_etcd.settings import Settings
+from replace_etcd.toolbox import TemporalIdentity, Toolbox
+from tests.support.activity_harness import ScriptedRuns
 from tests.support.stateful_sets import FLAGS, KUBECEPTION, POD_NAME, stateful_set
 
 HEADER = {"member_id": 1, "cluster_id": 2}
@@ -87,7 +89,7 @@ class FakeAdminCluster:
 
 
 async def surveyed(cluster: FakeAdminCluster, **wanted: Any) -> SurveyResult:
-    tools: Any = SimpleNamespace(cluster=cluster, settings=Settings())
+    tools = Toolbox(cast("Any", cluster), Settings(), TemporalIdentity("temporal", "default"), ScriptedRuns())
     found: SurveyResult = await ActivityEnvironment().run(
         SurveyActivities(tools).survey_etcd, SurveyRequest(**wanted)
     )
