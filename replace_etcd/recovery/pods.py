@@ -1,11 +1,14 @@
-"""Starts and deletes the recovery Pods, and waits for other pods to go."""
+"""Starts and deletes the recovery Pods, limits the attempts at their commands, and waits for other pods to go."""
 
-from contextlib import suppress
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+
+from temporalio import activity
 
 from replace_etcd.cluster import POD, AdminCluster, Object
-from replace_etcd.errors import Conflict, NoProgress, NotYet
+from replace_etcd.errors import CommandFailed, Conflict, NoProgress, NotStarted, NotYet, SnapshotDamaged
 from replace_etcd.kubernetes.edits.patches import guarded_delete
-from replace_etcd.kubernetes.placement.resources import has_ended
+from replace_etcd.kubernetes.placement.scheduling import labels_of
 from replace_etcd.kubernetes.pods.trial_pod import NOT_CREATED, NOT_PULLED
 from replace_etcd.kubernetes.pods.utility_pod import where_to_copy, why_not_ready
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
@@ -13,13 +16,14 @@ from replace_etcd.kubernetes.waits import until_gone, wait_for
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
 from replace_etcd.record.fence import Attempt
 from replace_etcd.recovery.answers import read_stateful_set
-from replace_etcd.recovery.pod import LABEL, recovery_pod, recovery_pod_name, volume_source
+from replace_etcd.recovery.pod import LABEL, is_over, recovery_pod, recovery_pod_name, volume_source
 from replace_etcd.recovery.volume import MemberVolume
 from replace_etcd.toolbox import Toolbox
 
 READY_SECONDS = 120.0
 GONE_SECONDS = 120.0
 NO_EMPTY_DIR = "; if the kubelet has another --root-dir, set REPLACE_ETCD_KUBELET_DIRECTORY to it"
+ATTEMPTS = 4
 
 
 async def mount(
@@ -38,7 +42,7 @@ async def mount(
         {"emptyDir": {}} if before_stop and member.is_exclusive else volume_source(member, tools.settings)
     )
     if found is not None and not _can_be_used(found, source):
-        if LABEL not in (found["metadata"].get("labels") or {}):
+        if LABEL not in labels_of(found):
             raise NoProgress(f"there is a pod {name} that replace-etcd did not create: delete it")
         await delete_pod(tools, attempt, found)
         found = None
@@ -75,9 +79,8 @@ def _can_be_used(pod: Object, volume: Object) -> bool:
     ((kind, source),) = volume.items()
     mounted = pod["spec"]["volumes"][0].get(kind)
     has_volume = mounted is not None and all(mounted.get(key, "") == value for key, value in source.items())
-    is_over = "deletionTimestamp" in pod["metadata"] or has_ended(pod)
     is_placed = "nodeName" in pod["spec"]  # an unscheduled Pod may wait for the node of a former volume
-    return LABEL in (pod["metadata"].get("labels") or {}) and has_volume and is_placed and not is_over
+    return LABEL in labels_of(pod) and has_volume and is_placed and not is_over(pod)
 
 
 async def _until_ready(tools: Toolbox, pod: Object, member: RecoveryMember) -> Object:
@@ -105,3 +108,17 @@ def _failure(pod: Object | None) -> str:
             remedy = f"; {where_to_copy(container['image'])}" if waiting["reason"] in NOT_PULLED else ""
             return f"container {container['name']}: {waiting['reason']}: {waiting.get('message', '')}{remedy}"
     return ""
+
+
+@asynccontextmanager
+async def with_few_attempts() -> AsyncIterator[None]:
+    """From the fourth attempt on, a failed command is final. An API server that does not answer is still waited for.
+
+    The time limit of a long step is hours, and meanwhile etcd serves nobody.
+    """
+    try:
+        yield
+    except (CommandFailed, NotStarted, NotYet, SnapshotDamaged) as error:
+        if activity.info().attempt < ATTEMPTS:
+            raise
+        raise NoProgress(str(error)) from error
