@@ -27,11 +27,7 @@ from replace_etcd.errors import (
     PreconditionFailed,
 )
 from replace_etcd.etcd.failure_watch import recorded_seconds, seen_just_now, still_to_watch
-from replace_etcd.etcd.survivors import (
-    LAST_PROBE_SECONDS,
-    LEFT_TO_EVICTION_SECONDS,
-    last_probe,
-)
+from replace_etcd.etcd.survivors import LAST_PROBE_SECONDS, LEFT_TO_EVICTION_SECONDS, last_probe
 from replace_etcd.kubernetes.edits.cordon import (
     EXCLUSIVE,
     HOLDER_PREFIX,

@@ -85,13 +85,7 @@ from replace_etcd.recovery.opened_copy import OpenedCopy, delete_copies
 from replace_etcd.recovery.pod import recovery_pod_name
 from replace_etcd.recovery.pods import ATTEMPTS, delete_pod, mount, with_few_attempts
 from replace_etcd.recovery.source import Reader
-from replace_etcd.recovery.volume import (
-    SHORT_SECONDS,
-    WAL_BYTES,
-    MemberVolume,
-    directory_of,
-    how_to_delete,
-)
+from replace_etcd.recovery.volume import SHORT_SECONDS, WAL_BYTES, MemberVolume, directory_of, how_to_delete
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import FIRST, HOUR, MONTH, report_progress, step
 

@@ -10,12 +10,7 @@ from replace_etcd.etcd.health import ClusterHealth, read_health
 from replace_etcd.etcd.keyspace import hash_difference
 from replace_etcd.etcd.survivors import Survivors, pods_of_survivors
 from replace_etcd.kubernetes.edits.cordon import HOLDER_PREFIX, cordon_holders
-from replace_etcd.kubernetes.edits.stateful_set import (
-    flag_in_pod,
-    flag_of,
-    owned_pods,
-    read_stateful_set,
-)
+from replace_etcd.kubernetes.edits.stateful_set import flag_in_pod, flag_of, owned_pods, read_stateful_set
 from replace_etcd.kubernetes.pods.utility_pod import utility_pod_name
 from replace_etcd.models.plan import Member
 from replace_etcd.models.steps import MembersSeen, NewMemberInput

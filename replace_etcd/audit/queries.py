@@ -7,17 +7,7 @@ import json
 from collections.abc import Iterator, Sequence
 from datetime import datetime
 
-from sqlalchemy import (
-    ColumnElement,
-    Connection,
-    ScalarSelect,
-    Select,
-    exists,
-    func,
-    or_,
-    select,
-    tuple_,
-)
+from sqlalchemy import ColumnElement, Connection, ScalarSelect, Select, exists, func, or_, select, tuple_
 
 from replace_etcd.audit.events import ADMIN_CLUSTER, events_of, events_of_runs, text_of
 from replace_etcd.audit.schema import FIRST, OF_PEOPLE, Database, events

@@ -60,7 +60,7 @@ def _options(findings: Findings, observed: Observation) -> None:
     variables = variables_of(container, observed.config_maps)
     # If a running pod also sets an option twice, its script unsets the variable.
     accepted = {found for each in _running(observed) for found in _set_twice(each, in_template(each))}
-    if twice := _set_twice(container, variables.found) - accepted:
+    if twice := sorted(_set_twice(container, variables.found) - accepted):
         places = [
             f"{_flag(each)} in its command line and {each} {_where(variables.found[each])}" for each in twice
         ]

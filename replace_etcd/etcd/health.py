@@ -12,14 +12,7 @@ from typing import TypeVar
 
 from replace_etcd.etcd.client import EtcdClient, Place
 from replace_etcd.etcd.command_results import CommandOutcome, answer_of
-from replace_etcd.etcd.etcdctl import (
-    ALARM_LIST,
-    ENDPOINT_STATUS,
-    MEMBER_LIST,
-    NOBODY,
-    Alarm,
-    MemberStatus,
-)
+from replace_etcd.etcd.etcdctl import ALARM_LIST, ENDPOINT_STATUS, MEMBER_LIST, NOBODY, Alarm, MemberStatus
 from replace_etcd.etcd.keyspace import NEWEST_HASH, hash_at_revision_of, hash_difference
 from replace_etcd.models.plan import Member
 from replace_etcd.models.target import ReplacementTarget

@@ -16,8 +16,7 @@ from replace_etcd.etcd.client import output_of
 from replace_etcd.kubernetes.edits.departed_pods import LEARNER_FILE
 from replace_etcd.kubernetes.pods.utility_pod import DATA, SCRATCH
 from replace_etcd.kubernetes.shapes.known_shapes import MEMBER_ID_FILE, REMOVAL_MARKER
-from replace_etcd.models.addition import Addition
-from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
+from replace_etcd.models.recovery import Addition, RecoveryMember, RecoveryTarget
 from replace_etcd.recovery import first_log, identity
 from replace_etcd.recovery.pod import ETCD, SHELL, recovery_pod_name
 from replace_etcd.runtime.gather import gather

@@ -14,13 +14,7 @@ from replace_etcd.kubernetes.ordinals import is_below_partition
 from replace_etcd.kubernetes.pods.member_pods import LONGEST_REASON, MemberPod
 from replace_etcd.models.discovery import HostedEtcd
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cause, Cure, EtcdDiagnosis
-from replace_etcd.models.survey import (
-    Health,
-    Replacement,
-    SurveyedEtcd,
-    SurveyedMember,
-    SurveyRequest,
-)
+from replace_etcd.models.survey import Health, Replacement, SurveyedEtcd, SurveyedMember, SurveyRequest
 from replace_etcd.observation.value import MemberEvidence
 
 MOST_BYTES = 1_500_000

@@ -22,15 +22,7 @@ from temporalio.common import WorkflowIDConflictPolicy
 from temporalio.exceptions import ApplicationError, WorkflowAlreadyStartedError
 from temporalio.service import RPCError
 
-from replace_etcd.cli import (
-    attend,
-    connection,
-    invocation,
-    options,
-    requests,
-    same_cluster,
-    terminal,
-)
+from replace_etcd.cli import attend, connection, invocation, options, requests, same_cluster, terminal
 from replace_etcd.cli.connection import retry_during_outage
 from replace_etcd.cli.exits import CliError, Exit, print_message, run_command
 from replace_etcd.cli.follow import follow, report_ending

@@ -12,12 +12,7 @@ from dataclasses import dataclass, field
 from decimal import Decimal
 
 from replace_etcd.cluster import Object
-from replace_etcd.kubernetes.placement.resources import (
-    demands,
-    has_ended,
-    lasting_containers,
-    total,
-)
+from replace_etcd.kubernetes.placement.resources import demands, has_ended, lasting_containers, total
 from replace_etcd.kubernetes.placement.scheduling import (
     CORDON,
     labels_of,

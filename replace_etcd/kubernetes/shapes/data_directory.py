@@ -9,6 +9,7 @@ from replace_etcd.kubernetes.shapes.pod_template import (
     NotFound,
     container_in,
     expand,
+    is_outside,
     option,
     uses_claim,
 )
@@ -50,7 +51,7 @@ def locate_data(pod: Object, container_name: str) -> DataLocation:
     data_path = _path_on_volume(pod, container, mount, directory)
     log_path = _log_path(pod, container, mount, volume)
     return DataLocation(
-        volume, mount, data_path, log_path if log_path and _is_outside(log_path, data_path) else ""
+        volume, mount, data_path, log_path if log_path and is_outside(log_path, data_path) else ""
     )
 
 
@@ -91,8 +92,8 @@ def reaches_data(pod: Object, volume: DataVolume, paths: list[str], *, node: str
         return False
     ours = [posixpath.normpath(posixpath.join(volume.path, path)) for path in paths if path]
     mounted, of_etcd = _directories_of_node(pod)
-    return any(not _is_outside(each, own) for own in ours for each in (*mounted, *of_etcd)) or any(
-        not _is_outside(own, each) for own in ours for each in of_etcd
+    return any(not is_outside(each, own) for own in ours for each in (*mounted, *of_etcd)) or any(
+        not is_outside(own, each) for own in ours for each in of_etcd
     )
 
 
@@ -127,7 +128,7 @@ def _on_node(pod: Object, container: Object, mount: Object, root: str, directory
 def _mount_of(container: Object, directory: str) -> Object | None:
     """Return the innermost mount that contains the directory."""
     mounts: list[Object] = container.get("volumeMounts") or []
-    around = [mount for mount in mounts if not _is_outside(directory, mount["mountPath"])]
+    around = [mount for mount in mounts if not is_outside(directory, mount["mountPath"])]
     return max(around, key=lambda each: len(posixpath.normpath(each["mountPath"])), default=None)
 
 
@@ -193,7 +194,3 @@ def _sub_path(pod: Object, container: Object, mount: Object) -> str:
 def _expanded(pod: Object, container: Object, text: str) -> str:
     metadata = pod.get("metadata") or {}
     return expand(text, container, metadata.get("name", ""), metadata.get("namespace", ""))
-
-
-def _is_outside(path: str, directory: str) -> bool:
-    return posixpath.relpath(path, posixpath.normpath(directory)).partition("/")[0] == ".."

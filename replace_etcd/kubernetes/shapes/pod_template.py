@@ -247,8 +247,13 @@ def option(container: Object, name: str) -> str | None:
 def mount_of_file(container: Object, file: str) -> Object | None:
     """Return the innermost mount that contains the file."""
     mounts: list[Object] = container.get("volumeMounts") or []
-    around = [mount for mount in mounts if not posixpath.relpath(file, mount["mountPath"]).startswith("..")]
+    around = [mount for mount in mounts if not is_outside(file, mount["mountPath"])]
     return max(around, key=lambda each: len(each["mountPath"]), default=None)
+
+
+def is_outside(path: str, directory: str) -> bool:
+    """Whether the path is not in the directory. `..data`, which the kubelet creates in a mount, is inside."""
+    return posixpath.relpath(path, posixpath.normpath(directory)).partition("/")[0] == ".."
 
 
 def uses_claim(pod: Object, claim: str) -> bool:

@@ -16,10 +16,7 @@ from replace_etcd.cluster import CONFIG_MAP, Object
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.shapes.flag_in_config_map import copied_from, is_in_config_map
 from replace_etcd.kubernetes.shapes.known_shapes import expects_entrypoint
-from replace_etcd.kubernetes.shapes.pod_template import (
-    container_index,
-    flag_text_in,
-)
+from replace_etcd.kubernetes.shapes.pod_template import container_index, flag_text_in
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.phase import BEFORE_THE_EDIT, PAST_THE_REMOVAL, Phase
 from replace_etcd.models.plan import Member, Resume

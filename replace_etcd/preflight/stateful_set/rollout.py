@@ -9,11 +9,7 @@ import re
 
 from replace_etcd.cluster import Object
 from replace_etcd.kubernetes import kubectl_commands
-from replace_etcd.kubernetes.edits.stateful_set import (
-    has_other_revision,
-    revision_of,
-    would_restart,
-)
+from replace_etcd.kubernetes.edits.stateful_set import has_other_revision, revision_of, would_restart
 from replace_etcd.kubernetes.ordinals import is_below_partition, ordinal_of, partition_of
 from replace_etcd.kubernetes.shapes.pod_template import arguments, is_ready, template_digest
 from replace_etcd.models.etcd_diagnosis import Cause, Cure

@@ -13,12 +13,7 @@ from replace_etcd.record.by_hand.completion import Completion, CompletionByImage
 from replace_etcd.record.by_hand.names import basics
 from replace_etcd.record.by_hand.recovery import recovery_instructions
 from replace_etcd.record.by_hand.rollback import Rollback
-from replace_etcd.record.by_hand.shell import (
-    Step,
-    numbered,
-    quote,
-    remark,
-)
+from replace_etcd.record.by_hand.shell import Step, numbered, quote, remark
 from replace_etcd.record.by_hand.steps import take_over
 from replace_etcd.record.by_hand.without_claim import CompletionByImageWithoutClaim, CompletionWithoutClaim
 from replace_etcd.settings import Settings

@@ -25,13 +25,7 @@ from replace_etcd.models.in_words import in_words
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.variants import ON_DELETE
 from replace_etcd.record.by_hand.names import as_printed, pods
-from replace_etcd.record.by_hand.shell import (
-    Step,
-    as_json,
-    command_line,
-    fed,
-    quote,
-)
+from replace_etcd.record.by_hand.shell import Step, as_json, command_line, fed, quote
 from replace_etcd.record.by_hand.steps import Steps
 
 UNLESS_LISTED = "Does nothing if the new member is listed already."

@@ -12,12 +12,7 @@ from replace_etcd.kubernetes.shapes.flag_in_config_map import is_in_config_map
 from replace_etcd.kubernetes.shapes.pod_template import in_pod
 from replace_etcd.models.record import Record
 from replace_etcd.models.target import ReplacementTarget
-from replace_etcd.record.by_hand.shell import (
-    Step,
-    command_line,
-    jsonpath,
-    quote,
-)
+from replace_etcd.record.by_hand.shell import Step, command_line, jsonpath, quote
 from replace_etcd.settings import Settings
 
 SECONDS = 8

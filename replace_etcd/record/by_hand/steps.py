@@ -20,13 +20,7 @@ from replace_etcd.kubernetes.shapes.flag_in_config_map import needs_copy
 from replace_etcd.models.record import TAKEN_BY_HAND, Record
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.record.by_hand.names import names, pods
-from replace_etcd.record.by_hand.shell import (
-    Step,
-    as_json,
-    command_line,
-    fed,
-    quote,
-)
+from replace_etcd.record.by_hand.shell import Step, as_json, command_line, fed, quote
 from replace_etcd.settings import Settings
 
 RECORD_UID = "UID-OF-THE-RECORD"

@@ -5,7 +5,6 @@ from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
 import pytest
-from replace_etcd.models.addition import Addition
 from temporalio.testing import ActivityEnvironment
 
 from activities import recovery_departed
@@ -14,7 +13,7 @@ from replace_etcd.models.data_volume import Claim
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Member
 from replace_etcd.models.record import Record
-from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
+from replace_etcd.models.recovery import Addition, RecoveryMember, RecoveryTarget
 from replace_etcd.models.recovery_steps import RecoveryInput
 from replace_etcd.models.steps import Fence
 from replace_etcd.record.config_map import new_record
