@@ -100,7 +100,8 @@ def _replacement(observed: Observation, diagnosis: EtcdDiagnosis, which: str, ob
     survivors = {pod: status for pod, status in observed.following.items() if pod not in failed}
     staying = {status.member_id for status in survivors.values()}
     leaving = sorted((each for each in listed or [] if each.id not in staying), key=lambda each: each.learner)
-    if missing := [pod for pod in failed if observed.member(pod).pod is None]:
+    # A pod that was deleted with its lost node is about to be created again.
+    if missing := [pod for pod in failed if not (observed.member(pod).pod or observed.member(pod).node)]:
         return REPAIR, way_to_create(observed.namespace, missing[0])
     if listed and (first_of_all := _unsettled(observed, ClusterHealth(survivors), failed)):
         return first_of_all

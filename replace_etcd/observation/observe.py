@@ -132,7 +132,9 @@ async def _ask(
 ) -> Observation:
     asked_at = time.monotonic()
     pods = [each.name for each in observed.members if each.pod] if only is None else only
-    health = await read_statuses(etcd, ReachedBy.of(observed), pods, seconds=seconds, tries=TRIES)
+    health = await read_statuses(
+        etcd, ReachedBy.of(observed), pods, seconds=seconds, tries=TRIES if only is None else 1
+    )
     _raise_if_not_sent(health.silent.values())
     return replace(observed.with_answers(health), asked_at=asked_at)
 

@@ -148,7 +148,7 @@ async def remove(harness, monkeypatch, during_the_checks):
 
     steps = EtcdMemberActivities(harness.tools)
     monkeypatch.setattr(steps, "_must_be_safe", must_be_safe)
-    monkeypatch.setattr(steps._etcd, "run_in_any", send)
+    monkeypatch.setattr(steps._survivors, "run_in_any", send)
     await harness.claim()
     await harness.run(steps.remove_member, undisturbed(harness))
 

@@ -739,7 +739,7 @@ async def test_unsent_removal_allows_a_rollback_and_is_retried_if_rate_limited(
 
     monkeypatch.setattr(activities._survivors, "members", members)
     monkeypatch.setattr(activities, "_must_be_safe", safe)
-    monkeypatch.setattr(activities._etcd, "run_in_any", run)
+    monkeypatch.setattr(activities._survivors, "run_in_any", run)
     with pytest.raises(error) as caught:
         await harness.run(activities.remove_member, harness.input(StepInput, Phase.SNAPSHOTTING))
     assert type(caught.value) is error
@@ -772,9 +772,9 @@ async def test_rate_limited_survivor_can_be_retried_though_the_others_are_gone(
     async def run(*_: object) -> None:
         raise said.pop(0)
 
-    monkeypatch.setattr(activities._etcd, "run", run)
+    monkeypatch.setattr(activities._survivors, "run", run)
     with pytest.raises(NotSent):
-        await activities._etcd.run_in_any(harness.target, ["member", "list"])
+        await activities._survivors.run_in_any(harness.target, ["member", "list"])
     assert not said
 
 

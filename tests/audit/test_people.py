@@ -17,6 +17,7 @@ from replace_etcd.audit.year import year_of
 from replace_etcd.models.audit import EventKind
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import AuditInput
+from replace_etcd.settings import Settings
 from tests.support.audit_store import Run
 
 
@@ -51,7 +52,9 @@ async def test_client_identity_is_recorded_if_the_request_names_nobody() -> None
         return f"temporal-cli:ann@{run_id}"
 
     tools = SimpleNamespace(
-        audit=SimpleNamespace(append=append), runs=SimpleNamespace(requested_by=requested_by)
+        audit=SimpleNamespace(append=append),
+        runs=SimpleNamespace(requested_by=requested_by),
+        settings=Settings(),
     )
     unsigned, signed = Run("one"), Run("two")
     events = [unsigned.event(EventKind.STARTED, request={}), *signed.whole()]

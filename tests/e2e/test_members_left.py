@@ -13,7 +13,7 @@ from replace_etcd.cluster import POD, STATEFUL_SET
 from replace_etcd.etcd.survivors import container_runs
 from replace_etcd.kubernetes.edits.patches import added
 from replace_etcd.models.result import ReplacementResult
-from replace_etcd.temporal.replacements import newest_run
+from replace_etcd.temporal.any_id import describe
 from tests.support.backends.lab import lab_backend
 from tests.support.members_left import all_vote, ask, leave, listed, undisturbed
 from tests.support.product import NAMESPACE, WITHIN, product_in_lab, running_product, until
@@ -52,7 +52,7 @@ async def test_the_command_of_the_refused_plan_adds_two_of_three_although_its_ru
         (command,) = check_of(plan, "members that have left").commands
         assert plan.diagnosis.way_out.commands == [command]
         recovering = asyncio.create_task(product.run_cli(*shlex.split(command)[1:], "--confirm", "kube-etcd"))
-        await until(lambda: newest_run(product.client, f"recover-etcd.{NAMESPACE}"))
+        await until(lambda: describe(product.client, f"recover-etcd.{NAMESPACE}"))
         handle = product.client.get_workflow_handle(
             f"recover-etcd.{NAMESPACE}", result_type=ReplacementResult
         )

@@ -94,7 +94,7 @@ def test_the_volumes_of_the_files_are_mounted_as_in_the_container():
         {"name": "d", "emptyDir": {}},
     ]
     access = documented_access(
-        Settings(ca_file="/tls/ca/ca.crt", certificate_file="/tls/crt", key_file="/d/key")
+        Settings(ca_file="/tls/ca/..data/ca.crt", certificate_file="/tls/crt", key_file="/d/key")
     )
     found = certificate_volumes({"spec": {"volumes": volumes}}, container(volumeMounts=mounts), access)
     assert [each["mount"]["mountPath"] for each in found] == ["/tls/ca", "/tls"]

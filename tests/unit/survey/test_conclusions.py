@@ -20,7 +20,7 @@ from replace_etcd.survey.conclusions import (
     unfinished_rollout,
     urgency_key,
 )
-from tests.unit.diagnosis.test_next_action import observation
+from tests.unit.diagnosis.observations import observation
 
 READY, FAILED, UNKNOWN = Health.READY, Health.FAILED, Health.UNKNOWN
 RUNNING = {"running": {}}
