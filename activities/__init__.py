@@ -5,6 +5,7 @@ are also fenced (replace_etcd/record/fence.py), so that a stale attempt changes 
 """
 
 from replace_etcd.etcd.survivors import Survivors
+from replace_etcd.etcd.template import StatefulSetTemplate
 from replace_etcd.recovery import for_recovery
 from replace_etcd.toolbox import Toolbox
 
@@ -15,6 +16,7 @@ class Activities:
     def __init__(self, tools: Toolbox) -> None:
         self._tools = tools
         self._survivors = Survivors(tools)
+        self._template = StatefulSetTemplate(tools)
 
 
 class RecoveryActivities(Activities):

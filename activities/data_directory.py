@@ -22,7 +22,13 @@ from replace_etcd.etcd.survivors import output_of
 from replace_etcd.kubernetes.edits.cordon import keep_cordoned
 from replace_etcd.kubernetes.edits.drain import pods_on
 from replace_etcd.kubernetes.pods import trial_pod
-from replace_etcd.kubernetes.pods.utility_pod import CONTAINER, data_directory, log_directory, uses_data
+from replace_etcd.kubernetes.pods.utility_pod import (
+    CONTAINER,
+    data_directory,
+    log_directory,
+    uses_data,
+    utility_pod_name,
+)
 from replace_etcd.kubernetes.pods.wipe import (
     DELETE_OLD_DATA,
     NOT_FOUND,
@@ -93,9 +99,10 @@ class DataDirectoryActivities(Activities):
                 inode=input.member_inode,
                 token=attempt.token,
             )
+            pod = utility_pod_name(target, self._tools.settings)
             with reporting(f"waiting for the wipe of {target.data_volume}"):
                 answer = await self._tools.cluster.execute(
-                    target.user_cluster, self._utility_pod(input), CONTAINER, command, seconds=WIPE_SECONDS
+                    target.user_cluster, pod, CONTAINER, command, seconds=WIPE_SECONDS
                 )
         if answer.exit_code in REFUSALS:
             raise PreconditionFailed(f"nothing was deleted: {why_not_wiped(answer)}")
@@ -117,15 +124,9 @@ class DataDirectoryActivities(Activities):
         async def keep(chunk: bytes) -> None:
             read.extend(chunk)
 
-        command = [
-            "/bin/sh",
-            "-c",
-            BEGINNING_OF_LOG,
-            "sh",
-            data_directory(target),
-            *filter(None, [log_directory(target)]),
-        ]
-        pod = self._utility_pod(input)
+        directories = [data_directory(target), *filter(None, [log_directory(target)])]
+        command = ["/bin/sh", "-c", BEGINNING_OF_LOG, "sh", *directories]
+        pod = utility_pod_name(target, self._tools.settings)
         answer = await self._tools.cluster.stream(
             target.user_cluster, pod, CONTAINER, command, keep, seconds=READ_SECONDS, silence=READ_SECONDS
         )
@@ -147,10 +148,8 @@ class DataDirectoryActivities(Activities):
                     f"pod {metadata['name']} uses {target.data_volume} on {on_node}, so nothing was deleted"
                 )
         if all(pod["metadata"]["uid"] != input.utility_uid for pod in pods):
-            raise UtilityPodGone(f"pod {self._utility_pod(input)}, uid {input.utility_uid}, was deleted")
-
-    def _utility_pod(self, input: UtilityPodInput) -> str:
-        return f"{self._tools.settings.utility_name_prefix}-{input.target.ordinal}"
+            name = utility_pod_name(target, self._tools.settings)
+            raise UtilityPodGone(f"pod {name}, uid {input.utility_uid}, was deleted")
 
 
 def belongs_to_member(log: bytes, member_id: str) -> bool:

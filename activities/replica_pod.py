@@ -9,7 +9,6 @@ from replace_etcd.cluster import POD, Object, Patch
 from replace_etcd.errors import NotYet, PreconditionFailed
 from replace_etcd.etcd.removal import is_listed, must_leave_no_member
 from replace_etcd.etcd.survivors import container_runs
-from replace_etcd.etcd.template import StatefulSetTemplate
 from replace_etcd.kubernetes.edits.cordon import keep_cordoned
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods
 from replace_etcd.kubernetes.edits.node_pin import recreate_on_node, selected_hostname, unpin_when_created
@@ -50,7 +49,7 @@ class ReplicaPodActivities(Activities):
             return [] if strategy == ON_DELETE else [replaced("/spec/updateStrategy", ON_DELETE)]
 
         async with fenced(self._tools, input, defer=True) as attempt:
-            await StatefulSetTemplate(self._tools).edit(attempt, target, decide)
+            await self._template.edit(attempt, target, decide)
             await publish_all_pods(self._tools, attempt, target)
         return StepResult(note="OnDelete")
 

@@ -18,7 +18,6 @@ from replace_etcd.errors import NotYet, PreconditionFailed
 from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, MemberStatus
 from replace_etcd.etcd.health import read_statuses
 from replace_etcd.etcd.survivors import output_of
-from replace_etcd.etcd.template import StatefulSetTemplate
 from replace_etcd.kubernetes.edits.cordon import release_node
 from replace_etcd.kubernetes.edits.node_pin import recreate_on_node, unpin_when_created
 from replace_etcd.kubernetes.edits.patches import guarded_delete
@@ -29,6 +28,7 @@ from replace_etcd.kubernetes.edits.stateful_set import (
     pods_of,
     read_stateful_set,
 )
+from replace_etcd.kubernetes.ordinals import first_ordinal
 from replace_etcd.kubernetes.placement.scheduling import obstacles
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.kubernetes.waits import wait_for
@@ -39,7 +39,6 @@ from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.record.template_guard import guarded_edit
 from replace_etcd.runtime.backoff import pause_after
 from replace_etcd.step import FIRST, report_progress, step
-from replace_etcd.toolbox import Toolbox
 
 RECREATED_SECONDS = 120.0
 REPLACED_SECONDS = 60.0
@@ -49,10 +48,6 @@ SAFE_TO_RESTART_SECONDS = 45.0
 
 class RestartActivities(Activities):
     """Activities that restart etcd pods, one at a time."""
-
-    def __init__(self, tools: Toolbox) -> None:
-        super().__init__(tools)
-        self._template = StatefulSetTemplate(tools)
 
     @step("restart {target.replica}", attempt=300, total=1800, waits=True)
     async def restart_replaced_pod(self, input: NewMemberInput) -> StepResult:
@@ -268,6 +263,5 @@ def _keeps_data_in_restart(pod: Object, target: ReplacementTarget) -> bool:
 
 def _would_recreate_pod(stateful_set: Object, target: ReplacementTarget) -> bool:
     """Whether the StatefulSet is not scaled below the pod's ordinal."""
-    spec = stateful_set["spec"]
-    first = (spec.get("ordinals") or {}).get("start", 0)
-    return bool(first <= target.ordinal < first + spec["replicas"])
+    first = first_ordinal(stateful_set)
+    return bool(first <= target.ordinal < first + stateful_set["spec"]["replicas"])

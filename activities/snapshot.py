@@ -14,6 +14,7 @@ from pathlib import Path
 
 from temporalio import activity
 
+from activities import Activities
 from replace_etcd.cluster import POD
 from replace_etcd.errors import (
     CommandFailed,
@@ -23,7 +24,6 @@ from replace_etcd.errors import (
     SnapshotDamaged,
     SnapshotRefused,
 )
-from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH, utility_pod_name
 from replace_etcd.models.result import Snapshot
 from replace_etcd.models.steps import SnapshotInput, SnapshotTaken
@@ -51,12 +51,11 @@ REPORT_EVERY = 4 * 2**20
 NO_DIRECTORY = "REPLACE_ETCD_SNAPSHOT_DIR is not set, so there is nowhere to keep a snapshot"
 
 
-class SnapshotActivities:
+class SnapshotActivities(Activities):
     """The step that takes the snapshot."""
 
     def __init__(self, tools: Toolbox) -> None:
-        self._tools = tools
-        self._survivors = Survivors(tools)
+        super().__init__(tools)
         self._transfers = Transfers(tools.settings)
 
     @step(

@@ -11,7 +11,6 @@ from temporalio import activity
 from activities import Activities
 from replace_etcd.cluster import Object, Patch
 from replace_etcd.errors import ClusterError, Forbidden, Invalid, PreconditionFailed, Unreachable
-from replace_etcd.etcd.template import StatefulSetTemplate
 from replace_etcd.kubernetes.edits.flag_copy import ensure_flag_copy
 from replace_etcd.kubernetes.edits.headless_service import (
     publish_all_pods,
@@ -39,17 +38,12 @@ from replace_etcd.models.variants import ON_DELETE
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.record.template_guard import guarded_edit
 from replace_etcd.step import FIRST, report_progress, step
-from replace_etcd.toolbox import Toolbox
 
 SERVICE_TRIES = 5
 
 
 class StatefulSetActivities(Activities):
     """Activities that edit and restore the etcd StatefulSet."""
-
-    def __init__(self, tools: Toolbox) -> None:
-        super().__init__(tools)
-        self._template = StatefulSetTemplate(tools)
 
     @step(
         "set the flag to existing and the strategy to OnDelete",

@@ -5,9 +5,10 @@ it reveals a bad image, a missing Secret or a volume that cannot attach early en
 unlike the Pod in the vendor's runbook, which ignores SIGTERM and takes 32 s.
 """
 
+from activities import Activities
 from replace_etcd.cluster import NODE, POD, Object
 from replace_etcd.errors import CommandFailed, NoProgress, NotYet, PreconditionFailed
-from replace_etcd.etcd.client import EtcdClient, output_of
+from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.command_results import OutcomeKind, kind_of
 from replace_etcd.kubernetes.placement.nodes import node_is_ready
 from replace_etcd.kubernetes.pods.utility_pod import (
@@ -28,18 +29,13 @@ from replace_etcd.preflight.credentials.certificates import check_in_utility_pod
 from replace_etcd.preflight.storage.volume import WIPE, VolumeTrial, try_volume
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.step import FIRST, report_progress, step
-from replace_etcd.toolbox import Toolbox
 
 READY_SECONDS = 90.0
 GONE_SECONDS = 60.0
 
 
-class UtilityPodActivities:
+class UtilityPodActivities(Activities):
     """Steps that act on the utility Pod."""
-
-    def __init__(self, tools: Toolbox) -> None:
-        self._tools = tools
-        self._etcd = EtcdClient(tools)
 
     @step(
         "create the utility Pod with {target.claim}",
@@ -131,7 +127,7 @@ class UtilityPodActivities:
     async def _must_administer_etcd(self, target: ReplacementTarget) -> None:
         """Test the client Pod while a rollback is possible; `PreconditionFailed` if its Secret lacks root access."""
         report_progress(f"trying to administer etcd with Secret {target.client_secret}")
-        answer = await self._etcd.run(target, target.survivors[0].pod, ["user", "list"])
+        answer = await self._survivors.run(target, target.survivors[0].pod, ["user", "list"])
         try:
             output_of("etcdctl user list", answer)
         except CommandFailed as error:
