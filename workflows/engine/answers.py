@@ -6,7 +6,7 @@ signal passes the update's checks. Its sender hears no rejection, so the run sho
 
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
-from typing import Any, ClassVar, Protocol, TypeVar
+from typing import Any, ClassVar, TypeVar
 
 from pydantic import BaseModel, ValidationError
 from temporalio import workflow
@@ -16,7 +16,7 @@ from temporalio.exceptions import ApplicationError, FailureError
 
 from workflows.engine import versions
 from workflows.engine.audit import AuditTrail
-from workflows.engine.questions import Question
+from workflows.engine.questions import Asker
 
 with workflow.unsafe.imports_passed_through():
     from replace_etcd.models import Input
@@ -39,15 +39,6 @@ def accept(kind: type[M], submitted: Any) -> M:
     except ValidationError as error:
         reason = invalid_input(error, kind)
         raise ApplicationError(reason, type="InvalidInput", non_retryable=True) from None
-
-
-class Asker(Protocol):
-    """The questions of a run. It also has a method that accepts each answer, with the answer's name."""
-
-    open: Question | None
-
-    def must_wait_for(self, choice: str) -> None:
-        """Raise `ApplicationError` unless the run accepts this choice now."""
 
 
 class Rejections:

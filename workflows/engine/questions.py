@@ -29,18 +29,62 @@ class Question:
     why: str = ""
 
 
-class Questions:
-    """The open question of one replacement, and the answers that were given."""
+class Asker:
+    """The questions of a run. It also has a method that accepts each answer, with the answer's name."""
 
-    def __init__(self, steps: Steps, audit: AuditTrail, changed: Callable[[], None]) -> None:
-        self._steps = steps
+    def __init__(self, audit: AuditTrail, changed: Callable[[], None]) -> None:
         self._audit = audit
         self._changed = changed
         self.open: Question | None = None
-        self.approved: Approval | None = None
         self.declined: Approval | None = None
-        self.aborted: SignedReason | None = None
         self._resolved: Resolution | None = None
+
+    @property
+    def choices(self) -> list[str]:
+        """The answers that the workflow accepts now."""
+        return self.open.choices if self.open else []
+
+    def must_wait_for(self, choice: str) -> None:
+        """Raise `ApplicationError` unless the run accepts this choice now."""
+        raise NotImplementedError
+
+    def decline(self, approval: Approval) -> None:
+        """Accept that the plan is declined, and add that answer to the audit."""
+        self.declined = approval
+        self._audit.note_answer(EventKind.DECLINED, approval)
+
+    def resolve(self, resolution: Resolution) -> None:
+        """Accept the answer to a hold, and add it to the audit."""
+        self._resolved = resolution
+        self._audit.note_answer(EventKind.RESOLVED, resolution)
+
+    async def _ask(
+        self, waiting_for: str, choices: list[str], limit: timedelta, why: str, until: Callable[[], bool]
+    ) -> bool:
+        """Keep the question open until the condition holds; False if it did not hold in time."""
+        now = workflow.now()
+        self.open = Question(waiting_for, choices, now, now + limit, why)
+        self._changed()
+        wait_reason = WaitReason.WAITING_FOR_APPROVAL if waiting_for == APPROVAL else WaitReason.HELD
+        self._audit.note_question(wait_reason, why, self.choices, self.open.deadline)
+        summary = f"waits for: {' or '.join(self.choices)}"
+        try:
+            await workflow.wait_condition(until, timeout=limit, timeout_summary=summary)
+        except TimeoutError:
+            return False
+        finally:
+            self.open = None
+        return True
+
+
+class Questions(Asker):
+    """The open question of one replacement, and the answers that were given."""
+
+    def __init__(self, steps: Steps, audit: AuditTrail, changed: Callable[[], None]) -> None:
+        super().__init__(audit, changed)
+        self._steps = steps
+        self.approved: Approval | None = None
+        self.aborted: SignedReason | None = None
         self._node_down: NodeDown | None = None
 
     @property
@@ -52,16 +96,6 @@ class Questions:
         """Accept an approval, and add it to the audit."""
         self.approved = approval
         self._audit.note_answer(EventKind.APPROVED, approval)
-
-    def decline(self, approval: Approval) -> None:
-        """Accept that the plan is declined, and add that answer to the audit."""
-        self.declined = approval
-        self._audit.note_answer(EventKind.DECLINED, approval)
-
-    def resolve(self, resolution: Resolution) -> None:
-        """Accept the answer to a hold, and add it to the audit."""
-        self._resolved = resolution
-        self._audit.note_answer(EventKind.RESOLVED, resolution)
 
     def confirm_node_down(self, reason: NodeDown) -> None:
         """Accept the confirmation that the machine is off, and add it to the audit."""
@@ -81,28 +115,21 @@ class Questions:
             "decline": self.approved or self.declined,
             "confirm_node_down": self._node_down,
         }
-        choices = self.open.choices if self.open else []
-        if choice not in choices or answers.get(choice, self._resolved):
-            accepted = f"; it accepts: {', '.join(choices)}" if choices else ""
+        if choice not in self.choices or answers.get(choice, self._resolved):
+            accepted = f"; it accepts: {', '.join(self.choices)}" if self.choices else ""
             raise ApplicationError(
                 f"this replacement does not wait for {choice}: it is {self._steps.phase.value}{accepted}"
             )
 
     async def wait_for_approval(self, limit: timedelta) -> bool:
         """Wait for `approve` or `decline`, or a stop; False if nobody answered in time."""
-        return await self._ask(
-            APPROVAL, ["approve", "decline"], limit, lambda: bool(self.approved or self.declined)
-        )
+        until = self._or_stopped(lambda: bool(self.approved or self.declined))
+        return await self._ask(APPROVAL, ["approve", "decline"], limit, "", until)
 
     async def hold(self, limit: timedelta, why: str) -> tuple[Resolution | None, bool]:
         """Wait for `resolve`, or a stop; returns the answer, and whether the wait ended before its limit."""
-        in_time = await self._ask(
-            HELD,
-            ["resolve retry", "resolve abandon"],
-            limit,
-            lambda: self._resolved is not None,
-            why,
-        )
+        until = self._or_stopped(lambda: self._resolved is not None)
+        in_time = await self._ask(HELD, ["resolve retry", "resolve abandon"], limit, why, until)
         resolution, self._resolved = self._resolved, None
         return resolution, in_time
 
@@ -113,51 +140,20 @@ class Questions:
         choices = ["resolve retry", "resolve abandon", "abort"]
         if may_move:
             choices.append("confirm_node_down")
-        await self._ask(
-            NODE_DOWN,
-            choices,
-            limit,
-            lambda: self._resolved is not None or self._node_down is not None,
-            why,
-        )
+        until = self._or_stopped(lambda: self._resolved is not None or self._node_down is not None)
+        await self._ask(NODE_DOWN, choices, limit, why, until)
         resolution, down = self._resolved, self._node_down
         self._resolved = self._node_down = None
         return resolution, down
 
     async def wait_for_node_down(self, limit: timedelta, why: str) -> NodeDown | None:
         """Wait only for the confirmation that a machine is off; None after a stop, or if nobody answered in time."""
-        await self._ask(
-            NODE_DOWN, ["confirm_node_down", "abort"], limit, lambda: self._node_down is not None, why
-        )
+        until = self._or_stopped(lambda: self._node_down is not None)
+        await self._ask(NODE_DOWN, ["confirm_node_down", "abort"], limit, why, until)
         down, self._node_down = self._node_down, None
         return down
 
-    async def _ask(
-        self,
-        waiting_for: str,
-        choices: list[str],
-        limit: timedelta,
-        answered: Callable[[], bool],
-        why: str = "",
-    ) -> bool:
-        """Wait until somebody has answered; False if nobody did in time.
-
-        A request to stop also ends the wait, unless that request is older than the question.
-        """
+    def _or_stopped(self, answered: Callable[[], bool]) -> Callable[[], bool]:
+        """A request to stop also ends a wait, unless that request is older than the question."""
         before = self._steps.stops
-        now = workflow.now()
-        self.open = Question(waiting_for, choices, now, now + limit, why)
-        self._changed()
-        wait_reason = WaitReason.WAITING_FOR_APPROVAL if waiting_for == APPROVAL else WaitReason.HELD
-        self._audit.note_question(wait_reason, why, choices, self.open.deadline)
-        try:
-            await workflow.wait_condition(
-                lambda: answered() or self._steps.stops > before,
-                timeout=limit,
-                timeout_summary=f"waits for: {' or '.join(choices)}",
-            )
-        except TimeoutError:
-            return False
-        finally:
-            self.open = None
-        return True
+        return lambda: answered() or self._steps.stops > before

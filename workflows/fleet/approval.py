@@ -1,40 +1,34 @@
 """The questions that `ReplaceFailedReplicas` asks once for all replicas, and the answers."""
 
 from collections.abc import Callable
-from datetime import timedelta
 
 from temporalio import workflow
 from temporalio.exceptions import ApplicationError
 
 from workflows.engine.audit import AuditTrail
-from workflows.engine.questions import APPROVAL, HELD, NODE_DOWN, Question
+from workflows.engine.questions import APPROVAL, HELD, NODE_DOWN, Asker
 from workflows.fleet.replicas import FailedReplicas
 
 with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.audit import EventKind
     from replace_etcd.models.failed_replicas import FailedReplica, Stage, in_words
-    from replace_etcd.models.notice import WaitReason
-    from replace_etcd.models.request import Approval, Choice, NodeDown, Resolution
+    from replace_etcd.models.request import Approval, Choice, NodeDown
 
 MAX_NAMED_REPLICAS = 20
 RESOLVE = ["resolve retry", "resolve abandon"]
 
 
-class FleetApproval:
+class FleetApproval(Asker):
     """The open question, and the answers that were given."""
 
     def __init__(self, replicas: FailedReplicas, audit: AuditTrail, changed: Callable[[], None]) -> None:
+        super().__init__(audit, changed)
         self._replicas = replicas
-        self._audit = audit
-        self._changed = changed
-        self._declined: Approval | None = None
-        self._resolved: Resolution | None = None
-        self.open: Question | None = None
 
     @property
     def choices(self) -> list[str]:
         """The answers that the workflow accepts now."""
-        choices, state = self.open.choices if self.open else [], self._replicas.state
+        choices, state = super().choices, self._replicas.state
         may_ask = (self.open or state.approved) and not (state.node_down or self._replicas.starts_no_more)
         one_node = len(self._replicas.lost_nodes()) == 1
         return [*choices, "confirm_node_down"] if may_ask and one_node else choices
@@ -43,16 +37,6 @@ class FleetApproval:
         """Accept the approval of all plans, and add it to the audit."""
         self._replicas.state.approved = approval
         self._audit.note_answer(EventKind.APPROVED, approval)
-
-    def decline(self, approval: Approval) -> None:
-        """Accept that the plans are declined, and add that answer to the audit."""
-        self._declined = approval
-        self._audit.note_answer(EventKind.DECLINED, approval)
-
-    def resolve(self, resolution: Resolution) -> None:
-        """Accept the answer to a hold, and add it to the audit."""
-        self._resolved = resolution
-        self._audit.note_answer(EventKind.RESOLVED, resolution)
 
     def confirm_node_down(self, reason: NodeDown) -> None:
         """Accept the confirmation that the machine is off, for every replica on that node."""
@@ -81,10 +65,12 @@ class FleetApproval:
         why = (
             f"{found}; to be replaced, {request.at_once} at once: {named}{more}{_claims_and_volumes(planned)}"
         )
-        if not await self._ask(APPROVAL, ["approve", "decline"], request.limits.approval, why):
+        if not await self._ask(
+            APPROVAL, ["approve", "decline"], request.limits.approval, why, self._is_answered
+        ):
             return f"nobody approved within {request.limits.approval}"
-        if self._declined:
-            return f"declined by {self._declined.approver}: {self._declined.comment or '-'}"
+        if self.declined:
+            return f"declined by {self.declined.approver}: {self.declined.comment or '-'}"
         return ""
 
     async def why_stopped_by_failures(self, why: str) -> str:
@@ -119,7 +105,7 @@ class FleetApproval:
         """
         limit = self._replicas.request.limits.hold
         why = f"{why}, so {len(self._replicas.at(Stage.PLANNED))} more are not started"
-        in_time = await self._ask(waiting_for, RESOLVE, limit, why, until)
+        in_time = await self._ask(waiting_for, RESOLVE, limit, why, lambda: self._is_answered() or until())
         resolution, self._resolved = self._resolved, None
         if not in_time:
             return f"{why}; nobody answered `retry` within {limit}", False
@@ -127,35 +113,9 @@ class FleetApproval:
             return f"{why}; abandoned by {resolution.by}: {resolution.reason or '-'}", False
         return "", resolution is not None
 
-    async def _ask(
-        self,
-        waiting_for: str,
-        choices: list[str],
-        limit: timedelta,
-        why: str,
-        until: Callable[[], bool] = lambda: False,
-    ) -> bool:
-        """Wait until somebody has answered, or `until` holds; False if neither came in time."""
-        now = workflow.now()
-        self.open = Question(waiting_for, choices, now, now + limit, why)
-        self._changed()
-        wait_reason = WaitReason.WAITING_FOR_APPROVAL if waiting_for == APPROVAL else WaitReason.HELD
-        self._audit.note_question(wait_reason, why, self.choices, self.open.deadline)
-        try:
-            await workflow.wait_condition(
-                lambda: self._is_answered() or until(),
-                timeout=limit,
-                timeout_summary=f"waits for: {' or '.join(self.choices)}",
-            )
-        except TimeoutError:
-            return False
-        finally:
-            self.open = None
-        return True
-
     def _is_answered(self) -> bool:
         if self.open and self.open.waiting_for == APPROVAL:
-            return bool(self._replicas.state.approved or self._declined)
+            return bool(self._replicas.state.approved or self.declined)
         return self._resolved is not None
 
 
