@@ -79,7 +79,7 @@ class DeadNodeActivities(Activities):
         `PreconditionFailed` if the node has renewed its Lease since the confirmation, if the node was re-created, or if
         the volume can neither move to another node nor be left behind.
         """
-        target = input.target
+        target, confirmed = input.target, f"{input.by} confirmed that {input.target.node} is off"
         async with fenced(self._tools, input) as attempt:
             if not target.volume_can_move and not target.volume_to_leave:
                 raise PreconditionFailed(
@@ -88,9 +88,7 @@ class DeadNodeActivities(Activities):
             await self._must_still_be_down(target)
             await self._delete(attempt, target)
             if target.volume_to_leave:
-                return StepResult(
-                    note=f"{input.by} confirmed that {target.node} is off; {target.volume_to_leave} stays there"
-                )
+                return StepResult(note=f"{confirmed}; {target.volume_to_leave} stays there")
 
             def is_placed(pod: Object | None) -> bool:
                 return bool(pod and pod["metadata"]["uid"] != target.pod_uid and pod["spec"].get("nodeName"))
@@ -98,9 +96,7 @@ class DeadNodeActivities(Activities):
             until = f"the new pod {target.replica} has a node"
             placed = await wait_for(self._tools, _pod_of(target), is_placed, until, PLACED_SECONDS)
         where = placed["spec"]["nodeName"] if placed else "no node"
-        return StepResult(
-            note=f"{input.by} confirmed that {target.node} is off; {target.replica} is now on {where}"
-        )
+        return StepResult(note=f"{confirmed}; {target.replica} is now on {where}")
 
     @step(
         "wait until {target.replica} has started on another node",
@@ -122,9 +118,8 @@ class DeadNodeActivities(Activities):
             explaining_timeout(self._tools, target, target.replica),
         ):
             while True:
-                waiting = (
-                    f"waiting for the container of {target.replica}{await self._advise(attempt, target)}"
-                )
+                advice = await self._advise(attempt, target)
+                waiting = f"waiting for the container of {target.replica}{advice}"
                 report_progress(waiting)
                 if pod := await self._started_pod(target):
                     break

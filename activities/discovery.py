@@ -21,9 +21,8 @@ class DiscoveryActivities(Activities):
         if len(found) > MOST:
             not_seen.append(f"{len(found) - MOST} more are not listed: name a namespace with --user-cluster")
         cluster = await identify(self._tools.cluster, self._tools.settings.admin_cluster)
-        uids = {
-            f"{etcd.namespace}/{etcd.name}": one["metadata"]["uid"] for etcd, one in found[:MOST_TO_COMPARE]
-        }
+        compared = found[:MOST_TO_COMPARE]
+        uids = {f"{etcd.namespace}/{etcd.name}": one["metadata"]["uid"] for etcd, one in compared}
         return DiscoveryResult(
             etcds=[etcd for etcd, _ in found[:MOST]],
             not_seen=not_seen,

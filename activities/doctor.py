@@ -131,9 +131,8 @@ class DoctorActivities(Activities):
 
     async def _stop(self, findings: Findings, _: str) -> None:
         reason = await stop_reason(self._tools)
-        way_out = (
-            f"ask who created it; deleting ConfigMap {self._tools.settings.stop_config_map} lifts the stop"
-        )
+        name = self._tools.settings.stop_config_map
+        way_out = f"ask who created it; deleting ConfigMap {name} lifts the stop"
         findings.judge("stop for the fleet", reason is None, reason or "replacements are allowed", way_out)
 
     async def _node_lock(self, findings: Findings, _: str) -> None:
@@ -206,18 +205,14 @@ def _summary(state: PreflightState, etcd: HostedEtcd | None) -> Check:
         return Check.of("etcd", Verdict.REFUSE, why_not, SEE_PLAN)
     joins = "which adds a new member by itself"
     if state.joining.edits_flag:
-        flag = state.flag
-        joins = (
-            f"--initial-cluster-state in ConfigMap {flag.original}"
-            if is_in_config_map(flag)
-            else flag.original
-        )
+        joins = state.flag.original
+        if is_in_config_map(state.flag):
+            joins = f"--initial-cluster-state in ConfigMap {joins}"
     if etcd and etcd.provided_that:
         joins += f", if {etcd.provided_that}"
     where = f"StatefulSet {state.stateful_set_name}, container {state.container}"
-    return Check.of(
-        "etcd", Verdict.OK, f"{where}: {state.etcd_container.get('image', 'no image')}, {joins}", ""
-    )
+    image = state.etcd_container.get("image", "no image")
+    return Check.of("etcd", Verdict.OK, f"{where}: {image}, {joins}", "")
 
 
 def _with_verdict(findings: Findings, verdict: Verdict) -> list[Check]:

@@ -70,6 +70,10 @@ from replace_etcd.step import FIRST, MONTH, report_progress, reporting, step
 LATE_REMOVAL = "watching the member list, because a removal that was sent earlier may still be applied"
 
 
+def _summary_of_addition(input: StepInput) -> str:
+    return f"add {input.target.member_name} as a {'learner' if input.target.join_as_learner else 'voter'}"
+
+
 class EtcdMemberActivities(Activities):
     """Activities that change the etcd membership, or wait for a change to take effect."""
 
@@ -218,9 +222,8 @@ class EtcdMemberActivities(Activities):
         async with fenced(self._tools, input) as attempt:
             listed = {member.id for member in await self._survivors.members_by_any(target)}
             is_corrupt = any(alarm.alarm == CORRUPT for alarm in await self._survivors.alarms(target))
-            if is_corrupt and (
-                difference := await hash_difference(self._survivors, target, pods_of_survivors(target))
-            ):
+            pods = pods_of_survivors(target)
+            if is_corrupt and (difference := await hash_difference(self._survivors, target, pods)):
                 raise PreconditionFailed(f"the alarm CORRUPT stays, because the survivors' {difference}")
             await attempt.check_before_change()
             # Read the alarms last, so that an alarm raised in the meantime is not disarmed unchecked.
@@ -302,13 +305,7 @@ class EtcdMemberActivities(Activities):
         with reporting(LATE_REMOVAL):
             return await removal.determine_outcome(self._survivors, target)
 
-    @step(
-        lambda input: (
-            f"add {input.target.member_name} as a {'learner' if input.target.join_as_learner else 'voter'}"
-        ),
-        attempt=120,
-        total=900,
-    )
+    @step(_summary_of_addition, attempt=120, total=900)
     async def add_member(self, input: StepInput) -> MemberAdded:
         """Add the new member with the old member's peer URLs, or wait until the etcd image has added it.
 
@@ -351,14 +348,9 @@ class EtcdMemberActivities(Activities):
                 async with self._tools.questions:
                     if await promote_when_it_answers(self._survivors, attempt, target, new_id):
                         return done
-            await wait_until(
-                with_diagnosis(
-                    partial(promote, self._survivors, attempt, target, new_id), self._tools, target
-                ),
-                f"learner {new_id}",
-                tools=self._tools,
-                seconds=input.patience_seconds,
-            )
+            try_to_promote = partial(promote, self._survivors, attempt, target, new_id)
+            reached = with_diagnosis(try_to_promote, self._tools, target)
+            await wait_until(reached, f"learner {new_id}", tools=self._tools, seconds=input.patience_seconds)
         return done
 
     @step("wait for voter {new_member_id}", attempt=MONTH, total=MONTH, waits=True)

@@ -39,7 +39,7 @@ from replace_etcd.kubernetes.edits.cordon import (
     uncordon,
 )
 from replace_etcd.kubernetes.edits.drain import Drain, evict_until_decided
-from replace_etcd.kubernetes.edits.patches import guarded_patch
+from replace_etcd.kubernetes.edits.patches import added, annotations_of, guarded_patch
 from replace_etcd.kubernetes.placement.nodes import is_planned_node
 from replace_etcd.kubernetes.waits import until_gone
 from replace_etcd.models.steps import (
@@ -86,12 +86,12 @@ class NodeActivities(Activities):
         node is deleted, the next plan decides how to continue. A holder that is provably gone is not waited for.
         """
         try:
-            return await self._wait_for_turn(input.target, input)
+            return await self._wait_for_turn(input)
         except NodeGone as gone:
             return NodeTaken(waited=True, note=str(gone))
 
-    async def _wait_for_turn(self, target: ReplacementTarget, input: StepInput) -> NodeTaken:
-        waited = activity.info().attempt > 1
+    async def _wait_for_turn(self, input: StepInput) -> NodeTaken:
+        target, waited = input.target, activity.info().attempt > 1
         turn_ends = time.monotonic() + TURN_SECONDS
         async with (
             fenced(self._tools, input, defer=True) as attempt,
@@ -128,9 +128,8 @@ class NodeActivities(Activities):
         async with fenced(self._tools, input, defer=True) as attempt:
             node, note = await self._patch(attempt, target, partial(cordon, adopt=target.cordon_is_ours))
         gone = await release_from_gone_holders(self._tools, node, but=target.user_cluster) if node else []
-        return StepResult(
-            note="; ".join([note, *(f"released from {each.user_cluster}: {each.why}" for each in gone)])
-        )
+        released = [f"released from {each.user_cluster}: {each.why}" for each in gone]
+        return StepResult(note="; ".join([note, *released]))
 
     @step("uncordon {target.node}", attempt=90, total=900, gives_back=True, priority=FIRST)
     async def uncordon_node(self, input: UncordonInput) -> StepResult:
@@ -196,11 +195,9 @@ class NodeActivities(Activities):
                 await self._delete(target)
             elif not eviction.admitted:
                 raise ClusterError(eviction.status, "TooManyRequests", eviction.reason)
-        return StepResult(
-            note="the pod was gone already"
-            if eviction.gone
-            else f"pod {target.replica}, uid {target.pod_uid}"
-        )
+        if eviction.gone:
+            return StepResult(note="the pod was gone already")
+        return StepResult(note=f"pod {target.replica}, uid {target.pod_uid}")
 
     async def _check_before_eviction(self, input: EvictionInput, began: float) -> None:
         target, seen, now = input.target, input.seen_to_fail_at, datetime.now(UTC)
@@ -225,11 +222,9 @@ class NodeActivities(Activities):
         await attempt.check_before_change()
         try:
             if target.edit_policy.evicts_pod:
+                grace = self._tools.settings.eviction_grace_seconds
                 return await self._tools.cluster.evict(
-                    target.user_cluster,
-                    target.replica,
-                    uid=target.pod_uid,
-                    grace=self._tools.settings.eviction_grace_seconds,
+                    target.user_cluster, target.replica, uid=target.pod_uid, grace=grace
                 )
             await self._delete(target)
             return Eviction(admitted=True)
@@ -296,10 +291,10 @@ class NodeActivities(Activities):
         def decide(node: Object | None) -> Patch:
             if node is None or node["metadata"]["uid"] != target.node_uid:
                 raise NodeGone(f"node {target.node} was deleted or re-created since the plan was made")
-            annotations = node["metadata"].get("annotations") or {}
+            annotations = annotations_of(node)
             if exclusive_holder(node) not in ("", target.user_cluster) or ours.items() <= annotations.items():
                 return []
-            return [{"op": "add", "path": "/metadata/annotations", "value": annotations | ours}]
+            return [added("/metadata/annotations", annotations | ours)]
 
         async with tools.questions:  # all waiting replacements see the free node at the same time
             node = await guarded_patch(tools, attempt, NODE, target.node, None, change=decide)
@@ -315,10 +310,9 @@ class NodeActivities(Activities):
             name, uid = node["metadata"]["name"], node["metadata"]["uid"]
             if name == target.node or target.user_cluster not in holder_names(node):
                 continue
+            there = target.model_copy(update={"node": name, "node_uid": uid})
             try:
-                await release_node(
-                    self._tools, attempt, target.model_copy(update={"node": name, "node_uid": uid})
-                )
+                await release_node(self._tools, attempt, there)
             except (Forbidden, Invalid) as error:  # the remaining compensations still have to run
                 notes += f"; {name} could not be released: {error}"
             else:

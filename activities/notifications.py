@@ -40,9 +40,8 @@ class NotificationActivities(Activities):
         if done:  # repeated, so that the next attempt sees these receivers too
             report_progress(TAKEN + ", ".join(done))
         notice = self._with_next_steps(await self._with_requester(input.notice))
-        delivery = await self._tools.messenger.send(
-            notice, but=[each.partition(GIVEN_UP)[0] for each in done]
-        )
+        skipped = [each.partition(GIVEN_UP)[0] for each in done]
+        delivery = await self._tools.messenger.send(notice, but=skipped)
         final = {name: why for name, why in delivery.refused.items() if why in FINAL}
         for name, why in final.items():
             activity.logger.warning("%s answers %s and is not asked again: check its address", name, why)
@@ -60,9 +59,8 @@ class NotificationActivities(Activities):
         link = f"{pages}/replacements/{quote(notice.run_id, safe='')}" if pages else ""
         show = shlex.join(["replace-etcd", "status", notice.workflow_id])
         admin_cluster = self._tools.settings.admin_cluster  # the workflow cannot read settings
-        starts = [
-            f"{each} --admin-cluster {admin_cluster}" if admin_cluster else each for each in notice.commands
-        ]
+        option = f" --admin-cluster {admin_cluster}" if admin_cluster else ""
+        starts = [each + option for each in notice.commands]
         return notice.model_copy(update={"link": link, "commands": answers or starts or [show]})
 
     async def _with_requester(self, notice: Notice) -> Notice:

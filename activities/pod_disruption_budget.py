@@ -27,7 +27,7 @@ from replace_etcd.kubernetes.edits.disruption_budget import (
     temporary_annotations,
     with_existing_owners,
 )
-from replace_etcd.kubernetes.edits.patches import guarded_patch
+from replace_etcd.kubernetes.edits.patches import annotations_of, guarded_patch
 from replace_etcd.kubernetes.edits.stateful_set import read_stateful_set, stateful_set_name
 from replace_etcd.models.phase import JOINING
 from replace_etcd.models.plan import Backup
@@ -71,10 +71,8 @@ class PodDisruptionBudgetActivities(Activities):
                 )
             backup = backup_of(budget, recorded)
             await attempt.write_down(backup=backup)
-        return BackedUp(
-            backup=backup,
-            note=limit_of(backup.manifest) if backup.manifest else "there is no PodDisruptionBudget",
-        )
+        note = limit_of(backup.manifest) if backup.manifest else "there is no PodDisruptionBudget"
+        return BackedUp(backup=backup, note=note)
 
     @step("delete PodDisruptionBudget {target.pdb}", attempt=60, total=180, priority=BEFORE_OTHERS)
     async def delete_pod_disruption_budget(self, input: BudgetDeletionInput) -> BudgetDeleted:
@@ -187,16 +185,11 @@ class PodDisruptionBudgetActivities(Activities):
             budget = await self._read(input)
             if budget is None or not may(budget):
                 return False
-            metadata = budget["metadata"]
+            name, namespace = budget["metadata"]["name"], budget["metadata"]["namespace"]
+            uid, version = budget["metadata"]["uid"], budget["metadata"]["resourceVersion"]
             await attempt.check_before_change()
             with suppress(Conflict):
-                await self._tools.cluster.delete(
-                    PDB,
-                    metadata["name"],
-                    metadata["namespace"],
-                    uid=metadata["uid"],
-                    version=metadata["resourceVersion"],
-                )
+                await self._tools.cluster.delete(PDB, name, namespace, uid=uid, version=version)
                 return True
         raise NotYet(f"PodDisruptionBudget {input.target.pdb} changes too often to be deleted")
 
@@ -223,8 +216,7 @@ class PodDisruptionBudgetActivities(Activities):
             base = {"apiVersion": "policy/v1", "kind": "PodDisruptionBudget"}
             base["metadata"] = {"name": input.target.pdb, "namespace": input.target.user_cluster}
             selector = (await read_stateful_set(self._tools, input.target))["spec"]["selector"]
-        annotations = {**(base["metadata"].get("annotations") or {}), **temporary_annotations(input)}
-        metadata = base["metadata"] | {"annotations": annotations}
+        metadata = base["metadata"] | {"annotations": annotations_of(base) | temporary_annotations(input)}
         return base | {"metadata": metadata, "spec": strict_spec(selector)}
 
     async def _recorded(self, input: StepInput, attempt: Attempt) -> Object | None:

@@ -125,9 +125,8 @@ class RestartActivities(Activities):
         if pod is not None and await self._survivors.may_serve(target, pod):
             return await self._restart_if_safe(attempt, target, pod, stateful_set)
         if pod is not None:
-            await guarded_delete(
-                self._tools, attempt, POD, pod, grace=self._tools.settings.eviction_grace_seconds
-            )
+            grace = self._tools.settings.eviction_grace_seconds
+            await guarded_delete(self._tools, attempt, POD, pod, grace=grace)
         if await self._claim_is_being_deleted(target):
             return LeftInPlace(
                 note=f"no pod is created while {target.claim} is being deleted; the next pod has the original flag"
@@ -239,11 +238,8 @@ class RestartActivities(Activities):
         while True:
             pods = pods or await pods_of(self._tools, stateful_set)
             names = [pod["metadata"]["name"] for pod in pods]
-            health = await read_statuses(
-                await self._survivors.prefetch_through(target, target.replica, ENDPOINT_STATUS),
-                target,
-                names,
-            )
+            etcd = await self._survivors.prefetch_through(target, target.replica, ENDPOINT_STATUS)
+            health = await read_statuses(etcd, target, names)
             voters = health.healthy_voters
             if len(voters) == target.voters and health.leader is not None:
                 return voters

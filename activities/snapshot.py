@@ -29,7 +29,7 @@ from replace_etcd.models.result import Snapshot
 from replace_etcd.models.steps import SnapshotInput, SnapshotTaken
 from replace_etcd.models.target import Survivor
 from replace_etcd.record.fence import Attempt, fenced
-from replace_etcd.snapshot.file import SnapshotStatus, TrailingChecksum, mebibytes
+from replace_etcd.snapshot.file import TrailingChecksum, mebibytes
 from replace_etcd.snapshot.in_pod import SnapshotInPod
 from replace_etcd.snapshot.on_worker import (
     SnapshotOnWorker,
@@ -38,12 +38,9 @@ from replace_etcd.snapshot.on_worker import (
     folder_for,
     host,
     space_problem,
-    worker_side,
 )
 from replace_etcd.step import HOUR, report_progress, step
 from replace_etcd.toolbox import Toolbox
-
-__all__ = ["SnapshotActivities", "worker_side"]
 
 ATTEMPTS = 5
 RUN_CHARACTERS = 8
@@ -107,10 +104,8 @@ class SnapshotActivities(Activities):
         return self._transfers.turn(directory, show_progress)
 
     async def _utility_pod_must_exist(self, input: SnapshotInput) -> None:
-        target = input.target
-        pod = await self._tools.cluster.get(
-            POD, utility_pod_name(target, self._tools.settings), target.user_cluster
-        )
+        name = utility_pod_name(input.target, self._tools.settings)
+        pod = await self._tools.cluster.get(POD, name, input.target.user_cluster)
         if pod is None or pod["metadata"]["uid"] != input.utility_uid:
             raise PreconditionFailed("somebody deleted the utility Pod, or replaced it by another one")
 
@@ -124,11 +119,8 @@ class SnapshotActivities(Activities):
         except NotStarted:
             await self._utility_pod_must_exist(input)
             raise
-        in_pod = space_problem(
-            f"{SCRATCH} (ephemeral storage of {input.target.utility_node or input.target.node})",
-            free,
-            db_size,
-        )
+        node = input.target.utility_node or input.target.node
+        in_pod = space_problem(f"{SCRATCH} (ephemeral storage of {node})", free, db_size)
         problems = [each for each in (in_pod, self._transfers.refusal(transfer, db_size)) if each]
         if problems:
             raise SnapshotRefused("; ".join(problems))
@@ -165,7 +157,14 @@ class SnapshotActivities(Activities):
                 await _receive(source, destination, survivor.pod, size)
                 _must_be_complete(destination.checksum, size)
                 await attempt.check_before_change()
-                snapshot = _snapshot(destination, status)
+                snapshot = Snapshot(
+                    host=host(),
+                    path=str(destination.path),
+                    size=destination.checksum.size,
+                    sha256=destination.checksum.sha256,
+                    revision=status.revision,
+                    total_keys=status.total_keys,
+                )
                 description = _description(input, survivor, destination.checksum, snapshot)
                 await asyncio.to_thread(destination.keep, description)
                 attempt.settled()
@@ -194,17 +193,6 @@ def _must_be_complete(checksum: TrailingChecksum, size: int) -> None:
         raise SnapshotDamaged(f"the snapshot is incomplete: received {checksum.size} of {size} bytes")
     if not checksum.is_valid:
         raise SnapshotDamaged(f"the snapshot of {size} bytes does not match the checksum that etcd appended")
-
-
-def _snapshot(destination: SnapshotOnWorker, status: SnapshotStatus) -> Snapshot:
-    return Snapshot(
-        host=host(),
-        path=str(destination.path),
-        size=destination.checksum.size,
-        sha256=destination.checksum.sha256,
-        revision=status.revision,
-        total_keys=status.total_keys,
-    )
 
 
 def _description(

@@ -67,10 +67,8 @@ class StatefulSetActivities(Activities):
             hooks = suspend_hooks(target.flag, found)
             if flag == target.flag.existing and strategy == temporary:
                 return hooks
-            if flag not in (target.flag.original, target.flag.existing) or strategy not in (
-                target.update_strategy,
-                temporary,
-            ):
+            is_known_flag = flag in (target.flag.original, target.flag.existing)
+            if not is_known_flag or strategy not in (target.update_strategy, temporary):
                 raise PreconditionFailed(
                     f"somebody else edits the StatefulSet: the flag is {flag!r},"
                     f" the updateStrategy has {in_words(strategy)}"
@@ -126,10 +124,8 @@ class StatefulSetActivities(Activities):
         def decide(found: Object) -> Patch:
             if found["spec"]["updateStrategy"] == target.update_strategy:
                 return []
-            if flag_of(found, target) != target.flag.original:
-                raise PreconditionFailed(
-                    f"somebody else edits the StatefulSet: the flag is {flag_of(found, target)!r} again"
-                )
+            if (flag := flag_of(found, target)) != target.flag.original:
+                raise PreconditionFailed(f"somebody else edits the StatefulSet: the flag is {flag!r} again")
             return [
                 tested("/spec/updateStrategy", strategy_during_replacement(target)),
                 replaced("/spec/updateStrategy", target.update_strategy),
@@ -234,11 +230,8 @@ class GuardActivities(Activities):
             if record.furthest not in PAST_THE_REMOVAL:
                 return StepResult(note="nothing to guard: no member is removed")
             rejoined = record.furthest in REJOINED
-            if (
-                rejoined
-                and (await read_stateful_set(self._tools, input.target))["spec"]["updateStrategy"]
-                != ON_DELETE
-            ):
+            stateful_set = await read_stateful_set(self._tools, input.target) if rejoined else None
+            if stateful_set is not None and stateful_set["spec"]["updateStrategy"] != ON_DELETE:
                 return StepResult(
                     note="nothing to guard: the new member is a voter, and the strategy is restored"
                 )

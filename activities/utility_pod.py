@@ -156,18 +156,14 @@ class UtilityPodActivities(Activities):
         return utility_pod_name(target, self._tools.settings)
 
     async def _delete(self, attempt: Attempt, pod: Object, *, grace: int = 1) -> None:
-        metadata = pod["metadata"]
-        uid = metadata["uid"]
+        name, namespace, uid = (pod["metadata"][key] for key in ("name", "namespace", "uid"))
+
+        def is_gone(found: Object | None) -> bool:
+            return found is None or found["metadata"]["uid"] != uid
+
         await attempt.check_before_change()
-        await self._tools.cluster.delete(POD, metadata["name"], metadata["namespace"], uid=uid, grace=grace)
-        await self._tools.cluster.wait_for(
-            POD,
-            metadata["name"],
-            metadata["namespace"],
-            lambda found: found is None or found["metadata"]["uid"] != uid,
-            seconds=GONE_SECONDS,
-            after=pod,
-        )
+        await self._tools.cluster.delete(POD, name, namespace, uid=uid, grace=grace)
+        await self._tools.cluster.wait_for(POD, name, namespace, is_gone, seconds=GONE_SECONDS, after=pod)
 
     def _is_left_over(self, pod: Object, input: StepInput) -> bool:
         """Whether the Pod was left by an earlier run that this run resumes, or by a person following the runbook."""

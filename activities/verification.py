@@ -51,23 +51,20 @@ class VerificationActivities(Activities):
             await must_have_data_of_survivors(self._survivors, target, health)
         if problems := [*health_problems(health, target, input.new_member_id), *objects]:
             raise NotYet("; ".join(problems))
-        return MembersSeen(
-            members=health.members or [],
-            note=f"{target.voters} started voters, equal hashkv, nothing left behind",
-        )
+        note = f"{target.voters} started voters, equal hashkv, nothing left behind"
+        return MembersSeen(members=health.members or [], note=note)
 
     async def _object_problems(self, target: ReplacementTarget) -> list[str]:
         problems = []
         stateful_set = await read_stateful_set(self._tools, target)
-        if flag_of(stateful_set, target) != target.flag.original:
-            problems.append(f"the flag of the template is {flag_of(stateful_set, target)!r}")
+        flag = flag_of(stateful_set, target)
+        if flag != target.flag.original:
+            problems.append(f"the flag of the template is {flag!r}")
         pods = await self._tools.cluster.find(POD, target.user_cluster)
         # A pod without a claim keeps `existing` where a restart could cost its data.
         for pod in owned_pods(pods, stateful_set) if target.data_volume.follows_replica else ():
-            if flag_in_pod(pod, target) != flag_of(stateful_set, target):
-                problems.append(
-                    f"pod {pod['metadata']['name']} still has the flag {flag_in_pod(pod, target)!r}"
-                )
+            if (in_pod := flag_in_pod(pod, target)) != flag:
+                problems.append(f"pod {pod['metadata']['name']} still has the flag {in_pod!r}")
         utility = utility_pod_name(target, self._tools.settings)
         if any(pod["metadata"]["name"] == utility for pod in pods):
             problems.append("the utility Pod is still there")

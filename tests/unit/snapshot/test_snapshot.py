@@ -11,7 +11,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from activities.snapshot import worker_side
 from replace_etcd.settings import Settings
 from replace_etcd.snapshot import on_worker
 from replace_etcd.snapshot.file import (
@@ -26,6 +25,7 @@ from replace_etcd.snapshot.on_worker import (
     Transfer,
     Transfers,
     folder_for,
+    worker_side,
 )
 
 CONTENT = bytes(range(256)) * 4
