@@ -8,6 +8,7 @@ import signal
 from collections.abc import AsyncIterator, Sequence
 from contextlib import AbstractContextManager, asynccontextmanager, nullcontext, suppress
 from datetime import timedelta
+from functools import partial
 from typing import Any
 
 import structlog
@@ -115,12 +116,10 @@ async def working(
     its activities there.
     """
     settings = tools.settings
+    groups = [*(kind(tools) for kind in STEPS), ReplacementRunActivities(client, settings.admin_cluster)]
     activities = {
         name: getattr(steps, name)
-        for steps in (
-            *(kind(tools) for kind in STEPS),
-            ReplacementRunActivities(client, settings.admin_cluster),
-        )
+        for steps in groups
         for name in dir(steps)
         if hasattr(getattr(steps, name), "__temporal_activity_definition")
     }
@@ -209,12 +208,8 @@ async def run(settings: Settings, interceptors: Sequence[Interceptor] = ()) -> N
         stop = asyncio.Event()
         for number in (signal.SIGTERM, signal.SIGINT):
             asyncio.get_running_loop().add_signal_handler(number, stop.set)
-        probe = WorkerProbe(
-            {
-                "api_server": cluster.version_for_identity,
-                "temporal": lambda: replacements.has_worker(client, settings.task_queue),
-            }
-        )
+        has_worker = partial(replacements.has_worker, client, settings.task_queue)
+        probe = WorkerProbe({"api_server": cluster.version_for_identity, "temporal": has_worker})
         async with (
             probe.serving(settings.probe_address),
             working(client, tools, interceptors),

@@ -84,9 +84,8 @@ class RecoverEtcd(RunWorkflow):
             run.steps.enter(Phase.PREFLIGHT)
             await self._plan_from_objects()
         examined = None
-        while (
-            not run.plan.resume and examined is not self._procedure
-        ):  # newer data turns an addition into a restore
+        # Newer data turns an addition into a restore.
+        while not run.plan.resume and examined is not self._procedure:
             examined = self._procedure
             run.steps.enter(Phase.EXAMINING)
             await run.step(Record.claim_recovery_record)
@@ -115,9 +114,8 @@ class RecoverEtcd(RunWorkflow):
         run, resume = self._run, self._run.plan.resume
         assert resume is not None  # noqa: S101 - both callers have checked
         is_switched = resume.step in IRREVERSIBLE
-        run.steps.inherit(
-            run.request.limits, resume.previous_run_ids, resume.step if is_switched else Phase.PREFLIGHT
-        )
+        furthest = resume.step if is_switched else Phase.PREFLIGHT
+        run.steps.inherit(run.request.limits, resume.previous_run_ids, furthest)
         if is_switched:
             run.pass_point_of_no_return()
         run.steps.enter(resume.step if is_switched else Phase.EXAMINING)

@@ -135,11 +135,8 @@ class ReplaceFailedReplicas(TakesAnswers):
             self._replicas.state.told = delivered
             request = self._replicas.request.model_dump(mode="json", exclude_unset=True)
             state = self._replicas.state
-            workflow.continue_as_new(
-                args=fitted(
-                    state.replicas, lambda rows: [request, state.model_copy(update={"replicas": rows})]
-                )
-            )
+            args = fitted(state.replicas, lambda rows: [request, state.model_copy(update={"replicas": rows})])
+            workflow.continue_as_new(args=args)
 
     def _audit_replica_count(self) -> None:
         """Where an event or a notification names the replica, give the number of failed replicas instead."""
@@ -158,10 +155,8 @@ class ReplaceFailedReplicas(TakesAnswers):
         found = in_words(state.replicas) or NONE_FOUND
         # A replica's line has only the start of its reason, so one reason is given in full; a plan shows all.
         first = "" if self._replicas.request.dry_run else first_reason(state.replicas, outcome)
-        self._outcome, self._reason = (
-            outcome,
-            "; ".join(filter(None, [found, first, reason, *state.not_seen])),
-        )
+        self._outcome = outcome
+        self._reason = "; ".join(filter(None, [found, first, reason, *state.not_seen]))
         self._publish()
         result = fitted(state.replicas, lambda rows: self._result(outcome, rows))
         self._audit.note_result(result)

@@ -16,7 +16,7 @@ from workflows.engine.answers import accept
 from workflows.engine.audit import of_interrupted
 from workflows.engine.compensations import Compensations
 from workflows.engine.delivery import hand_over
-from workflows.engine.errors import StepFailed, reason_of
+from workflows.engine.errors import GIVES_UP, StepFailed, reason_of
 from workflows.engine.run import outlast_cancellation
 from workflows.engine.steps import Steps
 from workflows.recovery.rollback import roll_back_or_close
@@ -114,13 +114,12 @@ class RestoreInterruptedReplacement:
     async def _protect(self, found: Restored) -> Restored:
         """A stuck run's record must not be taken over, so only protect its survivors with a PodDisruptionBudget."""
         input = ProtectInput(user_cluster=found.user_cluster, why=found.reason)
+        summary = f"a budget for {found.user_cluster}"
         try:
-            done = await start(Janitor.protect_stuck_replacement, input, f"a budget for {found.user_cluster}")
+            note = (await start(Janitor.protect_stuck_replacement, input, summary)).note
         except ActivityError as error:
-            return found.model_copy(
-                update={"reason": f"{found.reason}; no budget: {reason_of(error.cause or error)}"}
-            )
-        return found.model_copy(update={"reason": f"{found.reason}; {done.note}"})
+            note = f"no budget: {reason_of(error.cause or error)}"
+        return found.model_copy(update={"reason": f"{found.reason}; {note}"})
 
     async def _restore(self, found: Restored, request: RestoreRequest) -> Restored:
         """Take over the record, and run the compensations for the furthest phase that the interrupted run reached."""
@@ -138,9 +137,7 @@ class RestoreInterruptedReplacement:
                 taken = await self._take_over(Janitor.take_over_record, found, by_hand)
                 reason = await self._compensate(found, taken, by_hand)
         except StepFailed as lost:
-            return self._with_result(
-                found, JanitorAction.LOST, f"{lost.why}; this run changes nothing any more"
-            )
+            return self._with_result(found, JanitorAction.LOST, f"{lost.why}; {GIVES_UP}")
         workflow.upsert_search_attributes([OUTCOME.value_set(Outcome.INTERRUPTED.value)])
         return self._with_result(found, found.verdict, reason, Outcome.INTERRUPTED)
 
@@ -183,7 +180,12 @@ class RestoreInterruptedReplacement:
         removed = settled.is_removed
         stays = what_stays(taken.furthest, taken.target, removed=removed)
         reason = f"{ended}; {stays}; the next start continues from there"
-        return await self._leave_safe(reason, removed=removed)
+        if more := await self._compensations.rest_safely(removed=removed):
+            reason = f"{reason}; {more}"
+        await steps.run_compensation(
+            Record.close_replacement_record, outcome=Outcome.INTERRUPTED, reason=reason
+        )
+        return reason
 
     async def _settle_removal(self, taken: TakenOver) -> RemovalSettled:
         """Find out whether a removal may have been sent, which rules out a rollback."""
@@ -192,14 +194,6 @@ class RestoreInterruptedReplacement:
         settled = await self._steps.run_compensation(Members.settle_removal)
         was_applied = taken.furthest is not Phase.REMOVING or settled.only_an_earlier_one
         return settled.model_copy(update={"is_removed": was_applied or settled.is_removed})
-
-    async def _leave_safe(self, reason: str, *, removed: bool) -> str:
-        if more := await self._compensations.rest_safely(removed=removed):
-            reason = f"{reason}; {more}"
-        await self._steps.run_compensation(
-            Record.close_replacement_record, outcome=Outcome.INTERRUPTED, reason=reason
-        )
-        return reason
 
     def _with_result(
         self, found: Restored, verdict: JanitorAction, reason: str, outcome: Outcome | None = None

@@ -29,11 +29,8 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.temporal import announcements
 
 Request = ReplacementRequest | FailedReplicasRequest | RecoveryRequest
-SEPARATE_EVENTS = {
-    "steps",
-    "plan",
-    "replicas",
-}  # fields of a result that the audit gets as events of their own
+# The fields of a result that the audit gets as events of their own.
+SEPARATE_EVENTS = {"steps", "plan", "replicas"}
 
 
 class AuditTrail:
@@ -91,9 +88,8 @@ class AuditTrail:
 
     def step(self, step: Step, phase: Phase, result: StepResult | None) -> None:
         """Note a step that has succeeded or failed, with the step's result as evidence."""
-        evidence = (
-            result.model_dump(mode="json", exclude={*StepResult.model_fields, "plan"}) if result else {}
-        )
+        left_out = {*StepResult.model_fields, "plan"}
+        evidence = result.model_dump(mode="json", exclude=left_out) if result else {}
         data = step.model_dump(mode="json") | {"phase": phase.value, "evidence": evidence}
         self.note(EventKind.STEP, **data)
         if isinstance(result, PreflightResult):
@@ -114,13 +110,8 @@ class AuditTrail:
 
     def note_question(self, asks: WaitReason, reason: str, choices: list[str], deadline: datetime) -> None:
         """Note that the run waits for an answer, and send a notification."""
-        self.note(
-            EventKind.ASKED,
-            waiting_for=asks.value,
-            reason=reason,
-            choices=choices,
-            deadline=deadline.isoformat(),
-        )
+        until = deadline.isoformat()
+        self.note(EventKind.ASKED, waiting_for=asks.value, reason=reason, choices=choices, deadline=until)
         self.deliver()
         notice = self._notice(asks, reason, choices=choices, deadline=deadline)
         self._sending = asyncio.create_task(self._try_to_send(notice))

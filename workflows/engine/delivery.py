@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Sequence
 from datetime import timedelta
+from typing import Any
 
 from temporalio import workflow
 from temporalio.exceptions import ActivityError, WorkflowAlreadyStartedError
@@ -38,23 +39,14 @@ async def hand_over(events: Sequence[AuditEvent], notices: Sequence[Notice]) -> 
 
 async def deliver(part: Undelivered, timeouts: Timeouts | None) -> bool:
     """Deliver events and notifications; returns whether all were delivered."""
+    options: dict[str, Any] = {"timeouts": timeouts, "final": ALWAYS_FINAL}
     try:
         if part.events:
             input = AuditInput(events=part.events)
-            summary = f"{len(part.events)} events"
-            await start(
-                AuditActivities.append_audit_events, input, summary, timeouts=timeouts, final=ALWAYS_FINAL
-            )
+            await start(AuditActivities.append_audit_events, input, f"{len(part.events)} events", **options)
         for notice in part.notices:
             notice_input = NoticeInput(notice=notice)
-            summary = notice.event.value
-            await start(
-                NotificationActivities.send_notification,
-                notice_input,
-                summary,
-                timeouts=timeouts,
-                final=ALWAYS_FINAL,
-            )
+            await start(NotificationActivities.send_notification, notice_input, notice.event.value, **options)
     except ActivityError:
         return False
     return True

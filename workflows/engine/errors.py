@@ -2,6 +2,8 @@
 
 from temporalio.exceptions import ApplicationError, TimeoutError, TimeoutType
 
+GIVES_UP = "this run changes nothing any more"
+
 
 class Stopped(Exception):
     """Somebody has stopped the replacement while it could still be rolled back."""

@@ -49,10 +49,9 @@ class Parent:
         signal = ReplicaEvent(
             run_id=info.first_execution_run_id, event=event, reason=reason[:MAX_REASON_LENGTH]
         )
+        parent = workflow.get_external_workflow_handle(info.parent.workflow_id)
         try:
-            await workflow.get_external_workflow_handle(info.parent.workflow_id).signal(
-                "replica_told", signal
-            )
+            await parent.signal("replica_told", signal)
         except FailureError:
             return False
         return True

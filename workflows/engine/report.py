@@ -75,8 +75,7 @@ class Report:
         """Update the page in the Web UI, and with `tells_phase` the search attribute of the phase."""
         if tells_phase:
             workflow.upsert_search_attributes([PHASE.value_set(self._steps.phase.value)])
-        page = details(workflow.info().workflow_id, self.request, self.plan, self.progress())
-        show_page(page)
+        show_page(details(workflow.info().workflow_id, self.request, self.plan, self.progress()))
 
     def progress(self) -> Progress:
         """Return the answer to the query `progress`."""

@@ -83,9 +83,8 @@ class Steps:
     @property
     def rollback_summary(self) -> str:
         """The end of the reason of a run that has rolled back."""
-        return (
-            f"everything is restored, but: {'; '.join(self.left)}" if self.left else "everything is restored"
-        )
+        but = f", but: {'; '.join(self.left)}" if self.left else ""
+        return f"everything is restored{but}"
 
     def bind(
         self,
@@ -183,9 +182,8 @@ class Steps:
     ) -> ResultT:
         """Run a compensation, which is retried without limit unless `within` sets one."""
         input = self._input(activity, fields, phase)
-        return await self._run(
-            activity, input, summary, replace(timeouts_of(activity), total=within), ALWAYS_FINAL
-        )
+        timeouts = replace(timeouts_of(activity), total=within)
+        return await self._run(activity, input, summary, timeouts, ALWAYS_FINAL)
 
     @asynccontextmanager
     async def survivors_guarded(self) -> AsyncIterator[None]:
@@ -205,9 +203,8 @@ class Steps:
     ) -> tuple[workflow.ActivityHandle[ResultT], asyncio.Task[None]]:
         input = self._input(activity, {})
         summary = summary or options_of(activity).summary_of(input)
-        guard = self._start(
-            activity, input, summary, timeouts_of(activity, self._limits), ALWAYS_FINAL, removed=True
-        )
+        timeouts = timeouts_of(activity, self._limits)
+        guard = self._start(activity, input, summary, timeouts, ALWAYS_FINAL, removed=True)
         return guard, asyncio.create_task(self._publish_end_of(guard))
 
     async def _publish_end_of(self, guard: workflow.ActivityHandle[Any]) -> None:

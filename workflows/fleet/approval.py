@@ -62,9 +62,8 @@ class FleetApproval(Asker):
         if len(nodes) > len(lost):
             lost.append(f"{len(nodes) - len(lost)} more nodes are not Ready")
         found = "; ".join([in_words(self._replicas.state.replicas), *self._replicas.state.not_seen, *lost])
-        why = (
-            f"{found}; to be replaced, {request.at_once} at once: {named}{more}{_claims_and_volumes(planned)}"
-        )
+        why = f"{found}; to be replaced, {request.at_once} at once: {named}{more}"
+        why += _claims_and_volumes(planned)
         if not await self._ask(
             APPROVAL, ["approve", "decline"], request.limits.approval, why, self._is_answered
         ):

@@ -148,9 +148,7 @@ class FailedReplicas:
     async def plan_all(self, rows: list[FailedReplica]) -> None:
         """Plan these replicas concurrently. If free volumes are short, the most endangered replicas get them."""
         for row, volumes in zip(rows, await asyncio.gather(*map(self.plan, rows)), strict=True):
-            if not volumes:
-                continue
-            if why := self._reserve(VolumeDemand(volumes=volumes)):
+            if volumes and (why := self._reserve(VolumeDemand(volumes=volumes))):
                 row.end(Outcome.REFUSED, why, workflow.now())
                 self._ended(row)
 
@@ -177,26 +175,22 @@ class FailedReplicas:
         request = self.request.replacement_of(row).model_copy(update={"dry_run": self.request.dry_run})
         summary = f"preflight for {row.replica or 'the failed replica'} of {row.user_cluster}"
         try:
-            preflight_result = await start(PreflightActivities.preflight, request, summary)
+            plan = (await start(PreflightActivities.preflight, request, summary)).plan
         except ActivityError as error:
             why = f"the preflight failed: {reason_of(error.cause or error)}"
         else:
-            why = self._why_not(preflight_result.plan)
+            why = self._why_not(plan)
         if why:
             await self._end(row, Outcome.REFUSED, why)
-        elif target := preflight_result.plan.target:
+        elif target := plan.target:
             row.replica, row.node, row.approved_digest = target.replica, target.node, digest(target)
             row.digest_without_node = "" if target.node_ready else digest(target.without_node)
             row.lost_lease = None if target.node_ready else target.node_lease
             if target.volume_to_leave:
                 row.claim_to_delete, row.volume_to_keep = target.claim, target.volume_to_leave
-            row.explain(
-                "; ".join(
-                    each.evidence for each in preflight_result.plan.checks if each.verdict is Verdict.WARN
-                )
-            )
+            row.explain("; ".join(each.evidence for each in plan.checks if each.verdict is Verdict.WARN))
             row.stage = Stage.PLANNED
-            return preflight_result.plan.free_volumes
+            return plan.free_volumes
         return []
 
     def _why_not(self, plan: Plan) -> str:
@@ -251,12 +245,10 @@ class FailedReplicas:
             found = await start(SurveyActivities.survey_etcd, survey, f"does {row.user_cluster} serve again?")
         except ActivityError:
             return False
-        matching = [
-            each
-            for each in found.etcds
-            if (each.namespace, each.name) == (row.user_cluster, row.stateful_set)
-        ]
-        return bool(matching) and not matching[0].not_healthy
+        for each in found.etcds:
+            if (each.namespace, each.name) == (row.user_cluster, row.stateful_set):
+                return not each.not_healthy
+        return False
 
     async def _start(
         self, row: FailedReplica

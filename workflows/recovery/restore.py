@@ -85,9 +85,8 @@ async def _switch_and_start(run: Run) -> str:
 async def _verify(run: Run) -> str:
     """Verify the cluster. After a hold or an interruption a majority is enough, and the result names the other pods."""
     failed = list[str]()
-    if (
-        run.observed and run.observed.lost
-    ):  # the verification would wait in vain for a member that is still lost
+    # The verification would wait in vain for a member that is still lost.
+    if run.observed and run.observed.lost:
         found = await run.step(Members.observe_members)
         failed = found.failed if found.lost else []
     if not failed:

@@ -2,9 +2,9 @@
 
 from temporalio import workflow
 
-from workflows.engine.errors import StepFailed, Stopped
+from workflows.engine.errors import GIVES_UP, StepFailed, Stopped
 from workflows.engine.steps import Steps
-from workflows.recovery.run import GIVES_UP, Ended, Run
+from workflows.recovery.run import Ended, Run
 
 with workflow.unsafe.imports_passed_through():
     from activities.record import RecoveryRecordActivities as Record
@@ -43,10 +43,8 @@ async def roll_back(run: Run, *, after: Phase | None = None) -> None:
     run.steps.enter(Phase.ROLLING_BACK)
     due, everything = run.steps.to_undo, after is not None
     if run.target.addition:
-        due, everything = (
-            due | {"delete_recovery_pods", "delete_recovery_record"},
-            after is Phase.ADDING_MEMBERS,
-        )
+        due = due | {"delete_recovery_pods", "delete_recovery_record"}
+        everything = after is Phase.ADDING_MEMBERS
     for compensation in OF_AN_ADDITION if run.target.addition else OF_A_SWITCH:
         if not (everything or compensation.__name__ in due):
             continue

@@ -7,7 +7,7 @@ from temporalio import workflow
 
 from workflows.engine import versions
 from workflows.engine.activities import Activity, InputT, ResultT
-from workflows.engine.errors import StepFailed, Stopped
+from workflows.engine.errors import GIVES_UP, StepFailed, Stopped
 from workflows.engine.run import BaseRun
 
 with workflow.unsafe.imports_passed_through():
@@ -28,7 +28,6 @@ OR_UNDO = (
     "; if a majority serves, retry finishes without the other members; to return to the old data instead,"
     " resolve abandon, and then recover with --undo"
 )
-GIVES_UP = "this run changes nothing any more"
 
 
 class Ended(Exception):
@@ -93,9 +92,8 @@ class Run(BaseRun[RecoveryRequest]):
 
     def forget_lost_nodes(self) -> None:
         """Once a volume is switched, a lost node may return, so only the nodes that still have a member count."""
-        self.target = self.target.without_lost_nodes().with_members(
-            self.observed.members if self.observed else []
-        )
+        members = self.observed.members if self.observed else []
+        self.target = self.target.without_lost_nodes().with_members(members)
 
     async def wait_until_nodes_are_off(self) -> None:
         """Ask people to confirm that no member runs on a node that is not Ready."""

@@ -46,9 +46,8 @@ async def wait_for_approval(run: Run) -> None:
 
 def take_approval_of_parent(run: Run, parent: Parent) -> None:
     """Use the approval that `ReplaceFailedReplicas` got for many plans, unless this run's plan differs by now."""
-    deleting_old_data = run.target.model_copy(
-        update={"keeps_old_data": False}
-    )  # keeping data needs no approval
+    # Keeping data needs no approval.
+    deleting_old_data = run.target.model_copy(update={"keeps_old_data": False})
     if not (parent.has_approved(run.target) or parent.has_approved(deleting_old_data)):
         run.report.fail(Outcome.REFUSED, f"{CHANGED_SINCE_APPROVAL}; {nothing_changed()}")
     run.questions.approve(parent.approval)

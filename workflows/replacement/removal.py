@@ -32,9 +32,8 @@ async def evict_and_mount_volume(run: Run) -> None:
         await run.step(Utility.create_utility_pod)
     if run.drains_node and not run.steps.member_removal.is_removed:
         count = sum(pod.evict for pod in run.plan.drained)
-        await run.step(
-            Node.drain_node, f"drain {run.target.node}: {count} pod{'' if count == 1 else 's'} to evict"
-        )
+        summary = f"drain {run.target.node}: {count} pod{'' if count == 1 else 's'} to evict"
+        await run.step(Node.drain_node, summary)
     await run.step(Node.wait_until_failed_pod_is_gone)
 
 

@@ -12,7 +12,7 @@ from temporalio import workflow
 from workflows.engine import versions
 from workflows.engine.approval import is_deleted
 from workflows.engine.compensations import Compensations
-from workflows.engine.errors import StepFailed, Stopped
+from workflows.engine.errors import GIVES_UP, StepFailed, Stopped
 from workflows.engine.parent import Parent
 from workflows.engine.questions import Questions
 from workflows.engine.report import Report
@@ -31,8 +31,6 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.steps import EarlierChanges
     from replace_etcd.models.target import ReplacementTarget
     from replace_etcd.runs.web_ui import dead_node, held, what_stays
-
-GIVES_UP = "this run changes nothing any more"
 
 
 class Rollback:
@@ -98,9 +96,8 @@ class Rollback:
             by = f"stopped{self._questions.stopped_by}" if in_time else "nobody answered `retry` in time"
             await self._leave_incomplete(f"{error}; {stays}; {by}")
         elif resolution.choice is Choice.ABANDON:
-            await self._leave_incomplete(
-                f"{error}; {stays}; abandoned by {resolution.by}: {resolution.reason or '-'}"
-            )
+            by = f"abandoned by {resolution.by}: {resolution.reason or '-'}"
+            await self._leave_incomplete(f"{error}; {stays}; {by}")
 
     async def _ask(self, limits: Limits, reason: str) -> tuple[Resolution | None, bool]:
         if self._abandoned:
