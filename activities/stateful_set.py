@@ -11,7 +11,6 @@ from temporalio import activity
 from activities import Activities
 from replace_etcd.cluster import Object, Patch
 from replace_etcd.errors import ClusterError, Forbidden, Invalid, PreconditionFailed, Unreachable
-from replace_etcd.etcd.template import StatefulSetTemplate
 from replace_etcd.kubernetes.edits.flag_copy import ensure_flag_copy
 from replace_etcd.kubernetes.edits.headless_service import (
     publish_all_pods,
@@ -39,17 +38,12 @@ from replace_etcd.models.variants import ON_DELETE
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.record.template_guard import guarded_edit
 from replace_etcd.step import FIRST, report_progress, step
-from replace_etcd.toolbox import Toolbox
 
 SERVICE_TRIES = 5
 
 
 class StatefulSetActivities(Activities):
     """Activities that edit and restore the etcd StatefulSet."""
-
-    def __init__(self, tools: Toolbox) -> None:
-        super().__init__(tools)
-        self._template = StatefulSetTemplate(tools)
 
     @step(
         "set the flag to existing and the strategy to OnDelete",
@@ -73,10 +67,8 @@ class StatefulSetActivities(Activities):
             hooks = suspend_hooks(target.flag, found)
             if flag == target.flag.existing and strategy == temporary:
                 return hooks
-            if flag not in (target.flag.original, target.flag.existing) or strategy not in (
-                target.update_strategy,
-                temporary,
-            ):
+            is_known_flag = flag in (target.flag.original, target.flag.existing)
+            if not is_known_flag or strategy not in (target.update_strategy, temporary):
                 raise PreconditionFailed(
                     f"somebody else edits the StatefulSet: the flag is {flag!r},"
                     f" the updateStrategy has {in_words(strategy)}"
@@ -132,10 +124,8 @@ class StatefulSetActivities(Activities):
         def decide(found: Object) -> Patch:
             if found["spec"]["updateStrategy"] == target.update_strategy:
                 return []
-            if flag_of(found, target) != target.flag.original:
-                raise PreconditionFailed(
-                    f"somebody else edits the StatefulSet: the flag is {flag_of(found, target)!r} again"
-                )
+            if (flag := flag_of(found, target)) != target.flag.original:
+                raise PreconditionFailed(f"somebody else edits the StatefulSet: the flag is {flag!r} again")
             return [
                 tested("/spec/updateStrategy", strategy_during_replacement(target)),
                 replaced("/spec/updateStrategy", target.update_strategy),
@@ -240,11 +230,8 @@ class GuardActivities(Activities):
             if record.furthest not in PAST_THE_REMOVAL:
                 return StepResult(note="nothing to guard: no member is removed")
             rejoined = record.furthest in REJOINED
-            if (
-                rejoined
-                and (await read_stateful_set(self._tools, input.target))["spec"]["updateStrategy"]
-                != ON_DELETE
-            ):
+            stateful_set = await read_stateful_set(self._tools, input.target) if rejoined else None
+            if stateful_set is not None and stateful_set["spec"]["updateStrategy"] != ON_DELETE:
                 return StepResult(
                     note="nothing to guard: the new member is a voter, and the strategy is restored"
                 )
