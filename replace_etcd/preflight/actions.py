@@ -130,6 +130,7 @@ def _with_edits(
     widen = f"let Service {target.service_to_widen} name pods that are not Ready, until the end"
     still_fails = f"check that {target.replica} still fails"
     delete_pdb = f"{still_fails}, then delete PodDisruptionBudget {target.pdb}"
+    before_eviction = delete_pdb if target.pdb_uid else still_fails
     strategy = f"restore updateStrategy {target.update_strategy.get('type', '')} unless that restarts a pod"
     return _ObjectActions(
         edit=[
@@ -143,11 +144,7 @@ def _with_edits(
             patch,
         ],
         evict=[
-            ""
-            if request.pod_disruption_budget is PdbMode.KEEP
-            else delete_pdb
-            if target.pdb_uid
-            else still_fails,
+            "" if request.pod_disruption_budget is PdbMode.KEEP else before_eviction,
             f"evict pod {target.replica} ({target.pod_uid})",
             "create a PodDisruptionBudget with maxUnavailable: 0, until the new member is verified",
         ],

@@ -20,7 +20,7 @@ from replace_etcd.preflight.members.cause import NAME as CAUSE
 from replace_etcd.preflight.members.failed_member import describe_members, find_failed_member
 from replace_etcd.preflight.members.joining import check_member_names
 from replace_etcd.preflight.members.membership import check_initial_cluster
-from replace_etcd.preflight.members.recent_starts import check_starts
+from replace_etcd.preflight.members.survivors import check_starts
 from replace_etcd.preflight.members_left import refuse_if_members_left
 from replace_etcd.preflight.state import PreflightState
 from replace_etcd.preflight.trial_client import start_trial_client
@@ -42,9 +42,8 @@ async def check_etcd(state: PreflightState) -> None:
     await gather(*(_wait_for_pod(state, each.name) for each in state.objects.members if each.pod is None))
     patience = partial(_patience, is_resumed=state.record is not None)
     as_root = partial(start_trial_client, state)
-    await check_members(
-        state, await observe(state.tools, state.objects, LIMITS, patience=patience, as_root=as_root)
-    )
+    observed = await observe(state.tools, state.objects, LIMITS, patience=patience, as_root=as_root)
+    await check_members(state, observed)
 
 
 async def check_members(state: PreflightState, observed: Observation) -> None:
@@ -98,12 +97,8 @@ def _patience(observed: Observation, limits: WaitLimits, *, is_resumed: bool) ->
     """
     diagnosis = diagnose(observed)
     if observed.locked:
-        waits = [
-            (
-                limits.defragmentation,
-                f"{', '.join(observed.locked)}, whose database a defragmentation has locked",
-            )
-        ]
+        locked = f"{', '.join(observed.locked)}, whose database a defragmentation has locked"
+        waits = [(limits.defragmentation, locked)]
     elif not observed.has_majority:
         may_answer = any(each.is_running and each.answer and not each.status for each in observed.members)
         is_denied = observed.health.denied and diagnosis.cure is Cure.UNKNOWN
@@ -164,16 +159,10 @@ def _why_no_majority(
         return "exactly one failed member", evidence, state.advice
     if not_asked := {m.name: m.answer.words for m in observed.members if m.answer and m.could_not_be_asked}:
         said = list(dict.fromkeys(not_asked.values()))
-        return (
-            ACCESS,
-            f"{evidence}; {', '.join(not_asked)} could not be asked: {'; '.join(said)}",
-            way_to_ask(said),
-        )
-    return (
-        ACCESS,
-        f"{evidence} and follow {health.followed}, which gives no status: {health.why_silent}",
-        TOO_SLOW,
-    )
+        evidence += f"; {', '.join(not_asked)} could not be asked: {'; '.join(said)}"
+        return ACCESS, evidence, way_to_ask(said)
+    evidence += f" and follow {health.followed}, which gives no status: {health.why_silent}"
+    return ACCESS, evidence, TOO_SLOW
 
 
 def _without_leader(observed: Observation) -> str:

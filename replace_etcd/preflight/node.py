@@ -3,6 +3,7 @@
 from replace_etcd.kubernetes.edits.cordon import cordon_holders
 from replace_etcd.kubernetes.kubectl_commands import delete_pod, kubectl
 from replace_etcd.kubernetes.placement.nodes import deleted_node, node_is_ready
+from replace_etcd.kubernetes.placement.scheduling import labels_of
 from replace_etcd.kubernetes.pods.trial_pod import is_trial
 from replace_etcd.kubernetes.pods.utility_pod import RUN_LABEL
 from replace_etcd.kubernetes.shapes.data_directory import locate_data, must_be_of_one_replica
@@ -143,14 +144,9 @@ def _utility_pod(state: PreflightState) -> None:
     name = _utility_name(state)
     pod = next((each for each in state.around.pods if each["metadata"]["name"] == name), None)
     # The utility Pod of a run with --new-volume mounts no claim.
-    is_of_a_run = (
-        pod is not None and state.record is not None and RUN_LABEL in (pod["metadata"].get("labels") or {})
-    )
-    if (
-        pod is not None
-        and is_half_done(state)
-        and (is_of_a_run or (state.claim and uses_claim(pod, state.claim["metadata"]["name"])))
-    ):
+    is_of_a_run = pod and state.record and RUN_LABEL in labels_of(pod)
+    mounts_claim = pod and state.claim and uses_claim(pod, state.claim["metadata"]["name"])
+    if pod and is_half_done(state) and (is_of_a_run or mounts_claim):
         state.stray_utility_uid = pod["metadata"]["uid"]
         evidence = f"pod {name} was left by an earlier attempt; it will be deleted and recreated"
         state.findings.warn("utility Pod", evidence)

@@ -4,7 +4,7 @@ import time
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-from replace_etcd.kubernetes.placement.scheduling import HOSTNAME
+from replace_etcd.kubernetes.placement.scheduling import HOSTNAME, labels_of
 from replace_etcd.kubernetes.shapes.pod_template import template_digest
 from replace_etcd.models.plan import Plan
 from replace_etcd.models.request import DrainMode
@@ -34,10 +34,8 @@ async def run_checks(state: PreflightState, *parts: PreflightCheck) -> None:
 
 def target_of(state: PreflightState) -> ReplacementTarget:
     """Build the target, the objects that the replacement may touch, from what the checks have found."""
-    request = state.request
-    member, node = state.failed_member, state.node
+    request, member, node, earlier = state.request, state.failed_member, state.node, state.begun
     version = state.statuses[state.survivors[0].pod].version
-    earlier = state.begun
     strategy = state.stateful_set["spec"]["updateStrategy"]
     removed_id = earlier.member_id if earlier and state.is_removed else member.id
     if state.resume and state.resume.new_member_id == removed_id:
@@ -68,9 +66,7 @@ def target_of(state: PreflightState) -> ReplacementTarget:
         certificates_secret=state.certificates_secret,
         certificate_volumes=state.certificate_volumes,
         unread_certificates=state.unread_certificates,
-        certificates_needed_for=required_validity(state.request)
-        if state.unread_certificates
-        else timedelta(0),
+        certificates_needed_for=required_validity(request) if state.unread_certificates else timedelta(0),
         client_secret=state.client_secret,
         client_password_key=state.client_password_key,
         client_endpoint=state.client_endpoint,
@@ -80,7 +76,7 @@ def target_of(state: PreflightState) -> ReplacementTarget:
         member_id_file=state.member_id_file,
         node=node["metadata"]["name"],
         node_uid=node["metadata"]["uid"],
-        node_hostname=(node["metadata"].get("labels") or {}).get(HOSTNAME, ""),
+        node_hostname=labels_of(node).get(HOSTNAME, ""),
         tolerations=state.pods[state.replica]["spec"].get("tolerations") or [],
         pull_secrets=state.pods[state.replica]["spec"].get("imagePullSecrets") or [],
         **state.utility_image_fields,

@@ -7,7 +7,7 @@ from replace_etcd.runtime.node_list import NodeList
 
 
 def read_once(cluster: AdminCluster, nodes: NodeList) -> AdminCluster:
-    """Wrap the cluster client so that it reads the version and each list only once."""
+    """Wrap the cluster client so that it reads each list only once."""
     return cast(AdminCluster, _ReadOnce(cluster, nodes))
 
 
@@ -15,15 +15,10 @@ class _ReadOnce:
     def __init__(self, cluster: AdminCluster, nodes: NodeList) -> None:
         self._cluster = cluster
         self._nodes = nodes
-        self._version = ""
         self._found: dict[tuple[Kind, str | None, str | None, str | None], list[Object]] = {}
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._cluster, name)
-
-    async def version(self) -> str:
-        self._version = self._version or await self._cluster.version()
-        return self._version
 
     async def find(
         self,

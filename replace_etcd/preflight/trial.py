@@ -148,11 +148,8 @@ async def name_files_of_full_volume(state: PreflightState) -> None:
         state.findings.warn(FILES, f"the files could not be listed: {error}")
         return
     if contents is None:
-        why = (
-            "a plan creates no Pod; a start lists them"
-            if state.request.dry_run
-            else "no Pod can mount the volume"
-        )
+        is_plan = state.request.dry_run
+        why = "a plan creates no Pod; a start lists them" if is_plan else "no Pod can mount the volume"
         state.findings.warn(FILES, f"not listed: {why}")
     elif others := "; ".join(filter(None, map(str, (contents.deleted, contents.staying)))):
         evidence = (
@@ -170,12 +167,8 @@ async def _contents_of_full_volume(state: PreflightState) -> VolumeContents | No
     unreported = replace(state, findings=Findings())
     if not unreported.node:
         await run_checks(unreported, check_node)
-    if not (
-        (unreported.claim or unreported.pod_volume)
-        and unreported.node
-        and unreported.node_ready
-        and unreported.survivors
-    ):
+    has_data = unreported.claim or unreported.pod_volume
+    if not (has_data and unreported.node and unreported.node_ready and unreported.survivors):
         return None
     target = await admit_pods(unreported, target_of(unreported))
     if not trial_pod.can_mount_volume(target):

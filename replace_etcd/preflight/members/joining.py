@@ -45,11 +45,8 @@ def check_member_names(state: PreflightState) -> None:
 def check_joining(state: PreflightState) -> None:
     """Check the names, the peer URLs, and the options and the version with which the new member starts."""
     check_member_names(state)
-    if problems := [
-        each
-        for each in (_identity_problem(state), _discovery_problem(state), _version_problem(state))
-        if each
-    ]:
+    found = (_identity_problem(state), _discovery_problem(state), _version_problem(state))
+    if problems := [each for each in found if each]:
         refuse_unless_removed(state, NAME, "; ".join(problems), EDIT)
     else:
         state.findings.ok(NAME, "the template gives the new member its own peer URL, and lets it join")
@@ -67,12 +64,9 @@ def _identity_problem(state: PreflightState) -> str:
         return f"{state.replica} starts with the name {name}, which --initial-cluster lacks"
     survivors = {survivor.member_id for survivor in state.survivors}
     for member in state.members:
-        if member.id in survivors and (
-            taken := {*urls, *state.failed_member.peer_urls} & {*member.peer_urls}
-        ):
-            return (
-                f"{state.replica} starts with the peer URL {', '.join(taken)}, which member {member.id} has"
-            )
+        taken = ", ".join({*urls, *state.failed_member.peer_urls} & {*member.peer_urls})
+        if taken and member.id in survivors:
+            return f"{state.replica} starts with the peer URL {taken}, which member {member.id} has"
     return ""
 
 
@@ -89,11 +83,9 @@ def _version_problem(state: PreflightState) -> str:
     """
     running = []
     for survivor in state.survivors:
-        spec = state.pods[survivor.pod]["spec"]
-        minor = _minor(state.statuses[survivor.pod].version)
-        if minor is None or minor != _minor(
-            spec["containers"][container_index(spec, state.container)]["image"]
-        ):
+        spec, minor = state.pods[survivor.pod]["spec"], _minor(state.statuses[survivor.pod].version)
+        tagged = _minor(spec["containers"][container_index(spec, state.container)]["image"])
+        if minor is None or minor != tagged:
             return ""
         running.append(minor)
     image = state.etcd_container["image"]

@@ -182,11 +182,8 @@ def resume_with_silent_member(state: PreflightState, failed: Member) -> None:
             why = f"the new member {failed.id} is lost with its node, and is replaced too"
             _resume(state, Phase.PROTECTING, why)
         elif failed.started and not failed.learner:
-            _resume(
-                state,
-                Phase.RESTORING,
-                f"the new member {failed.id} was a voter, but its pod does not answer yet",
-            )
+            why = f"the new member {failed.id} was a voter, but its pod does not answer yet"
+            _resume(state, Phase.RESTORING, why)
         else:
             _resume(state, Phase.ADDING, f"the new member {failed.id} was added, but has not joined yet")
     elif not failed.started and (record is None or failed.id != record.member_id) and _may_be_kept(state):
@@ -197,9 +194,8 @@ def resume_with_silent_member(state: PreflightState, failed: Member) -> None:
         why = f"{kind} {failed.id} was added for {state.replica} and never started; it is kept"
         _resume(state, Phase.CLEANING, why)
     elif not failed.started:
-        _resume(
-            state, Phase.PROTECTING, f"member {failed.id} was added but never started; it is replaced again"
-        )
+        why = f"member {failed.id} was added but never started; it is replaced again"
+        _resume(state, Phase.PROTECTING, why)
     elif is_half_done(state):
         _resume(state, Phase.PROTECTING, f"member {failed.id} is not removed yet")
 

@@ -45,10 +45,8 @@ async def check_images(
     elif not node_is_ready(node):
         findings.warn(NAME, f"{doubt}; no trial Pod can run on {where} while the node is not Ready")
     elif state.request.dry_run or findings.refused:
-        findings.warn(
-            NAME,
-            f"{doubt}; the replacement tests the template's containers in a trial Pod before it changes anything",
-        )
+        later = "the replacement tests the template's containers in a trial Pod before it changes anything"
+        findings.warn(NAME, f"{doubt}; {later}")
     elif problem := await _run_trial_pod(state, planned, where):
         way_out = (
             f"make the image available on {where}, or fix the reported error of the container; if the pod template has"

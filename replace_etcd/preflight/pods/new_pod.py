@@ -135,10 +135,8 @@ async def _check_creation(state: PreflightState) -> None:
         " lower ordinals are Ready"
     )
     if has_alarm:
-        state.findings.warn(
-            name,
-            f"{evidence}; the cause is the failed member's alarm, which is disarmed before the new pod is needed",
-        )
+        cause = "the cause is the failed member's alarm, which is disarmed before the new pod is needed"
+        state.findings.warn(name, f"{evidence}; {cause}")
     else:
         way_out = (
             f"fix the readiness probe failure that the Events of {listed} report, without restarting the pod"
@@ -247,12 +245,10 @@ async def _check_references(state: PreflightState, pod: Object) -> list[str]:
             unread += [] if each in of_utility_pod else [f"{kind} {each}"]
             continue
         try:
-            if kind == SECRET.kind:
-                found = await cluster.get(SECRET, each, state.namespace)
-            else:
-                found = state.config_maps.found.get(each) or await cluster.get(
-                    CONFIG_MAP, each, state.namespace
-                )
+            known = state.config_maps.found.get(each) if kind == CONFIG_MAP.kind else None
+            found = known or await cluster.get(
+                SECRET if kind == SECRET.kind else CONFIG_MAP, each, state.namespace
+            )
         except Forbidden:
             unread.append(f"{kind} {each}")
             continue
@@ -264,8 +260,6 @@ async def _check_references(state: PreflightState, pod: Object) -> list[str]:
         way_out = "restore the missing object or key; until then no etcd pod can start, so do not restart any"
         refuse_unless_removed(state, name, "; ".join(missing), way_out)
     elif needed and not unread:
-        state.findings.ok(
-            name,
-            "every required Secret and ConfigMap exists, or is mounted by the utility Pod before the removal",
-        )
+        mounted = "or is mounted by the utility Pod before the removal"
+        state.findings.ok(name, f"every required Secret and ConfigMap exists, {mounted}")
     return unread

@@ -41,12 +41,8 @@ def check_claims(state: PreflightState) -> None:
         is_usable = state.node_ready and not of_volume
         state.findings.refuse(NAME, evidence, way_to_new_claim(state, same_volume=bound if is_usable else ""))
     else:
-        refuse_unless_removed(
-            state,
-            NAME,
-            evidence,
-            way_to_new_claim(state) if bound else "provide a PersistentVolume for the claim",
-        )
+        way_out = way_to_new_claim(state) if bound else "provide a PersistentVolume for the claim"
+        refuse_unless_removed(state, NAME, evidence, way_out)
 
 
 def way_to_new_claim(state: PreflightState, same_volume: str = "") -> WayOut:

@@ -21,11 +21,9 @@ from replace_etcd.preflight.members.resume import original_flag
 from replace_etcd.preflight.state import PreflightState, refuse_unless_removed
 from replace_etcd.preflight.storage.volume import BESIDE_THE_DATABASE, ROOM
 
-SAME_NODE, ALONE, DEAD_NODE = (
-    "new pod on the same node",
-    "no other pod on the volume",
-    "data on a failed node",
-)
+SAME_NODE = "new pod on the same node"
+ALONE = "no other pod on the volume"
+DEAD_NODE = "data on a failed node"
 NEW_VOLUME = "volume of the new pod"
 ADDS_ITSELF = "pod that adds itself"
 LATER_START = "later start without data"

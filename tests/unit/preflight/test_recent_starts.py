@@ -5,7 +5,7 @@ from datetime import UTC, datetime, timedelta
 from replace_etcd.models.plan import Findings, Verdict
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.target import Survivor
-from replace_etcd.preflight.members.recent_starts import check_starts
+from replace_etcd.preflight.members.survivors import check_starts
 from replace_etcd.preflight.state import PreflightState
 from tests.support.scripted_etcd import ScriptedEtcd
 
