@@ -216,26 +216,17 @@ def _alert(fired: FiredAlert, subject: Subject, admin_cluster: str) -> Alert:
 
 
 async def _handle_once(caller: Caller, incident: UserClusterAlerts, *, is_over: bool) -> list[AlertResult]:
-    """Handle the alerts, or return the cached results if this process has handled them before."""
+    """The results of the firing alerts, then of the resolved ones; cached if this process has handled them before."""
     services = incident.services
     cache = _by_database.setdefault(services.audit, AlertResultCache())
-    results = cache.results(incident.identity)
-    if results is None:
-        results = await _handle(services, caller, incident, is_over=is_over)
-        cache.keep(incident.identity, results)
-    else:
-        for each in results:
+    if (cached := cache.results(incident.identity)) is not None:
+        for each in cached:
             services.metrics.alerts.labels(SOURCE, each.result).inc()
-    return results
-
-
-async def _handle(
-    services: Services, caller: Caller, incident: UserClusterAlerts, *, is_over: bool
-) -> list[AlertResult]:
-    """Return the results of the firing alerts, followed by those of the resolved alerts."""
+        return cached
     results: list[AlertResult] = []
     if firing := list(incident.firing.values()):
         results += await alerts.handle_firing(services, caller, firing)
     if resolved := list(incident.resolved.values()):
         results += await alerts.handle_resolved(services, caller, resolved, is_over=is_over)
+    cache.keep(incident.identity, results)
     return results

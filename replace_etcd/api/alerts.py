@@ -109,11 +109,9 @@ async def handle_resolved(
     # An alert that Alertmanager truncated from the firing notification belongs to the run of the other alerts.
     others = next(iter(known.values()), None)
     runs = {alert.identity: known.get(alert.identity, others) for alert in alerts}
+    source, user_cluster = alerts[0].source, alerts[0].user_cluster
     structlog.get_logger().info(
-        "alerts are resolved",
-        source=alerts[0].source,
-        user_cluster=alerts[0].user_cluster,
-        number=len(alerts),
+        "alerts are resolved", source=source, user_cluster=user_cluster, number=len(alerts)
     )
     events = [
         _resolved_event(alert, run, caller, is_over=is_over)
@@ -147,14 +145,12 @@ async def _handle_new(services: Services, caller: Caller, alerts: Sequence[Alert
         request = _request(services, alerts)
     except ValidationError as error:
         fields = ", ".join(str(problem["loc"][0]) for problem in error.errors() if problem["loc"])
-        return _all(alerts, AlertResult(alert="", result="ignored", detail=f"invalid: {fields}"))
+        return _all(alerts, "ignored", detail=f"invalid: {fields}")
     about = (request.user_cluster, request.failed_replica, request.stateful_set, services.admin_cluster)
     incident = await services.ask(lambda store: incidents.find(store, *about))
     if incident.is_replaced_now:
         detail = f"{incident.workflow_id} is already running; follow it, or abort it"
-        return _all(
-            alerts, AlertResult(alert="", result="already_runs", replacement=incident.run_id, detail=detail)
-        )
+        return _all(alerts, "already_runs", incident.run_id, detail)
     if incident.run_id is None:
         return await _start(services, caller, alerts, request, incident)
     return await _join(services, alerts, incident.workflow_id, incident.run_id)
@@ -175,8 +171,7 @@ async def _start(
         if problem.status != 409:
             raise
         result = "already_runs" if problem.kind == "already-runs" else "under_way"
-        running = problem.more.get("replacement")
-        return _all(alerts, AlertResult(alert="", result=result, replacement=running, detail=problem.detail))
+        return _all(alerts, result, problem.more.get("replacement"), problem.detail)
     first, *others = await _join(services, alerts, started.workflow_id, started.run_id)
     return [first if started.repeated else first.model_copy(update={"result": "started"}), *others]
 
@@ -191,11 +186,13 @@ async def _join(
             store.remember(key.text, key.owner, key.digest, workflow_id, run_id)
 
     await services.ask(write)
-    return _all(alerts, AlertResult(alert="", result="repeated", replacement=run_id))
+    return _all(alerts, "repeated", run_id)
 
 
-def _all(alerts: Sequence[Alert], result: AlertResult) -> list[AlertResult]:
-    return [result.model_copy(update={"alert": alert.identity}) for alert in alerts]
+def _all(alerts: Sequence[Alert], result: str, run: str | None = None, detail: str = "") -> list[AlertResult]:
+    return [
+        AlertResult(alert=each.identity, result=result, replacement=run, detail=detail) for each in alerts
+    ]
 
 
 def _noted(alert: Alert, run: KeyEntry | None) -> AlertResult:

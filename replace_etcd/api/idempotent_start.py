@@ -157,12 +157,8 @@ async def _claim(services: Services, key: Key, workflow_id: str) -> KeyEntry:
         if claim.is_ours or claim.run_id is not None:
             return claim
         if time.monotonic() > deadline:
-            raise Problem(
-                409,
-                "under-way",
-                "another request with this key is still being handled",
-                headers={"Retry-After": "5"},
-            )
+            why = "another request with this key is still being handled"
+            raise Problem(409, "under-way", why, headers={"Retry-After": "5"})
         await asyncio.sleep(POLL_SECONDS)
 
 

@@ -114,11 +114,9 @@ async def show(services: Services, name: str) -> RunView:
             raise
         outage = problem
     else:
-        return (
-            run
-            if found.described or run.view.outcome
-            else replace(run, outage="Temporal does not have this run")
-        )
+        if found.described or run.view.outcome:
+            return run
+        return replace(run, outage="Temporal does not have this run")
     try:
         details = await find_details(services, name)
     except Problem:

@@ -6,6 +6,8 @@ series would be unbounded.
 
 from __future__ import annotations
 
+from functools import partial
+
 from prometheus_client import CollectorRegistry, Counter, Histogram, generate_latest
 from prometheus_client.exposition import CONTENT_TYPE_LATEST
 from starlette.responses import Response
@@ -18,32 +20,21 @@ class Metrics:
 
     def __init__(self) -> None:
         self.registry = CollectorRegistry()
-        self._requests = Counter(
-            "replace_etcd_api_requests",
-            "Requests by route and status.",
-            ["method", "route", "status"],
-            registry=self.registry,
+        counter = partial(Counter, registry=self.registry)
+        self._requests = counter(
+            "replace_etcd_api_requests", "Requests by route and status.", ["method", "route", "status"]
         )
         self._seconds = Histogram(
             "replace_etcd_api_request_seconds", "Duration of requests.", ["route"], registry=self.registry
         )
-        self.starts = Counter(
-            "replace_etcd_api_starts",
-            "Starts by result: started, repeated, refused.",
-            ["result"],
-            registry=self.registry,
+        self.starts = counter(
+            "replace_etcd_api_starts", "Starts by result: started, repeated, refused.", ["result"]
         )
-        self.alerts = Counter(
-            "replace_etcd_api_alerts",
-            "Alerts by source and result.",
-            ["source", "result"],
-            registry=self.registry,
-        )
-        self.turned_away = Counter(
+        self.alerts = counter("replace_etcd_api_alerts", "Alerts by source and result.", ["source", "result"])
+        self.turned_away = counter(
             "replace_etcd_api_turned_away",
             "Requests rejected before their route: too many, unauthenticated, too large, ...",
             ["why"],
-            registry=self.registry,
         )
 
     def count_request(self, method: str, route: str, status: int, seconds: float) -> None:

@@ -140,12 +140,8 @@ class ApiMiddleware:
         scope.setdefault("state", {})["caller"] = caller
         seconds = self._seconds_to_wait(caller, scope)
         if seconds and scope["path"] != ALIVE:
-            raise Problem(
-                429,
-                "too-many-requests",
-                f"too many requests; try again in {seconds} s",
-                headers={"Retry-After": str(seconds)},
-            )
+            why = f"too many requests; try again in {seconds} s"
+            raise Problem(429, "too-many-requests", why, headers={"Retry-After": str(seconds)})
         if caller is None and scope["path"] not in (*OPEN_PATHS, LOGIN):
             raise unauthenticated(scope["path"])
 

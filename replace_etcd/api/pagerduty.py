@@ -60,11 +60,8 @@ async def receive(services: Services, body: bytes, signatures: str) -> AlertResu
     """Check the signature, then handle the event."""
     secrets = _secrets(services.settings.pagerduty_secrets_file)
     if not is_signed(body, signatures, secrets):
-        raise Problem(
-            401,
-            "bad-signature",
-            f"no signature in {SIGNATURE} matches a secret of the PagerDuty subscription",
-        )
+        why = f"no signature in {SIGNATURE} matches a secret of the PagerDuty subscription"
+        raise Problem(401, "bad-signature", why)
     try:
         event = PagerDutyWebhook.model_validate_json(body).event
     except ValidationError:

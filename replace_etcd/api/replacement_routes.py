@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from datetime import UTC, datetime
+from functools import partial
 from typing import Annotated, Any
 
 from fastapi import APIRouter, Body, Depends, Header, Path, Query, Response
@@ -28,6 +29,7 @@ router = APIRouter(
     prefix="/v1/replacements", tags=["replacements"], dependencies=BEARER_TOKEN, responses=COMMON_ERRORS
 )
 
+answer_route = partial(router.post, responses=documented(404, 409))
 PathId = Annotated[
     str,
     Path(
@@ -156,9 +158,8 @@ async def start(
     idempotency_key: IdempotencyKey = None,
 ) -> StartResponse:
     """`requested_by` is always the name of the token; Location is the URL of the replacement."""
-    return await start_run(
-        services.of(request.admin_cluster), caller, request.replacement, response, idempotency_key
-    )
+    chosen = services.of(request.admin_cluster)
+    return await start_run(chosen, caller, request.replacement, response, idempotency_key)
 
 
 class StartRecovery(RecoveryRequest):
@@ -225,9 +226,7 @@ async def audit(services: InjectedServices, _caller: Reader, id: Id) -> Replacem
     return await lookup.find_details(services, id)
 
 
-@router.post(
-    "/{id}/approve", summary="Approve a replacement that waits for approval", responses=documented(404, 409)
-)
+@answer_route("/{id}/approve", summary="Approve a replacement that waits for approval")
 async def approve(
     services: InjectedServices, caller: Approver, id: Id, verdict: ApprovalBody | None = None
 ) -> AnswerResponse:
@@ -235,9 +234,7 @@ async def approve(
     return await answers.answer(services, id, caller, "approve", verdict or ApprovalBody())
 
 
-@router.post(
-    "/{id}/decline", summary="Decline a replacement that waits for approval", responses=documented(404, 409)
-)
+@answer_route("/{id}/decline", summary="Decline a replacement that waits for approval")
 async def decline(
     services: InjectedServices, caller: Approver, id: Id, verdict: ApprovalBody | None = None
 ) -> AnswerResponse:
@@ -245,9 +242,7 @@ async def decline(
     return await answers.answer(services, id, caller, "decline", verdict or ApprovalBody())
 
 
-@router.post(
-    "/{id}/resolve", summary="Decide how a held replacement continues", responses=documented(404, 409)
-)
+@answer_route("/{id}/resolve", summary="Decide how a held replacement continues")
 async def resolve(
     services: InjectedServices, caller: Operator, id: Id, decision: ResolveBody
 ) -> AnswerResponse:
@@ -258,7 +253,7 @@ async def resolve(
     return await answers.answer(services, id, caller, "resolve", decision)
 
 
-@router.post("/{id}/abort", summary="Stop a replacement", responses=documented(404, 409))
+@answer_route("/{id}/abort", summary="Stop a replacement")
 async def abort(
     services: InjectedServices, caller: Operator, id: Id, reason: ReasonBody | None = None
 ) -> AnswerResponse:
@@ -266,11 +261,7 @@ async def abort(
     return await answers.answer(services, id, caller, "abort", reason or ReasonBody())
 
 
-@router.post(
-    "/{id}/confirm-node-down",
-    summary="Confirm that the machine of the failed member is off",
-    responses=documented(404, 409),
-)
+@answer_route("/{id}/confirm-node-down", summary="Confirm that the machine of the failed member is off")
 async def confirm_node_down(
     services: InjectedServices, caller: Approver, id: Id, reason: NodeDownBody | None = None
 ) -> AnswerResponse:

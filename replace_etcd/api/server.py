@@ -9,7 +9,6 @@ import socket
 import ssl
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from pathlib import Path
 
 import structlog
 import uvicorn
@@ -129,7 +128,11 @@ def _check_tls(settings: ApiSettings) -> None:
         return
     files = [path for path in (settings.tls_certificate, settings.tls_key, settings.tls_client_ca) if path]
     for path in files:
-        _check_readable(path)
+        try:
+            path.open("rb").close()
+        except OSError as error:
+            why = os.strerror(error.errno or 0)
+            raise CannotServe(f"cannot read {path}, which is needed for TLS: {why}") from None
     try:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.load_cert_chain(settings.tls_certificate, settings.tls_key, password=_no_passphrase)
@@ -148,15 +151,6 @@ def _no_passphrase() -> str:
         "the key in REPLACE_ETCD_API_TLS_KEY is encrypted: decrypt it with `openssl pkey -in KEY -out NEW`,"
         " and let only this user read the new file"
     )
-
-
-def _check_readable(path: Path) -> None:
-    try:
-        path.open("rb").close()
-    except OSError as error:
-        raise CannotServe(
-            f"cannot read {path}, which is needed for TLS: {os.strerror(error.errno or 0)}"
-        ) from None
 
 
 def _listen(settings: ApiSettings) -> socket.socket:

@@ -67,12 +67,10 @@ async def state_of(services: Services, name: str) -> ReplacementState:
         names = (*OF_THE_WORK, *ONLY_FROM_A_WORKER) if run.is_live else OF_THE_WORK
         fields |= {each: getattr(run.progress, each) for each in names}
     if described := found.described:
-        fields["requested_by"] = (
-            await replacements.requested_by(services.client, described) or run.view.who_asked
-        )
-        if (
-            found.is_running or run.ending
-        ):  # the audit has no end of the run, and its last question may be stale
+        by = await replacements.requested_by(services.client, described)
+        fields["requested_by"] = by or run.view.who_asked
+        # The audit has no end of such a run, and its last question may be stale.
+        if found.is_running or run.ending:
             fields |= {"started_at": described.start_time, "finished_at": described.close_time}
             fields["waiting_for"] = run.progress.waiting_for if run.is_live else None
     if found.is_running:

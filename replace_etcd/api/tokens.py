@@ -71,11 +71,9 @@ def new_token(name: str, roles: Iterable[str]) -> tuple[str, Token]:
 
 def parse_line(line: str) -> Token:
     """Parse one line of the token file; raises `BadTokens`."""
-    match line.split():
-        case [name, roles, digest]:
-            pass
-        case _:
-            raise BadTokens("a line is NAME ROLE[,ROLE...] sha256:HEX")
+    if len(line.split()) != 3:
+        raise BadTokens("a line is NAME ROLE[,ROLE...] sha256:HEX")
+    name, roles, digest = line.split()
     if not NAME.fullmatch(name):
         raise BadTokens(NAME_RULE)
     unknown = sorted(set(roles.split(",")) - set(Role))
@@ -110,9 +108,8 @@ class TokenFile:
     def __init__(self, path: Path) -> None:
         """Raises `BadTokens` if the file has no valid token."""
         self._path = path
-        self._is_pipe = (
-            os.path.exists(path) and path.is_fifo()
-        )  # as with `<(command)`; it can be read only once
+        # A pipe, as with `<(command)`, can be read only once.
+        self._is_pipe = os.path.exists(path) and path.is_fifo()
         self._tokens, problem = _read(path)
         if not self._tokens:
             raise BadTokens(problem)

@@ -43,11 +43,8 @@ Form = Annotated[dict[str, str], Depends(_form)]
 
 async def _session_form(form: Form, caller: Reader) -> dict[str, str]:
     if not (caller.form_key and hmac.compare_digest(form.get("key", "").encode(), caller.form_key.encode())):
-        raise Problem(
-            403,
-            "other-site",
-            "nothing was done, because the form is not of this session; open the page again",
-        )
+        why = "nothing was done, because the form is not of this session; open the page again"
+        raise Problem(403, "other-site", why)
     return form
 
 

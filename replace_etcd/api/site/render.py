@@ -58,11 +58,8 @@ def problem_response(problem: Problem, scope: Scope, settings: ApiSettings) -> R
         return RedirectResponse(f"{settings.root}{LOGIN}{query}", HTTPStatus.SEE_OTHER)
     if not (is_page(path) and "text/html" in accepts):
         return problem.response()
-    variables = {
-        "problem": problem,
-        "heading": HTTPStatus(problem.status).phrase,
-        "again": _page_of(scope, problem),
-    }
+    heading = HTTPStatus(problem.status).phrase
+    variables = {"problem": problem, "heading": heading, "again": _page_of(scope, problem)}
     response = _page(scope, settings, "problem.html", problem.status, variables)
     response.headers.update(problem.headers)
     return response
