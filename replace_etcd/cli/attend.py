@@ -236,11 +236,8 @@ class Attendant:
         listed = [each.id async for each in self._client.list_workflows(query)]
         ids = dict.fromkeys([*_children_of(own), *listed, *self._seen])
         found = [own, *[await open_run(self._client, each) for each in ids if each != self._run.id]]
-        return [
-            run
-            for run in found
-            if run and run.task_queue == self._run.task_queue and run.workflow_type in PROCEDURES
-        ]
+        of_queue = [run for run in found if run and run.task_queue == self._run.task_queue]
+        return [run for run in of_queue if run.workflow_type in PROCEDURES]
 
     # Progress and questions
 
@@ -271,10 +268,8 @@ class Attendant:
         progress = await replacements.progress(replacements.handle(self._client, child.id, child.run_id))
         if progress is None:
             return False
-        if (
-            progress.waiting_for
-            and (child.id, progress.waiting_since) not in self._answered | self._unanswered
-        ):
+        is_new = (child.id, progress.waiting_since) not in self._answered | self._unanswered
+        if progress.waiting_for and is_new:
             view.say(f"{child.id} waits for a decision: {progress.reason}")
         return await self._handle(child, progress, view)
 
@@ -358,9 +353,8 @@ class Attendant:
         if number is signal.SIGINT and changes == {Changes.NONE} and self._signals.empty():
             choice = "rollback"
         elif number is signal.SIGINT and terminal.is_present():
-            offered = (
-                {"rollback": "undo what can be undone, and stop"} if Changes.REVERSIBLE in changes else {}
-            )
+            can_roll_back = Changes.REVERSIBLE in changes
+            offered = {"rollback": "undo what can be undone, and stop"} if can_roll_back else {}
             offered |= {"continue": "go on", "later": "exit now; the same command continues from here"}
             with suppress(terminal.NoAnswer):
                 choice = str(await first_of(terminal.choose(offered), self._signals.get()))

@@ -12,7 +12,6 @@ import functools
 import inspect
 import os
 from collections.abc import Callable
-from contextlib import suppress
 from dataclasses import is_dataclass
 from typing import Annotated, Any, Literal, get_args, get_origin, get_type_hints
 
@@ -203,9 +202,8 @@ def _local_option() -> Any:
     text = (
         f"Use the kubeconfig and a Temporal on this machine, instead of a shared worker ({invocation.LOCAL})."
     )
-    return Annotated[
-        bool, typer.Option("--local", help=text, rich_help_panel=CLUSTER_PANEL, callback=set_local)
-    ]
+    option = typer.Option("--local", help=text, rich_help_panel=CLUSTER_PANEL, callback=set_local)
+    return Annotated[bool, option]
 
 
 def _variable(variable: str, metavar: str, text: str, *flags: str) -> Any:
@@ -213,23 +211,22 @@ def _variable(variable: str, metavar: str, text: str, *flags: str) -> Any:
         """Set the variable in a callback: shell completion runs the callbacks of options, but not the command."""
         if value is not None:
             if variable == "REPLACE_ETCD_ADMIN_CLUSTER" and value != os.environ.get(variable):
-                with suppress(KeyError):  # that task queue belongs to the admin cluster of the environment
-                    del os.environ["REPLACE_ETCD_TASK_QUEUE"]
+                # That task queue belongs to the admin cluster of the environment.
+                os.environ.pop("REPLACE_ETCD_TASK_QUEUE", None)
             os.environ[variable] = value
             invocation.current.selectors[flags[0]] = [flags[0], value]
         return value
 
-    return Annotated[
-        str | None,
-        typer.Option(
-            *flags,
-            metavar=metavar,
-            help=f"{text} ({variable}).",
-            rich_help_panel=CLUSTER_PANEL if flags[0] in KUBECONFIG_OPTIONS else TEMPORAL_PANEL,
-            callback=set_variable,
-            show_default=False,
-        ),
-    ]
+    panel = CLUSTER_PANEL if flags[0] in KUBECONFIG_OPTIONS else TEMPORAL_PANEL
+    option = typer.Option(
+        *flags,
+        metavar=metavar,
+        help=f"{text} ({variable}).",
+        rich_help_panel=panel,
+        callback=set_variable,
+        show_default=False,
+    )
+    return Annotated[str | None, option]
 
 
 def _check_selectors(reach: Reach) -> None:
@@ -240,9 +237,8 @@ def _check_selectors(reach: Reach) -> None:
     if invocation.is_local():
         if ignored := [option for option in typed if option not in KUBECONFIG_OPTIONS]:
             raise CliError(f"{ignored[0]} selects a shared Temporal, but this command runs locally")
-    elif (
-        invocation.is_kubectl()
-    ):  # the context's cluster is compared with the worker's, where a worker is asked
+    elif invocation.is_kubectl():
+        # The context's cluster is compared with the worker's, where a worker is asked.
         if invocation.command() in ("list", "audit"):
             print_message(
                 "these are the runs of the shared Temporal, which may be about another cluster than your context"

@@ -128,18 +128,14 @@ async def confirm_node_down(
 
 async def send_answer(name: str, update: str, fields: Mapping[str, object]) -> int:
     """Send the answer, and wait until a worker has accepted or rejected it."""
-    argument = requests.validated(
-        recovery.RecoveryApproval if "confirm" in fields else ARGUMENTS[update], fields
-    )
+    kind = recovery.RecoveryApproval if "confirm" in fields else ARGUMENTS[update]
+    argument = requests.validated(kind, fields)
     async with connection.connect_without_worker() as (client, session):
         described = await connection.find_run(client, name)
         _check_fits(described, update, argument)
         user_cluster = user_cluster_of(described.id)
-        if (
-            session
-            and attend.is_suspended(session, described)
-            and await session.lock_queue(described.task_queue)
-        ):
+        is_suspended = session and attend.is_suspended(session, described)
+        if session and is_suspended and await session.lock_queue(described.task_queue):
             return await _answer_and_attend(session, described, update, argument)
         await _check_can_answer(client, described, user_cluster)
         namespace, context = connection.user_cluster_of_run(described), connection.settings().context
@@ -155,10 +151,8 @@ async def send_answer(name: str, update: str, fields: Mapping[str, object]) -> i
 
 def _check_fits(described: WorkflowExecutionDescription, update: str, argument: Input) -> None:
     """Refuse an answer that was meant for the other kind of run: a user cluster names both kinds."""
-    is_recovery, has_name = (
-        described.workflow_type == recovery.WORKFLOW_TYPE,
-        isinstance(argument, recovery.RecoveryApproval),
-    )
+    is_recovery = described.workflow_type == recovery.WORKFLOW_TYPE
+    has_name = isinstance(argument, recovery.RecoveryApproval)
     if has_name and not is_recovery:
         raise CliError(
             f"--confirm approves a recovery, and {described.id} is a replacement; nothing was sent"

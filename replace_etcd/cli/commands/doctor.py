@@ -92,12 +92,9 @@ async def _check_schedule(client: Client) -> Check:
         way_out = "a worker creates it when it starts, unless REPLACE_ETCD_JANITOR_INTERVAL_SECONDS is 0"
         return Check(name=name, verdict=Verdict.WARN, evidence=f"{schedule} {problem}", way_out=way_out)
     if described.schedule.state.paused:
-        return Check(
-            name=name,
-            verdict=Verdict.WARN,
-            evidence=f"{schedule} is paused: {described.schedule.state.note or 'no reason given'}",
-            way_out=f"temporal schedule toggle --unpause --schedule-id {schedule_id}",
-        )
+        evidence = f"{schedule} is paused: {described.schedule.state.note or 'no reason given'}"
+        way_out = f"temporal schedule toggle --unpause --schedule-id {schedule_id}"
+        return Check(name=name, verdict=Verdict.WARN, evidence=evidence, way_out=way_out)
     runs = described.info.recent_actions
     last = f"last run at {runs[-1].started_at:%H:%M:%S} UTC" if runs else "no run yet"
     return Check(name=name, verdict=Verdict.OK, evidence=f"{schedule}, {last}")
@@ -106,17 +103,11 @@ async def _check_schedule(client: Client) -> Check:
 async def check_worker(client: Client, task_queue: str) -> Check:
     """Check that a worker polls the main task queue, and also the task queue for long-waiting steps."""
     if not await replacements.has_worker(client, task_queue):
-        return Check(
-            name="worker",
-            verdict=Verdict.REFUSE,
-            evidence=f"no worker polls the task queue {task_queue}",
-            way_out="start one with: replace-etcd worker; or name another task queue in REPLACE_ETCD_TASK_QUEUE",
-        )
+        evidence = f"no worker polls the task queue {task_queue}"
+        way_out = "start one with: replace-etcd worker; or name another task queue in REPLACE_ETCD_TASK_QUEUE"
+        return Check(name="worker", verdict=Verdict.REFUSE, evidence=evidence, way_out=way_out)
     if not await replacements.waits_have_worker(client, task_queue):
-        return Check(
-            name="worker",
-            verdict=Verdict.WARN,
-            evidence=replacements.no_worker_for_waits(task_queue),
-            way_out="start a worker of this version: replace-etcd worker",
-        )
+        evidence = replacements.no_worker_for_waits(task_queue)
+        way_out = "start a worker of this version: replace-etcd worker"
+        return Check(name="worker", verdict=Verdict.WARN, evidence=evidence, way_out=way_out)
     return Check(name="worker", verdict=Verdict.OK, evidence=f"polls the task queue {task_queue}")

@@ -211,9 +211,8 @@ def start(
         fields["delete_emptydir_data"] = False
     show = Show(watch=watch, as_json=as_json, verbose=verbose)
     # `--input` is assumed to name a user cluster.
-    is_fleet = given.all_failed or (
-        bool(given.node) and given.user_cluster is None and given.input_text is None
-    )
+    is_of_node = bool(given.node) and given.user_cluster is None and given.input_text is None
+    is_fleet = given.all_failed or is_of_node
     if given.dry_run:
         on_interrupt = "stopped waiting; a plan changes nothing"
     elif invocation.is_local():
@@ -332,17 +331,14 @@ async def start_locally(request: Request, show: Show, *, yes: bool = False, conf
         # After any other outcome the quorum may be lost, and an old snapshot may be needed to recover.
         if ending.outcome is Outcome.REPLACED and (removed := await session.remove_old_snapshots()):
             narrator.say(f"removed {len(removed)} old files from {session.state.snapshots}")
-        is_fleet = described.workflow_type == WORKFLOW_TYPE
-        run = (
-            _fleet_handle(client, described.id)
-            if is_fleet
-            else replacements.handle(client, described.id, described.run_id)
-        )
+        if described.workflow_type == WORKFLOW_TYPE:
+            run = _fleet_handle(client, described.id)
+        else:
+            run = replacements.handle(client, described.id, described.run_id)
         code = await report(run, request, ending, show)
     if attendant.approver.lacked_terminal:
-        option, hint = (
-            (["--confirm", "NAME"], ", with the StatefulSet's NAME") if is_recovery else (["--yes"], "")
-        )
+        option = ["--confirm", "NAME"] if is_recovery else ["--yes"]
+        hint = ", with the StatefulSet's NAME" if is_recovery else ""
         again = f"{invocation.current.program} {shlex.join([*invocation.current.words, *option])}"
         new_console(stderr=True).print(rich.text.Text(f"to approve without a terminal{hint}:\n  {again}"))
     return code
@@ -410,11 +406,8 @@ async def report(run: Run, request: Request, ending: replacements.Ending, show: 
     print_ending(console, ending, verbose=show.verbose)
     if ending.outcome is Outcome.PLANNED:
         made = ending.result.plan if ending.result else None
-        print_next_start(
-            console,
-            made.checks if made else (),
-            "recover" if isinstance(request, RecoveryRequest) else "start",
-        )
+        command = "recover" if isinstance(request, RecoveryRequest) else "start"
+        print_next_start(console, made.checks if made else (), command)
     return report_ending(ending)
 
 

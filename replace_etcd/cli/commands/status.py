@@ -54,14 +54,11 @@ async def status(*, name: Name, as_json: options.AsJson = False) -> int:
         described = await connection.describe(client, name)
         found = FoundRun(described.id, described.run_id, described, None)
         # A worker that answered a query of a suspended run would also advance that run.
-        suspension = (
-            attend.suspension(described) if session and attend.is_suspended(session, described) else ""
-        )
-        has_worker = (
-            found.is_running
-            and not suspension
-            and await connection.warn_without_worker(client, described.task_queue)
-        )
+        suspension, has_worker = "", False
+        if session and attend.is_suspended(session, described):
+            suspension = attend.suspension(described)
+        elif found.is_running:
+            has_worker = await connection.warn_without_worker(client, described.task_queue)
         run = await read_run(client, found, has_worker=has_worker)
     if as_json:
         json_output.print_json(json_output.status(run, has_worker=has_worker))

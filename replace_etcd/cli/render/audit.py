@@ -122,9 +122,8 @@ def print_details(details: ReplacementDetails) -> None:
 def _answer(event: AuditEvent) -> str:
     what = " ".join(filter(None, [event.kind.value.replace("_", " "), event.data.get("choice")]))
     why = event.data.get("comment") or event.data.get("reason")
-    return f"{event.at:%H:%M:%S} {what} by {event.data.get('by') or NOT_RECORDED}" + (
-        f": {why}" if why else ""
-    )
+    line = f"{event.at:%H:%M:%S} {what} by {event.data.get('by') or NOT_RECORDED}"
+    return f"{line}: {why}" if why else line
 
 
 def _summary(view: ReplacementView) -> str:

@@ -62,12 +62,10 @@ class PlainGroup(TyperGroup):
 
 
 def _write_parameters(command: TyperCommand | TyperGroup, ctx: Any, formatter: Any) -> None:
-    records = [(each, each.get_help_record(ctx)) for each in command.get_params(ctx)]
-    rows = [
-        (_heading(each, f"{each.param_type_name.capitalize()}s"), record)
-        for each, record in records
-        if record
-    ]
+    rows = []
+    for each in command.get_params(ctx):
+        if record := each.get_help_record(ctx):
+            rows.append((_heading(each, f"{each.param_type_name.capitalize()}s"), record))
     _write_rows(rows, formatter)
 
 

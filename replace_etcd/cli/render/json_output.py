@@ -43,9 +43,9 @@ def status(run: RunView, *, has_worker: bool) -> dict[str, Any]:
     """The document of `status`; of a running run for which no worker answers, only the phase is known."""
     if run.ending:
         return ended_run(run.found.workflow_id, run.found.run_id, run.ending)
-    state: dict[str, Any] = (
-        run.progress.model_dump(mode="json", exclude={"overview"}) if run.is_live else {"phase": run.phase}
-    )
+    state: dict[str, Any] = {"phase": run.phase}
+    if run.is_live:
+        state = run.progress.model_dump(mode="json", exclude={"overview"})
     if attempt := run.attempt:
         state["attempt"] = {**asdict(attempt), "heard_at": attempt.heard_at and attempt.heard_at.isoformat()}
     return {

@@ -201,9 +201,8 @@ class ProgressView:
         if not progress.waiting_for:
             seconds = self._seconds_in_step(progress)
             so_far = "" if seconds is None else f" ({seconds:.0f} s so far)"
-            self._narrator.markup(
-                f"{about}… {_activity(progress)}{so_far}{attempt_note(attempt, self._now())}"
-            )
+            note = attempt_note(attempt, self._now())
+            self._narrator.markup(f"{about}… {_activity(progress)}{so_far}{note}")
 
     def _close_question(self, workflow_id: str, progress: Progress, about: str = "") -> None:
         """Say when a printed question is no longer open, so that nobody answers it again."""
@@ -284,10 +283,9 @@ def attempt_note(
     error = f"  [yellow]attempt {attempt.number}, last error: {failure}[/]" if failure else ""
     heartbeat = f"  {words}" if words else ""
     silence = (now - attempt.heard_at).total_seconds() if now and attempt.heard_at else 0.0
-    overdue = (
-        f" [yellow](last heartbeat {silence:.0f} s ago)[/]" if silence > OVERDUE_HEARTBEAT_SECONDS else ""
-    )
-    return f"{error}{heartbeat}{overdue}"
+    if silence > OVERDUE_HEARTBEAT_SECONDS:
+        heartbeat += f" [yellow](last heartbeat {silence:.0f} s ago)[/]"
+    return f"{error}{heartbeat}"
 
 
 def print_question(
@@ -312,9 +310,8 @@ def phase_line(progress: Progress, phases: tuple[Phase, ...]) -> Text:
     present = phases.index(progress.phase)
     for number, phase in enumerate(phases):
         line.append("▌" if phase in (Phase.REMOVING, Phase.SWITCHING) else " " if number else "", style="red")
-        line.append(
-            phase.value, style="green" if number < present else "bold" if number == present else "dim"
-        )
+        style = "green" if number < present else "bold" if number == present else "dim"
+        line.append(phase.value, style=style)
     return line
 
 

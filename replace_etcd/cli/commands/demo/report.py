@@ -93,11 +93,23 @@ def build(
 
 def failures(outcome: Outcome | None, lab: LabReport) -> list[str]:
     """A message for each failed check; the demo succeeds only if the list is empty."""
-    result = outcome.value if outcome else "unknown"
+    before, after, judgement = lab.before, lab.after, lab.judgement
+    unread, restarted = ", ".join(judgement.unread_members), ", ".join(judgement.restarted)
+    flag = f"--initial-cluster-state is {after.initial_cluster_state}, not {before.initial_cluster_state}"
+    strategy = f"the update strategy is {after.update_strategy}, not {before.update_strategy}"
+    cordoned = f"cordoned nodes: {after.unschedulable_nodes}, before: {before.unschedulable_nodes}"
     checks = (
-        (outcome is Outcome.REPLACED, f"the outcome is {result}, not replaced"),
-        *_checks_of_etcd(lab),
-        *_checks_of_objects(lab),
+        (outcome is Outcome.REPLACED, f"the outcome is {outcome or 'unknown'}, not replaced"),
+        (lab.traffic.acknowledged > 0, "no write was acknowledged, so lost writes cannot be counted"),
+        (judgement.lost_writes == 0, f"{judgement.lost_writes} acknowledged writes are lost"),
+        (not judgement.unread_members, f"the writes could not be read back from {unread}"),
+        (judgement.survivor_restarts == 0, f"healthy members were restarted: {restarted}"),
+        (has_all_voters(lab), f"there are not {VOTERS} started, healthy voters"),
+        (lab.pdb_restored, "the PodDisruptionBudget is not as it was"),
+        (after.initial_cluster_state == before.initial_cluster_state, flag),
+        (after.template_hash == before.template_hash, "the pod template of the StatefulSet is not as it was"),
+        (lab.strategy_restored, strategy),
+        (lab.nodes_restored, cordoned),
     )
     return [sentence for passed, sentence in checks if not passed]
 
@@ -106,47 +118,12 @@ def failures_of_recovery(outcome: Outcome | None, lab: LabReport) -> list[str]:
     """A message for each failed check of a recovery."""
     lost, unread = lab.judgement.lost_writes, lab.judgement.unread_members
     checks = (
-        (
-            outcome is Outcome.RECOVERED,
-            f"the outcome is {outcome.value if outcome else 'unknown'}, not recovered",
-        ),
+        (outcome is Outcome.RECOVERED, f"the outcome is {outcome or 'unknown'}, not recovered"),
         (lost <= IN_FLIGHT, f"{lost} acknowledged writes are lost"),
         (not unread, f"the writes could not be read back from {', '.join(unread)}"),
         (has_all_voters(lab), f"there are not {VOTERS} started, healthy voters"),
     )
     return [sentence for passed, sentence in checks if not passed]
-
-
-def _checks_of_etcd(lab: LabReport) -> tuple[tuple[bool, str], ...]:
-    judgement = lab.judgement
-    unread, restarted = ", ".join(judgement.unread_members), ", ".join(judgement.restarted)
-    return (
-        (lab.traffic.acknowledged > 0, "no write was acknowledged, so lost writes cannot be counted"),
-        (judgement.lost_writes == 0, f"{judgement.lost_writes} acknowledged writes are lost"),
-        (not judgement.unread_members, f"the writes could not be read back from {unread}"),
-        (judgement.survivor_restarts == 0, f"healthy members were restarted: {restarted}"),
-        (has_all_voters(lab), f"there are not {VOTERS} started, healthy voters"),
-    )
-
-
-def _checks_of_objects(lab: LabReport) -> tuple[tuple[bool, str], ...]:
-    before, after = lab.before, lab.after
-    return (
-        (lab.pdb_restored, "the PodDisruptionBudget is not as it was"),
-        (
-            after.initial_cluster_state == before.initial_cluster_state,
-            f"--initial-cluster-state is {after.initial_cluster_state}, not {before.initial_cluster_state}",
-        ),
-        (after.template_hash == before.template_hash, "the pod template of the StatefulSet is not as it was"),
-        (
-            lab.strategy_restored,
-            f"the update strategy is {after.update_strategy}, not {before.update_strategy}",
-        ),
-        (
-            lab.nodes_restored,
-            f"cordoned nodes: {after.unschedulable_nodes}, before: {before.unschedulable_nodes}",
-        ),
-    )
 
 
 def has_all_voters(lab: LabReport) -> bool:
@@ -157,33 +134,20 @@ def has_all_voters(lab: LabReport) -> bool:
 
 def lines(report: DemoReport, lab: LabReport) -> list[tuple[str, str]]:
     """The report for people, as pairs of a name and its value."""
-    restarts = report.survivor_restarts
+    restarts, gap = report.survivor_restarts, report.longest_write_gap_seconds
+    writes = f"{report.acknowledged_writes} acknowledged, {report.lost_writes} lost, longest gap {gap:.2f} s"
+    budget = f"{_as_before(report.pdb_restored)}, absent for {report.seconds_without_pdb:.1f} s"
+    template = _as_before(lab.after.template_hash == lab.before.template_hash)
+    schedulable = "all" if report.node_schedulable else "not all"
     return [
-        (
-            "outcome",
-            f"{report.outcome.value if report.outcome else 'unknown'} in {report.duration_seconds:.1f} s",
-        ),
-        (
-            "writes",
-            f"{report.acknowledged_writes} acknowledged, {report.lost_writes} lost,"
-            f" longest gap {report.longest_write_gap_seconds:.2f} s",
-        ),
+        ("outcome", f"{report.outcome or 'unknown'} in {report.duration_seconds:.1f} s"),
+        ("writes", writes),
         ("healthy members", f"{restarts or 'no'} restart{'' if restarts == 1 else 's'}"),
         ("members", ", ".join(_member(member) for member in report.members)),
-        (
-            "PodDisruptionBudget",
-            f"{_as_before(report.pdb_restored)}, absent for {report.seconds_without_pdb:.1f} s",
-        ),
-        (
-            "flag",
-            f"--initial-cluster-state={report.initial_cluster_state},"
-            f" {_as_before(lab.after.template_hash == lab.before.template_hash)}",
-        ),
+        ("PodDisruptionBudget", budget),
+        ("flag", f"--initial-cluster-state={report.initial_cluster_state}, {template}"),
         ("update strategy", f"{report.update_strategy}, {_as_before(lab.strategy_restored)}"),
-        (
-            "nodes",
-            f"{'all' if report.node_schedulable else 'not all'} schedulable, {_as_before(lab.nodes_restored)}",
-        ),
+        ("nodes", f"{schedulable} schedulable, {_as_before(lab.nodes_restored)}"),
     ]
 
 
