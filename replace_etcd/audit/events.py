@@ -48,9 +48,7 @@ def _append_to_run(connection: Connection, run_id: str, batch: Sequence[AuditEve
 
 
 def _append_head(connection: Connection, run_id: str, number: int, newest: str) -> None:
-    last = connection.execute(
-        select(heads.c.id, heads.c.hash).order_by(heads.c.id.desc()).limit(1)
-    ).one_or_none()
+    last = connection.execute(select(heads.c.id, heads.c.hash).order_by(heads.c.id.desc()).limit(1)).first()
     head_id, previous = (last.id + 1, last.hash) if last else (1, chain.BEGINNING)
     values = {"id": head_id, "run_id": run_id, "number": number, "event_hash": newest, "previous": previous}
     digest = chain.head_hash(head_id, run_id, number, newest, previous)

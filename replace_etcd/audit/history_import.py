@@ -86,9 +86,8 @@ class _HistoryReader:
             kind = EventType.Name(event.event_type).removeprefix("EVENT_TYPE_").lower()
             if kind.startswith(("activity_task_", "workflow_execution_")):
                 read = self._of_step if kind.startswith("activity") else self._of_run
-                yield from read(
-                    event, kind.split("_", 2)[2], getattr(event, event.WhichOneof("attributes") or "")
-                )
+                attributes = getattr(event, event.WhichOneof("attributes") or "")
+                yield from read(event, kind.split("_", 2)[2], attributes)
 
     def _of_run(self, event: HistoryEvent, kind: str, said: Any) -> Iterator[AuditEvent]:
         match kind:
@@ -113,11 +112,8 @@ class _HistoryReader:
                 reason = "cancelled before the member was removed"
                 yield self._event(event, EventKind.FINISHED, Outcome.CANCELLED, reason=reason)
             case "terminated" | "timed_out":
-                why = (
-                    said.reason
-                    if kind == "terminated"
-                    else "the execution timeout of the workflow has passed"
-                )
+                timed_out = "the execution timeout of the workflow has passed"
+                why = said.reason if kind == "terminated" else timed_out
                 reason = f"ended from outside: {why or 'no reason given'}"
                 yield self._event(event, EventKind.INTERRUPTED, Outcome.INTERRUPTED, reason=reason)
 

@@ -78,11 +78,9 @@ class Keys(Database):
 
 def _recall(connection: Connection, key: str) -> KeyEntry | None:
     row = connection.execute(select(keys).where(keys.c.key == key)).mappings().one_or_none()
-    return (
-        None
-        if row is None
-        else KeyEntry(**dict(row) | {"claimed_at": datetime.fromisoformat(row["claimed_at"])})
-    )
+    if row is None:
+        return None
+    return KeyEntry(**dict(row) | {"claimed_at": datetime.fromisoformat(row["claimed_at"])})
 
 
 def _claim(

@@ -33,9 +33,8 @@ class Queries(Database):
         query, limit = _newest_first(*_conditions(filters or Filters())), max(1, min(limit, LARGEST_PAGE))
         with self._read() as connection:
             if cursor is not None:
-                query = query.where(
-                    tuple_(first.c.at, first.c.run_id) < tuple_(*_position(connection, cursor))
-                )
+                position = _position(connection, cursor)
+                query = query.where(tuple_(first.c.at, first.c.run_id) < tuple_(*position))
             found = connection.execute(query.limit(limit + 1)).all()
             items = _views(connection, [row.run_id for row in found[:limit]])
         last = found[limit - 1] if len(found) > limit else None
@@ -84,9 +83,7 @@ class Queries(Database):
 
     def _newest_ids(self, most: int, *conditions: ColumnElement[bool]) -> Sequence[str]:
         with self._read() as connection:
-            return [
-                str(each) for each in connection.execute(_newest_first(*conditions).limit(most)).scalars()
-            ]
+            return connection.scalars(_newest_first(*conditions).limit(most)).all()
 
 
 def _views(connection: Connection, run_ids: Sequence[str]) -> list[ReplacementView]:

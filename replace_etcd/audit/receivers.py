@@ -131,11 +131,10 @@ def chat(notice: Notice) -> tuple[bytes, Headers]:
 
 def pagerduty(notice: Notice, routing_key: str, admin_cluster: str = "") -> dict[str, Any]:
     """An event of PagerDuty's Events API v2: it triggers an alert, or resolves one after a good outcome."""
-    key = (
-        _plan_keys(notice, admin_cluster)[notice.event]
-        if notice.dry_run
-        else _dedup_key(_usual_id(notice, admin_cluster), notice.event)
-    )
+    if notice.dry_run:
+        key = _plan_keys(notice, admin_cluster)[notice.event]
+    else:
+        key = _dedup_key(_usual_id(notice, admin_cluster), notice.event)
     dedup = {"routing_key": routing_key, "dedup_key": key}
     if notice.has_ended_well:
         return dedup | {"event_action": "resolve"}
@@ -177,9 +176,8 @@ def _further_resolutions(notice: Notice, routing_key: str, admin_cluster: str) -
         return []
     usual = _usual_id(notice, admin_cluster)
     keys = [_dedup_key(usual, event) for event in OWN_ALERT]
-    if (
-        usual != notice.workflow_id
-    ):  # a worker of an earlier release may have triggered an alert with this key
+    # A worker of an earlier release may have triggered an alert with this key.
+    if usual != notice.workflow_id:
         keys.append(_dedup_key(notice.workflow_id, notice.event))
     keys += _plan_keys(notice, admin_cluster).values()
     return [pagerduty(notice, routing_key) | {"dedup_key": key} for key in keys]

@@ -238,7 +238,9 @@ def grant(engine: Engine, *, worker: str | None, api: str | None, reader: str | 
 
 
 def _upgrade(connection: Connection) -> None:
-    configuration = _alembic()
+    configuration = Config()
+    folder = resources.files("replace_etcd.audit").joinpath("migrations")
+    configuration.set_main_option("script_location", str(folder).replace("%", "%%"))
     found = MigrationContext.configure(connection).get_current_revision()
     wanted = ScriptDirectory.from_config(configuration)
     if found == wanted.get_current_head():
@@ -266,13 +268,6 @@ def _create_missing_indices(connection: Connection) -> None:
             connection.execute(text("SET LOCAL statement_timeout = 0"))
         for index in missing:
             index.create(connection)
-
-
-def _alembic() -> Config:
-    configuration = Config()
-    folder = resources.files("replace_etcd.audit").joinpath("migrations")
-    configuration.set_main_option("script_location", str(folder).replace("%", "%%"))
-    return configuration
 
 
 @contextmanager

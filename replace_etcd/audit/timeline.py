@@ -83,10 +83,8 @@ class _Scale:
     def __init__(self, begin: datetime, end: datetime, busy: Sequence[tuple[datetime, datetime]]) -> None:
         self.gaps = _gaps(begin, end, busy)
         self._begin, self._end = begin, end
-        shown = (end - begin).total_seconds() - sum(
-            (until - since).total_seconds() for since, until in self.gaps
-        )
-        self.seconds_shown = max(shown, 0.001)
+        left_out = sum((until - since).total_seconds() for since, until in self.gaps)
+        self.seconds_shown = max((end - begin).total_seconds() - left_out, 0.001)
         self._unit = (WIDTH - LEFT - 14 - GAP_WIDTH * len(self.gaps)) / self.seconds_shown
 
     def x(self, moment: datetime) -> float:

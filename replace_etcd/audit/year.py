@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from calendar import monthrange
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
-from datetime import UTC, date, datetime, timedelta
+from datetime import UTC, date, datetime
 from statistics import median
 from typing import TYPE_CHECKING
 
@@ -63,12 +64,8 @@ class Year:
     def month(self, number: int) -> list[Day | None]:
         """The days of a month; None for a day without a replacement."""
         known = {day.date: day for day in self.days}
-        day = date(self.year, number, 1)
-        found: list[Day | None] = []
-        while day.month == number:
-            found.append(known.get(day.isoformat()))
-            day += timedelta(days=1)
-        return found
+        _, length = monthrange(self.year, number)
+        return [known.get(date(self.year, number, day).isoformat()) for day in range(1, length + 1)]
 
 
 def year_of(store: AuditStore, number: int, filters: Filters) -> Year:
