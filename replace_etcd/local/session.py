@@ -120,11 +120,10 @@ class Session:
         async def is_unfinished(namespace: str) -> bool:
             names = (self._settings.record, self._settings.record + RECORD_SUFFIX)
             try:
-                return any(
-                    [await self._cluster.get(CONFIG_MAP, name, namespace) is not None for name in names]
-                )
+                records = [await self._cluster.get(CONFIG_MAP, name, namespace) for name in names]
             except ReplacementError:
                 return True
+            return any(record is not None for record in records)
 
         return await self.state.remove_old_snapshots(is_unfinished)
 

@@ -30,12 +30,10 @@ async def collecting(client: Client, task_queue: str, runtime: Runtime | None) -
         yield
         return
     collector = Collector(Gauges(runtime.metric_meter, task_queue))
+    replacements, clusters = ReplacementMetrics(client, task_queue), EtcdClusterMetrics(client, task_queue)
     tasks = [
-        asyncio.create_task(collector.repeat(*each))
-        for each in (
-            ("replacements", ReplacementMetrics(client, task_queue).read, REPLACEMENTS_SECONDS),
-            ("etcd_clusters", EtcdClusterMetrics(client, task_queue).read, ETCD_CLUSTERS_SECONDS),
-        )
+        asyncio.create_task(collector.repeat("replacements", replacements.read, REPLACEMENTS_SECONDS)),
+        asyncio.create_task(collector.repeat("etcd_clusters", clusters.read, ETCD_CLUSTERS_SECONDS)),
     ]
     try:
         yield

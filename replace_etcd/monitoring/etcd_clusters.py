@@ -10,13 +10,8 @@ from replace_etcd.models.survey import ID_PREFIX, Health, Survey, SurveyedEtcd, 
 from replace_etcd.monitoring.gauges import Gauge, Reading
 from replace_etcd.temporal.worker_queries import ask_worker
 
-HEALTHY, DEGRADED, NO_TOLERANCE, NO_QUORUM, UNKNOWN = STATES = (
-    "healthy",
-    "degraded",
-    "no_fault_tolerance",
-    "no_quorum",
-    "unknown",
-)
+STATES = ("healthy", "degraded", "no_fault_tolerance", "no_quorum", "unknown")
+HEALTHY, DEGRADED, NO_TOLERANCE, NO_QUORUM, UNKNOWN = STATES
 CLUSTERS = Gauge("replace_etcd_etcd_clusters", "etcd clusters by their state.", "state", STATES)
 
 

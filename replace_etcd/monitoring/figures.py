@@ -82,9 +82,8 @@ def figures(runs: Sequence[Run], reported: Iterable[Progress], now: datetime) ->
     """Compute all metrics of the replacements from their runs, and from the progress that running ones report."""
     running = [run for run in runs if run.ended_at is None]
     today = [run for run in runs if run.ended_at and now - run.ended_at < DAY]
-    newest = {
-        run.user_cluster or run.workflow_id: run for run in sorted(runs, key=lambda run: run.started_at)
-    }
+    oldest_first = sorted(runs, key=lambda run: run.started_at)
+    newest = {run.user_cluster or run.workflow_id: run for run in oldest_first}
     either = {"running": running, "ended": today}
     return {
         RUNNING: Counter(run.phase for run in running),

@@ -46,9 +46,8 @@ class ReplacementMetrics:
         asked = sorted((*running, *others), key=lambda run: run.start_time)[:MAX_QUERIED]
         answers = await asyncio.gather(*map(self._progress, asked))
         reported = {run.run_id: answer for run, answer in zip(asked, answers, strict=True) if answer}
-        steps = {run_id: progress.steps for run_id, progress in reported.items()} | await self._steps_of(
-            ended
-        )
+        steps = {run_id: progress.steps for run_id, progress in reported.items()}
+        steps |= await self._steps_of(ended)
         runs = [_run(run, steps.get(run.run_id, ())) for run in (*running, *ended)]
         return figures(runs, reported.values(), datetime.now(UTC))
 
@@ -66,9 +65,8 @@ class ReplacementMetrics:
         since = datetime.now(UTC) - DAY
         today = [run for run in ended if run.close_time and run.close_time > since]
         new = [run for run in today if run.run_id not in self._steps]
-        read = dict(
-            zip((run.run_id for run in new), await asyncio.gather(*map(self._read, new)), strict=True)
-        )
+        steps = await asyncio.gather(*map(self._read, new))
+        read = {run.run_id: each for run, each in zip(new, steps, strict=True)}
         self._steps = {run.run_id: read.get(run.run_id) or self._steps.get(run.run_id, ()) for run in today}
         return self._steps
 

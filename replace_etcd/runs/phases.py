@@ -64,10 +64,8 @@ def _irreversible(words: str) -> Standing:
 
 
 UNCHANGED = Standing(Changes.NONE, "this run has changed nothing")
-_ON_HOLD, _NO_WAY_BACK = (
-    "is on hold until somebody decides: {reason}",
-    "from here on it cannot be rolled back",
-)
+_ON_HOLD = "is on hold until somebody decides: {reason}"
+_NO_WAY_BACK = "from here on it cannot be rolled back"
 
 _NOT_REMOVED = _reversible(
     "the failed member is not removed yet, and its data is untouched. The StatefulSet may be edited, the"

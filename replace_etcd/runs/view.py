@@ -205,11 +205,8 @@ def _recorded_question(details: ReplacementDetails) -> dict[str, Any]:
 def _progress_of(plan: Plan | None, **fields: Any) -> Progress:
     if plan is not None:
         fields |= {"diagnosis": plan.diagnosis, "verdicts": plan.checks, "actions": plan.actions}
-        fields |= {
-            "cluster": plan.cluster,
-            "drained": plan.drained,
-            "overview": Overview(changes=changes_of(plan)),
-        }
+        overview = Overview(changes=changes_of(plan))
+        fields |= {"cluster": plan.cluster, "drained": plan.drained, "overview": overview}
     return Progress(phase=Phase.DONE, **fields)
 
 

@@ -138,9 +138,8 @@ def _checklist(progress: Progress) -> list[str]:
         tries = f" ({step.attempts} attempts)" if step.attempts > 1 else ""
         text = step.error or step.note
         note = f": {text}" if text and text != step.summary else ""
-        lines.append(
-            f"- {'✘' if step.error else '✔'} {_as_code(f'{step.summary or step.name}{note}{tries}')}"
-        )
+        described = _as_code(f"{step.summary or step.name}{note}{tries}")
+        lines.append(f"- {'✘' if step.error else '✔'} {described}")
     if progress.current:
         lines.append(f"- … **{progress.current.replace('_', ' ')}**")
     return [*lines, ""]
@@ -170,12 +169,8 @@ def _verdicts(checks: list[Check]) -> list[str]:
         cells = (VERDICTS[check.verdict], _as_code(check.name), _as_code(f"{check.evidence}{in_table}"))
         lines.append(f"| {' | '.join(cell.replace('|', '/') for cell in cells)} |")
         if check.commands:
-            below += [
-                "",
-                f"**{_as_code(check.name)}**: {_as_code(way_out.sentence)}:",
-                "",
-                *_block(check.commands),
-            ]
+            remedy = f"**{_as_code(check.name)}**: {_as_code(way_out.sentence)}:"
+            below += ["", remedy, "", *_block(check.commands)]
             below += ["", _as_code(way_out.afterwards)] if way_out.afterwards else []
     return [*lines, *below]
 
@@ -189,10 +184,8 @@ def restored_details(records: list[Restored], steps: list[Step], current: str | 
         verdict = f"{one.verdict.value}, **restored**" if one.outcome else one.verdict.value
         where = f"| {one.user_cluster} | {one.replica} | {one.phase.value} | {verdict} |"
         lines.append(f"{where} {one_line(one.reason)} |")
-    lines += [
-        "",
-        *(f"- {'✘' if step.error else '✔'} {step.summary} {step.error}".rstrip() for step in steps),
-    ]
+    lines.append("")
+    lines += [f"- {'✘' if step.error else '✔'} {step.summary} {step.error}".rstrip() for step in steps]
     if current:
         lines.append(f"- … **{current.replace('_', ' ')}**")
     return "\n".join(lines)
@@ -206,15 +199,8 @@ def page(
     if reason:
         lines += [reason, ""]
     for choice in choices:
-        lines += [
-            f"**{choice}**: {ANSWERS[choice].meaning}",
-            "",
-            "```",
-            command(choice, workflow_id),
-            "```",
-            in_web_ui(ANSWERS[choice]),
-            "",
-        ]
+        lines += [f"**{choice}**: {ANSWERS[choice].meaning}", ""]
+        lines += ["```", command(choice, workflow_id), "```", in_web_ui(ANSWERS[choice]), ""]
     lines += ["| user cluster | replica | node | state | |", "|---|---|---|---|---|"]
     lines += [_row(each) for each in replicas[:MOST_ROWS]]
     if (more := len(replicas) - MOST_ROWS) > 0:

@@ -127,11 +127,8 @@ async def running_on_node(
     """The running replacement of all failed replicas of this node, or without a node of the admin cluster."""
     for run in await search(client, task_queue, failed_replicas.WORKFLOW_TYPE, RUNNING):
         request = await request_of(client, run)
-        if (
-            request.get("node") == node
-            and not request.get("dry_run")
-            and is_running(found := await describe(client, run.id))
-        ):
+        is_wanted = request.get("node") == node and not request.get("dry_run")
+        if is_wanted and is_running(found := await describe(client, run.id)):
             return found
     return None
 
@@ -143,9 +140,8 @@ async def search(
     for condition in conditions:
         query = f"WorkflowType = '{workflow_type}' AND TaskQueue = {literal(task_queue)} AND {condition}"
         try:
-            runs = [
-                run async for run in client.list_workflows(query, limit=MOST_MATCHES, rpc_timeout=TIMEOUT)
-            ]
+            listed = client.list_workflows(query, limit=MOST_MATCHES, rpc_timeout=TIMEOUT)
+            runs = [run async for run in listed]
         except RPCError as error:
             if error.status not in UNSUPPORTED:
                 why = "Temporal cannot list workflows, so a run with an unusual workflow id may be overlooked: %s"

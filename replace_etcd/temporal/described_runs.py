@@ -91,13 +91,12 @@ class TemporalRuns:
     async def is_being_replaced(self, task_queue: str, user_cluster: str) -> bool:
         """Whether a replacement of the user cluster is running on this task queue; false if that is unknown."""
         try:
-            return bool(
-                await any_id.of_user_cluster(
-                    self._client, task_queue, replacements.WORKFLOW, user_cluster, only_running=True
-                )
+            run = await any_id.of_user_cluster(
+                self._client, task_queue, replacements.WORKFLOW, user_cluster, only_running=True
             )
         except RPCError:
             return False
+        return run is not None
 
     async def is_restored(self, user_cluster: str, run_id: str) -> bool:
         """Whether the janitor is running for the user cluster or has handled this run; true if that is unknown.

@@ -6,7 +6,7 @@ Unencrypted payloads can always be read, so that histories from before encryptio
 
 import json
 import os
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from contextvars import ContextVar
 from dataclasses import replace
 from typing import Any
@@ -47,15 +47,11 @@ class Encryption(PayloadCodec):
 
     async def encode(self, payloads: Sequence[Payload]) -> list[Payload]:
         """Encrypt the payloads."""
-        return self._each(self.encrypt, payloads)
+        return [self.encrypt(payload) for payload in payloads]
 
     async def decode(self, payloads: Sequence[Payload]) -> list[Payload]:
         """Decrypt the payloads that are encrypted."""
-        return self._each(self.decrypt, payloads)
-
-    @staticmethod
-    def _each(change: Callable[[Payload], Payload], payloads: Sequence[Payload]) -> list[Payload]:
-        return [change(payload) for payload in payloads]
+        return [self.decrypt(payload) for payload in payloads]
 
     def encrypt(self, payload: Payload) -> Payload:
         """Encrypt one payload with its metadata.
@@ -106,9 +102,8 @@ class Encryption(PayloadCodec):
 
 def data_converter(encryption: Encryption, *, encrypts: bool, compresses: bool = False) -> DataConverter:
     """The data converter of every client; with `encrypts`, error messages are encrypted like other payloads."""
-    converter = replace(
-        pydantic_data_converter, payload_codec=Compression(encryption) if compresses else encryption
-    )
+    codec = Compression(encryption) if compresses else encryption
+    converter = replace(pydantic_data_converter, payload_codec=codec)
     if not encrypts:
         return converter
     return replace(converter, failure_converter_class=DefaultFailureConverterWithEncodedAttributes)

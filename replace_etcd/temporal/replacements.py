@@ -220,14 +220,13 @@ async def start(
     cluster with another id. Of two runs with different ids that start at the same moment, the record admits one.
     """
     wanted = wanted_id or workflow_id(request)
-    if (isinstance(request, RecoveryRequest) or not request.dry_run) and (
-        other := await any_id.of_user_cluster(
+    if isinstance(request, RecoveryRequest) or not request.dry_run:
+        other = await any_id.of_user_cluster(
             client, task_queue, type_of(request), request.user_cluster, only_running=True
         )
-    ):
-        raise ReplacementAlreadyRunning(
-            other.id, other.run_id, other.typed_search_attributes.get(FAILED_REPLICA) or ""
-        )
+        if other:
+            replica = other.typed_search_attributes.get(FAILED_REPLICA)
+            raise ReplacementAlreadyRunning(other.id, other.run_id, replica or "")
     try:
         started = await client.start_workflow(
             type_of(request),
@@ -310,11 +309,9 @@ async def requested_by(client: Client, run: WorkflowExecution) -> str:
     if named := run.typed_search_attributes.get(REQUESTED_BY):
         return named
     root = client.get_workflow_handle(run.root_id or run.id, run_id=run.root_run_id or run.run_id)
-    try:
+    with suppress(RPCError):
         async for event in root.fetch_history_events(page_size=1, rpc_timeout=SHORT_TIMEOUT):
             return event.workflow_execution_started_event_attributes.identity
-    except RPCError:
-        pass
     return ""
 
 
@@ -342,9 +339,8 @@ async def current_step(run: WorkflowHandle[Any, Any]) -> str:
     for pending in described.raw_description.pending_activities:
         found = await _attempt_of(described, pending)
         error = found.failure and f"attempt {found.number}, last error: {found.failure}"
-        return printable(
-            one_line("; ".join(filter(None, [f"step {pending.activity_type.name}", error, found.words])))
-        )
+        parts = [f"step {pending.activity_type.name}", error, found.words]
+        return printable(one_line("; ".join(filter(None, parts))))
     return f"no step runs; a worker of the task queue {described.task_queue} has to begin the next one"
 
 
@@ -413,13 +409,10 @@ async def ending(run: Handle) -> Ending:
     try:
         result = await run.result()
     except WorkflowFailureError as error:
-        if (
-            isinstance(error.cause, CancelledError)
-            and (await run.describe()).workflow_type == recovery.WORKFLOW_TYPE
-        ):
-            return Ending(
-                Outcome.CANCELLED, "cancelled before the switch; this run's changes are rolled back"
-            )
+        is_cancelled = isinstance(error.cause, CancelledError)
+        if is_cancelled and (await run.describe()).workflow_type == recovery.WORKFLOW_TYPE:
+            reason = "cancelled before the switch; this run's changes are rolled back"
+            return Ending(Outcome.CANCELLED, reason)
         return _failed(error.cause)
     return _with_result(result, result.reason)
 
