@@ -83,7 +83,7 @@ class Queries(Database):
 
     def _newest_ids(self, most: int, *conditions: ColumnElement[bool]) -> Sequence[str]:
         with self._read() as connection:
-            return connection.scalars(_newest_first(*conditions).limit(most)).all()
+            return [row.run_id for row in connection.execute(_newest_first(*conditions).limit(most))]
 
 
 def _views(connection: Connection, run_ids: Sequence[str]) -> list[ReplacementView]:
