@@ -17,15 +17,16 @@ from http import HTTPStatus
 from typing import Annotated, Any, Literal
 from weakref import WeakKeyDictionary
 
+from fastapi import Request, Response
 from fastapi.exceptions import RequestValidationError
 from pydantic import ConfigDict, Field, ValidationError, ValidatorFunctionWrapHandler, WrapValidator
 
 from replace_etcd.api import alerts
 from replace_etcd.api.alert_subject import LabelNames, NotAboutEtcd, Subject, subject_of_labels
 from replace_etcd.api.alerts import Alert, AlertResult
-from replace_etcd.api.authentication import Caller
-from replace_etcd.api.problems import Problem, unavailable
-from replace_etcd.api.services import Services
+from replace_etcd.api.authentication import BEARER_TOKEN, Alerter, Caller
+from replace_etcd.api.problems import Problem, documented, unavailable
+from replace_etcd.api.services import InjectedServices, Services
 from replace_etcd.audit.keeper import AuditKeeper
 from replace_etcd.models import Message
 from replace_etcd.runtime.gather import gather
@@ -36,6 +37,8 @@ RESULT_WHEN_REPEATED = {"started": "repeated", "repeated": "repeated", "noted": 
 SOURCE = "alertmanager"
 USER_CLUSTERS_AT_ONCE = 2  # more would wait for the audit database, which takes one change at a time
 TIME_LIMIT_FRACTION = 0.9  # of a request's time limit; remaining alerts are left to the next notification
+
+router = alerts.webhook_router()
 
 
 def _empty_if_unusable(empty: object) -> WrapValidator:
@@ -230,3 +233,18 @@ async def _handle_once(caller: Caller, incident: UserClusterAlerts, *, is_over: 
         results += await alerts.handle_resolved(services, caller, resolved, is_over=is_over)
     cache.keep(incident.identity, results)
     return results
+
+
+@router.post(
+    "/alertmanager",
+    dependencies=BEARER_TOKEN,
+    summary="Alerts of Prometheus's Alertmanager (payload version 4)",
+    responses=documented(403),
+    response_model=AlertResults,
+    openapi_extra=alerts.body_of(AlertGroup, required=True),
+)
+async def from_alertmanager(services: InjectedServices, caller: Alerter, request: Request) -> Response:
+    """The alerts about one user cluster's etcd start one plan, or one replacement that waits for approval."""
+    group = read(await request.body())
+    results = await receive(services, caller, group)
+    return Response(results.model_dump_json(), media_type="application/json")

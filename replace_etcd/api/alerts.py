@@ -15,13 +15,14 @@ from datetime import UTC, datetime
 from typing import Any
 
 import structlog
+from fastapi import APIRouter
 from pydantic import Field, ValidationError
 
 from replace_etcd.api import incidents
 from replace_etcd.api.alert_subject import NotAboutEtcd
 from replace_etcd.api.authentication import Caller
 from replace_etcd.api.idempotent_start import Key, start
-from replace_etcd.api.problems import Problem
+from replace_etcd.api.problems import Problem, documented
 from replace_etcd.api.services import Services
 from replace_etcd.api.settings import AlertAction
 from replace_etcd.audit.store import AuditStore, KeyEntry
@@ -243,3 +244,15 @@ def _printable(text: str) -> str:
 def _counted(services: Services, alert: Alert, result: AlertResult) -> AlertResult:
     services.metrics.alerts.labels(alert.source, result.result).inc()
     return result
+
+
+def webhook_router() -> APIRouter:
+    """A router below `/v1/webhooks`, for one sender of alerts."""
+    errors = documented(400, 401, 408, 413, 415, 422, 429, 503)
+    return APIRouter(prefix="/v1/webhooks", tags=["webhooks"], responses=errors)
+
+
+def body_of(model: type[Message], *, required: bool) -> dict[str, Any]:
+    """Describe for OpenAPI a body that the route parses itself; `app.py` adds the referenced schema."""
+    schema = {"$ref": f"#/components/schemas/{model.__name__}"}
+    return {"requestBody": {"content": {"application/json": {"schema": schema}}, "required": required}}

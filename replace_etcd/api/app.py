@@ -6,11 +6,19 @@ from typing import Any
 
 from fastapi import FastAPI, Request
 from fastapi.exceptions import RequestValidationError
+from pydantic.json_schema import models_json_schema
 from starlette.exceptions import HTTPException
 from starlette.responses import Response
 
 from replace_etcd import __version__
-from replace_etcd.api import codec_routes, etcd_cluster_routes, probes, replacement_routes, webhook_routes
+from replace_etcd.api import (
+    alertmanager,
+    codec_routes,
+    etcd_cluster_routes,
+    pagerduty,
+    probes,
+    replacement_routes,
+)
 from replace_etcd.api.middleware import ApiMiddleware
 from replace_etcd.api.problems import Problem, ProblemBody
 from replace_etcd.api.services import Services
@@ -23,6 +31,10 @@ DESCRIPTION = """Starts, shows and answers replacements of failed etcd members, 
 
 Every error is a problem of RFC 9457 (`application/problem+json`). A request sends its token as
 `Authorization: Bearer TOKEN`; the token's roles say what it may do. `docs/api.md` is the guide."""
+WEBHOOK_SCHEMAS = models_json_schema(
+    [(alertmanager.AlertGroup, "validation"), (pagerduty.PagerDutyWebhook, "validation")],
+    ref_template="#/components/schemas/{model}",
+)[1]["$defs"]
 
 
 def build(services: Services) -> FastAPI:
@@ -42,7 +54,7 @@ def build(services: Services) -> FastAPI:
     app.state.readiness = probes.ReadinessCheck(services)
     app.include_router(replacement_routes.router)
     app.include_router(replacement_routes.recoveries)
-    for routes in (etcd_cluster_routes, webhook_routes, codec_routes, probes):
+    for routes in (etcd_cluster_routes, alertmanager, pagerduty, codec_routes, probes):
         app.include_router(routes.router)
     for pages in (login, home, health, audit_pages, run_pages):
         app.include_router(pages.router, include_in_schema=False)
@@ -103,7 +115,7 @@ def _describe_problems(app: FastAPI) -> None:
             schemas = schema["components"]["schemas"]
             schemas.pop("HTTPValidationError", None)
             schemas.pop("ValidationError", None)
-            schemas |= webhook_routes.SCHEMAS | {"ProblemBody": ProblemBody.model_json_schema()}
+            schemas |= WEBHOOK_SCHEMAS | {"ProblemBody": ProblemBody.model_json_schema()}
         return app.openapi_schema or original()
 
     app.openapi = openapi  # type: ignore[method-assign]

@@ -11,15 +11,17 @@ import hmac
 import re
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
+from typing import Annotated
 
+from fastapi import Header, Request
 from pydantic import AwareDatetime, Field, ValidationError
 
 from replace_etcd.api import alerts
 from replace_etcd.api.alert_subject import NotAboutEtcd, Subject, subject_of_title
 from replace_etcd.api.alerts import Alert, AlertResult
 from replace_etcd.api.authentication import Caller
-from replace_etcd.api.problems import Problem, not_found, unavailable
-from replace_etcd.api.services import Services
+from replace_etcd.api.problems import Problem, documented, not_found, unavailable
+from replace_etcd.api.services import InjectedServices, Services
 from replace_etcd.api.settings import ApiSettings
 from replace_etcd.api.tokens import Role, Token
 from replace_etcd.models import Message
@@ -31,6 +33,8 @@ MAX_SIGNATURES = 10
 LONGEST_TITLE = 500
 CLOCK_DIFFERENCE = timedelta(minutes=5)
 CALLER = Caller(SOURCE, Token(SOURCE, frozenset({Role.ALERT}), ""))
+
+router = alerts.webhook_router()
 
 
 class PagerDutyIncident(Message):
@@ -185,3 +189,18 @@ def read_secrets(path: Path) -> list[str]:
     if not secrets:
         raise ValueError(f"{path} has no PagerDuty secret: write one secret per line")
     return secrets
+
+
+@router.post(
+    "/pagerduty",
+    summary="Incidents of PagerDuty (webhooks v3)",
+    responses=documented(404),
+    openapi_extra=alerts.body_of(PagerDutyWebhook, required=False),
+)
+async def from_pagerduty(
+    services: InjectedServices,
+    request: Request,
+    x_pagerduty_signature: Annotated[str, Header(max_length=1000)] = "",
+) -> AlertResult:
+    """The request is authenticated by its signature. An incident starts the same kind of run as an alert does."""
+    return await receive(services, await request.body(), x_pagerduty_signature)
