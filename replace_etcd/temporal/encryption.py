@@ -2,25 +2,35 @@
 
 Payloads have the format of Temporal's own samples: `binary/encrypted`, AES-256-GCM, and the key id in the metadata.
 Unencrypted payloads can always be read, so that histories from before encryption was enabled stay readable.
+
+The inputs and results of steps, which are most of a history, are compressed first, in the format of the zlib codec in
+Temporal's Go SDK. The payloads of workflows, queries and updates are not compressed, so that any program can read them.
 """
 
 import json
 import os
+import zlib
 from collections.abc import Iterable, Sequence
 from contextvars import ContextVar
 from dataclasses import replace
-from typing import Any
+from typing import Any, Self
 
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
-from google.protobuf.message import Message
+from google.protobuf.message import DecodeError, Message
 from temporalio import activity
 from temporalio.api.common.v1 import Payload
 from temporalio.api.failure.v1 import Failure
 from temporalio.contrib.pydantic import pydantic_data_converter
-from temporalio.converter import DataConverter, DefaultFailureConverterWithEncodedAttributes, PayloadCodec
+from temporalio.converter import (
+    ActivitySerializationContext,
+    DataConverter,
+    DefaultFailureConverterWithEncodedAttributes,
+    PayloadCodec,
+    SerializationContext,
+    WithSerializationContext,
+)
 
-from replace_etcd.temporal.compression import Compression, decompress
 from replace_etcd.temporal.encryption_keys import SETTING, KeyFile
 
 ENCODING = b"binary/encrypted"
@@ -28,6 +38,11 @@ KEY_ID = "encryption-key-id"
 NONCE_BYTES = 12
 LARGEST_OVERHEAD = 120
 """By how many bytes encryption makes a payload longer, at most."""
+
+COMPRESSED = b"binary/zlib"
+SMALLEST_BYTES = 512
+LARGEST_RATIO = 50
+"""Decompression refuses a payload that expands to more than this multiple of its size, whoever sent it."""
 
 _key_of_input: ContextVar[str] = ContextVar("key_of_input")
 
@@ -129,3 +144,46 @@ def _parts(value: Any) -> Iterable[Message]:
         return [value]
     parts = value.values() if hasattr(value, "values") else value
     return [part for part in parts if isinstance(part, Message)]
+
+
+class Compression(PayloadCodec, WithSerializationContext):
+    """Compresses the payloads of activities and passes them to an inner codec, which also does the decompression."""
+
+    def __init__(self, codec: PayloadCodec, *, of_activity: bool = False) -> None:
+        self._codec = codec
+        self._of_activity = of_activity
+
+    def with_context(self, context: SerializationContext) -> Self:
+        """Return the codec for the payloads of one workflow or activity."""
+        return type(self)(self._codec, of_activity=isinstance(context, ActivitySerializationContext))
+
+    async def encode(self, payloads: Sequence[Payload]) -> list[Payload]:
+        """Compress the payloads if they belong to an activity, then encode them with the inner codec."""
+        return await self._codec.encode([*map(compress, payloads)] if self._of_activity else payloads)
+
+    async def decode(self, payloads: Sequence[Payload]) -> list[Payload]:
+        """Decode the payloads with the inner codec, which also decompresses them."""
+        return await self._codec.decode(payloads)
+
+
+def compress(payload: Payload) -> Payload:
+    """Compress one payload with its metadata, unless it is as short as a summary or a heartbeat."""
+    size = payload.ByteSize()
+    if size < SMALLEST_BYTES:
+        return payload
+    smaller = Payload(metadata={"encoding": COMPRESSED}, data=zlib.compress(payload.SerializeToString()))
+    return smaller if smaller.ByteSize() < size < LARGEST_RATIO * len(smaller.data) else payload
+
+
+def decompress(payload: Payload) -> Payload:
+    """Decompress one payload if it is compressed; raises `ValueError` if `compress` cannot have produced it."""
+    if payload.metadata.get("encoding") != COMPRESSED:
+        return payload
+    stream = zlib.decompressobj()
+    try:
+        data = stream.decompress(payload.data, LARGEST_RATIO * len(payload.data))
+        if not stream.eof:
+            raise ValueError(f"it is incomplete, or expands to more than {LARGEST_RATIO} times its size")
+        return Payload.FromString(data)
+    except (zlib.error, DecodeError) as error:
+        raise ValueError(str(error)) from None

@@ -9,8 +9,7 @@ from temporalio.worker import Replayer, UnsandboxedWorkflowRunner, Worker
 
 from replace_etcd.audit.history_import import events_of
 from replace_etcd.temporal import service
-from replace_etcd.temporal.compression import ENCODING, compress
-from replace_etcd.temporal.encryption import CannotDecrypt, Encryption
+from replace_etcd.temporal.encryption import COMPRESSED, CannotDecrypt, Encryption, compress
 from replace_etcd.temporal.encryption_keys import SETTING
 from replace_etcd.temporal.task_queues import waits_of
 from tests.support.encryption import line
@@ -71,7 +70,7 @@ HUGE = Payload(data=bytes(1_000_000))
 )
 def test_damaged_or_excessively_expanding_payload_is_refused(data):
     with pytest.raises(CannotDecrypt, match="cannot be decompressed"):
-        Encryption(None).decrypt(Payload(metadata={"encoding": ENCODING}, data=data))
+        Encryption(None).decrypt(Payload(metadata={"encoding": COMPRESSED}, data=data))
 
 
 def test_payload_that_decompression_would_refuse_is_not_compressed():
