@@ -16,8 +16,7 @@ from activities.runs import ReplacementRunActivities
 from replace_etcd.api.settings import AlertAction
 from replace_etcd.models.failed_replicas import RunningQuery
 from replace_etcd.models.request import ReplacementRequest
-from replace_etcd.monitoring.figures import WAITING
-from replace_etcd.monitoring.replacements import ReplacementMetrics
+from replace_etcd.monitoring.replacements import WAITING, ReplacementMetrics
 from replace_etcd.temporal import any_id, replacements
 from replace_etcd.temporal.described_runs import TemporalRuns
 from tests.support.api import api, apis, standing, working

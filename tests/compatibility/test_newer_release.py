@@ -31,9 +31,9 @@ from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.models.result import Progress, ReplacementResult
 from replace_etcd.models.steps import PreflightResult, RunReference
 from replace_etcd.models.survey import Survey
-from replace_etcd.monitoring import etcd_clusters, figures
+from replace_etcd.monitoring import etcd_clusters
 from replace_etcd.monitoring.gauges import Gauges
-from replace_etcd.monitoring.replacements import ReplacementMetrics
+from replace_etcd.monitoring.replacements import ENDED, RUNNING, ReplacementMetrics
 from replace_etcd.temporal import search_attributes
 from replace_etcd.temporal.task_queues import waits_of
 from tests.compatibility.names import changes
@@ -248,7 +248,7 @@ async def test_commands_api_pages_and_metrics_show_a_newer_run(
             "ReplaceEtcdReplica", {"user_cluster": user_cluster}, id=name, task_queue=script.queue
         )
         page = f"/replacements/{run.result_run_id}"
-        assert await counted(figures.RUNNING, "compacting") == 1
+        assert await counted(RUNNING, "compacting") == 1
         await prints(
             "compacting", f"status {name}", f"status {name} --json", f"list --user-cluster {user_cluster}"
         )
@@ -258,7 +258,7 @@ async def test_commands_api_pages_and_metrics_show_a_newer_run(
         await prints("later", "survey")
 
         await run.signal("end")
-        assert await counted(figures.ENDED, "compacted") == 1
+        assert await counted(ENDED, "compacted") == 1
     await prints(
         "compacted", f"status {name}", f"status {name} --json", f"list --user-cluster {user_cluster}"
     )
@@ -291,8 +291,8 @@ def test_unknown_value_has_a_series_that_returns_to_zero():
     gauge = SimpleNamespace(set=lambda number, labels: series.update({labels["phase"]: number}))
     meter = SimpleNamespace(create_gauge_float=lambda *_: gauge)
     gauges = Gauges(SimpleNamespace(with_additional_attributes=lambda _: meter), "queue")
-    gauges.set({figures.RUNNING: {"compacting": 1}})
+    gauges.set({RUNNING: {"compacting": 1}})
     assert series["compacting"] == 1
-    gauges.set({figures.RUNNING: {}})
+    gauges.set({RUNNING: {}})
     assert series["compacting"] == 0
     assert etcd_clusters.states(Survey.model_validate(SURVEY)) == {"unknown": 1}

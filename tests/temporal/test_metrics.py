@@ -20,9 +20,13 @@ from replace_etcd.errors import ReplacementError
 from replace_etcd.models.steps import MembersSeen, StepResult
 from replace_etcd.models.survey import Health, Replacement, SurveyedEtcd, SurveyedMember, SurveyResult
 from replace_etcd.monitoring import collector
-from replace_etcd.monitoring.figures import WAITING, WITHOUT_BUDGET, WITHOUT_FAULT_TOLERANCE
 from replace_etcd.monitoring.gauges import Gauge, Reading, serve_metrics
-from replace_etcd.monitoring.replacements import ReplacementMetrics
+from replace_etcd.monitoring.replacements import (
+    WAITING,
+    WITHOUT_BUDGET,
+    WITHOUT_FAULT_TOLERANCE,
+    ReplacementMetrics,
+)
 from replace_etcd.temporal.service import register_search_attributes
 from tests.support.monitoring import named_metrics
 from tests.support.script import VOTERS, Script

@@ -17,7 +17,7 @@ import yaml
 from replace_etcd.cli import app
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.survey import Health, Replacement, SurveyedEtcd, SurveyedMember
-from replace_etcd.monitoring import collector, etcd_clusters, figures
+from replace_etcd.monitoring import collector, etcd_clusters, replacements
 from replace_etcd.monitoring.gauges import Gauge
 from tests.support.documents import page
 from tests.support.monitoring import ALERTS, alerts, panel_queries
@@ -26,7 +26,7 @@ from workflows.engine.questions import APPROVAL, HELD, NODE_DOWN
 CASES = Path(__file__).with_name("alert_rules.yaml")
 NOW = datetime(2026, 1, 2, tzinfo=UTC)
 R, F, U = Health.READY, Health.FAILED, Health.UNKNOWN
-GAUGES = [each for module in (figures, etcd_clusters, collector) for each in vars(module).values()]
+GAUGES = [each for module in (replacements, etcd_clusters, collector) for each in vars(module).values()]
 
 
 @pytest.mark.parametrize(
@@ -45,22 +45,22 @@ def test_etcd_state_depends_on_its_remaining_fault_tolerance(health: tuple[Healt
     assert etcd_clusters.state(etcd) == state
 
 
-def ended(user_cluster: str, days_ago: float, outcome: Outcome) -> figures.Run:
+def ended(user_cluster: str, days_ago: float, outcome: Outcome) -> replacements.Run:
     end = NOW - timedelta(days=days_ago)
-    return figures.Run(user_cluster, end - timedelta(minutes=1), end, outcome=outcome)
+    return replacements.Run(user_cluster, end - timedelta(minutes=1), end, outcome=outcome)
 
 
 def test_unfinished_replacement_counts_until_the_next_replacement() -> None:
     runs = [ended("a", 3, Outcome.LEFT_INCOMPLETE), ended("b", 2, Outcome.INTERRUPTED)]
-    assert figures.figures(runs, [], NOW)[figures.UNFINISHED] == {"": 2}
-    runs += [ended("a", 0.5, Outcome.REPLACED), figures.Run("b", NOW)]
-    read = figures.figures(runs, [], NOW)
-    assert read[figures.UNFINISHED] == {"": 0}
-    assert read[figures.ENDED] == {Outcome.REPLACED: 1}
+    assert replacements.figures(runs, [], NOW)[replacements.UNFINISHED] == {"": 2}
+    runs += [ended("a", 0.5, Outcome.REPLACED), replacements.Run("b", NOW)]
+    read = replacements.figures(runs, [], NOW)
+    assert read[replacements.UNFINISHED] == {"": 0}
+    assert read[replacements.ENDED] == {Outcome.REPLACED: 1}
 
 
 def test_every_question_has_its_label() -> None:
-    assert set(figures.WAITING.values) == {APPROVAL, HELD, NODE_DOWN}
+    assert set(replacements.WAITING.values) == {APPROVAL, HELD, NODE_DOWN}
 
 
 def test_the_page_lists_every_metric_with_its_label() -> None:
