@@ -158,7 +158,7 @@ async def _describe(
             found = await _in_temporal(services, name, details)
             return found and await any_id.last_of_chain(services.client, found)
     except (RPCError, TimeoutError) as error:
-        errors.append(f"Temporal does not answer: {error or 'timeout'}")
+        errors.append(f"Temporal does not answer: {str(error) or 'timeout'}")
         return None
 
 
