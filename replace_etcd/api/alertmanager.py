@@ -222,16 +222,25 @@ async def _handle_once(caller: Caller, incident: UserClusterAlerts, *, is_over: 
     """The results of the firing alerts, then of the resolved ones; cached if this process has handled them before."""
     services = incident.services
     cache = _by_database.setdefault(services.audit, AlertResultCache())
-    if (cached := cache.results(incident.identity)) is not None:
-        for each in cached:
+    results = cache.results(incident.identity)
+    if results is None:
+        results = await _handle(services, caller, incident, is_over=is_over)
+        cache.keep(incident.identity, results)
+    else:
+        for each in results:
             services.metrics.alerts.labels(SOURCE, each.result).inc()
-        return cached
+    return results
+
+
+async def _handle(
+    services: Services, caller: Caller, incident: UserClusterAlerts, *, is_over: bool
+) -> list[AlertResult]:
+    """Return the results of the firing alerts, followed by those of the resolved alerts."""
     results: list[AlertResult] = []
     if firing := list(incident.firing.values()):
         results += await alerts.handle_firing(services, caller, firing)
     if resolved := list(incident.resolved.values()):
         results += await alerts.handle_resolved(services, caller, resolved, is_over=is_over)
-    cache.keep(incident.identity, results)
     return results
 
 

@@ -2,6 +2,7 @@
 
 import asyncio
 import uuid
+from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
 
@@ -10,6 +11,7 @@ from temporalio.testing import ActivityEnvironment
 import worker
 from lab.fixture.names import NAMESPACE, REPLICAS
 from replace_etcd.cluster import CONFIG_MAP
+from replace_etcd.errors import CommandFailed
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.record import Record
 from replace_etcd.models.recovery import ID_PREFIX, RecoveryRequest
@@ -22,6 +24,7 @@ from replace_etcd.toolbox import TemporalIdentity, Toolbox
 from tests.support.activity_harness import ScriptedRuns
 from tests.support.declared import DECLARED
 from tests.support.recovery import KEPT, workloads
+from tests.support.waiting import until
 
 WORKFLOW_ID = f"{ID_PREFIX}{NAMESPACE}"
 RECORD = "kube-etcd-replacement-recovery"
@@ -58,7 +61,16 @@ class RecoverySteps:
         self._runs.states[self._run_id] = Chain.RUNNING
 
     async def plan(self):
-        return (await self._attempt("plan_recovery", self.request)).plan
+        """Plan the recovery. Like Temporal, retry while a leader that has lost its quorum has not stepped down."""
+        plans = []
+
+        async def is_planned():
+            with suppress(CommandFailed):
+                plans.append((await self._attempt("plan_recovery", self.request)).plan)
+            return plans
+
+        await until(is_planned, within=WITHIN)
+        return plans[0]
 
     async def begin(self):
         """Plan the recovery, and claim its record."""

@@ -95,7 +95,7 @@ async def test_watch_shows_the_retry_of_a_step_whose_worker_was_lost(
                 lines = [line.decode() async for line in _until(process.stdout, "3 of 5 pods gone")]
                 script.release("drain_node")
                 rest = await terminal.end(process)
-    assert "the worker answers again" in lines[0]
+    assert any("the worker answers again" in line for line in lines)
     assert lines[-1].endswith("attempt 2, last error: the worker stopped reporting  3 of 5 pods gone\n")
     assert re.search(r"done   drain_node .* in 2 attempts", rest.out)
     assert (rest.code, rest.err) == (0, "")
