@@ -85,8 +85,10 @@ async def test_it_only_reads_from_health_to_a_lost_quorum(tmp_path):
 
     requests = audit.requests(log, "replace-etcd", began, time.time())
     assert {each.verb for each in requests if not each.command} == {"get", "list"}
+    execs = [each.command for each in requests if each.command]
+    batched = [shlex.split(question) for each in execs if each[1] == "-c" for question in each[4:]]
     commands = [
-        [word for word in each.command if not word.startswith("--")] for each in requests if each.command
+        [word for word in each if not word.startswith("--")] for each in (*execs, *batched) if each[1] != "-c"
     ]
     assert {" ".join(each[1:3]) for each in commands if each[0] != "cat"} == QUESTIONS
 

@@ -49,7 +49,7 @@ async def test_run_holds_and_replaces_the_member_again_after_its_removal(tmp_pat
         question = await asyncio.wait_for(asked(handle), WITHIN)
         assert question.phase is Phase.HELD
         assert f"{FAILED} serves other data than the survivors, which agree" in question.reason
-        (removal,) = commands_in(question.reason.replace("\n", ";"))
+        (removal,) = commands_in(question.reason)
         await until(lambda: is_accepted(Kubectl(product.lab.kubeconfig, "", tmp_path), removal))
         await product.cluster.wait_for(POD, FAILED, NAMESPACE, lambda pod: not is_ready(pod), seconds=WITHIN)
         await handle.execute_update("resolve", {"choice": "retry", "by": "test"})

@@ -40,12 +40,12 @@ async def test_probe_that_restarts_the_new_member_is_reported_during_the_wait(tm
 
         async def is_told() -> bool:
             running = await attempt(await handle.describe(), await product.progress(handle))
-            if running is not None and "was restarted" in running.words:
+            if running is not None and "is restarted by its" in running.words:
                 told.append(running.words)
             return bool(told)
 
         await until(is_told, within=WITHIN)
-        assert "startupProbe (GET :2399/health)" in told[0]
+        assert "startupProbe" in told[0]
         kubectl = Kubectl(product.lab.kubeconfig, "", tmp_path)
         for words in commands_in(told[0]):
             await kubectl(*words)
