@@ -162,7 +162,7 @@ async def test_two_of_five_members_come_back_as_the_refusal_advises(tmp_path):
         await carry_out(plan, "exactly one failed member", product.lab.kubeconfig, tmp_path)
         plan = (await product.result(await product.start(dry_run=True))).plan
         assert plan.diagnosis.next.kind == "add_members"
-        await all_vote(product, await recover(product, "kube-etcd"))
+        await all_vote(product, await recover(product, "kube-etcd"), members=5)
 
 
 @pytest.mark.tier("all")
