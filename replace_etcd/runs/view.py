@@ -67,10 +67,12 @@ class RunView:
     request: dict[str, Any]
     progress: Progress
     plan: Plan | None = None
-    result: ReplacementResult | None = None
+    left: tuple[str, ...] = ()
+    """The changes and objects that remain in the cluster."""
     attempt: AttemptStatus | None = None
     is_live: bool = False
     outage: str = ""
+    result: ReplacementResult | None = None
     ending: replacements.Ending | None = None
     """How the run has ended, if that was read from Temporal and not from the audit."""
 
@@ -81,11 +83,6 @@ class RunView:
             return self.progress.phase.value
         described = self.found.described
         return described.typed_search_attributes.get(search_attributes.PHASE) if described else None
-
-    @property
-    def left(self) -> tuple[str, ...]:
-        """The changes and objects that remain in the cluster."""
-        return tuple(self.result.left) if self.result else ()
 
     @property
     def title(self) -> str:
@@ -192,7 +189,8 @@ def _from_audit(found: FoundRun) -> RunView:
     progress = _progress_of(details.plan, steps=details.steps, outcome=view.outcome, reason=view.reason)
     if view.waiting_for:
         progress = Progress.model_validate(dict(progress) | _recorded_question(details))
-    return RunView(found, view, details.request, progress, details.plan, details.result)
+    left = tuple(details.result.left) if details.result else ()
+    return RunView(found, view, details.request, progress, details.plan, left, result=details.result)
 
 
 def _recorded_question(details: ReplacementDetails) -> dict[str, Any]:
@@ -220,7 +218,8 @@ def _with_ending(run: RunView, ending: replacements.Ending, at: datetime | None)
         ended |= {"replica": result.replica or run.view.replica, "approved_by": result.approved_by}
     progress = _progress_of(plan, steps=steps, outcome=outcome, reason=ending.reason)
     view = run.view.model_copy(update=ended)
-    return replace(run, view=view, progress=progress, plan=plan, result=result, ending=ending)
+    left = tuple(result.left) if result else ()
+    return replace(run, view=view, progress=progress, plan=plan, left=left, result=result, ending=ending)
 
 
 def _from_request(
