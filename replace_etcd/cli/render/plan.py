@@ -169,7 +169,8 @@ def _print_check(
     label, way_out = label or _label(check.verdict), way_out_of(check)
     text = f"{name or f'{check.name}: '}{check.evidence}"
     if way_out.sentence:
-        text += f"; {way_out.sentence}:" if way_out.commands else f" ({way_out.sentence})"
+        sentence = way_out.sentence
+        text = f"{text.removesuffix('.')}; {sentence}:" if way_out.commands else f"{text} ({sentence})"
     print_prose(console, text, label=label, wrap=wrap)
     indent = " " * len(label)
     for command in way_out.commands:
