@@ -18,6 +18,7 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import UtilityPodInput
 from replace_etcd.models.variants import ON_DELETE
+from replace_etcd.observation.replica import RECENT_SECONDS
 from tests.attacks.labs import simulated
 from tests.support.faults.proxy import Held, Passage, Rule, answers, on
 from tests.support.janitor import restore
@@ -256,7 +257,13 @@ async def test_member_that_recovers_before_its_eviction_is_not_evicted(tmp_path:
         assert result.outcome is Outcome.REFUSED, result.reason
         assert await product.cluster_state() == before
 
+        async def is_silent() -> bool:  # as it resumed, it complained about its peers
+            return not await product.cluster.read_log(
+                NAMESPACE, FAILED, "kube-etcd", lines=1, since_seconds=RECENT_SECONDS
+            )
+
         await product.destroy(fault="hang")
+        await until(is_silent)
         handle = await product.start()
         await product.reach(handle, "watch_failed_member")
         await product.lab.signal_member(FAILED, "cont")

@@ -14,10 +14,8 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.result import Outcome
 from tests.attacks.labs import simulated
 from tests.support.meddling import (
-    ANOTHER,
     NODE_OF_FAILED,
     RECORD,
-    annotate,
     asked,
     flag_of,
     into_the_drain,
@@ -52,14 +50,10 @@ async def test_deleted_record_and_deleted_budget_do_not_cost_the_original_budget
     """Without its record a run rolls back before the removal. After the removal the run recreates its own objects."""
     async with product_in_lab(simulated(), tmp_path) as product:
         await product.destroy()
-        await _rolls_back_without(product, "record", "deleted the record")
+        await _rolls_back_without(product, "deleted the record", "budget", "record")
 
         await product.lab.start_traffic()
-        handle = await into_the_drain(product)
-        await delete(product, "budget")
-        await annotate(product, ANOTHER, "cordoned")
-        await let_it_drain(product)
-        await product.reach(handle, "promote_member")
+        handle = await into_the_window(product)
         await delete(product, "budget")
         await delete(product, "record")
         await let_it_start(product)
@@ -75,12 +69,13 @@ async def test_run_rolls_back_if_a_required_object_is_deleted_before_the_removal
 ) -> None:
     async with product_in_lab(simulated(), tmp_path) as product:
         await product.destroy()
-        await _rolls_back_without(product, what, why)
+        await _rolls_back_without(product, why, what)
 
 
-async def _rolls_back_without(product: ProductHarness, what: str, why: str) -> None:
+async def _rolls_back_without(product: ProductHarness, why: str, *objects: str) -> None:
     handle = await into_the_drain(product)
-    await delete(product, what)
+    for what in objects:
+        await delete(product, what)
     await let_it_drain(product)
     result = await product.result(handle)
     assert result.outcome is Outcome.ROLLED_BACK, result.reason

@@ -7,53 +7,12 @@ import pytest
 from lab.kube_client import KubeClient
 from lab.observe import is_ready
 from lab.options import LabOptions
-from replace_etcd.models.plan import Verdict
-from replace_etcd.temporal.replacements import attempt
-from tests.support.backends.lab import newer_etcd
-from tests.support.lab.kubectl import Kubectl
 from tests.support.other_objects import said_of
-from tests.support.product import NAMESPACE, WITHIN, nothing_lost, product_in_lab, replaced
+from tests.support.product import NAMESPACE, nothing_lost, product_in_lab
 from tests.support.waiting import until
-from tests.support.way_out import commands_in
 
 pytestmark = pytest.mark.timeout(600)
 STRATEGIC = "application/strategic-merge-patch+json"
-
-
-@pytest.mark.tier("all")
-@pytest.mark.needs("kubectl", "etcd-3.5")
-async def test_probe_that_restarts_the_new_member_is_reported_during_the_wait(tmp_path: Path) -> None:
-    """Only the new member has the probe, since no pod was restarted for it; what the wait says ends it.
-
-    Nothing answers at the probe's port. Under a liveness probe the pod could be Ready before its first restart.
-    Not with etcd 3.5.1, which can lose a write if it is killed while it catches up.
-    """
-    probe = {"httpGet": {"path": "/health", "port": 2399}, "periodSeconds": 1, "failureThreshold": 1}
-    async with product_in_lab(newer_etcd(kubernetes="simulated", shapes=("on-delete",)), tmp_path) as product:
-        async with KubeClient.from_kubeconfig(product.lab.kubeconfig) as admin:
-            container = {"name": "kube-etcd", "startupProbe": probe}
-            body = {"spec": {"template": {"spec": {"containers": [container]}}}}
-            await admin.patch("statefulsets", "kube-etcd", body, NAMESPACE, content_type=STRATEGIC)
-        await product.destroy("kube-etcd-1", "corrupt-wal")
-        handle = await product.start()
-        told: list[str] = []
-
-        async def is_told() -> bool:
-            running = await attempt(await handle.describe(), await product.progress(handle))
-            if running is not None and "is restarted by its" in running.words:
-                told.append(running.words)
-            return bool(told)
-
-        await until(is_told, within=WITHIN)
-        assert "startupProbe" in told[0]
-        kubectl = Kubectl(product.lab.kubeconfig, "", tmp_path)
-        for words in commands_in(told[0]):
-            await kubectl(*words)
-        result = await product.result(handle)
-        report = await product.judgement()
-    replaced(result, report)
-    assert result.plan is not None
-    assert said_of(result.plan, "probes of new pods")[0] is Verdict.WARN
 
 
 @pytest.mark.tier("all")

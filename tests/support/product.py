@@ -164,7 +164,8 @@ class ProductHarness(Generic[B_co]):
     async def reach(self, handle: Handle, step: str) -> None:
         """Wait until the replacement is running a step."""
         async with asyncio.timeout(WITHIN):
-            while (await self.progress(handle)).current != step:  # noqa: ASYNC110 - progress can only be polled
+            while (await self.progress(handle)).current != step:
+                assert not (await handle.describe()).close_time, (await self.result(handle)).reason
                 await asyncio.sleep(POLL)
 
     async def progress(self, handle: Handle) -> Progress:

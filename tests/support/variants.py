@@ -61,7 +61,7 @@ VARIANTS = (
     ),
     Variant(
         *("all", "kube-etcd-0", "OrderedReady", ("flag-in-environment", "log-elsewhere")),
-        {"corrupt-db": DELETE | {"join_as": "learner"}, "wipe": KEEP},
+        {"corrupt-db": DELETE | {"join_as": "learner"}, "hang": KEEP},
         release="3.5",
     ),
     Variant(

@@ -17,11 +17,13 @@ from lab.runner import running_lab
 from replace_etcd.kubernetes.client.admin_cluster import connect
 from replace_etcd.models.plan import Plan
 from replace_etcd.preflight.credentials.rights import Right
+from replace_etcd.temporal.replacements import has_worker
 from tests.support.activity_harness import ActivityHarness
 from tests.support.backends.lab import connected_to
 from tests.support.lab.kubectl import Kubectl
 from tests.support.product import NAMESPACE, ProductHarness, running_product
 from tests.support.rbac import DRAINS_NODES, FILE
+from tests.support.waiting import until
 
 ACCOUNT = "replace-etcd"
 USER = f"system:serviceaccount:{ACCOUNT}:{ACCOUNT}"
@@ -129,4 +131,5 @@ async def product_with_account(who: Identity, directory: Path) -> AsyncIterator[
         running_product(connected_to(who.lab), directory) as product,
         product.with_worker(**environment),
     ):
+        await until(lambda: has_worker(product.client, "replace-etcd"))
         yield product

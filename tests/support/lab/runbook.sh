@@ -21,7 +21,7 @@ remove_the_failed_member() { # again while a rollout restarts the pod that is as
   local table member_id
   while sleep 0.1; do
     table=$(in_the_working_pod etcdctl member list -w table) || continue
-    member_id=$(awk -F' *[|] *' -v name="kube-etcd-$MEMBER_NUMBER" '$4 == name { print $2 }' <<<"$table")
+    member_id=$(awk -F' *[|] *' -v name="kube-etcd-$MEMBER_NUMBER" '$4 == name { print $2 }' <<<"${table//│/|}") # 3.7 draws lines
     [[ -z $member_id ]] || in_the_working_pod etcdctl member remove "$member_id" || continue
     return
   done
