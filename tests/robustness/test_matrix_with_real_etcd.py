@@ -1,7 +1,7 @@
-"""The fault matrix with real etcd and the deployed timeouts; one test for each activity.
+"""The fault matrix with real etcd and the deployed timeouts, where real etcd can answer otherwise than its model.
 
-A cancellation, or a fault that ends the run, takes a whole replacement. Such a cell is played here only for an activity
-that runs a command in a pod; for the other activities CI plays it with the model of etcd (test_quick_tier.py).
+That is every fault of an activity whose command changes something, and a dropped command of every other activity. CI
+plays all cells with the model (test_quick_tier.py), and `tests.robustness.quick --real-etcd .` with real etcd.
 """
 
 import asyncio
@@ -9,28 +9,21 @@ import asyncio
 import pytest
 
 from tests.robustness import quick
+from tests.robustness.cells import Fault, Way
 from tests.robustness.matrix import RECORDED_WITHIN
 
-TAKES_A_REPLACEMENT = ("end", "cancel")
-WITHIN = 1260
-pytestmark = [
-    pytest.mark.tier("all"),
-    pytest.mark.timeout(RECORDED_WITHIN + WITHIN + 60),
-]  # the first test runs all
+WAYS = (Way.FORWARD, Way.ALARMED, Way.BACK, Way.HELD)
+WITHIN = 720
+pytestmark = [pytest.mark.tier("all"), pytest.mark.timeout(RECORDED_WITHIN + WITHIN + 60)]
 
 
 def is_played(cell):
-    return cell.row.has_exec or cell.kind not in TAKES_A_REPLACEMENT
+    return cell.row.changes_by_exec or cell.fault is Fault.DROPPED
 
 
-@pytest.fixture(scope="module")
-def played(add_to_summary):
-    found = asyncio.run(quick.play(is_played, real_etcd=True, within=WITHIN))
-    add_to_summary("Fault matrix with real etcd: " + "\n".join(found.summary))
-    return found
-
-
-@pytest.mark.parametrize("activity", sorted(quick.activities() - set(quick.ELSEWHERE)))
-def test_every_fault_of_an_activity_leaves_real_etcd_as_good_as_before(activity, played):
-    problems = played.problems(activity)
-    assert not problems, "\n".join(problems)
+def test_every_fault_of_a_command_leaves_real_etcd_as_good_as_before(add_to_summary):
+    played = asyncio.run(quick.play(is_played, WAYS, real_etcd=True, within=WITHIN))
+    add_to_summary("Fault matrix with real etcd: " + "\n".join(played.summary))
+    activities = {cell.row.activity for cell in played.wanted}
+    assert activities >= {"remove_member", "clean_data_directory", "add_member", "promote_member"}
+    assert not [problem for activity in sorted(activities) for problem in played.problems(activity)]
