@@ -68,7 +68,7 @@ tests: $(VENV)/.tests-compiled optional-programs
 SHARDS = $(or $(SHARD),$(shell $(BIN)/python -c 'from tests.support.shards import SHARDS; print(*SHARDS)'))
 test-all: setup
 	@failed=; for shard in $(SHARDS); do \
-	  REPLACE_ETCD_TEST_TIERS=all REPLACE_ETCD_TEST_SHARD=$$shard $(BIN)/python -m pytest --numprocesses=2 $(ARGS) \
+	  REPLACE_ETCD_TEST_TIERS=all REPLACE_ETCD_TEST_SHARD=$$shard $(BIN)/python -m pytest --numprocesses=3 $(ARGS) \
 	    || failed="$$failed $$shard"; \
 	done; [ -z "$$failed" ] || { echo "These shards failed:$$failed" >&2; exit 1; }
 
