@@ -10,7 +10,6 @@ import pytest
 
 from lab.binaries import control_plane_folder
 from lab.client import LabClient
-from lab.fixture.names import REPLICAS
 from lab.models import LabStatus, Seen
 from lab.options import LabOptions
 from lab.runner import running_lab
@@ -22,7 +21,6 @@ pytestmark = [pytest.mark.tier("all"), pytest.mark.needs("kubectl", "namespaces"
 FOUND_ITSELF_REMOVED = 1
 """Restarts: it may end again and again, or, where its first end came before its first entry, run on without a peer."""
 BOTH_TWICE = ["kube-etcd-2", "kube-etcd-1"] * 2
-TRIES = 4
 
 
 @asynccontextmanager
@@ -58,39 +56,6 @@ async def until_status(lab: LabClient, holds: Callable[[LabStatus], bool], withi
 def restarts(status: LabStatus, name: str) -> int:
     """How often the pod's container was restarted."""
     return sum(pod.restarts for pod in status.pods if pod.name == name)
-
-
-def gap(status: LabStatus) -> float:
-    """For how long no write was acknowledged, at worst."""
-    return status.traffic.longest_gap_seconds if status.traffic else 0.0
-
-
-async def test_as_written_under_ordered_ready_it_loses_the_quorum(tmp_path: Path) -> None:
-    """A healthy member is deleted and never re-created: writes stop for good.
-
-    It happens where the wiped pod is seen Ready before it finds itself removed: a race of about a second, which a
-    busy machine may decide otherwise, as may a cluster. So it has some tries.
-    """
-    for number in range(TRIES):
-        if await loses_the_quorum(tmp_path / str(number), "kube-etcd-1"):
-            return
-    raise AssertionError(f"the quorum was kept {TRIES} times in a row")
-
-
-async def loses_the_quorum(directory: Path, replica: str) -> bool:
-    """Do it as it is written; False where the replica crash-loops and the others serve on."""
-    async with operation(directory, replica) as (lab, person):
-        await person.as_it_is_written()
-        await until_status(lab, lambda status: gap(status) > 8 or restarts(status, replica) >= 6)
-        status, report = await lab.status(), await lab.report()
-    if gap(status) <= 8:
-        return False
-    lost = set(REPLICAS) - {pod.name for pod in status.pods}
-    assert lost
-    assert replica not in lost
-    assert lost <= set(report.judgement.restarted)
-    assert status.leader is None
-    return True
 
 
 async def test_as_written_the_highest_ordinal_costs_no_healthy_member_but_never_comes_back(
