@@ -36,6 +36,7 @@ from replace_etcd.models.result import Snapshot
 from replace_etcd.models.steps import LeftInPlace, StepResult
 from replace_etcd.observation.observe import observe, read_objects
 from replace_etcd.record.fence import Attempt, fenced
+from replace_etcd.record.unfinished_recovery import with_unfinished_replacement
 from replace_etcd.recovery import choice, identity, in_place
 from replace_etcd.recovery.answers import ask_running_members, read_stateful_set, with_quorum
 from replace_etcd.recovery.findings import check_need
@@ -95,7 +96,8 @@ class RecoverySourceActivities(RecoveryActivities):
         action = None
         if target.serving_revision:
             objects = await read_objects(tools, await read_stateful_set(tools, target))
-            action = assess(await observe(tools, replace(objects, etcdctl=target.etcdctl))).next
+            observed = await observe(tools, replace(objects, etcdctl=target.etcdctl))
+            action = assess(await with_unfinished_replacement(tools, observed)).next
         check_need(findings, target, input.request, input.unsound, action)
         note = choice.describe(target.source) if target.source else "no source"
         return TargetUpdated(target=target, checks=findings.checks, note=note)

@@ -9,12 +9,12 @@ import asyncio
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
-from replace_etcd.cluster import CONFIG_MAP, Object
+from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.expiry import says_expired
 from replace_etcd.diagnosis.judge import diagnose
 from replace_etcd.diagnosis.never_formed import has_no_history
 from replace_etcd.diagnosis.next_action import assess
-from replace_etcd.errors import ClusterError, Forbidden, NotSent, Unreachable
+from replace_etcd.errors import ClusterError, NotSent, Unreachable
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.etcdctl import alarms_in
 from replace_etcd.kubernetes.edits.scale import is_stopped_by_recovery, size_of
@@ -23,12 +23,15 @@ from replace_etcd.kubernetes.shapes.hosted_etcd import FEWEST
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.discovery import HostedEtcd
 from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis
-from replace_etcd.models.record import Record
 from replace_etcd.models.survey import Health, Replacement, SurveyedEtcd, SurveyedMember
 from replace_etcd.observation.observe import observe, read_objects
 from replace_etcd.observation.replica import now_of
 from replace_etcd.observation.value import STATUS, Logs, MemberEvidence, NodeEvidence, Observation, Unread
-from replace_etcd.record.unfinished_recovery import UnfinishedRecovery, unfinished_recovery
+from replace_etcd.record.unfinished_recovery import (
+    UnfinishedRecovery,
+    unfinished_recovery,
+    with_unfinished_replacement,
+)
 from replace_etcd.settings import Settings
 from replace_etcd.survey.conclusions import (
     as_diagnosed,
@@ -121,9 +124,10 @@ class EtcdSurvey:
             members = members or [member_of(name, None, None) for name in stopped]
         in_detail = thoroughly or not trusts_ready
         if observed and diagnosis and (recovery or (in_detail and not diagnosis.is_healthy)):
-            replica = await self._replica_being_replaced(observed)
             way_out = recovery.way_out if recovery else None
-            observed = replace(observed, unfinished_recovery=way_out, unfinished_replacement=replica)
+            observed = replace(
+                await with_unfinished_replacement(self._tools, observed), unfinished_recovery=way_out
+            )
             diagnosis = assess(observed, obstacle=etcd.why_not or rollout, is_alone=is_alone)
         surveyed = SurveyedEtcd(
             namespace=etcd.namespace,
@@ -184,14 +188,6 @@ class EtcdSurvey:
             async with asyncio.timeout_at(self._deadline + EXAMINATION_SECONDS), self._at_once:
                 return await observe(self._tools, await read_objects(self._tools, stateful_set))
         return None
-
-    async def _replica_being_replaced(self, observed: Observation) -> str:
-        # The preflight of `plan` and `start` reports these cases.
-        with suppress(Forbidden, KeyError, ValueError):
-            found = await self._tools.cluster.get(CONFIG_MAP, self._tools.settings.record, observed.namespace)
-            replica = Record.to_show(found["data"]).replica if found else ""
-            return replica if replica in pod_names(observed.stateful_set) else ""
-        return ""
 
 
 def _needs_examination(observed: Observation) -> bool:
