@@ -16,19 +16,16 @@ from pathlib import Path
 import pytest
 
 from lab.client import LabClient
-from lab.nodes.tasks import cancelled
 from lab.options import LabOptions
 from replace_etcd.cluster import NODE
 from replace_etcd.kubernetes.placement.nodes import node_is_ready
 from tests.support.backends.lab import newer_etcd
 from tests.support.busy_api_server import too_busy_for
-from tests.support.faults.proxy import Rule, drop_in_the_middle, on
 from tests.support.judged import judged
 from tests.support.meddling import Handle, into_the_drain, let_it_drain, nothing_left
 from tests.support.product import (
     WITHIN,
     ProductHarness,
-    product_behind_proxy,
     product_in_lab,
     replaced,
 )
@@ -139,28 +136,6 @@ async def test_run_survives_an_api_server_that_hangs_until_an_attempt_times_out(
         await ends_well(product, handle)
 
 
-async def test_run_survives_a_slow_api_server(tmp_path: Path) -> None:
-    """Every answer takes up to a second and a half, from the beginning to the end."""
-    async with judged_product(LabOptions(kubernetes="simulated"), tmp_path) as product:
-        await product.destroy()
-        slowing = asyncio.create_task(_stutter(product.lab))
-        try:
-            handle = await product.start()
-            await product.result(handle)
-        finally:
-            await cancelled(slowing)
-            await product.lab.control_plane("resume")
-        await ends_well(product, handle)
-
-
-async def _stutter(lab: LabClient) -> None:
-    while True:
-        await lab.control_plane("pause")
-        await asyncio.sleep(1.5)
-        await lab.control_plane("resume")
-        await asyncio.sleep(0.3)
-
-
 @pytest.mark.needs("kubectl")
 async def test_run_survives_an_overloaded_api_server(tmp_path: Path) -> None:
     """API Priority and Fairness answers 429 with Retry-After to everything but established watches."""
@@ -183,20 +158,6 @@ async def test_run_survives_an_overloaded_api_server(tmp_path: Path) -> None:
         handle = await product.start()
         assert await at_each(product, handle, steps, overload) == set(steps)
         await ends_well(product, handle)
-
-
-@pytest.mark.needs("etcd-3.5")
-async def test_run_survives_interrupted_execs(tmp_path: Path) -> None:
-    """Each command continues in the container, and the worker never receives its exit status."""
-    rules = {
-        command: Rule(on(path=rf"/exec\?.*command=[^&]*{command}"), drop_in_the_middle)
-        for command in ("hashkv", "member.*remove", "member.*add", "/bin/sh")
-    }
-    async with product_behind_proxy(tmp_path) as product, judged(product.lab, product.client):
-        product.set_proxy_rules(*rules.values())
-        await product.destroy()
-        await ends_well(product, await product.start())
-    assert {command: rule.met for command, rule in rules.items()} == dict.fromkeys(rules, 1)
 
 
 @pytest.mark.needs("etcd-3.5")

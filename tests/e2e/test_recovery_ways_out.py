@@ -74,9 +74,11 @@ async def test_with_a_quorum_the_printed_commands_finish_the_replacement(tmp_pat
 
         refused = await product.result(await recovery(product))
         assert refused.outcome is Outcome.REFUSED
-        (start,) = check_of(refused.plan, "need for a restore").commands
+        (status,) = check_of(refused.plan, "need for a restore").commands
+        _, said, _ = await product.run_cli(*shlex.split(status)[1:])
+        assert "start" in said, said
         await let_it_start(product)
-        await typed(product, start, "--watch")
+        await typed(product, f"replace-etcd start --user-cluster {NAMESPACE}", "--watch")
         await nothing_left(product)
 
 
@@ -112,6 +114,7 @@ async def test_the_command_of_diagnose_finishes_a_recovery_that_was_terminated_i
 async def test_survivors_that_differ_are_a_decision_in_every_command(tmp_path):
     async with lab(tmp_path) as product:
         assert (await product.etcdctl("kube-etcd-0", "put", "damaged", "as-written")).exit_code == 0
+        await product.lab.start_traffic()  # until the next write, a member answers from its buffer
         await until(lambda: change_value(product, "kube-etcd-1"))
         await product.lab.destroy("kube-etcd-2", "corrupt-wal")
         etcd = await diagnosed_when(product.lab.kubeconfig, NAMESPACE, has_problem("data_differs"))
