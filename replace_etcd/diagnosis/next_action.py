@@ -3,6 +3,8 @@
 The command that is advised accepts the same observation, and every other command refuses with this advice. No I/O.
 """
 
+import shlex
+
 from replace_etcd.diagnosis.alarms import way_to_free_space
 from replace_etcd.diagnosis.judge import diagnose, may_regain_quorum
 from replace_etcd.diagnosis.membership import (
@@ -52,9 +54,10 @@ def next_action(observed: Observation, diagnosis: EtcdDiagnosis, which: str, obs
         return (REPAIR, way_to_scale_back(observed)[1]) if observed.claims_without_replica else stopped
     if diagnosis.cure is Cure.RESTORE and way_out:  # no replacement can continue
         return _after_lost_quorum(observed, diagnosis, way_out)
-    if replica := observed.unfinished_replacement:
+    if observed.unfinished_replacement:  # by its ID, since the newest run may be a refused recovery
+        replica, run = observed.unfinished_replacement
         sentence = f"the replacement of {replica} has not finished; see where it stands"
-        return WAIT, _advise(sentence, f"replace-etcd status {where}")
+        return WAIT, _advise(sentence, f"replace-etcd status {shlex.quote(run)}")
     if diagnosis.cure is Cure.REPLACE:
         return _replacement(observed, diagnosis, which, obstacle)
     if diagnosis.problem is Problem.MEMBERS_LEFT and way_out:

@@ -196,8 +196,8 @@ class Observation:
     unread: tuple[Unread, ...] = ()
     unfinished_recovery: WayOut | None = None
     """How to continue the recovery that holds this etcd."""
-    unfinished_replacement: str = ""
-    """The replica that has the record of a replacement."""
+    unfinished_replacement: tuple[str, str] | None = None
+    """The replica and the workflow ID in the record of a replacement."""
     trial_client: TrialClient | None = None
     """The Pod that has repeated as root the commands that etcd denied."""
     asked_at: float = 0.0

@@ -87,6 +87,6 @@ async def with_unfinished_replacement(tools: Toolbox, observed: Observation) -> 
     with suppress(Forbidden, KeyError, ValueError):
         name = tools.settings.record.removesuffix(RECORD_SUFFIX)
         found = await tools.cluster.get(CONFIG_MAP, name, observed.namespace)
-        if found and (replica := Record.to_show(found["data"]).replica) in pod_names(observed.stateful_set):
-            return replace(observed, unfinished_replacement=replica)
+        if found and (record := Record.to_show(found["data"])).replica in pod_names(observed.stateful_set):
+            return replace(observed, unfinished_replacement=(record.replica, record.workflow_id))
     return observed

@@ -81,9 +81,7 @@ async def test_a_fleet(backend, monkeypatch, capsys):
     config_map = {"metadata": {"name": Settings().record}, "data": record.to_data()}
     await backend.kube.create("configmaps", config_map, full.namespace)
     commands = (await surveyed(backend)).etcds[1].next.commands
-    assert commands == [f"replace-etcd status --user-cluster {full.namespace}"], (
-        "no defragmentation meanwhile"
-    )
+    assert commands == ["replace-etcd status a"], "no defragmentation meanwhile"
 
 
 async def test_the_kubeconfig_is_read_as_kubectl_does_and_stays_out_of_the_report(backend, tmp_path):

@@ -76,7 +76,7 @@ async def test_with_a_quorum_the_printed_commands_finish_the_replacement(tmp_pat
         assert refused.outcome is Outcome.REFUSED
         (status,) = check_of(refused.plan, "need for a restore").commands
         _, said, _ = await product.run_cli(*shlex.split(status)[1:])
-        assert "start" in said, said
+        assert said.startswith(f"replace-etcd.{NAMESPACE} "), said
         await let_it_start(product)
         await typed(product, f"replace-etcd start --user-cluster {NAMESPACE}", "--watch")
         await nothing_left(product)
