@@ -18,7 +18,6 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import UtilityPodInput
 from replace_etcd.models.variants import ON_DELETE
-from replace_etcd.observation.replica import RECENT_SECONDS
 from tests.attacks.labs import simulated
 from tests.support.faults.proxy import Held, Passage, Rule, answers, on
 from tests.support.janitor import restore
@@ -242,11 +241,8 @@ class Uncordon:
         return bool(self.met)
 
 
-async def test_member_that_recovers_before_its_eviction_is_not_evicted(tmp_path: Path) -> None:
-    """The member recovers after the preflight: while approval is pending, or during the last probe."""
-    async with product_behind_proxy(
-        tmp_path, simulated(), REPLACE_ETCD_FAILURE_PROBE_SECONDS="20"
-    ) as product:
+async def test_member_that_recovers_before_the_approval_is_not_evicted(tmp_path: Path) -> None:
+    async with product_behind_proxy(tmp_path, simulated()) as product:
         await product.destroy(fault="hang")
         before = await product.cluster_state()
         handle = await product.start(require_approval=True)
@@ -257,13 +253,13 @@ async def test_member_that_recovers_before_its_eviction_is_not_evicted(tmp_path:
         assert result.outcome is Outcome.REFUSED, result.reason
         assert await product.cluster_state() == before
 
-        async def is_silent() -> bool:  # as it resumed, it complained about its peers
-            return not await product.cluster.read_log(
-                NAMESPACE, FAILED, "kube-etcd", lines=1, since_seconds=RECENT_SECONDS
-            )
 
+async def test_member_that_recovers_during_the_last_probe_is_not_evicted(tmp_path: Path) -> None:
+    async with product_behind_proxy(
+        tmp_path, simulated(), REPLACE_ETCD_FAILURE_PROBE_SECONDS="20"
+    ) as product:
         await product.destroy(fault="hang")
-        await until(is_silent)
+        before = await product.cluster_state()
         handle = await product.start()
         await product.reach(handle, "watch_failed_member")
         await product.lab.signal_member(FAILED, "cont")

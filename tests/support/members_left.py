@@ -60,7 +60,7 @@ async def undisturbed(product, *voters):
 
 async def all_vote(product, result, members=3):
     """Assert that the members were added, and that every member has every acknowledged write."""
-    assert (result.outcome, result.snapshot) == ("recovered", None), result.reason
+    assert (result.outcome, result.snapshot) == ("recovered", None), (result.reason, result.plan.diagnosis)
     assert result.plan.actions[0].startswith("restore nothing, and lose no write")
     report = await product.judgement()
     assert [(each.healthy, each.learner) for each in report.members] == [(True, False)] * members
