@@ -14,6 +14,7 @@ from pathlib import Path
 from zipfile import ZipFile
 
 import pytest
+from temporalio.client import Client
 from typer.testing import CliRunner
 
 from lab.fixture.names import NAMESPACE
@@ -22,7 +23,9 @@ from lab.processes import Component
 from lab.runner import running_lab
 from lab.temporal_server import running_temporal
 from replace_etcd.cli import app
+from replace_etcd.temporal.replacements import has_worker
 from tests.support.demo_report import holds
+from tests.support.waiting import until
 
 ROOT = Path(__file__).parents[2]
 PRODUCT = ("activities", "replace_etcd", "worker.py", "workflows")
@@ -155,12 +158,14 @@ async def test_installations_from_a_wheel_and_an_egg_url_plan_a_replacement(
             "REPLACE_ETCD_FAILURE_PROBE_SECONDS": "0",
             "TEMPORAL_ADDRESS": temporal.address,
         }
+        client = await Client.connect(temporal.address)
         for method in ("file", "egg"):
             programs = installations / method / "bin"
             command = (programs / "python", "-m", "worker")
             worker = Component(f"worker-{method}", command, directory=tmp_path, environment=settings)
             await worker.start()
             try:
+                await until(lambda: has_worker(client, "replace-etcd"))
                 plan = (programs / "replace-etcd", "plan", "--user-cluster", NAMESPACE, "--json")
                 found = json.loads(await asyncio.to_thread(run, *plan, folder=tmp_path, **settings))
             finally:
