@@ -72,7 +72,6 @@ class LabOptions(BaseModel):
     @model_validator(mode="after")
     def _possible_on_the_nodes(self) -> Self:
         simulated_only = {
-            "the shape network-disks": "network-disks" in self.shapes,
             "disk_size": self.disk_size,
             "ephemeral_storage": self.ephemeral_storage,
         }

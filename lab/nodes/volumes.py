@@ -1,7 +1,7 @@
 """Resolves a pod's volumes to directories, as a kubelet and its volume plug-ins do.
 
 A `local` or `hostPath` PersistentVolume is a directory of one node, and its data is available only on that node. A
-network disk (`csi`) is a directory of the lab, and moves with its pod. ReadWriteOnce is not enforced between two pods
+network disk is a directory of the lab, and moves with its pod. ReadWriteOnce is not enforced between two pods
 on the same node, just as on a real node.
 """
 
@@ -58,8 +58,8 @@ class Volumes:
             raise NotThere(f'persistentvolumeclaim "{claim_name}" is not bound')
         spec = (await self._references.find("persistentvolumes", name))["spec"]
         directory: Path
-        if "csi" in spec:
-            directory = self._network_disks / spec["csi"]["volumeHandle"]
+        if "flexVolume" in spec:
+            directory = self._network_disks / spec["flexVolume"]["options"]["disk"]
         else:
             directory = self._on_disk((spec.get("local") or spec["hostPath"])["path"])
         directory.mkdir(parents=True, exist_ok=True)

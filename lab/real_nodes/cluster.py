@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import shutil
 import signal
 from collections.abc import Iterable
 from functools import partial
@@ -36,7 +37,7 @@ class RealNodes:
         self.registry = Registry(data / "registry")
         self._names = tuple(names)
         self._labels = labels
-        self._data = data
+        self._data, self._network_disks = data, data / "network-disks"
         self._server = f"https://{network.GATEWAY}:{api_port}"
         self._cgroups = LabCgroups()
         self._seen: dict[str, Objects] = {"pods": {}, "services": {}, ENDPOINT_SLICES: {}}
@@ -53,10 +54,11 @@ class RealNodes:
     async def start(self, client: KubeClient, pki: AdminPki) -> None:
         """Boot every node; all are Ready when this returns."""
         self._cgroups.create()
+        self._network_disks.mkdir()
         for number, name in enumerate(self._names, start=1):
             disk, cgroups = self._data / "nodes" / name, self._cgroups.of_node(name)
             node = self.agents[name] = RealNode(number, len(self._names), disk, cgroups)
-            node.install(pki, self._server, node_folder(), self.registry.hosts)
+            node.install(pki, self._server, node_folder(), self.registry.hosts, self._network_disks)
         self._following = [
             asyncio.create_task(client.follow(resource, "", partial(_remember, objects)))
             for resource, objects in self._seen.items()
@@ -78,6 +80,8 @@ class RealNodes:
         await until(self._kill_workloads)
         for node in self.agents.values():
             node.erase_volumes()
+        for disk in self._network_disks.iterdir():
+            shutil.rmtree(disk)
         await asyncio.gather(*(self._restore(client, node) for node in self.agents.values()))
 
     async def publish_only(self, names: Iterable[str], etcd: Path, others: Iterable[Image]) -> None:

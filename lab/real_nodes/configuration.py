@@ -22,6 +22,7 @@ from lab.real_nodes.requirements import cni_folder
 
 PROGRAMS = CONFIGURATION / "bin"
 REGISTRY_HOSTS = CONFIGURATION / "registries"
+NETWORK_DISKS, VOLUME_PLUGINS = CONFIGURATION / "network-disks", CONFIGURATION / "volume-plugins"
 CONTAINERD = """\
 version = 2
 disabled_plugins = ["io.containerd.internal.v1.opt"]  # it would create /opt/containerd on the machine
@@ -39,6 +40,8 @@ registry = {{ config_path = "{registry_hosts}" }}
 def write(directory: Path, name: str, number: int, pki: AdminPki, server: str) -> None:
     """Write all files into the directory that the node sees as CONFIGURATION."""
     (directory / "cni").mkdir(parents=True)
+    (driver := directory / VOLUME_PLUGINS.name / "lab~disk").mkdir(parents=True)
+    shutil.copy(Path(__file__).with_name("network_disk"), driver / "disk")
     identity = pki.node(name, node_address(number))
     for file, source in (("ca.crt", pki.ca), ("node.crt", identity.certificate), ("node.key", identity.key)):
         shutil.copy(source, directory / file)
@@ -74,7 +77,7 @@ def _kubelet() -> Json:
         "clusterDomain": CLUSTER_DOMAIN,
         "clusterDNS": [GATEWAY],
         "resolvConf": f"{CONFIGURATION}/resolv.conf",
-        "volumePluginDir": "/var/lib/kubelet/volume-plugins",  # the default is below the machine's /usr
+        "volumePluginDir": str(VOLUME_PLUGINS),  # the default is below the machine's /usr
         "cgroupDriver": "cgroupfs",
         "failCgroupV1": False,
         "failSwapOn": False,

@@ -29,6 +29,9 @@ PUBLIC_UTILITY = "quay.io/k0sproject/etcd:v3.6.14"
 DISTROLESS = "quay.io/coreos/etcd:"
 """These images have etcd's programs and nothing else."""
 
+USERS = {known.BITNAMI: "1001", "quay.io/k0sproject/etcd:": "1001"}
+"""The images that do not run as root."""
+
 MANIFEST = "application/vnd.oci.image.manifest.v1+json"
 ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 UTILITIES = (
@@ -44,9 +47,10 @@ Files = Mapping[str, Path | str]
 
 
 def like_the_original(name: str, etcd: Path) -> Image:
-    """Describe an image of the fixtures, with the programs that the published image of this name has."""
+    """Describe an image of the fixtures, with the user and the programs of the published image of this name."""
+    user = next((user for prefix, user in USERS.items() if name.startswith(prefix)), "")
     if name == PUBLIC_UTILITY:
-        return Image(name=name, tools="busybox", etcd=etcd)
+        return Image(name=name, tools="busybox", etcd=etcd, user=user)
     if name.startswith(known.WITH_NOTHING_ELSE):
         return Image(name=name, tools="sh", etcd=etcd, files={"/opt/launcher/rm": Path("/bin/rm")})
     if not known.has_shell(name):
@@ -57,7 +61,11 @@ def like_the_original(name: str, etcd: Path) -> Image:
         inside = source.iterdir() if source.is_dir() else [source]
         files |= {str(Path(script.target, file.relative_to(source))): file for file in inside}
     return Image(
-        name=name, etcd=etcd if "etcd" in name else None, files=files, entrypoint=known.entrypoint(name)
+        name=name,
+        etcd=etcd if "etcd" in name else None,
+        files=files,
+        entrypoint=known.entrypoint(name),
+        user=user,
     )
 
 

@@ -17,7 +17,7 @@ from lab.processes import Component
 from lab.real_nodes import configuration, network
 from lab.real_nodes.boot import CONFIGURATION, MS_SHARED, OWN_DIRECTORIES
 from lab.real_nodes.cgroups import NodeCgroups
-from lab.real_nodes.configuration import PROGRAMS, REGISTRY_HOSTS
+from lab.real_nodes.configuration import NETWORK_DISKS, PROGRAMS, REGISTRY_HOSTS
 from lab.real_nodes.containers import Container, running_containers
 
 
@@ -43,12 +43,16 @@ class RealNode:
         """Whether the kubelet runs."""
         return not self.off and self._components["kubelet"].running
 
-    def install(self, pki: AdminPki, server: str, programs: Path, registry_hosts: Path) -> None:
-        """Prepare the node's disk."""
+    def install(self, pki: AdminPki, server: str, programs: Path, registry_hosts: Path, disks: Path) -> None:
+        """Prepare the node's disk. Every node can mount the network `disks`."""
         configuration.write(self.path(CONFIGURATION), self.name, self._number, pki, server)
         for directory in OWN_DIRECTORIES:
             self.path(directory).mkdir(parents=True, exist_ok=True)
-        for source, target in ((programs, PROGRAMS), (registry_hosts, REGISTRY_HOSTS)):
+        for source, target in (
+            (programs, PROGRAMS),
+            (registry_hosts, REGISTRY_HOSTS),
+            (disks, NETWORK_DISKS),
+        ):
             self.path(target).mkdir()
             mount(str(source), str(self.path(target)), None, MS_BIND)
         # Shared with the node: the lab sees a file system that is mounted there, and it outlasts a loss of power.

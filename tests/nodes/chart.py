@@ -87,9 +87,10 @@ class Chart:
         self.before, self.first_pod = {}, {}
 
     async def install(
-        self, *, has_scripts=True, state_in_config_map=False, volume=None, pods=PODS, edit=None
+        self, *, has_scripts=True, state_in_config_map=False, volume=None, pods=PODS, edit=None, image=None
     ):
-        product, image, files = self.product, "charts.example/etcd:old", {}
+        """`edit` changes the StatefulSet's spec, and `image` has fields of the `Image`."""
+        product, files = self.product, {}
         await reset(product, Reset(empty=True))
         for name, text in (
             {"entrypoint.sh": ENTRYPOINT, "prestop.sh": PRE_STOP}.items() if has_scripts else ()
@@ -97,10 +98,16 @@ class Chart:
             script = files[f"{SCRIPTS}/{name}"] = product.directory / name
             script.write_text(text)
             script.chmod(0o755)
-        built = Image(name=image, etcd=product.backend.etcd, files=files, entrypoint=list(files)[:1])
-        await product.lab.publish_image(built)
+        built = Image(
+            name="charts.example/etcd:old", etcd=product.backend.etcd, files=files, entrypoint=list(files)[:1]
+        )
+        await product.lab.publish_image(built.model_copy(update=image))
         objects = manifests(
-            image, has_hook=has_scripts, state_in_config_map=state_in_config_map, volume=volume, pods=pods
+            built.name,
+            has_hook=has_scripts,
+            state_in_config_map=state_in_config_map,
+            volume=volume,
+            pods=pods,
         )
         if edit:
             edit(objects[-1]["spec"])

@@ -42,8 +42,8 @@ class AnotherUserCluster:
             name = f"{namespace}-data-{replica}"
             reserved = {"namespace": namespace, "name": f"data-{replica}"}
             disk: Any = {"local": {"path": f"/mnt/disks/{name}"}}
-            if "csi" in volume["spec"]:
-                disk = {"csi": volume["spec"]["csi"] | {"volumeHandle": name}}
+            if "flexVolume" in volume["spec"]:
+                disk = {"flexVolume": volume["spec"]["flexVolume"] | {"options": {"disk": name}}}
             await cluster.create(VOLUME, _copy(volume, name, **disk, claimRef=reserved))
             await cluster.create(CLAIM, _copy(claim, volumeName=name), namespace)
         for secret in await cluster.find(SECRET, FIRST):
