@@ -1,0 +1,63 @@
+"""Snapshots as backup tools write them."""
+
+import gzip
+import io
+import lzma
+import struct
+import tarfile
+
+import pytest
+
+from replace_etcd.errors import SnapshotDamaged
+from replace_etcd.settings import Settings
+from replace_etcd.snapshot import archive
+
+SNAPSHOT = struct.pack("<16xI4xI28xQ", 0xED0CDAED, 4096, 2).ljust(8192 + 32, b"s")
+
+
+def tar(**files):
+    packed = io.BytesIO()
+    with tarfile.open(fileobj=packed, mode="w") as written:
+        for name, content in files.items():
+            member = tarfile.TarInfo(f"../{name}")
+            member.size = len(content)
+            written.addfile(member, io.BytesIO(content))
+    return packed.getvalue()
+
+
+async def unpack(directory, content):
+    (directory / "backup").write_bytes(content)
+    async with archive.unpacked(directory / "backup", Settings(snapshot_dir=directory)) as file:
+        return file.read_bytes()
+
+
+def like_pzstd(content):
+    frames = map(archive.zstd.compress, (content[:4096], content[4096:]))
+    return b"".join(struct.pack("<III", 0x184D2A50, 4, len(frame)) + frame for frame in frames)
+
+
+@pytest.mark.parametrize("compress", [bytes, gzip.compress, archive.zstd.compress, like_pzstd])
+@pytest.mark.parametrize("content", [SNAPSHOT, tar(notes=b"of the backup", db=SNAPSHOT)], ids=["file", "tar"])
+async def test_each_form_gives_the_snapshot_and_leaves_nothing(tmp_path, compress, content):
+    assert await unpack(tmp_path, compress(content)) == SNAPSHOT
+    assert [each.name for each in tmp_path.iterdir()] == ["backup"]
+
+
+@pytest.mark.parametrize(
+    ("content", "said"),
+    [
+        (gzip.compress(SNAPSHOT)[:-9], "cannot be unpacked"),
+        (archive.zstd.compress(SNAPSHOT)[:-3], "cannot be unpacked"),
+        (gzip.compress(bytes(10**6)), "does not unpack to a snapshot"),
+        (lzma.compress(SNAPSHOT), "compressed with xz: unpack it first"),
+        (tar(notes=b"only"), "has no file that is a snapshot"),
+        (tar(one=SNAPSHOT, other=SNAPSHOT), "several snapshots"),
+        (gzip.compress(SNAPSHOT + bytes(10**6)), "which is the limit"),
+        (gzip.compress(tar(large=bytes(10**6), db=SNAPSHOT)), "which is the limit"),
+    ],
+    ids=lambda value: value if isinstance(value, str) else "",
+)
+async def test_refusal_names_the_cause(tmp_path, monkeypatch, content, said):
+    monkeypatch.setattr(archive, "LARGEST_UNPACKED", 10**5)
+    with pytest.raises(SnapshotDamaged, match=said):
+        await unpack(tmp_path, content)
