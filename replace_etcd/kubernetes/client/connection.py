@@ -21,6 +21,8 @@ from replace_etcd.kubernetes.client.responses import cluster_error
 from replace_etcd.runtime.sessions import create_session, proxy_for
 
 HEARTBEAT_SECONDS = 5.0
+UPLOAD_HEARTBEAT_SECONDS = 120.0
+"""A ping queues behind the input on a slow link. aiohttp waits half of this for the pong, about as long as kubectl."""
 EXEC_PROTOCOL = "v4.channel.k8s.io"
 LONGEST_REFUSAL = 8192
 WATCH_BUFFER = 2**21  # an event of a watch is one line, and longer than aiohttp's default allows
@@ -82,7 +84,7 @@ class Connection:
             response = await send(other)
         return response
 
-    async def websocket(self, path: str) -> aiohttp.ClientWebSocketResponse:
+    async def websocket(self, path: str, *, has_input: bool = False) -> aiohttp.ClientWebSocketResponse:
         """Open a WebSocket for a command; raise `ExecRefused` if the server rejects the handshake."""
         session = self._session("commands", middlewares=(send_once,))
 
@@ -93,7 +95,7 @@ class Connection:
                     f"{self._server}{path}",
                     protocols=(EXEC_PROTOCOL,),
                     headers=credential.headers,
-                    heartbeat=HEARTBEAT_SECONDS,
+                    heartbeat=UPLOAD_HEARTBEAT_SECONDS if has_input else HEARTBEAT_SECONDS,
                     **options,
                 )
             return opened

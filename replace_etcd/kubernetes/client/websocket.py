@@ -35,7 +35,10 @@ class WebSockets:
         """
         end = asyncio.get_running_loop().time() + seconds
         try:
-            async with self._open(path, min(seconds, HANDSHAKE_SECONDS)) as socket, _sending(socket, source):
+            async with (
+                self._open(path, min(seconds, HANDSHAKE_SECONDS), source) as socket,
+                _sending(socket, source),
+            ):
                 while message := await _next_message(socket, silence, end):
                     if message.type is aiohttp.WSMsgType.BINARY and len(message.data) > 1:
                         yield message.data[0], message.data[1:]
@@ -43,13 +46,15 @@ class WebSockets:
             raise ConnectionBroken(str(error) or "no answer in time") from error
 
     @asynccontextmanager
-    async def _open(self, path: str, seconds: float) -> AsyncIterator[aiohttp.ClientWebSocketResponse]:
+    async def _open(
+        self, path: str, seconds: float, source: Source | None
+    ) -> AsyncIterator[aiohttp.ClientWebSocketResponse]:
         waited = await self._limit.take(seconds)
         if waited is None:
             raise NotSent(f"the command was not sent: the {RATE_LIMIT}")
         try:
             async with asyncio.timeout(seconds - waited):
-                socket = await self._connection.websocket(path)
+                socket = await self._connection.websocket(path, has_input=source is not None)
         except Unauthenticated as error:
             raise NotSent(f"exec was not sent: {error.message}") from error
         except ExecRefused as error:
