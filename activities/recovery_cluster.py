@@ -48,7 +48,7 @@ from replace_etcd.recovery.addition import plan_addition
 from replace_etcd.recovery.answers import ANSWER_SECONDS, ask_running_members, read_stateful_set, with_quorum
 from replace_etcd.recovery.choice import certain_revision
 from replace_etcd.recovery.findings import UNDO_LOSES, check_next_action, differs_from
-from replace_etcd.recovery.members import WITHOUT_VOLUME, on_lost_node
+from replace_etcd.recovery.members import WITHOUT_VOLUME, can_move, on_lost_node
 from replace_etcd.recovery.pod import is_over, recovery_pod_name
 from replace_etcd.recovery.target import plan_target
 from replace_etcd.runtime.gather import gather
@@ -268,7 +268,7 @@ class RecoveryMemberActivities(RecoveryActivities):
         elif not member.volume.outlives_pod and (not pod or is_over(pod)):
             update = WITHOUT_VOLUME
         if lost:
-            return await on_lost_node(cluster, member.model_copy(update=update), lost)
+            return (await on_lost_node(cluster, member, lost)).model_copy(update=update)
         return member.model_copy(update=update) if update else None
 
     async def _of_claim(
@@ -283,6 +283,8 @@ class RecoveryMemberActivities(RecoveryActivities):
         places = [node for node in ready if volume and volume_fits(volume, ready[node])]
         if volume and not places:
             lost = lost or node_of_volume(volume, claim) or f"the node of {name}"
+        if lost and places and volume and can_move(volume):
+            return lost, {"needs_volume": False}
         if lost or "deletionTimestamp" in claim["metadata"]:
             return lost, WITHOUT_VOLUME | {"claim_uid": claim["metadata"]["uid"], "volume_to_keep": name}
         return "", {"node": ""} if member.node and member.node not in places else {}
@@ -383,7 +385,7 @@ def _must_be_the_new_cluster(target: RecoveryTarget, health: ClusterHealth) -> N
             raise NoProgress(
                 f"{member.pod} is member {status.member_id} of cluster {status.cluster_id}, not the restored member"
             )
-        if target.source and status.revision < certain_revision(target.source) + target.revision_bump:
+        if target.source and status.revision < max(certain_revision(target.source), target.revision_bump):
             raise NoProgress(
                 f"{member.pod} is at revision {status.revision}, below that of the restored data"
             )

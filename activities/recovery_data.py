@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from contextlib import AsyncExitStack
 from dataclasses import replace
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
 
 from activities import RecoveryActivities
@@ -18,10 +19,12 @@ from replace_etcd.errors import (
     SnapshotDamaged,
     SnapshotRefused,
 )
+from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
-from replace_etcd.kubernetes.pods.utility_pod import CLIENT_DIRECTORY, SCRATCH
+from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
+from replace_etcd.models.etcd_diagnosis import NextAction
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import Findings
+from replace_etcd.models.plan import Check, Findings, Verdict
 from replace_etcd.models.recovery import THE_FILE, Action, Candidate, Reading, RecoveryRequest, RecoveryTarget
 from replace_etcd.models.recovery_steps import (
     ExaminationInput,
@@ -39,12 +42,15 @@ from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.record.unfinished_recovery import with_unfinished_replacement
 from replace_etcd.recovery import choice, identity, in_place
 from replace_etcd.recovery.answers import ask_running_members, read_stateful_set, with_quorum
-from replace_etcd.recovery.findings import check_need
-from replace_etcd.recovery.opened_copy import OpenedCopy, delete_copies
-from replace_etcd.recovery.pod import SHELL, recovery_pod_name
+from replace_etcd.recovery.examination import Examination
+from replace_etcd.recovery.findings import check_need, check_v2_keys
+from replace_etcd.recovery.opened_copy import delete_copies
+from replace_etcd.recovery.pod import recovery_pod_name
 from replace_etcd.recovery.pods import mount, with_few_attempts
-from replace_etcd.recovery.source import Reader, chunks_of, file_of
-from replace_etcd.recovery.volume import SILENCE_SECONDS, SOURCE, MemberVolume, directory_of, how_to_delete
+from replace_etcd.recovery.source import Reader, file_of
+from replace_etcd.recovery.source_snapshot import check_room, has_snapshot, save_source, with_peer_urls
+from replace_etcd.recovery.usable_volumes import mount_usable, with_usable_volumes
+from replace_etcd.recovery.volume import RUNNING, SOURCE, MemberVolume, directory_of, how_to_delete
 from replace_etcd.runtime.gather import gather
 from replace_etcd.snapshot.file import mebibytes
 from replace_etcd.snapshot.on_worker import SnapshotOnWorker, folder_for, host, worker_side
@@ -63,44 +69,32 @@ class RecoverySourceActivities(RecoveryActivities):
         only_reads=True,
     )
     async def examine_data(self, input: ExaminationInput) -> TargetUpdated:
-        """Open every candidate, choose the source, and leave its snapshot in its recovery Pod.
+        """Open every candidate, choose the source, and leave its snapshot in the recovery Pods.
 
         Idempotent: each attempt deletes the copies of earlier attempts, and begins again.
         """
         tools, target, findings = self._tools, input.target, Findings()
+        is_planning = input.fence.phase is Phase.EXAMINING
         async with with_few_attempts(), fenced(tools, input) as attempt, AsyncExitStack() as stack:
-            mounts = gather(*(mount(tools, attempt, target, pod, before_stop=True) for pod in input.pods))
-            volumes, statuses = await gather(mounts, ask_running_members(tools, target))
-            target = target.with_members([volume.member for volume in volumes])
-            reader = Reader(target, tools.settings, stack)
-            await gather(*map(delete_copies, volumes))
+            mounts = mount_usable(tools, attempt, target, input.pods, before_stop=is_planning)
+            (target, volumes), statuses = await gather(mounts, ask_running_members(tools, target))
+            await gather(*(delete_copies(each, SOURCE, RUNNING) for each in volumes))
             report_progress("opening a copy of each member's data")
-            readable = [
-                each for each in volumes if not each.member.is_exclusive or each.member.pod in statuses
-            ]
-            idle = [volume for volume in readable if volume.member.pod not in with_quorum(statuses)]
-            read = [
-                *await gather(*(reader.read_member(each, statuses.get(each.member.pod)) for each in idle))
-            ]
-            if newest := choice.choose(read):
-                read = [*await gather(*(reader.compare_history(each, newest) for each in read))]
-            if input.request.from_snapshot and volumes:
-                file = await asyncio.to_thread(file_of, tools.settings, input.request.from_snapshot)
-                read.append(await reader.read_file(volumes[0], *file))
-            target = await self._with_choice(
-                target, input.request, read, had_quorum=bool(with_quorum(statuses))
+            found = await self._examine(Reader(target, tools.settings, stack), input, volumes, statuses)
+            unreadable = {pod: files.problem for pod, files in found.reader.files.items() if files.problem}
+            target = await with_usable_volumes(tools, findings, target, volumes, unreadable)
+            target = await self._with_choice(target, input.request, found, is_planning=is_planning)
+            check_need(findings, target, input.request, input.unsound, await self._next_action(target))
+            check_v2_keys(
+                findings, [pod for pod, files in found.reader.files.items() if files.log.has_v2_keys]
             )
-            if target.source:
-                target = await _with_source_saved(target, reader.copies[target.source.name], findings)
+            if target.source and not findings.refused:
+                target = await self._with_snapshots(target, input.request, found, volumes, findings)
             await gather(*map(delete_copies, volumes))
-        action = None
-        if target.serving_revision:
-            objects = await read_objects(tools, await read_stateful_set(tools, target))
-            observed = await observe(tools, replace(objects, etcdctl=target.etcdctl))
-            action = assess(await with_unfinished_replacement(tools, observed)).next
-        check_need(findings, target, input.request, input.unsound, action)
+        if not is_planning:
+            _must_be_as_approved(input.target, target, findings)
         note = choice.describe(target.source) if target.source else "no source"
-        return TargetUpdated(target=target, checks=findings.checks, note=note)
+        return TargetUpdated(target=target, checks=findings.checks if is_planning else [], note=note)
 
     @step(
         "look for the data that a recovery has kept",
@@ -146,6 +140,8 @@ class RecoverySourceActivities(RecoveryActivities):
         serving = with_quorum({pod: each for pod, each in statuses.items() if each.cluster_id != restored})
         planned = {each.name for each in target.candidates if each.reading is Reading.SERVING}
         newest = max((status.revision for status in serving.values()), default=0)
+        if serving and target.overrides_quorum:
+            return StepResult(note=f"{', '.join(serving)} have a quorum, and give way to the named source")
         if serving and (set(serving) - planned or target.source is None or newest >= target.source.revision):
             raise PreconditionFailed(
                 f"{', '.join(serving)} have a quorum now, and a restore would lose their writes"
@@ -179,47 +175,126 @@ class RecoverySourceActivities(RecoveryActivities):
             fingerprints=logs, note=f"{len(changed)} of {len(volumes)} volumes had changed"
         )
 
+    async def _examine(
+        self,
+        reader: Reader,
+        input: ExaminationInput,
+        volumes: Sequence[MemberVolume],
+        statuses: dict[str, MemberStatus],
+    ) -> Examination:
+        request, pods = input.request, [each.pod for each in input.target.members]
+        wanted = THE_FILE if request.from_snapshot else request.source
+        has_served = input.target.overrides_quorum or wanted in with_quorum(statuses)
+        found = Examination(reader, pods, wanted, uses_every_log=has_served)
+        await found.read([each for each in volumes if each.has_data or each.member.pod in statuses], statuses)
+        if request.from_snapshot and volumes:
+            file = await asyncio.to_thread(file_of, self._tools.settings, request.from_snapshot)
+            found.candidates[THE_FILE] = await reader.read_file(volumes[0], *file)
+        elif not (wanted or reader.serving):
+            await found.confirm_soundness(input.unsound)
+        return found
+
     async def _with_choice(
-        self, target: RecoveryTarget, request: RecoveryRequest, read: list[Candidate], *, had_quorum: bool
+        self, target: RecoveryTarget, request: RecoveryRequest, found: Examination, *, is_planning: bool
     ) -> RecoveryTarget:
         """A running cluster is asked last: a member of that cluster can never be ahead of a later answer."""
+        had_quorum, source = found.reader.serving, found.source
         serving = with_quorum(await ask_running_members(self._tools, target)) if had_quorum else {}
-        found = {each.pod: _not_read(each.pod, target) for each in target.members} | {
-            each.name: each for each in read
-        }
-        for pod, status in serving.items():
-            found[pod] = Candidate(
-                name=pod, reading=Reading.SERVING, revision=status.revision, cluster_id=status.cluster_id
-            )
         if had_quorum and not serving:
             raise NotYet(
                 "the members that followed a leader no longer do, so their data has to be opened, too"
             )
-        wanted = THE_FILE if request.from_snapshot else request.source
-        source = choice.choose(list(found.values()), wanted)
-        candidates = [choice.with_verdict(each, source, is_wanted=bool(wanted)) for each in found.values()]
+        read = {each.pod: _not_read(each.pod, target) for each in target.members} | found.candidates
+        candidates = [
+            choice.with_verdict(each, source, is_wanted=bool(found.wanted)) for each in read.values()
+        ]
+        is_in_use = any(each.is_exclusive for each in target.members) or (source and source.name in serving)
         update = {
             "candidates": candidates,
             "source": next((each for each in candidates if source and each.name == source.name), None),
+            "loss": found.loss(source) if source else None,
             "serving_revision": max((status.revision for status in serving.values()), default=0),
+            "overrides_quorum": bool(serving and found.wanted and not request.unless_quorum),
+            "is_provisional": bool(is_planning and is_in_use and found.wanted != THE_FILE),
+            "running_pod": "",
         }
         return target.model_copy(update=update)
+
+    async def _next_action(self, target: RecoveryTarget) -> NextAction | None:
+        if not target.serving_revision:
+            return None
+        objects = await read_objects(self._tools, await read_stateful_set(self._tools, target))
+        observed = await observe(self._tools, replace(objects, etcdctl=target.etcdctl))
+        return assess(await with_unfinished_replacement(self._tools, observed)).next
+
+    async def _with_snapshots(
+        self,
+        target: RecoveryTarget,
+        request: RecoveryRequest,
+        found: Examination,
+        volumes: Sequence[MemberVolume],
+        findings: Findings,
+    ) -> RecoveryTarget:
+        """Leave the snapshots of the source and of a running cluster in the Pods, and check that they have room."""
+        reader, source = found.reader, target.source.name if target.source else ""
+        copy, staying = (
+            reader.copies[source],
+            [each for each in volumes if not target.member(each.member.pod).needs_volume],
+        )
+        running = next((pod for pod in reader.snapshots if pod in reader.serving and pod != source), "")
+        if running:
+            volume = next(each for each in volumes if each.member.pod == running)
+            await volume.shell("keeping the snapshot", 'mv "$1" "$2"', reader.snapshots[running], RUNNING)
+        elif reader.serving and source not in reader.serving:
+            evidence = (
+                "the members that serve have sent no snapshot, so their data is kept only on their volumes"
+            )
+            findings.warn("running data", evidence, "give --client-secret if etcd needs a login")
+        is_needed = not (request.dry_run or target.is_provisional)
+        others = [each for each in staying if is_needed and each.has_data and each is not copy.volume]
+        target = await with_peer_urls(
+            await save_source(target, copy, findings, others), copy, found.peer_urls
+        )
+        await gather(*map(delete_copies, volumes))
+        size = await copy.volume.size_of(SOURCE)
+        await check_room(findings, target, [each for each in staying if each.has_data], size)
+        if problem := await asyncio.to_thread(worker_side, self._tools.settings, size * (1 + bool(running))):
+            findings.refuse("snapshot directory", problem, "then start again")
+        return target.model_copy(update={"running_pod": running})
+
+
+def _must_be_as_approved(approved: RecoveryTarget, now: RecoveryTarget, findings: Findings) -> None:
+    """The examination after the stop may find more data than the plan, but nothing that needs another approval."""
+    refusals = [check.evidence for check in findings.checks if check.verdict is Verdict.REFUSE]
+    refusals += [
+        f"{each.pod}: {each.volume_problem}"
+        for each in now.members
+        if each.needs_volume != approved.member(each.pod).needs_volume
+    ]
+    if now.loss and approved.loss and now.loss.writes > approved.loss.writes:
+        refusals.append(str(now.loss))
+    if refusals:
+        raise PreconditionFailed(
+            f"now that the members are stopped, the plan does not hold: {'; '.join(refusals)}"
+        )
 
 
 def _not_read(pod: str, target: RecoveryTarget) -> Candidate:
     member = target.member(pod)
     problem = "it has no pod on a node" if target.keeps_pods else f"it has no claim {member.volume}"
-    if member.lost_node:
-        problem = f"its node {member.lost_node.name} is lost"
+    if member.volume_problem:
+        problem = member.volume_problem
     elif member.is_exclusive:
-        problem = "its claim is ReadWriteOncePod, and is examined once the pod has stopped"
+        problem = "its volume is in use, and is examined once the pod has stopped"
+    elif member.lost_node:
+        problem = f"its node {member.lost_node.name} is lost"
     return Candidate(name=pod, problem=problem)
 
 
 async def _must_not_be_newer(
     reader: Reader, target: RecoveryTarget, before: Candidate, volume: MemberVolume
 ) -> None:
-    if target.source is None:
+    if target.source is None or (target.overrides_quorum and before.reading is Reading.SERVING):
         return
     await delete_copies(volume)
     now = await reader.read_member(volume)
@@ -228,63 +303,27 @@ async def _must_not_be_newer(
         raise PreconditionFailed(f"{now.name} has newer data than the plan knew, at revision {now.revision}")
 
 
-async def _with_source_saved(target: RecoveryTarget, copy: OpenedCopy, findings: Findings) -> RecoveryTarget:
-    """Repair on the copy what a restore would carry over, save the copy, and add what it shows to the target."""
-    volume, update = copy.volume, dict[str, object]()
-    if alarms := await copy.disarm_alarms():
-        shrunk = "; the database is compacted and defragmented" if "NOSPACE" in alarms else ""
-        findings.warn(
-            "alarms", f"the source has the alarm {', '.join(sorted(alarms))}, which is disarmed{shrunk}"
-        )
-    has_authentication = await copy.has_authentication()
-    if has_authentication and await copy.rejects_password():
-        await copy.set_password()
-        findings.warn(
-            "authentication", "the source has another password for root; it gets the password of etcd's pods"
-        )
-    if has_authentication:  # a simple token names a Raft index, and etcd waits for that index
-        evidence = (
-            "authentication stays on, and a client that has logged in before hangs until it logs in again"
-        )
-        findings.warn("logins", evidence, "restart the clients that the recovery does not stop")
-    has_secret = await volume.shell("test", 'ls "$1" 2>/dev/null || true', CLIENT_DIRECTORY)
-    if not (has_authentication and has_secret):
-        update |= {"client_secret": "", "client_password_key": ""}
-    report_progress("saving a snapshot of the source")
-    await copy.save(SOURCE)
-    if target.source and (await volume.restore_tool())[1]:
-        update["revision_bump"] = choice.revision_bump(target.candidates, target.source)
-    update["source_pod"] = volume.member.pod
-    return (await _with_peer_urls(target, copy)).model_copy(update=update)
-
-
-async def _with_peer_urls(target: RecoveryTarget, copy: OpenedCopy) -> RecoveryTarget:
-    """If a launcher hides the flags, the source's own URL is the pattern for all members."""
-    if all(member.peer_url for member in target.members):
-        return target
-    url = await copy.peer_url()
-    own = next((member.pod for member in target.members if f"//{member.pod}." in url), None)
-    if own is None and len(target.members) > 1:
-        raise PreconditionFailed("neither the pod template nor the source shows the members' peer URLs")
-    urls = {each.pod: url.replace(f"//{own}.", f"//{each.pod}.") for each in target.members}
-    return target.with_members(
-        [each.model_copy(update={"peer_url": urls[each.pod]}) for each in target.members]
-    )
-
-
 class RecoveryDataActivities(RecoveryActivities):
     """Steps that write to the members' volumes."""
 
     @step("copy the snapshot of the source to the worker", attempt=HOUR, total=2 * HOUR, interruptible=True)
     async def keep_source_snapshot(self, input: RecoveryInput) -> TargetUpdated:
-        """Store the snapshot outside the cluster. Idempotent: each attempt writes its own file."""
+        """Store the snapshots outside the cluster. Idempotent: each attempt writes its own files."""
+        target, checks = input.target, list[Check]()
         async with with_few_attempts(), fenced(self._tools, input) as attempt:
-            snapshot = await self._fetch(attempt, input.target)
-        target = input.target.model_copy(update={"snapshot_path": snapshot.path})
+            volume_of = partial(
+                mount, self._tools, attempt, target, before_stop=input.fence.phase is Phase.PREPARING
+            )
+            if target.running_pod:
+                running = await self._fetch(attempt, target, await volume_of(target.running_pod), RUNNING)
+                checks.append(Check.of("running data", Verdict.OK, f"saved at {running.host}:{running.path}"))
+            snapshot = await self._fetch(attempt, target, await volume_of(target.source_pod))
+        notes = [f"{mebibytes(snapshot.size)} at {snapshot.host}:{snapshot.path}"]
         return TargetUpdated(
-            target=target,
+            target=target.model_copy(update={"snapshot_path": snapshot.path}),
             snapshot=snapshot,
-            note=f"{mebibytes(snapshot.size)} at {snapshot.host}:{snapshot.path}",
+            checks=checks,
+            note="; ".join([*notes, *(f"the {each.name} is {each.evidence}" for each in checks)]),
         )
 
     @step(
@@ -407,6 +446,7 @@ class RecoveryDataActivities(RecoveryActivities):
                 await gather(*(_copy_restored(attempt, each, (unused or prepared)[0]) for each in unprepared))
                 return
             source = next((each for each in volumes if each.is_source), None)
+            source = source or await mount(self._tools, attempt, target, target.source_pod, before_stop=True)
             path = Path((await self._fetch(attempt, target, source)).path)
         await gather(*(_restore(attempt, volume, path) for volume in unprepared))
 
@@ -420,11 +460,10 @@ class RecoveryDataActivities(RecoveryActivities):
             raise NoProgress(f"somebody has scaled {target.stateful_set} up again: pause its controller")
 
     async def _fetch(
-        self, attempt: Attempt, target: RecoveryTarget, volume: MemberVolume | None = None
+        self, attempt: Attempt, target: RecoveryTarget, volume: MemberVolume, path: str = SOURCE
     ) -> Snapshot:
         settings = self._tools.settings
-        volume = volume or await mount(self._tools, attempt, target, target.source_pod, before_stop=True)
-        size = await volume.size_of(SOURCE)
+        size = await volume.size_of(path)
         if not size or target.source is None:
             name = recovery_pod_name(volume.member, settings)
             raise NoProgress(
@@ -437,17 +476,13 @@ class RecoveryDataActivities(RecoveryActivities):
             )
         run = target.token[-8:]
         folder = await asyncio.to_thread(folder_for, settings.snapshot_dir, target.user_cluster, run)
-        name = f"{datetime.now(UTC):%Y%m%dT%H%M%SZ}-{run}-{attempt.token[:4]}-recovery.db"
+        kind = "recovery" if path == SOURCE else "running"
+        name = f"{datetime.now(UTC):%Y%m%dT%H%M%SZ}-{run}-{attempt.token[:4]}-{kind}.db"
         with (
             SnapshotOnWorker(folder / name) as file,
             reporting(lambda: f"received {file.checksum.size} of {size} bytes of the snapshot"),
         ):
-            await volume.stream(
-                SHELL,
-                ["cat", SOURCE],
-                lambda chunk: asyncio.to_thread(file.write, chunk),
-                silence=SILENCE_SECONDS,
-            )
+            await volume.receive(path, lambda chunk: asyncio.to_thread(file.write, chunk))
             if file.checksum.size != size or not file.checksum.is_valid:
                 raise SnapshotDamaged(f"received {file.checksum.size} of {size} bytes, or a wrong checksum")
             snapshot = Snapshot(
@@ -455,7 +490,7 @@ class RecoveryDataActivities(RecoveryActivities):
                 path=str(file.path),
                 size=size,
                 sha256=file.checksum.sha256,
-                revision=target.source.revision,
+                revision=target.source.revision if path == SOURCE else target.serving_revision,
             )
             await asyncio.to_thread(file.keep, snapshot.model_dump_json(indent=1))
         return snapshot
@@ -473,9 +508,10 @@ async def _must_be_as_checked(volume: MemberVolume, fingerprints: dict[str, str]
 async def _restore(attempt: Attempt, volume: MemberVolume, path: Path) -> None:
     size = (await asyncio.to_thread(path.stat)).st_size
     await attempt.check_before_change()
-    if not volume.is_source or await volume.size_of(SOURCE) != size:
+    if not await has_snapshot(volume, path):
+        await volume.shell("deleting a snapshot", 'rm -f "$1"', SOURCE)
         await volume.must_have_room(SCRATCH, size)
-        await volume.upload(SOURCE, size, chunks_of(path))
+        await volume.send(path, SOURCE)
     await attempt.check_before_change()
     await volume.prepare(attempt.token, size)
     attempt.settled()

@@ -80,7 +80,6 @@ from replace_etcd.recovery.departed import (
     restore_command,
     without_leftovers,
 )
-from replace_etcd.recovery.first_log import cluster_id_in
 from replace_etcd.recovery.opened_copy import OpenedCopy, delete_copies
 from replace_etcd.recovery.pod import recovery_pod_name
 from replace_etcd.recovery.pods import ATTEMPTS, delete_pod, mount, with_few_attempts
@@ -89,7 +88,6 @@ from replace_etcd.recovery.volume import SHORT_SECONDS, WAL_BYTES, MemberVolume,
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import FIRST, HOUR, MONTH, report_progress, step
 
-BEGINNING_OF_LOG = 'for file in "$log"/*.wal; do [ ! -e "$file" ] || exec od -An -v -tx1 -N128 "$file"; done'
 ADD_SECONDS = 60.0
 READY_SECONDS = 300.0
 NO_LOGIN = "rpc not supported for learner"
@@ -242,7 +240,6 @@ class RecoveryDepartedActivities(RecoveryActivities):
         return target
 
     async def _read(self, target: RecoveryTarget, volume: MemberVolume) -> Candidate:
-        """The cluster ID comes from the log itself, because etcd does not start on a copy of a removed member."""
         await delete_copies(volume)
         async with AsyncExitStack() as stack:
             reader = Reader(target, self._tools.settings, stack)
@@ -250,9 +247,7 @@ class RecoveryDepartedActivities(RecoveryActivities):
             copy = reader.copies.get(found.name)
             differs = copy is not None and await self._differs(target, copy, certain_revision(found))
         await delete_copies(volume)
-        beginning = await volume.shell("reading the log", BEGINNING_OF_LOG, seconds=SHORT_SECONDS)
-        update = {"cluster_id": cluster_id_in(bytes.fromhex(beginning)), "has_other_history": differs}
-        return found.model_copy(update=update)
+        return found.model_copy(update={"has_other_history": differs})
 
     async def _differs(self, target: RecoveryTarget, copy: OpenedCopy, revision: int) -> bool:
         """Whether the voters have another hash at this revision. After a compaction, that cannot be known."""

@@ -14,4 +14,4 @@ fi
 PATH=$PATH:$(dirname "$0")/../../.venv/bin
 command -v replace-etcd >/dev/null || { echo "replace-etcd is not on the PATH; in this checkout, run: make setup" >&2; exit 1; }
 REPLACE_ETCD_UTILITY_IMAGE=$3 replace-etcd recover --local --user-cluster="$1" --stateful-set=kube-etcd \
-  --from-snapshot="$2" --confirm=kube-etcd >&2 || exit 1
+  --from-snapshot="$2" --unless-quorum --confirm=kube-etcd >&2 || exit 1

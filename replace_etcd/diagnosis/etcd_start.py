@@ -31,7 +31,7 @@ MEMBERSHIP = re.compile(r"\bmember\s+(?:add|remove|update|promote)\b|\bsnapshot\
 def check_etcd_start(findings: Findings, observed: Observation, joining: Joining, allowed: str = "") -> None:
     """Check etcd's options, and the scripts that run when a pod starts or stops, except those of the `allowed` kind."""
     _options(findings, observed)
-    _force_new_cluster(findings, observed)
+    check_force_new_cluster(findings, observed)
     _other_membership_changes(findings, observed, joining, allowed)
 
 
@@ -141,7 +141,7 @@ def _remove_flags(observed: Observation, variables: list[str]) -> WayOut:
     )
 
 
-def _force_new_cluster(findings: Findings, observed: Observation) -> None:
+def check_force_new_cluster(findings: Findings, observed: Observation) -> None:
     """Refuse `--force-new-cluster`: a member that restarts with it drops all others from its member list."""
     name, (container, base) = "--force-new-cluster", _container(observed)
     danger = "a member that restarts with it becomes a cluster of its own"

@@ -34,8 +34,8 @@ NO_LEADER = (
     "Repair the network between the members, or start the member that was added and counts toward the quorum"
 )
 WHOSE_DATA = (
-    "do not replace a member, because the new member could copy corrupt data. Decide whose data is right, stop the"
-    " members, and recover with --source POD (docs/restore.md)"
+    "do not replace a member, because the new member could copy corrupt data. Decide whose data is right, and"
+    " recover with --source POD (docs/restore.md)"
 )
 NUMBERS = ("no", "one", "two", "three", "four", "five", "six", "seven", "eight", "nine")
 WITHOUT_DATA = (Cause.DAMAGED_DATA, Cause.LOST_DATA, Cause.OTHER_CLUSTER, Cause.REMOVED, Cause.NODE_DOWN)

@@ -85,6 +85,9 @@ class RecoveryRequest(Input):
         default=None,
         description="why the record of a recovery whose Temporal does not answer may be taken over",
     )
+    unless_quorum: bool = Field(
+        default=False, description="the named source does not replace a quorum with data as new"
+    )
 
     @property
     def failed_replica(self) -> None:
@@ -133,9 +136,11 @@ class RecoveryMember(Message):
     """The bytes in an `emptyDir` above which the kubelet evicts the pod; 0 without a limit."""
     has_pod: bool = True
     is_exclusive: bool = False
-    """Whether the claim is ReadWriteOncePod and in use, so that it can be mounted only after the member has stopped."""
+    """Whether the volume can be mounted only after the member has stopped, as a ReadWriteOncePod claim in use."""
     needs_volume: bool = False
-    """Whether the member starts on a new volume, because it has no claim, no `emptyDir`, or its node is lost."""
+    """Whether the member starts on a new volume: it has no claim or `emptyDir`, or its volume is lost or unusable."""
+    volume_problem: IfSet[str] = ""
+    """Why the volume cannot be mounted, read or written, although its node is Ready."""
     claim_uid: str = ""
     volume_to_keep: str = ""
     """The PersistentVolume on the lost node."""
@@ -162,8 +167,63 @@ class Reading(StrEnum):
     COPY = "copy of its volume"
     DATABASE = "database file without the write-ahead log"
     SERVING = "status of the running member"
-    """The member is part of a cluster that has a quorum, so its data is not opened."""
+    """The member is part of a cluster that has a quorum, so its data is not final."""
     NONE = "not read"
+
+
+class VolumeFacts(Message):
+    """What the log and the database on a volume say about themselves; 0 or empty where they cannot be read."""
+
+    member_id: str = ""
+    members: list[str] = []
+    first_index: int = 0
+    """Of the log's files that were read. Older files are skipped if every database has applied them."""
+    last_index: int = 0
+    term: int = 0
+    commit_index: int = 0
+    database_index: int = 0
+    log_damage: str = ""
+    database_damage: str = ""
+
+
+class Loss(Message):
+    """What a restore does not keep."""
+
+    writes: int = 0
+    """The most writes of the source's history that a volume has, and that are not restored."""
+    only_in: list[str] = []
+    """Where those writes are."""
+    unread: list[str] = []
+    """The pods whose volumes could not be read to their end, and that may have had newer data."""
+    emptied: list[str] = []
+    """The pods whose logs are gone. With `unread`, they are named only if they could have been a majority."""
+    set_aside: list[str] = []
+    """The pods with other data than the source, which stays on their volumes."""
+    damaged: str = ""
+    """The source, if its database is known to have wrong values, and nothing sound is left."""
+    has_v2_keys: bool = False
+    """Whether a volume has keys of the v2 API, which no snapshot carries."""
+
+    def __str__(self) -> str:
+        writes = (
+            "1 write is lost, which is" if self.writes == 1 else f"{self.writes} writes are lost, which are"
+        )
+        known = [
+            f"up to {writes} only in {' and '.join(self.only_in)}" if self.writes else "",
+            f"the data of {', '.join(self.set_aside)} is set aside" if self.set_aside else "",
+            "the keys of the v2 API are lost" if self.has_v2_keys else "",
+        ]
+        nothing = f"nothing that {'could be read' if self.unread else 'any volume has'} is lost"
+        unknown = [
+            f"the database of {self.damaged} is damaged, so some values are wrong" if self.damaged else "",
+            f"the data of {', '.join(self.unread)} could not be read whole, and may be newer"
+            if self.unread
+            else "",
+            f"the log of {', '.join(self.emptied)} is gone, with any write that only it had"
+            if self.emptied
+            else "",
+        ]
+        return "; ".join(filter(None, [*(known if any(known) else [nothing]), *unknown]))
 
 
 class Candidate(Message):
@@ -173,18 +233,29 @@ class Candidate(Message):
     reading: Reading = Reading.NONE
     revision: int = 0
     raft_index: int = 0
-    """The commit index; 0 if the data has no write-ahead log."""
+    """The index of the last entry that was applied."""
     cluster_id: str = ""
     own_entries: int = 0
     """How many entries the opened copy has added itself. Each may have raised the revision, by expiring a lease."""
     problem: str = ""
-    """Why the data could not be read, or only without its write-ahead log."""
+    """Why the data could not be read, or only in part."""
     has_other_history: bool = False
-    """Whether its hash differs from the source's at the same revision, although the cluster ID may be the same."""
+    """Whether its hash differs from that of sound data at the same revision, although their logs agree."""
     fingerprint: str = ""
     """Changes whenever the member writes to its write-ahead log."""
     verdict: str = ""
     """Why the candidate was chosen, or was not."""
+    term: IfSet[int] = 0
+    """The term of the entry at `raft_index`."""
+    is_damaged: IfSet[bool] = False
+    """Whether etcd starts on the database, although it has other data than was written."""
+    way: IfSet[str] = ""
+    """Which database and which logs were used, unless they are the member's own and sound."""
+    history: IfSet[int] = 0
+    """Candidates with the same number have the same history; 0 without data, or if the files cannot say."""
+    contents: IfSet[str] = ""
+    """The members, the keys and the time of the last write; only where a person has to compare histories."""
+    facts: IfSet[VolumeFacts | None] = None
 
 
 class RecoveryTarget(UtilityPodPart, CredentialsPart):
@@ -208,9 +279,20 @@ class RecoveryTarget(UtilityPodPart, CredentialsPart):
     """Whether the members are stopped inside their pods, instead of by scaling the StatefulSet to 0."""
     service_to_widen: str = ""
     serving_revision: IfSet[int] = 0
-    """The revision of members that have a quorum, if there are any. Only newer data may replace theirs."""
+    """The revision of members that have a quorum, if there are any."""
     candidates: list[Candidate] = []
     source: Candidate | None = None
+    loss: IfSet[Loss | None] = None
+    overrides_quorum: IfSet[bool] = False
+    """Whether the request has named a source although members serve, whose data is then set aside."""
+    running_pod: IfSet[str] = ""
+    """The member whose recovery Pod has the snapshot of the members that serve."""
+    is_provisional: IfSet[bool] = False
+    """Whether the data is examined again after the stop, because the source serves, or a volume is still in use."""
+    quota: IfSet[int] = 0
+    """etcd's `--quota-backend-bytes`; 0 if the pod template does not show it."""
+    stop_suffix: IfSet[str] = ""
+    """What stops etcd in a pod that stays, if a policy denies the usual suffix of the image."""
     source_pod: str = ""
     """The member whose recovery Pod has the snapshot of the source."""
     revision_bump: int = 0

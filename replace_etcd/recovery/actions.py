@@ -31,6 +31,7 @@ def actions_of(target: RecoveryTarget) -> list[str]:
     return [
         *(f"{'restore' if each.name == source else 'not use'} {describe(each)}" for each in source_first),
         stop,
+        *(["read the volumes again, and restore what they have by then"] if target.is_provisional else []),
         *_new_volumes(target),
         _switch(target),
         f"{start}, and verify the cluster",

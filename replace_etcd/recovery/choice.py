@@ -1,8 +1,7 @@
-"""Chooses the data to restore, and decides whether a restore is needed at all. No I/O.
+"""Chooses the data to restore, and says why. No I/O.
 
-The Raft index orders the members of one cluster exactly. But it says nothing across clusters, and members that were
-wiped form a new cluster with the *same* ID, because the ID follows from the flags. So the highest revision selects the
-history, and the Raft index selects the member within that history.
+Raft orders the members of one history. Nothing orders two histories: a chatty client of an empty cluster, or the bump
+of an earlier restore, raises the revision above that of real data. So only a person chooses between them.
 """
 
 from collections.abc import Collection, Sequence
@@ -18,25 +17,44 @@ _PREFERENCE = list(Reading)
 
 def can_be_source(candidate: Candidate) -> bool:
     """Whether the candidate's data was opened, and is not an empty cluster's."""
-    is_opened = candidate.reading not in (Reading.NONE, Reading.SERVING)
+    is_opened = candidate.reading is not Reading.NONE
     return is_opened and (candidate.revision > EMPTY_REVISION or candidate.reading is Reading.FILE)
 
 
+def histories(candidates: Sequence[Candidate]) -> list[list[Candidate]]:
+    """Return the candidates of each history that has data."""
+    numbers = sorted({each.history for each in candidates} - {0})
+    return [[each for each in candidates if each.history == number] for number in numbers]
+
+
+def newest_of(candidates: Sequence[Candidate]) -> Candidate | None:
+    """Return the candidate of one history that has the most of it; damaged data never comes before sound data."""
+    usable = [each for each in candidates if can_be_source(each) and not each.has_other_history]
+    return max(
+        usable,
+        key=lambda each: (
+            not each.is_damaged,
+            each.term,
+            each.raft_index,
+            not each.problem,
+            -_PREFERENCE.index(each.reading),
+        ),
+        default=None,
+    )
+
+
 def choose(candidates: Sequence[Candidate], wanted: str | None = None) -> Candidate | None:
-    """Return the `wanted` candidate, or else the one with the newest data; None if that cannot be a source."""
-    usable = [each for each in candidates if can_be_source(each) and wanted in (None, each.name)]
-    if not usable:
-        return None
-    top = max(usable, key=lambda each: (each.revision, -_PREFERENCE.index(each.reading)))
-    if top.reading is not Reading.COPY:
-        return top
-    peers = [
-        each
-        for each in usable
-        if (each.reading, each.cluster_id) == (top.reading, top.cluster_id)
-        and each.revision >= certain_revision(top)
-    ]
-    return max(peers, key=lambda each: each.raft_index)
+    """Return the `wanted` candidate, or else the newest data of the only history; None if there is none.
+
+    A wanted member whose own files give nothing stands for its history.
+    """
+    found = histories(candidates)
+    if wanted is None:
+        return newest_of(found[0]) if len(found) == 1 else None
+    named = next((each for each in candidates if each.name == wanted), None)
+    if named is None or can_be_source(named):
+        return named
+    return newest_of(next((each for each in found if named in each and len(found) > 1), []))
 
 
 def certain_revision(candidate: Candidate) -> int:
@@ -47,6 +65,8 @@ def certain_revision(candidate: Candidate) -> int:
 def is_newer(candidate: Candidate, source: Candidate, before: Candidate) -> bool:
     """Whether a member has got writes that the source lacks, since it was examined as `before`."""
     known = max(source.revision, before.revision)
+    if candidate.reading is Reading.NONE and candidate.facts and before.facts:  # its log is all that it has
+        return candidate.facts.last_index > max(before.facts.last_index, source.raft_index)
     if before.raft_index and candidate.raft_index:
         return candidate.raft_index > before.raft_index and candidate.revision > known
     return certain_revision(candidate) > known
@@ -60,40 +80,42 @@ def sound_members(candidates: Sequence[Candidate], newest: Candidate, unsound: C
         if each.reading in (Reading.SNAPSHOT, Reading.COPY)
         and can_be_source(each)
         and each.name not in unsound
-        and not each.has_other_history
-        and newest.cluster_id in ("", each.cluster_id)
+        and not (each.problem or each.has_other_history)
+        and each.history == newest.history
     ]
 
 
-def revision_bump(candidates: Sequence[Candidate], source: Candidate) -> int:
-    """Return the bump that also passes the highest revision on any volume, as after an earlier restore."""
-    return BUMP + max(each.revision for each in candidates) - source.revision
+def revision_bump(candidates: Sequence[Candidate], in_snapshot: int) -> int:
+    """Return the bump that also passes the highest revision on any volume, as after an earlier restore.
+
+    The bump starts from the last change `in_snapshot`, which is below its revision if deletions were compacted.
+    """
+    return BUMP + max(each.revision for each in candidates) - in_snapshot
 
 
 def with_verdict(candidate: Candidate, source: Candidate | None, *, is_wanted: bool) -> Candidate:
     """Return the candidate with the reason why it was chosen, or was not."""
-    return candidate.model_copy(update={"verdict": _verdict(candidate, source, is_wanted=is_wanted)})
-
-
-def _verdict(candidate: Candidate, source: Candidate | None, *, is_wanted: bool) -> str:
-    if candidate.reading is Reading.NONE:
-        return candidate.problem
     if source and candidate.name == source.name:
-        return "as requested" if is_wanted else "the newest data"
-    if candidate.revision <= EMPTY_REVISION:
-        return "it is an empty cluster's"
-    return _compared(candidate, source) if source else "it was not requested"
+        verdict = "as requested" if is_wanted else "the newest data"
+    elif candidate.reading is Reading.NONE or candidate.has_other_history:
+        verdict = candidate.problem or "its database is damaged, and has other data than the others"
+    elif candidate.revision <= EMPTY_REVISION:
+        verdict = "it is an empty cluster's"
+    else:
+        verdict = _compared(candidate, source) if source else "it was not requested"
+    return candidate.model_copy(update={"verdict": verdict})
 
 
 def _compared(candidate: Candidate, source: Candidate) -> str:
     if source.cluster_id and candidate.cluster_id not in ("", source.cluster_id):
         return f"it belongs to another cluster, {candidate.cluster_id}"
-    if candidate.has_other_history:
-        return "its history differs, as after a wipe"
+    if source.history and candidate.history not in (0, source.history):
+        return "it has another history"
     if candidate.revision == source.revision:
         return "it has no write that the source lacks"
-    ahead = candidate.revision - source.revision
-    return f"it is {abs(ahead)} revisions {'AHEAD of' if ahead > 0 else 'behind'} the source"
+    count = abs(candidate.revision - source.revision)
+    side = "AHEAD of" if candidate.revision > source.revision else "behind"
+    return f"it is {count} revision{'s' * (count > 1)} {side} the source"
 
 
 def describe(candidate: Candidate) -> str:
@@ -103,6 +125,16 @@ def describe(candidate: Candidate) -> str:
     facts = [
         f"revision {candidate.revision}",
         f"Raft index {candidate.raft_index}" if candidate.raft_index else "",
-        "" if candidate.reading is Reading.FILE else candidate.reading.value,
+        "" if candidate.reading is Reading.FILE else candidate.way or candidate.reading.value,
     ]
     return f"{candidate.name} ({', '.join(filter(None, facts))}): {candidate.verdict}"
+
+
+def describe_history(candidates: Sequence[Candidate]) -> str:
+    """Return a history for a person who has to choose."""
+    shown = newest_of(candidates) or candidates[0]
+    state = (
+        f"revision {shown.revision}" if can_be_source(shown) else f"it cannot be restored: {shown.problem}"
+    )
+    facts = [f"cluster {shown.cluster_id}" if shown.cluster_id else "", state, shown.contents]
+    return f"{' and '.join(each.name for each in candidates)} ({'; '.join(filter(None, facts))})"

@@ -8,10 +8,25 @@ from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cure, EtcdDiagnosis, NextAction, Problem
 from replace_etcd.models.plan import Findings
-from replace_etcd.models.recovery import THE_FILE, Action, Candidate, Reading, RecoveryRequest, RecoveryTarget
+from replace_etcd.models.recovery import (
+    THE_FILE,
+    Action,
+    Candidate,
+    Loss,
+    Reading,
+    RecoveryRequest,
+    RecoveryTarget,
+)
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.value import Observation
-from replace_etcd.recovery.choice import certain_revision, choose, describe, sound_members
+from replace_etcd.recovery.choice import (
+    certain_revision,
+    describe,
+    describe_history,
+    histories,
+    newest_of,
+    sound_members,
+)
 
 NEEDED = "need for a restore"
 UNDO_LOSES = "everything written since the recovery is set aside, and the quorum is lost again"
@@ -59,37 +74,75 @@ def check_need(
     action: NextAction | None = None,
 ) -> None:
     """Refuse if there is nothing to restore, or if less than a restore helps. `action` is for members that serve."""
-    source = target.source
-    newest = choose([each for each in target.candidates if each.reading is not Reading.FILE])
+    source, found = target.source, histories(target.candidates)
+    newest = newest_of(found[0]) if len(found) == 1 else None
     serving = [each.name for each in target.candidates if each.reading is Reading.SERVING]
     sound = sound_members(target.candidates, newest, unsound) if newest else []
-    seen = "; ".join(map(describe, target.candidates))
-    if serving and (source is None or certain_revision(source) <= target.serving_revision):
+    seen, is_named = (
+        "; ".join(map(describe, target.candidates)),
+        bool(request.source or request.from_snapshot),
+    )
+    differ = len(found) > 1 or (action is not None and action.kind is ActionKind.DECIDE)
+    if len(found) > 1 and not is_named:
+        _ask_for_history(findings, found, serving)
+    elif serving and not _replaces_serving(
+        target, is_named=is_named and not request.unless_quorum, differ=differ
+    ):
         evidence = (
             f"{target.stateful_set} still has a quorum: no data is newer than that of {', '.join(serving)}"
         )
-        is_decided = action and action.kind is ActionKind.DECIDE and request.source
-        stop = _stop_members(target, [each.pod for each in target.members]) if is_decided else None
-        findings.refuse(NEEDED, evidence, stop or (action.way_out if action else "restore nothing"))
+        findings.refuse(NEEDED, evidence, action.way_out if action else "restore nothing")
     elif source is None:
         way_out = "bring a lost node or volume back, or name a snapshot with --from-snapshot FILE"
-        exclusive = [each.pod for each in target.members if each.is_exclusive]  # ReadWriteOncePod
+        exclusive = [each.pod for each in target.members if each.is_exclusive]
+        if moving := [pod for pod in exclusive if target.member(pod).lost_node]:
+            way_out = f"once its machine is off, delete pod {moving[0]} by force, so that its volume moves; start again"
         findings.refuse(
             "source", f"no data can be restored: {seen}", _stop_members(target, exclusive) or way_out
         )
-    elif len(sound) >= quorum(len(target.members)) and not (serving or request.source):
+    elif len(sound) >= quorum(len(target.members)) and not (serving or is_named):
         evidence = (
             f"the data of {', '.join(sound)} is sound, and these members are a majority: restore nothing"
         )
         way_out = (
             "make their pods run; the diagnosis says what keeps them. If they run and still elect no leader,"
-            f" start again with --source {newest.name if newest else 'POD'}"
-            + (", and without --from-snapshot" if request.from_snapshot else "")
+            f" start again with --source {source.name}"
         )
         findings.refuse(NEEDED, evidence, way_out)
     else:
         findings.ok(NEEDED, seen)
-        _warn_of_losses(findings, target, source, serving)
+        _warn_of_losses(findings, target, serving)
+
+
+def _replaces_serving(target: RecoveryTarget, *, is_named: bool, differ: bool) -> bool:
+    """Members with a quorum give way to a named source, unless that is their own data; or to newer data."""
+    if (source := target.source) is None:
+        return is_named
+    if source.reading is Reading.SERVING:
+        return is_named and differ
+    return is_named or certain_revision(source) > target.serving_revision
+
+
+def _ask_for_history(findings: Findings, found: list[list[Candidate]], serving: list[str]) -> None:
+    shown = ". ".join(f"{number}: {describe_history(each)}" for number, each in enumerate(found, start=1))
+    pods = [source.name for source in map(newest_of, found) if source]
+    way_out = (
+        f"decide whose data is right, and start again with {' or '.join(f'--source {pod}' for pod in pods)}"
+    )
+    if not pods:
+        way_out = "name a snapshot with --from-snapshot FILE"
+    running = f"; {', '.join(serving)} serve clients now" if serving else ""
+    evidence = f"the volumes have {len(found)} histories, and nothing orders them{running}. {shown}"
+    findings.refuse("which history", evidence, f"{way_out}; the other data stays on its volumes")
+
+
+def check_v2_keys(findings: Findings, places: list[str]) -> None:
+    """Warn if these places show keys of the v2 API, which live outside the database."""
+    if places:
+        evidence = (
+            f"{', '.join(places)} may have keys of the v2 API; no snapshot carries them, so they are lost"
+        )
+        findings.warn("v2 keys", evidence, "write them again afterwards; they stay in the old data")
 
 
 def _stop_members(target: RecoveryTarget, pods: list[str]) -> WayOut | None:
@@ -112,24 +165,17 @@ def _stop_members(target: RecoveryTarget, pods: list[str]) -> WayOut | None:
     )
 
 
-def _warn_of_losses(
-    findings: Findings, target: RecoveryTarget, source: Candidate, serving: list[str]
-) -> None:
-    missing = {
-        Reading.FILE: "everything written since the snapshot was taken is lost",
-        Reading.DATABASE: f"the last writes may be missing, and so are those only in the log of {source.name}",
-    }.get(source.reading, f"the last writes may be missing: those that {source.name} had not seen committed")
-    findings.warn("lost writes", missing)
+def _warn_of_losses(findings: Findings, target: RecoveryTarget, serving: list[str]) -> None:
+    if loss := target.loss:
+        (findings.ok if loss == Loss() else findings.warn)("lost writes", str(loss))
+    for each in histories(target.candidates):
+        if loss and each[0].name in loss.set_aside:
+            findings.warn("data that is given up", describe_history(each), "--undo returns to it")
     if serving:
-        evidence = f"{', '.join(serving)} serve older data, as after a wipe; writes to them are set aside"
+        evidence = (
+            f"{', '.join(serving)} have a quorum, and are stopped; a snapshot of their data is saved first"
+        )
         findings.warn("running cluster", evidence)
-    if unread := [each.pod for each in target.members if each.lost_node]:
+    if unread := [each.pod for each in target.members if each.lost_node and each.needs_volume]:
         evidence = f"the data of {', '.join(unread)} is on a lost node, and may be newer"
         findings.warn("data that was not examined", evidence, "bring the node back if you can")
-    if not target.revision_bump:
-        evidence = "this release of etcd cannot raise the revision, so watchers may miss changes"
-        findings.warn(
-            "revision",
-            evidence,
-            "afterwards restart every client that caches data, also outside this cluster",
-        )

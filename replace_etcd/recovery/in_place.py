@@ -13,6 +13,7 @@ from replace_etcd.errors import Conflict, NotYet
 from replace_etcd.kubernetes.edits.patches import guarded_patch, replaced
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
 from replace_etcd.kubernetes.pods.new_pod import new_pod
+from replace_etcd.kubernetes.pods.trial_pod import NOT_PULLED
 from replace_etcd.kubernetes.pods.utility_pod import why_not_ready
 from replace_etcd.kubernetes.shapes.pod_template import container_index
 from replace_etcd.kubernetes.waits import wait_for
@@ -26,6 +27,9 @@ from replace_etcd.toolbox import Toolbox
 
 STOPPED = "@stopped-by-replace-etcd"
 """Follows the name of the image, so that a policy for registries still admits the pod."""
+UNKNOWN_DIGEST = f"@sha256:{0:064}"
+"""For a policy that denies a name which does not parse. The kubelet asks the registry for this image in vain."""
+WAITING = ("InvalidImageName", "CrashLoopBackOff", *NOT_PULLED)
 
 
 async def stop(
@@ -45,7 +49,7 @@ async def stop(
             with suppress(Conflict):  # the controller was faster
                 await tools.cluster.create(POD, stopped_pod(stateful_set, target, member), namespace)
             attempt.settled()
-        change = partial(_image_patch, target.container, STOPPED)
+        change = partial(_image_patch, target.container, target.stop_suffix or STOPPED)
         await guarded_patch(tools, attempt, POD, member.pod, namespace, change=change)
         has_stopped = partial(_has_stopped, target.container)
         with suppress(NotYet):
@@ -73,7 +77,9 @@ async def not_stopped(tools: Toolbox, target: RecoveryTarget) -> list[str]:
 def stopped_pod(stateful_set: Object, target: RecoveryTarget, member: RecoveryMember) -> Object:
     """Return the member's pod as its controller would create it, but with etcd stopped."""
     pod = copy.deepcopy(new_pod(stateful_set, member.pod))
-    pod["spec"]["containers"][container_index(pod["spec"], target.container)]["image"] += STOPPED
+    pod["spec"]["containers"][container_index(pod["spec"], target.container)]["image"] += (
+        target.stop_suffix or STOPPED
+    )
     return pod
 
 
@@ -82,7 +88,7 @@ def _image_patch(container: str, suffix: str, pod: Object | None) -> Patch:
         return []
     index = container_index(pod["spec"], container)
     image = pod["spec"]["containers"][index]["image"]
-    wanted = image.removesuffix(STOPPED) + suffix
+    wanted = image.removesuffix(STOPPED).removesuffix(UNKNOWN_DIGEST) + suffix
     return [] if image == wanted else [replaced(f"/spec/containers/{index}/image", wanted)]
 
 
@@ -92,6 +98,4 @@ def _has_stopped(container: str, pod: Object | None) -> bool:
     reasons = [
         (each["state"].get("waiting") or {}).get("reason") for each in statuses if each["name"] == container
     ]
-    return reasons in (["InvalidImageName"], ["CrashLoopBackOff"]) and not _image_patch(
-        container, STOPPED, pod
-    )
+    return bool(reasons and reasons[0] in WAITING and _image_patch(container, "", pod))

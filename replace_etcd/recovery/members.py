@@ -17,14 +17,21 @@ from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.quantity import quantity
 from replace_etcd.kubernetes.shapes.config_maps import spec_as_started
 from replace_etcd.kubernetes.shapes.data_directory import locate_data, must_be_of_one_replica
-from replace_etcd.kubernetes.shapes.pod_template import NotFound, container_index, expand, option
+from replace_etcd.kubernetes.shapes.pod_template import (
+    NotFound,
+    container_in,
+    container_index,
+    expand,
+    option,
+)
 from replace_etcd.models.data_volume import Claim, EmptyDir
 from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import LostNode, RecoveryMember
 from replace_etcd.observation.replica import STORAGE
-from replace_etcd.observation.value import Observation
+from replace_etcd.observation.value import MemberEvidence, Observation
 from replace_etcd.recovery.pod import is_over
 
+WITH_SELINUX = ("Bottlerocket", "Red Hat Enterprise Linux CoreOS", "Fedora CoreOS")
 WITHOUT_VOLUME: Object = {"needs_volume": True, "node": "", "pod_ip": "", "is_exclusive": False}
 
 
@@ -36,7 +43,7 @@ async def describe_members(cluster: AdminCluster, observed: Observation) -> list
         await _place(cluster, observed, _from_template(observed, pod), ready)
         for pod in pod_names(observed.stateful_set)
     ]
-    await _must_have_new_volumes(cluster, observed, members, ready)
+    await must_have_new_volumes(cluster, observed.stateful_set, members)
     return members
 
 
@@ -76,7 +83,7 @@ def _from_template(observed: Observation, name: str) -> RecoveryMember:
         client_url=next(iter(reachable_urls(listed)), ""),
         volume=location.volume,
         data_path=location.data_path,
-        log_path=location.log_path,
+        log_path=location.log_path or location.inner_log_path,
         has_pod=found is not None,
         node=found["spec"].get("nodeName", "") if found else "",
         pod_ip=(found.get("status") or {}).get("podIP", "") if found else "",
@@ -112,13 +119,33 @@ async def _place(
     places = [node["metadata"]["name"] for node in ready if volume and volume_fits(volume, node)]
     if volume and not lost and not places:
         lost = node_of_volume(volume, claim) or f"the node of {name}"
+    if lost and places and volume and can_move(volume):
+        moving = await on_lost_node(cluster, member, lost)
+        return moving.model_copy(update={"needs_volume": False, "is_exclusive": True})
     if lost:
         kept = member.model_copy(update={"claim_uid": claim["metadata"]["uid"], "volume_to_keep": name})
         return await on_lost_node(cluster, kept, lost)
     is_exclusive = bool(member.node) and "ReadWriteOncePod" in claim["spec"]["accessModes"]
+    is_exclusive |= any(_relabels(node, replica) for node in ready if node["metadata"]["name"] == member.node)
     # A pod may be Pending because the only node of its volume is cordoned. The data is there all the same.
     node = member.node or (places[0] if len(places) == 1 else "")
     return member.model_copy(update={"is_exclusive": is_exclusive, "node": node})
+
+
+def can_move(volume: Object) -> bool:
+    """Whether another node that fits a PersistentVolume finds the same data on it."""
+    return not {"local", "hostPath"} & volume["spec"].keys()
+
+
+def _relabels(node: Object, replica: MemberEvidence) -> bool:
+    """With SELinux and no fixed level, a second Pod relabels the volume, and the running member loses its files."""
+    system = ((node.get("status") or {}).get("nodeInfo") or {}).get("osImage", "")
+    if not (replica.pod and replica.is_running and system.startswith(WITH_SELINUX)):
+        return False
+    parts = (replica.pod["spec"], container_in(replica.pod["spec"], replica.container))
+    return not any(
+        ((each.get("securityContext") or {}).get("seLinuxOptions") or {}).get("level") for each in parts
+    )
 
 
 def _in_its_pod(observed: Observation, member: RecoveryMember, volume: EmptyDir) -> RecoveryMember:
@@ -138,12 +165,14 @@ async def on_lost_node(cluster: AdminCluster, member: RecoveryMember, node: str)
     return member.model_copy(update=WITHOUT_VOLUME | {"lost_node": lost})
 
 
-async def _must_have_new_volumes(
-    cluster: AdminCluster, observed: Observation, members: list[RecoveryMember], ready: list[Object]
+async def must_have_new_volumes(
+    cluster: AdminCluster, stateful_set: Object, members: list[RecoveryMember]
 ) -> None:
-    taken = set[str]()
-    for member in (each for each in members if each.needs_volume):
-        pod = new_pod(observed.stateful_set, member.pod)
+    """Raise `NotFound` with the reason unless each member that needs a new volume would get one."""
+    taken, needy = set[str](), [each for each in members if each.needs_volume]
+    ready = [node for node in await cluster.find(NODE) if node_is_ready(node)] if needy else []
+    for member in needy:
+        pod = new_pod(stateful_set, member.pod)
         places = [node for node in ready if not obstacles(pod, node, None, set())]
         if not places:
             raise NotFound(f"{member.pod} needs a new volume, but no Ready node can take its pod")
@@ -151,11 +180,13 @@ async def _must_have_new_volumes(
             continue
         if len(claims_of(pod)) > 1:
             raise NotFound(f"{member.pod} needs a new volume, but has other claims, too")
-        admitted = claim = new_claim(observed.stateful_set, member)
+        admitted = claim = new_claim(stateful_set, member)
         if class_of(claim) is None:  # admission fills in the default class
             trial = claim | {"metadata": claim["metadata"] | {"name": f"{member.volume}-trial"}}
             admitted = claim | {
-                "spec": (await cluster.create(CLAIM, trial, observed.namespace, dry_run=True))["spec"]
+                "spec": (await cluster.create(CLAIM, trial, claim["metadata"]["namespace"], dry_run=True))[
+                    "spec"
+                ]
             }
         name = class_of(admitted)
         storage_class = await cluster.get(STORAGE_CLASS, name) if name else None

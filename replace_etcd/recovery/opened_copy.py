@@ -1,14 +1,14 @@
-"""Starts etcd on a copy of a member's data, alone and on loopback, inside a recovery Pod.
+"""Starts etcd on a copy of a member's data, as a cluster of one member, inside a recovery Pod.
 
-Only etcd itself can apply the write-ahead log, where the newest writes are. `--force-new-cluster` makes the copy a
-cluster of one member. It trusts a certificate that is made for this purpose and names root, so the copy can be
-administered even if authentication is on and nobody has the password.
+Only etcd itself can apply the write-ahead log, where the newest writes are. The copy trusts only a certificate that is
+made for this purpose and names root, so it can be administered even if nobody has root's password.
 """
 
 import asyncio
 import json
 import re
 import secrets
+from collections import Counter
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from datetime import UTC, datetime, timedelta
@@ -49,6 +49,9 @@ KILLED = 137
 QUOTA = 2**36
 """The copy must not raise NOSPACE itself."""
 _COMMIT = re.compile(rb"newRaft .*? commit: (\d+)")
+_PREFIX = re.compile(rb"^(?:/[^/]{1,60}/)?[^/]{0,60}/?")
+MOST_PREFIXES = 10_000
+PROBE_SECONDS = 5
 SET_PASSWORD = r"""
 password=${ETCD_ROOT_PASSWORD:-$(cat "${ETCD_ROOT_PASSWORD_FILE:-/dev/null}")}
 unset ETCDCTL_USER ETCDCTL_PASSWORD
@@ -66,10 +69,18 @@ class OpenedCopy:
         self._port = 10000 + 2 * secrets.randbelow(5000)  # the copy of an earlier attempt may still listen
         self._url = f"https://127.0.0.1:{self._port}"
         self._certificate, self._key = f"{directory}.crt", f"{directory}.key"
+        self._identity = _identity_of_root(volume.address)
+        host = f"[{volume.address}]" if ":" in volume.address else volume.address
+        self._url_for_pods = f"https://{host}:{self._port}" if host not in ("", "127.0.0.1") else ""
         self._log, self._is_ready = b"", asyncio.Event()
         self.commit_index = 0
         self.unchanged_snapshot = ""
         """The snapshot from which the copy was restored, until the copy is changed."""
+
+    @property
+    def certain_revision(self) -> int:
+        """A revision that the data had before it was opened. Each entry of the copy itself may expire a lease."""
+        return self.status.revision - max(0, self.status.raft_applied_index - self.commit_index)
 
     async def etcdctl(self, *words: str) -> str:
         """Run a command against the copy as root, and return its output."""
@@ -94,8 +105,13 @@ class OpenedCopy:
         if "NOSPACE" in alarms:
             with suppress(CommandFailed):  # the newest revision may be compacted already
                 await self.etcdctl("compact", "--physical", str(self.status.revision))
-            await self.etcdctl("defrag")
+            await self.defragment()
         return alarms
+
+    async def defragment(self) -> None:
+        """Release the free pages, which a snapshot would carry to every volume."""
+        self.unchanged_snapshot = ""
+        await self.etcdctl("defrag")
 
     async def has_authentication(self) -> bool:
         """Whether authentication is on. etcd 3.4 cannot say, and counts as off."""
@@ -121,7 +137,35 @@ class OpenedCopy:
         else:
             await self.etcdctl("snapshot", "save", file)
 
-    def _command(self, *words: str, logs_in: bool = False) -> list[str]:
+    async def save_in(self, other: MemberVolume, file: str) -> None:
+        """Let another Pod take its own snapshot over the Pods' network. `CommandFailed` if a policy forbids that."""
+        await self._trust(other)
+        for words, seconds in ((ENDPOINT_STATUS, PROBE_SECONDS), (["snapshot", "save", file], LONG_SECONDS)):
+            command = self._command(*words, url=self._url_for_pods, seconds=seconds)
+            await other.shell("taking a snapshot", 'unset ETCDCTL_USER ETCDCTL_PASSWORD; exec "$@"', *command)
+        await other.shell("chmod", 'chmod a+r "$1"', file)
+
+    async def describe_keys(self) -> str:
+        """Return how many keys the data has, and which prefixes have the most."""
+        prefixes, rest = Counter[bytes](), b""
+
+        async def count(chunk: bytes) -> None:
+            nonlocal rest
+            *keys, rest = (rest + chunk).split(b"\n")
+            for prefix in (_PREFIX.findall(key)[0] for key in keys if key):
+                prefixes[prefix if prefix in prefixes or len(prefixes) < MOST_PREFIXES else b""] += 1
+
+        command = self._command("get", "", "--prefix", "--keys-only")
+        output_of("etcdctl get", await self.volume.stream(ETCD, command, count, silence=LONG_SECONDS))
+        largest = [
+            f"{name.decode(errors='replace')!r} {size}" for name, size in prefixes.most_common(3) if name
+        ]
+        keys = f"{prefixes.total()} key{'s' * (prefixes.total() != 1)}"
+        return f"{keys} ({', '.join(largest)})" if largest else keys
+
+    def _command(
+        self, *words: str, logs_in: bool = False, url: str = "", seconds: float = LONG_SECONDS
+    ) -> list[str]:
         access = EtcdctlAccess(
             endpoint=self._url,
             cacert=self._certificate,
@@ -129,19 +173,18 @@ class OpenedCopy:
             key=self._key,
             logs_in_as_root=logs_in,
         )
-        return etcdctl(list(words), access, endpoint=self._url, seconds=LONG_SECONDS)
+        return etcdctl(list(words), access, endpoint=url or self._url, seconds=seconds)
 
     async def serve(self) -> None:
         """Run etcd until this task is cancelled. If etcd exits, raise with its last error."""
-        files = zip((self._certificate, self._key), _identity_of_root(), strict=True)
-        await gather(*(self.volume.upload(path, len(pem), _once(pem)) for path, pem in files))
+        await self._trust(self.volume)
         command = [
             "etcd",
             f"--data-dir={self._directory}",
             "--force-new-cluster",
             f"--quota-backend-bytes={QUOTA}",
             f"--listen-peer-urls=http://127.0.0.1:{self._port + 1}",
-            f"--listen-client-urls={self._url}",
+            f"--listen-client-urls={','.join(filter(None, [self._url, self._url_for_pods]))}",
             f"--advertise-client-urls={self._url}",
             "--client-cert-auth",
             f"--cert-file={self._certificate}",
@@ -165,6 +208,10 @@ class OpenedCopy:
             )
         raise SnapshotDamaged(f"etcd does not start on it ({error_in(log)})")
 
+    async def _trust(self, volume: MemberVolume) -> None:
+        files = zip((self._certificate, self._key), self._identity, strict=True)
+        await gather(*(volume.write(path, 0, pem) for path, pem in files))
+
     async def until_ready(self) -> None:
         """Wait until the copy serves, and read its status before a lease can expire."""
         await self._is_ready.wait()
@@ -184,9 +231,9 @@ def new_directory() -> str:
     return f"{COPIES}/{secrets.token_hex(4)}"
 
 
-async def delete_copies(volume: MemberVolume) -> None:
-    """Delete all copies in the Pod. An etcd that still runs on a copy exits when it next looks for its log."""
-    await volume.shell("deleting the copies", 'rm -rf "$1"; mkdir "$1"', COPIES)
+async def delete_copies(volume: MemberVolume, *files: str) -> None:
+    """Delete these files, and all copies. An etcd that still runs on a copy exits when it next looks for its log."""
+    await volume.shell("deleting the copies", 'rm -rf "$@"; mkdir -m 777 "$1"', COPIES, *files)
 
 
 @asynccontextmanager
@@ -209,19 +256,16 @@ async def opened(volume: MemberVolume, directory: str) -> AsyncIterator[OpenedCo
                 await task
 
 
-async def _once(content: bytes) -> AsyncIterator[bytes]:
-    yield content
-
-
-def _identity_of_root() -> tuple[bytes, bytes]:
+def _identity_of_root(address: str) -> tuple[bytes, bytes]:
     """Return a certificate that is the authority's, the server's and root's, and its key."""
     key, now = ec.generate_private_key(ec.SECP256R1()), datetime.now(UTC)
     name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "root")])
+    addresses = [x509.IPAddress(ip_address(each)) for each in ("127.0.0.1", address) if each]
     certificate = (
         x509.CertificateBuilder(name, name, key.public_key(), x509.random_serial_number())
         .not_valid_before(now - timedelta(days=1))
         .not_valid_after(now + timedelta(days=1))
-        .add_extension(x509.SubjectAlternativeName([x509.IPAddress(ip_address("127.0.0.1"))]), critical=False)
+        .add_extension(x509.SubjectAlternativeName(addresses), critical=False)
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
         .sign(key, hashes.SHA256())
     )

@@ -34,6 +34,11 @@ IDLE = ["etcd", "gateway", "start", "--listen-addr=127.0.0.1:23790", "--endpoint
 """Keeps the container running. etcd's images have no `sleep`, and the gateway opens no data."""
 NO_PEERS = [{"name": name, "value": "http://127.0.0.1:1"} for name in ("HTTP_PROXY", "HTTPS_PROXY")]
 """An opened copy has a real member's ID. This dead proxy keeps it from reaching the peers, where it could vote."""
+NOT_TO_EVICT = {
+    "cluster-autoscaler.kubernetes.io/safe-to-evict": "false",
+    "karpenter.sh/do-not-disrupt": "true",
+}
+"""While the members are stopped, an autoscaler takes a node with only this Pod for unused."""
 REQUIRED, PREFERRED = (f"{kind}DuringSchedulingIgnoredDuringExecution" for kind in ("required", "preferred"))
 
 
@@ -85,6 +90,7 @@ def recovery_pod(
         "name": ETCD,
         "image": etcd["image"],
         "imagePullPolicy": etcd.get("imagePullPolicy", "IfNotPresent"),
+        "securityContext": etcd.get("securityContext") or {},  # the restored files belong to etcd's own user
         "command": IDLE,
         "env": NO_PEERS,
         "volumeMounts": mounts,
@@ -101,6 +107,7 @@ def recovery_pod(
             "name": recovery_pod_name(member, settings),
             "namespace": target.user_cluster,
             "labels": {LABEL: target.stateful_set},
+            "annotations": NOT_TO_EVICT,
             "ownerReferences": [owner_of(record)],
         },
         "spec": {

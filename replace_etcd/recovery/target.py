@@ -5,6 +5,7 @@ from datetime import UTC, datetime
 from urllib.parse import urlsplit
 
 from replace_etcd.cluster import CONFIG_MAP, POD, SERVICE, Object
+from replace_etcd.diagnosis.etcd_start import check_force_new_cluster
 from replace_etcd.errors import Conflict, Forbidden, Invalid
 from replace_etcd.etcd.etcdctl import CLIENT_PORT
 from replace_etcd.kubernetes.edits.headless_service import publishes_all_pods
@@ -15,25 +16,28 @@ from replace_etcd.kubernetes.pods.new_pod import new_pod, try_admission
 from replace_etcd.kubernetes.pods.utility_image import (
     NOT_ADMITTED,
     resource_choices,
+    security_contexts,
     smallest_admitted,
     utility_image_fields,
 )
 from replace_etcd.kubernetes.shapes.certificate_volumes import certificate_volumes
 from replace_etcd.kubernetes.shapes.etcdctl_access import credentials_of, password_file
 from replace_etcd.kubernetes.shapes.known_shapes import has_start_scripts, is_on, recognise
-from replace_etcd.kubernetes.shapes.pod_template import NotFound
+from replace_etcd.kubernetes.shapes.pod_template import NotFound, option
 from replace_etcd.models.plan import Findings
 from replace_etcd.models.recovery import Action, RecoveryMember, RecoveryRequest, RecoveryTarget
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.access import client_secrets
 from replace_etcd.observation.value import Observation
 from replace_etcd.recovery.clients import find_clients
-from replace_etcd.recovery.in_place import stopped_pod
+from replace_etcd.recovery.findings import check_v2_keys
+from replace_etcd.recovery.in_place import UNKNOWN_DIGEST, stopped_pod
 from replace_etcd.recovery.members import describe_members
 from replace_etcd.recovery.pod import recovery_pod
 from replace_etcd.settings import Settings
 from replace_etcd.toolbox import Toolbox
 
+ADMISSION = "admission of etcd's pods"
 RIGHTS = (
     ("create", "", "pods"),
     ("delete", "", "pods"),
@@ -68,15 +72,17 @@ async def plan_target(
         token=f"{datetime.now(UTC):%Y%m%dT%H%M%SZ}-{run_id[-8:]}",
         has_start_scripts=has_start_scripts(container),
         keeps_pods=_keeps_pods(observed, members),
+        quota=_quota_of(container),
         tolerations=template.get("tolerations") or [],
         pull_secrets=template.get("imagePullSecrets") or [],
         **_credentials(observed, members[0], tools.settings, request.client_secret),
         **utility_image_fields(observed.stateful_set, container, observed.pods.values(), tools.settings),
     )
-    if not await _has_rights(tools, observed, findings, target):
+    if not await check_rights(tools, findings, target):
         return None
     if request.action is not Action.DELETE_OLD_DATA:
-        await _check_start(tools, observed, findings, target)
+        _check_start(observed, findings, target)
+        target = await _with_admitted_stop(tools, observed, findings, target)
         target = await _with_service(
             tools, observed, findings, await _with_clients(tools, observed, findings, target)
         )
@@ -111,9 +117,8 @@ def _credentials(
     }
 
 
-async def _has_rights(
-    tools: Toolbox, observed: Observation, findings: Findings, target: RecoveryTarget
-) -> bool:
+async def check_rights(tools: Toolbox, findings: Findings, target: RecoveryTarget) -> bool:
+    """Return whether this identity may do what the target needs."""
     names = {"statefulsets": target.stateful_set, "configmaps": tools.settings.record}
     needs_volume = any(member.needs_volume for member in target.members)
     missing = [
@@ -123,7 +128,7 @@ async def _has_rights(
             verb,
             group,
             resource,
-            None if resource == "persistentvolumes" else observed.namespace,
+            None if resource == "persistentvolumes" else target.user_cluster,
             name=names.get(resource, ""),
         )
     ]
@@ -133,9 +138,7 @@ async def _has_rights(
     return not missing
 
 
-async def _check_start(
-    tools: Toolbox, observed: Observation, findings: Findings, target: RecoveryTarget
-) -> None:
+def _check_start(observed: Observation, findings: Findings, target: RecoveryTarget) -> None:
     """Check that the members would stay stopped, and would then start on the restored data."""
     found, container = observed.stateful_set, observed.container
     shape, _ = recognise(found, container)
@@ -157,14 +160,34 @@ async def _check_start(
     ):
         evidence = "a rollout stands at a partition, but every member would start with the new template"
         findings.refuse("rollout", evidence, "set the partition to 0, or put the old template back")
-    pod = new_pod(found, target.members[0].pod)
     if not target.members[0].volume.outlives_pod:
         _check_empty_dirs(observed, findings, target)
-    if target.keeps_pods:
-        pod = stopped_pod(found, target, target.members[0])
-    admission = await try_admission(tools.cluster, pod, list(observed.pods.values()))
-    evidence = f"refused in a dry run: {admission.refused}" if admission.refused else "admitted in a dry run"
-    findings.judge("admission of etcd's pods", not admission.refused, evidence, "fix this, then start again")
+    if target.action is Action.RESTORE:
+        check_force_new_cluster(findings, observed)
+        check_v2_keys(findings, ["with --enable-v2, etcd"] if is_on(container, "enable-v2") else [])
+
+
+async def _with_admitted_stop(
+    tools: Toolbox, observed: Observation, findings: Findings, target: RecoveryTarget
+) -> RecoveryTarget:
+    """Try etcd's pod in a dry run; one that stays, with each suffix that stops etcd until a suffix is admitted."""
+    found, first, refused = observed.stateful_set, target.members[0], ""
+    has_digest = "@" in observed.container["image"]
+    for suffix in ("", UNKNOWN_DIGEST) if target.keeps_pods and not has_digest else ("",):
+        tried = target.model_copy(update={"stop_suffix": suffix})
+        pod = stopped_pod(found, tried, first) if target.keeps_pods else new_pod(found, first.pod)
+        if not (admission := await try_admission(tools.cluster, pod, list(observed.pods.values()))).refused:
+            findings.ok(ADMISSION, "admitted in a dry run")
+            return tried
+        refused = refused or admission.refused
+    findings.refuse(ADMISSION, f"refused in a dry run: {refused}", "fix this, then start again")
+    return target
+
+
+def _quota_of(container: Object) -> int:
+    """Return 0 unless the template names a number: a launcher or a file may raise etcd's default."""
+    quota = option(container, "quota-backend-bytes") or ""
+    return int(quota) if quota.isdecimal() else 0
 
 
 def _check_empty_dirs(observed: Observation, findings: Findings, target: RecoveryTarget) -> None:
@@ -237,6 +260,10 @@ async def _admitted(
         return ""
 
     resources, refusal = await smallest_admitted(template, observed.container, refusal_of)
+    if "runAsUser" in refusal:  # OpenShift assigns the user, and refuses root
+        contexts = security_contexts(template.get("securityContext") or {}, observed.container, as_root=False)
+        target = target.model_copy(update={"security_contexts": contexts, "image_user": 0})
+        resources, refusal = await smallest_admitted(template, observed.container, refusal_of)
     if refusal:
         findings.refuse("admission of the recovery Pods", f"refused in a dry run: {refusal}", NOT_ADMITTED)
     return with_resources(resources)

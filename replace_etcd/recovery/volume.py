@@ -6,18 +6,21 @@ before the switch) and `undone` (the restored data after `--undo`). Data is only
 
 import asyncio
 import posixpath
-from collections.abc import AsyncIterator
+import secrets
+from collections.abc import AsyncIterator, Awaitable, Callable
+from pathlib import Path
 
-from replace_etcd.cluster import CommandResult, Sink
+from replace_etcd.cluster import CommandResult, Object, Sink
 from replace_etcd.diagnosis.etcd_log import last_error, last_lines
 from replace_etcd.diagnosis.quoting import quoted
 from replace_etcd.errors import CommandFailed, NotStarted, OutcomeUnknown, PreconditionFailed
 from replace_etcd.etcd.client import output_of
 from replace_etcd.kubernetes.edits.departed_pods import LEARNER_FILE
+from replace_etcd.kubernetes.placement.resources import demands
 from replace_etcd.kubernetes.pods.utility_pod import DATA, SCRATCH
 from replace_etcd.kubernetes.shapes.known_shapes import MEMBER_ID_FILE, REMOVAL_MARKER
 from replace_etcd.models.recovery import Addition, RecoveryMember, RecoveryTarget
-from replace_etcd.recovery import first_log, identity
+from replace_etcd.recovery import identity, wal
 from replace_etcd.recovery.pod import ETCD, SHELL, recovery_pod_name
 from replace_etcd.runtime.gather import gather
 from replace_etcd.snapshot.file import free_bytes, mebibytes, space_needed
@@ -25,11 +28,16 @@ from replace_etcd.step import reporting
 from replace_etcd.toolbox import Toolbox
 
 SOURCE = f"{SCRATCH}/source.db"
+RUNNING = f"{SCRATCH}/running.db"
 RECEIVED = f"{SCRATCH}/received.db"
-SHORT_SECONDS, SILENCE_SECONDS, LONG_SECONDS = 15.0, 30.0, 900.0
+SHORT_SECONDS, SILENCE_SECONDS, LONG_SECONDS = 15.0, 60.0, 900.0
 WAL_BYTES = 2 * 64 * 2**20
 """A restored member allocates one WAL segment, and a second when it starts."""
 IN_USE = 22
+READ_ONLY = "its file system is read-only"
+CHUNK_BYTES = 2**18
+BREAKS = 3
+"""How often in a row a transfer may break off without progress."""
 
 # Every script gets these variables: data, log (the WAL directory), work (this recovery's directory), marker.
 INSPECT = r"""
@@ -45,6 +53,7 @@ COPY = r"""
 mkdir -p "$1/member/wal"
 [ ! -d "$data/member/snap" ] || cp -R "$data/member/snap" "$1/member/"
 cp "$log"/*.wal "$1/member/wal/"
+chmod -R a+rwX "$1"
 """
 # $1 the new directory, $2 the member ID for start scripts, $3 the log in it, $4 the log's bytes, $5 a file or nothing.
 FIRST_DATA = r"""
@@ -53,13 +62,43 @@ mkdir -p "$1/member/snap" "$1/${3%/*}"
 printf "$4" >"$1/$3"
 [ -z "$5" ] || : >"$1/$5"
 """
-# $1 the restored directory, $2 the new member ID or nothing. Root gives the files to the user that etcd runs as.
+# `sync` without a file would flush every file system of the node.
+FUNCTIONS = r"""
+flush() { sync -f "$work" 2>/dev/null || sync; }
+give() { [ "$(id -u)" != 0 ] || chown "$@"; }
+"""
+# etcd's user restores into this directory, and with an fsGroup that user is in its group.
+BEGIN = r"""
+(umask 022; mkdir -p "$work")
+rm -rf "$work"/partial-*
+[ ! -O "$work" ] || chmod go+w "$work"
+"""
+# $1 the restored directory, $2 the new member ID or nothing. etcd's user has restored it, unless its image has no tool.
 FINISH = r"""
 [ -z "$2" ] || echo "$2" >"$1/member_id"
-if [ "$(id -u)" = 0 ] && [ -d "$data" ]; then chown -R "$(stat -c %u:%g "$data")" "$1"; fi
+for owned in "$1/member" "$data/member" "$data"; do
+  [ -e "$owned" ] && owner=$(stat -c %u:%g "$owned") && [ "${owner%:*}" != 0 ] && break
+done
+give -R "$owner" "$1"
+chmod o-w "$work" 2>/dev/null || true
 [ -z "$marker" ] || [ ! -e "$marker" ] || touch "$work/had-marker"
-sync
+flush
 [ -e "$work/new" ] || mv "$1" "$work/new"
+"""
+# etcd writes into its data directory, too, which a new volume lacks.
+DATA_DIRECTORY = r"""
+if [ ! -d "$data" ] && [ -d "$work/new" ]; then mkdir -p "$data"; give "$(stat -c %u:%g "$work/new")" "$data"; fi
+"""
+# $1 the file, $2 the first block, $3 the number of blocks.
+READ = r"""
+exec 3>&1
+said=$(dd if="$1" bs=4096 skip="$2" count="$3" 2>&1 >&3) || { echo "$said" >&2; exit 1; }
+"""
+# $1 the file, $2 the offset, $3 the number of bytes. A stale command writes the same bytes to the same place.
+WRITE = r"""
+umask 0
+head -c "$3" | { dd bs=1 seek="$2" count=0 conv=notrunc 2>/dev/null; cat; } 1<>"$1"
+[ "$(stat -c %s "$1")" -ge $(($2 + $3)) ]
 """
 # $1 where the present data goes, $2 where the next data comes from, then pairs of a name and a path. The file `moved`
 # separates the two halves, so a repetition never takes the next data for the present data.
@@ -85,7 +124,7 @@ mkdir -p "$aside"
 [ -e "$aside/moved" ] || { each move_aside "$@"; touch "$aside/moved"; }
 each move_in "$@"
 touch "$aside/exchanged"
-sync
+flush
 """
 # A preStop hook writes the marker even if its `member remove` fails, and the next start would then delete the data.
 DISCARD = r"""
@@ -93,6 +132,14 @@ DISCARD = r"""
 if [ -n "$marker" ] && [ -e "$work/new" ] && [ ! -e "$work/had-marker" ]; then rm -f "$marker"; fi
 rm -rf "$work"
 rmdir "${work%/*}" 2>/dev/null || true
+"""
+WRITABLE = r"""
+place=${work%/*}
+while [ ! -d "$place" ]; do place=${place%/*}; done
+[ ! -w "$place" ] || exit 0
+mode=
+while read -r _ at _ options _; do case $place/ in "$at"/*) mode=$options ;; esac; done </proc/mounts
+case $mode in ro | ro,*) echo "its file system is read-only" ;; *) echo "user $(id -u) may not write to $place" ;; esac
 """
 KEPT = r"""
 for kept in "${work%/*}"/*; do
@@ -106,11 +153,26 @@ done
 class MemberVolume:
     """One member's volume, as its recovery Pod mounts it."""
 
-    def __init__(self, tools: Toolbox, target: RecoveryTarget, member: RecoveryMember) -> None:
+    def __init__(
+        self,
+        tools: Toolbox,
+        target: RecoveryTarget,
+        member: RecoveryMember,
+        pod: Object | None = None,
+        *,
+        has_data: bool = True,
+    ) -> None:
+        self.address: str = pod["status"].get("podIP", "") if pod else ""
+        self.has_data = has_data
+        """False while the recovery Pod has an empty directory in place of a volume that is in use."""
+        self._scratch_limit = int(demands(pod, "limits").get("ephemeral-storage", 0)) if pod else 0
         self._cluster, self._target, self.member = tools.cluster, target, member
-        self._place = (target.user_cluster, recovery_pod_name(member, tools.settings))
+        name = pod["metadata"]["name"] if pod else recovery_pod_name(member, tools.settings)
+        self._place = (target.user_cluster, name)
         self.data = posixpath.normpath(f"{DATA}/{member.data_path}")
         self._log = posixpath.normpath(f"{DATA}/{member.log_path}") if member.log_path else ""
+        self.log = self._log or f"{self.data}/member/wal"
+        self._tool: tuple[str, str, bool] | None = None
         # Some start scripts empty the data directory, and take any file in it for data.
         beside = DATA if self.data == DATA else posixpath.dirname(self.data)
         self._work = f"{beside}/{directory_of(member.pod)}/{target.token}"
@@ -139,10 +201,70 @@ class MemberVolume:
             answer = await self.run(SHELL, self._script(script, *arguments), seconds)
         return output_of(f"{what} for {self.member.pod}", answer)
 
+    async def fetch(self, what: str, script: str, *arguments: str, limit: int) -> bytes:
+        """Run a script, and return at most `limit` bytes of its output."""
+        content = bytearray()
+
+        async def keep(chunk: bytes) -> None:
+            content.extend(chunk[: limit - len(content)])
+
+        with reporting(f"{what} of {self.member.pod}"):
+            answer = await self.stream(SHELL, self._script(script, *arguments), keep, silence=SILENCE_SECONDS)
+        output_of(f"{what} of {self.member.pod}", answer)
+        return bytes(content)
+
+    async def read(self, path: str, offset: int, size: int) -> bytes:
+        """Return a part of a file; fewer bytes at its end."""
+        skipped, count = offset % 4096, (size + 8190) // 4096
+        places = (path, str(offset // 4096), str(count))
+        return (await self.fetch("reading a file", READ, *places, limit=skipped + size))[skipped:]
+
+    async def write(self, path: str, offset: int, content: bytes) -> None:
+        """Write into a file from this offset on."""
+
+        async def chunks() -> AsyncIterator[bytes]:
+            for start in range(0, len(content), CHUNK_BYTES):
+                yield content[start : start + CHUNK_BYTES]
+
+        await self._feed(path, offset, len(content), chunks())
+
     async def upload(self, path: str, size: int, chunks: AsyncIterator[bytes]) -> None:
         """Write a file of this size into the Pod."""
-        script = 'head -c "$2" >"$1.$$"; [ "$(stat -c %s "$1.$$")" = "$2" ]; mv "$1.$$" "$1"'
-        command = self._script(script, path, str(size))
+        partial = f"{path}.{secrets.token_hex(4)}"
+        await self._feed(partial, 0, size, chunks)
+        await self.shell("renaming a file", 'mv "$1" "$2"', partial, path)
+
+    async def send(self, file: Path, path: str) -> None:
+        """Copy a file of the worker into the Pod, from where an earlier transfer of that file has broken off."""
+        facts = await asyncio.to_thread(file.stat)
+        partial = f"{path}.{facts.st_size}-{facts.st_mtime_ns}"
+
+        async def continue_from(offset: int) -> None:
+            await self._feed(partial, offset, facts.st_size - offset, chunks_of(file, offset))
+
+        await _until_transferred(continue_from, lambda: self.size_of(partial))
+        await self.shell("renaming a file", 'mv "$1" "$2"', partial, path)
+
+    async def receive(self, path: str, sink: Sink) -> None:
+        """Pass a file of the Pod to the sink, and continue where the connection breaks off."""
+        received = 0
+
+        async def count(chunk: bytes) -> None:
+            nonlocal received
+            await sink(chunk)
+            received += len(chunk)
+
+        async def continue_from(offset: int) -> None:
+            command = ["tail", "-c", f"+{offset + 1}", path]
+            output_of(f"reading {path}", await self.stream(SHELL, command, count, silence=SILENCE_SECONDS))
+
+        async def progress() -> int:
+            return received
+
+        await _until_transferred(continue_from, progress)
+
+    async def _feed(self, path: str, offset: int, size: int, chunks: AsyncIterator[bytes]) -> None:
+        command = self._script(WRITE, path, str(offset), str(size))
         with reporting(f"sending {mebibytes(size)} to the recovery Pod of {self.member.pod}"):
             answer = await self._cluster.feed(*self._place, SHELL, command, chunks, seconds=LONG_SECONDS)
         output_of(f"writing {path}", answer)
@@ -167,38 +289,53 @@ class MemberVolume:
     async def must_have_room(self, directory: str, size: int) -> None:
         """Raise `PreconditionFailed` unless the volume (`DATA`) or the node's disk (`SCRATCH`) has room for `size`."""
         free = free_bytes(await self.shell("df", 'df -Pk "$1"', directory))
-        if directory == DATA and self.member.size_limit:  # above it, the eviction would delete all data
-            used = int((await self.shell("du", 'du -sk "$1"', DATA)).split()[0]) * 1024
-            free = min(free, max(0, self.member.size_limit - used))
-        place = (
-            str(self.member.volume) if directory == DATA else f"the ephemeral storage of {self.member.node}"
-        )
+        if (
+            limit := self.member.size_limit if directory == DATA else self._scratch_limit
+        ):  # above it, an eviction
+            used = int((await self.shell("du", 'du -sk "$1"', directory)).split()[0]) * 1024
+            free = min(free, max(0, limit - used))
+        holder = f"pod {self._place[1]}" if self._scratch_limit else self.member.node
+        place = str(self.member.volume) if directory == DATA else f"the ephemeral storage of {holder}"
         if free < (needed := space_needed(size)):
             raise PreconditionFailed(
                 f"{place} has {mebibytes(free)} free, but the recovery needs {mebibytes(needed)} there"
             )
 
     async def restore_tool(self) -> tuple[str, bool]:
-        """Return the program that restores a snapshot in this release, and whether it can bump the revision."""
-        for tool in ("etcdutl", "etcdctl"):
+        """Return the program that restores a snapshot for this release, and whether it can bump the revision."""
+        return (await self._find_tool())[1:]
+
+    async def _find_tool(self) -> tuple[str, str, bool]:
+        """Some images of etcd 3.6 have no `etcdutl`; that of the utility image restores the same format."""
+        for container, tool in ((ETCD, "etcdutl"), (ETCD, "etcdctl"), (SHELL, "etcdutl")):
+            if self._tool:
+                break
             try:
-                answer = await self.run(ETCD, [tool, "snapshot", "restore", "--help"], SHORT_SECONDS)
+                answer = await self.run(container, [tool, "snapshot", "restore", "--help"], SHORT_SECONDS)
             except (NotStarted, OutcomeUnknown) as error:
                 if "not found" not in str(error) and "no such file" not in str(error).lower():
                     raise
                 continue
-            if answer.exit_code == 0 and "--initial-cluster-token" in answer.stdout + answer.stderr:
-                return tool, "--bump-revision" in answer.stdout + answer.stderr
-        raise PreconditionFailed("etcd's image has neither etcdutl nor an etcdctl that restores snapshots")
+            if answer.exit_code == 0 and "--initial-cluster-token" in (said := answer.stdout + answer.stderr):
+                self._tool = container, tool, "--bump-revision" in said
+        if self._tool is None:
+            raise PreconditionFailed(
+                "neither etcd's image nor the utility image has a tool that restores snapshots"
+            )
+        return self._tool
 
     async def restore(self, file: str, directory: str, *options: str) -> None:
         """Run `snapshot restore` into a directory that does not exist yet."""
-        tool, _ = await self.restore_tool()
-        answer = await self.run(
-            ETCD, [tool, "snapshot", "restore", file, f"--data-dir={directory}", *options]
-        )
-        if answer.exit_code:
+        container, tool, _ = await self._find_tool()
+        command = [tool, "snapshot", "restore", file, f"--data-dir={directory}", *options]
+        if (answer := await self.run(container, command)).exit_code:
             raise CommandFailed(f"{tool} snapshot restore", answer.exit_code, error_in(answer.stderr))
+        if container == SHELL and directory.startswith(SCRATCH):
+            await self.shell("chmod", 'chmod -R a+rwX "$1"', directory)
+
+    async def why_not_writable(self) -> str:
+        """Return why the restored data could not be put beside the old data; empty if it can."""
+        return (await self.shell("test", WRITABLE)).strip()
 
     async def is_prepared(self) -> bool:
         """Whether the restored data lies beside the old data, or is in use already."""
@@ -214,12 +351,6 @@ class MemberVolume:
         path = path if await other.size_of(path) else f"{other.data}/member/snap/db"
         size, queue = await other.size_of(path), asyncio.Queue[bytes](1)
 
-        async def send() -> None:
-            output_of(
-                f"reading {path}",
-                await other.stream(SHELL, ["cat", path], queue.put, silence=SILENCE_SECONDS),
-            )
-
         async def chunks() -> AsyncIterator[bytes]:
             left = size
             while left > 0:
@@ -227,7 +358,7 @@ class MemberVolume:
                 left -= len(chunk)
 
         await self.must_have_room(SCRATCH, size)
-        await gather(send(), self.upload(RECEIVED, size, chunks()))
+        await gather(other.receive(path, queue.put), self.upload(RECEIVED, size, chunks()))
         return size
 
     async def prepare(self, attempt: str, size: int, *, is_received: bool = False) -> None:
@@ -236,7 +367,7 @@ class MemberVolume:
         A database that `is_received` from another volume has no checksum, and its revision is raised already.
         """
         target, member, partial = self._target, self.member, f"{self._work}/partial-{attempt}"
-        await self.shell("making a directory on the volume", 'mkdir -p "$work"; rm -rf "$work"/partial-*')
+        await self.shell("making a directory on the volume", BEGIN)
         await self.must_have_room(DATA, size + WAL_BYTES)
         bump = [f"--bump-revision={target.revision_bump}", "--mark-compacted"] if target.revision_bump else []
         await self.restore(
@@ -254,13 +385,13 @@ class MemberVolume:
 
     async def prepare_learner(self, attempt: str, member_id: str, addition: Addition) -> None:
         """Write a learner's first log beside the old data, in the attempt's own directory."""
-        log = "".join(f"\\{byte:03o}" for byte in first_log.first_log(member_id, addition.cluster_id))
+        log = "".join(f"\\{byte:03o}" for byte in wal.first_log(member_id, addition.cluster_id))
         await self.shell(
             "writing the learner's first log",
             FIRST_DATA + FINISH,
             f"partial-{attempt}",
             member_id if self._target.has_start_scripts else "",
-            posixpath.join("log" if self.member.log_path else "member/wal", first_log.FILE),
+            posixpath.join("log" if self.member.log_path else "member/wal", wal.FIRST_FILE),
             log,
             LEARNER_FILE if addition.skips_scripts else "",
         )
@@ -271,7 +402,7 @@ class MemberVolume:
         paths["member_id"] = self.data + MEMBER_ID_FILE if self._target.has_start_scripts else ""
         pairs = [word for name, path in paths.items() if path for word in (name, path)]
         try:
-            await self.shell("switching the data", EXCHANGE, aside, following, *pairs)
+            await self.shell("switching the data", DATA_DIRECTORY + EXCHANGE, aside, following, *pairs)
         except CommandFailed as error:
             if error.exit_code == IN_USE:
                 raise PreconditionFailed(f"an etcd process has the data of {self.member.pod} open") from error
@@ -291,9 +422,30 @@ class MemberVolume:
         await self.shell("deleting the old data", 'rm -rf "${work%/*}"')
 
     def _script(self, script: str, *arguments: str) -> list[str]:
-        variables = "set -eu; data=$1 log=$2 work=$3 marker=$4; shift 4\n"
-        places = [self.data, self._log or f"{self.data}/member/wal", self._work, self._marker]
-        return ["/bin/sh", "-c", variables + script, "sh", *places, *arguments]
+        variables = "set -eu; data=$1 log=$2 work=$3 marker=$4; shift 4"
+        places = [self.data, self.log, self._work, self._marker]
+        return ["/bin/sh", "-c", variables + FUNCTIONS + script, "sh", *places, *arguments]
+
+
+async def _until_transferred(
+    continue_from: Callable[[int], Awaitable[None]], progress: Callable[[], Awaitable[int]]
+) -> None:
+    offsets = [await progress()]
+    while True:
+        try:
+            return await continue_from(offsets[-1])
+        except OutcomeUnknown:
+            offsets.append(await progress())
+            if offsets.count(offsets[-1]) > BREAKS:
+                raise
+
+
+async def chunks_of(path: Path, offset: int = 0) -> AsyncIterator[bytes]:
+    """Yield the content of a file of the worker."""
+    with await asyncio.to_thread(path.open, "rb") as file:
+        file.seek(offset)
+        while chunk := await asyncio.to_thread(file.read, CHUNK_BYTES):
+            yield chunk
 
 
 def error_in(output: str) -> str:

@@ -75,8 +75,8 @@ async def test_with_a_quorum_the_printed_commands_finish_the_replacement(tmp_pat
         refused = await product.result(await recovery(product))
         assert refused.outcome is Outcome.REFUSED
         (status,) = check_of(refused.plan, "need for a restore").commands
-        _, said, _ = await product.run_cli(*shlex.split(status)[1:])
-        assert said.startswith(f"replace-etcd.{NAMESPACE} "), said
+        _, said, errors = await product.run_cli(*shlex.split(status)[1:])
+        assert said.startswith(f"replace-etcd.{NAMESPACE} "), (status, said, errors)
         await let_it_start(product)
         await typed(product, f"replace-etcd start --user-cluster {NAMESPACE}", "--watch")
         await nothing_left(product)
@@ -110,7 +110,6 @@ async def test_the_command_of_diagnose_finishes_a_recovery_that_was_terminated_i
         assert await workloads(product) == before
 
 
-@carries_out("recovery.findings._stop_members")
 async def test_survivors_that_differ_are_a_decision_in_every_command(tmp_path):
     async with lab(tmp_path) as product:
         assert (await product.etcdctl("kube-etcd-0", "put", "damaged", "as-written")).exit_code == 0
@@ -123,8 +122,8 @@ async def test_survivors_that_differ_are_a_decision_in_every_command(tmp_path):
         for refusal in (*plan.refusals, *(await recover(product, "kube-etcd")).plan.refusals):
             assert refusal.way_out.startswith(WHOSE_DATA)
 
-        refused = await recover(product, "kube-etcd", source="kube-etcd-0")
-        await paste(check_of(refused.plan, "need for a restore").commands, product.lab.kubeconfig, tmp_path)
+        await product.lab.start_traffic()
         result = await recover(product, "kube-etcd", source="kube-etcd-0")
         assert result.outcome == "recovered", result.reason
         assert "as-written" in (await product.etcdctl("kube-etcd-1", "get", "damaged")).stdout
+        assert (await product.judgement()).judgement.lost_writes == 0

@@ -5,9 +5,6 @@ from tests.nodes.hosted_api_server import STORAGES, HostedApiServer, watched_ser
 from tests.support.backends.real_nodes import etcd_of, eventually, reset
 from tests.support.recovery import recover, workloads
 
-IN_FLIGHT = 1
-"""The lab has one writer, and a follower learns of a commit only with the next message."""
-
 
 async def cluster(product, series="", patch=(), *, api_server=False, neighbours=False, **options):
     """Create a healthy cluster with a writer; return its pods, and its workloads for `recovered`.
@@ -44,14 +41,14 @@ async def restart(product, pod):
     await product.backend.until_pod(runs_again, pod)
 
 
-async def recovered(product, before, *, missing=IN_FLIGHT, **fields):
+async def recovered(product, before, **fields):
     """Recover the lab's cluster; assert three healthy voters, the writes, and that all else is as before."""
     result = await recover(product, product.backend.shape.stateful_set, **fields)
     assert result.outcome == "recovered", result.reason
     report = await product.judgement()
     assert [(each.healthy, each.learner) for each in report.members] == [(True, False)] * 3
     assert (report.judgement.unread_members, report.traffic.acknowledged > 0) == ([], True)
-    assert report.judgement.lost_writes <= missing, report.judgement
+    assert report.judgement.lost_writes == 0, report.judgement
     assert await workloads(product) == before
     for pod in product.backend.shape.replicas(3):
         owners = (await product.backend.pod(pod))["metadata"]["ownerReferences"]

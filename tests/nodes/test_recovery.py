@@ -156,12 +156,12 @@ async def test_watchers_of_a_real_api_server_go_on_after_the_restore_of_a_file_w
     ] * 2
 
 
-async def test_one_member_is_restored_from_its_database_file(product):
+async def test_one_member_is_restored_although_its_log_is_damaged(product):
     chart = await Chart(product).install(pods=PODS[:1])
     await eventually(lambda: chart.etcdctl(PODS[0], "defrag"), "the write to reach the database file")
     await chart.damage("corrupt-wal", PODS[0])
     result = await recover(product, "vault", "vault")
-    assert (result.outcome, result.plan.recovery.source.reading) == ("recovered", Reading.DATABASE), (
+    assert (result.outcome, bool(result.plan.recovery.source.facts.log_damage)) == ("recovered", True), (
         result.reason
     )
     assert (await chart.etcdctl(PODS[0], "get", "key")).split() == ["key", "kept"]

@@ -24,7 +24,7 @@ SHARDS = {
     ),
     7: ("robustness/recovery/",),
     8: ("robustness/recovery/test_matrix.py::test_every_cell_is_clean[rollback",),
-    9: ("robustness/",),
+    9: ("nodes/test_recovery_volumes", "robustness/"),
     10: ("",),
 }
 """The beginnings of test ids, without `tests/`. A test belongs to the shard with the longest beginning that fits."""

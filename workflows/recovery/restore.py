@@ -42,7 +42,8 @@ async def carry_out(run: Run) -> str:
         await run.wait_until_nodes_are_off()
         run.steps.enter(Phase.PREPARING)
         await run.step(Data.keep_source_snapshot)
-        await run.step(Data.restore_beside_old_data, pods=_mountable(run))    # before the first pod stops
+        if not run.target.is_provisional:                                     # before the first pod stops
+            await run.step(Data.restore_beside_old_data, pods=_mountable(run))
         await _stop(run)
     return await run.with_holds(_switch_and_start)
 
@@ -52,8 +53,11 @@ async def _stop(run: Run) -> None:
     run.steps.enter(Phase.STOPPING)
     await run.step(Workloads.stop_clients)
     await run.step(Workloads.stop_members)
+    if was_provisional := run.target.is_provisional:                          # the source has served until now
+        await examine(run)
+        await run.step(Data.keep_source_snapshot)
     run.fingerprints = (await run.step(Source.confirm_source, pods=run.with_volume)).fingerprints
-    if _mountable(run) != run.with_volume:                                    # ReadWriteOncePod
+    if was_provisional or _mountable(run) != run.with_volume:                 # ReadWriteOncePod
         await run.step(Data.restore_beside_old_data, pods=run.with_volume)
 
 
@@ -78,7 +82,8 @@ async def _switch_and_start(run: Run) -> str:
     run.steps.enter(Phase.RESTORING)
     await run.step(Workloads.start_clients)
     await run.step(Record.delete_recovery_record)
-    return "; ".join(filter(None, [SET_ASIDE if run.sets_writes_aside else "", unverified]))
+    aside = SET_ASIDE if run.sets_writes_aside else ""
+    return "; ".join(filter(None, [str(run.target.loss or ""), aside, unverified]))
 # fmt: on
 
 

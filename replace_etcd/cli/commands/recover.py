@@ -70,6 +70,10 @@ class RecoverOptions:
     incident: start.Incident = None
     requested_by: options.RequestedBy = None
     reason: Annotated[Text, typer.Option(help="Reason for the recovery, for the audit.")] = None
+    unless_quorum: Annotated[
+        bool,
+        typer.Option("--unless-quorum", help="For scripts: refuse if a quorum serves data that is as new."),
+    ] = False
 
 
 @options.with_temporal_options

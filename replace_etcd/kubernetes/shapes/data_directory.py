@@ -31,6 +31,8 @@ class DataLocation:
     """The data directory as a path below the root of the volume, `.` for the root itself."""
     log_path: str
     """`--wal-dir` as a path below the root of the volume; empty if the WAL is in the data directory."""
+    inner_log_path: str = ""
+    """That path if the WAL is in the data directory, but not at its default place."""
 
 
 def locate_data(pod: Object, container_name: str) -> DataLocation:
@@ -50,9 +52,10 @@ def locate_data(pod: Object, container_name: str) -> DataLocation:
     volume = _volume_of(pod, mount, directory)
     data_path = _path_on_volume(pod, container, mount, directory)
     log_path = _log_path(pod, container, mount, volume)
-    return DataLocation(
-        volume, mount, data_path, log_path if log_path and is_outside(log_path, data_path) else ""
-    )
+    if log_path and is_outside(log_path, data_path):
+        return DataLocation(volume, mount, data_path, log_path)
+    is_default = log_path == posixpath.normpath(f"{data_path}/member/wal")
+    return DataLocation(volume, mount, data_path, "", "" if is_default else log_path)
 
 
 def must_be_of_one_replica(stateful_set: Object, location: DataLocation) -> None:

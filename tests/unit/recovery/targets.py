@@ -23,6 +23,7 @@ def copy(ordinal, revision, index=None, **fields):
     usual = {
         "reading": Reading.COPY,
         "cluster_id": "c1",
+        "history": int(revision > 1),
         "raft_index": revision + 10 if index is None else index,
     }
     return Candidate(name=f"etcd-{ordinal}", revision=revision, **usual | fields)

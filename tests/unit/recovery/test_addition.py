@@ -11,7 +11,7 @@ from lab.binaries import distributed_etcd_folder, etcd_assets
 from replace_etcd.kubernetes.edits.departed_pods import LEARNER_FILE, skipping_scripts
 from replace_etcd.models.recovery import Candidate, Reading
 from replace_etcd.recovery.addition import doubt_about
-from replace_etcd.recovery.first_log import FILE, cluster_id_in, first_log
+from replace_etcd.recovery.wal import FIRST_FILE, first_log
 
 
 @pytest.mark.parametrize(
@@ -32,10 +32,9 @@ async def test_the_first_log_is_what_etcd_itself_writes(tmp_path, folder):
         etcd.kill()
         await asyncio.wait_for(etcd.communicate(), 60)
     said = json.loads(line)
-    with (tmp_path / "member/wal" / FILE).open("rb") as file:
+    with (tmp_path / "member/wal" / FIRST_FILE).open("rb") as file:
         written = file.read(128)
     assert written.startswith(first_log(said["local-member-id"], said["cluster-id"]))
-    assert (cluster_id_in(written), cluster_id_in(bytes(128))) == (said["cluster-id"], "")
 
 
 @pytest.mark.parametrize(("is_learner", "runs"), [(True, "etcd"), (False, "scripts a b")])

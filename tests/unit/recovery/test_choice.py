@@ -3,12 +3,12 @@
 import pytest
 
 from replace_etcd.models.plan import Findings
-from replace_etcd.models.recovery import THE_FILE, Candidate, Reading, RecoveryRequest
+from replace_etcd.models.recovery import THE_FILE, Candidate, Loss, Reading, RecoveryRequest, VolumeFacts
 from replace_etcd.recovery import choice, identity
 from replace_etcd.recovery.findings import check_need, differs_from
 from tests.unit.recovery.targets import copy, damaged, target
 
-DATABASE = {"reading": Reading.DATABASE, "cluster_id": "", "index": 0}
+DATABASE = {"reading": Reading.DATABASE, "problem": "it has no log"}
 SERVING = {"reading": Reading.SERVING}
 FILE = Candidate(name=THE_FILE, reading=Reading.FILE, revision=300)
 
@@ -17,19 +17,16 @@ FILE = Candidate(name=THE_FILE, reading=Reading.FILE, revision=300)
     ("candidates", "chosen"),
     [
         pytest.param([copy(0, 90), copy(1, 100), damaged(2)], "etcd-1", id="the newest"),
-        pytest.param([copy(0, 100, 110), copy(1, 100, 111)], "etcd-1", id="the Raft index breaks a tie"),
         pytest.param([copy(0, 102, 109, own_entries=5), copy(1, 100, 110)], "etcd-1", id="expired leases"),
-        pytest.param([copy(0, 20, 900), copy(1, 100, 110)], "etcd-1", id="wiped, with the same cluster ID"),
-        pytest.param(
-            [copy(0, 99, 900, cluster_id="c2"), copy(1, 100, own_entries=5)], "etcd-1", id="another cluster"
-        ),
+        pytest.param([copy(0, 120, term=2), copy(1, 100, term=3)], "etcd-1", id="a former leader's entries"),
+        pytest.param([copy(0, 20, 900, history=2), copy(1, 100)], None, id="two histories"),
         pytest.param([copy(0, 1), copy(1, 1), copy(2, 7, **DATABASE)], "etcd-2", id="damaged, but not empty"),
         pytest.param([copy(0, 1), copy(1, 1), damaged(2)], None, id="never an empty cluster"),
         pytest.param([copy(0, 100, **DATABASE), copy(1, 100)], "etcd-1", id="a sound volume first"),
+        pytest.param([copy(0, 200, is_damaged=True), copy(1, 100)], "etcd-1", id="wrong values last"),
         pytest.param(
             [copy(0, 100), copy(1, 100, reading=Reading.SNAPSHOT)], "etcd-1", id="a running member first"
         ),
-        pytest.param([copy(0, 500, **SERVING), copy(1, 100)], "etcd-1", id="never a member with a quorum"),
     ],
 )
 def test_source(candidates, chosen):
@@ -45,9 +42,13 @@ def test_requested_source_may_be_older_but_not_empty():
     assert "10 revisions AHEAD" in choice.with_verdict(candidates[1], candidates[0], is_wanted=True).verdict
 
 
-def test_second_restore_from_a_file_passes_the_revisions_of_the_first():
-    first = choice.BUMP + 450
-    assert FILE.revision + choice.revision_bump([copy(0, first), FILE], FILE) == first + choice.BUMP
+def test_bump_passes_every_revision_although_the_last_deletions_were_compacted():
+    first, last_change = choice.BUMP + 450, 280
+    assert last_change + choice.revision_bump([copy(0, first), FILE], last_change) == first + choice.BUMP
+
+
+def with_log_to(index):
+    return damaged(0).model_copy(update={"facts": VolumeFacts(last_index=index)})
 
 
 @pytest.mark.parametrize(
@@ -58,7 +59,8 @@ def test_second_restore_from_a_file_passes_the_revisions_of_the_first():
         (copy(0, 100, 110), copy(0, 103, 110, own_entries=6), False),
         (damaged(0), copy(0, 120, own_entries=3), True),
         (damaged(0), copy(0, 90), False),
-        (copy(0, 100, reading=Reading.SNAPSHOT), copy(0, 101, own_entries=3), True),
+        (with_log_to(110), with_log_to(111), True),
+        (with_log_to(130), with_log_to(130), False),
     ],
 )
 def test_member_that_has_changed_since_the_plan(before, now, is_newer):
@@ -70,31 +72,33 @@ def test_member_that_has_changed_since_the_plan(before, now, is_newer):
     [
         ([damaged(0), damaged(1), copy(2, 100)], [], {}, None),
         ([damaged(0), copy(1, 90), copy(2, 100)], [], {}, "are a majority: restore nothing"),
-        ([damaged(0), copy(1, 90), copy(2, 100), FILE], [], {"from_snapshot": "f"}, "are a majority"),
+        ([damaged(0), copy(1, 90), copy(2, 100), FILE], [], {"from_snapshot": "f"}, None),
         ([damaged(0), copy(1, 90), copy(2, 100)], [], {"source": "etcd-2"}, None),
         ([damaged(0), copy(1, 90), copy(2, 100)], ["etcd-1"], {}, None),
         ([damaged(0), copy(1, 90, has_other_history=True), copy(2, 100)], [], {}, None),
-        ([damaged(0), copy(1, 90, cluster_id="c2"), copy(2, 100)], [], {}, None),
+        ([damaged(0), copy(1, 90, history=2), copy(2, 100)], [], {}, "2 histories"),
+        ([damaged(0), copy(1, 90, history=2), copy(2, 100)], [], {"source": "etcd-1"}, None),
         ([damaged(0), copy(1, 90, **DATABASE), copy(2, 100)], [], {}, None),
         ([damaged(0), damaged(1), copy(2, 1)], [], {}, "no data can be restored"),
         ([copy(0, 100, **SERVING), copy(1, 100, **SERVING), copy(2, 100)], [], {}, "still has a quorum"),
-        ([copy(0, 100, **SERVING), damaged(1), damaged(2)], [], {}, "still has a quorum"),
+        ([copy(0, 100, **SERVING), copy(1, 100, **SERVING)], [], {"source": "etcd-0"}, "still has a quorum"),
+        ([copy(0, 400, **SERVING), copy(1, 400, **SERVING), FILE], [], {"from_snapshot": "f"}, None),
+        ([copy(0, 1, **SERVING), copy(1, 1, **SERVING), copy(2, 100)], [], {}, None),
+        ([copy(0, 5, **SERVING), copy(1, 5, **SERVING), copy(2, 100, history=2)], [], {}, "2 histories"),
         (
-            [copy(0, 400, **SERVING), copy(1, 400, **SERVING), FILE],
+            [copy(0, 500, **SERVING), copy(1, 500, **SERVING), copy(2, 9, history=2)],
             [],
-            {"from_snapshot": "f"},
-            "still has a quorum",
+            {"source": "etcd-2"},
+            None,
         ),
-        ([copy(0, 5, **SERVING), copy(1, 5, **SERVING), copy(2, 100)], [], {}, None),
     ],
 )
 def test_only_the_least_that_helps_is_done(candidates, unsound, fields, refusal):
     request, findings = RecoveryRequest(user_cluster="tenant", **fields), Findings()
     source = choice.choose(candidates, THE_FILE if request.from_snapshot else request.source)
     serving = max((each.revision for each in candidates if each.reading is Reading.SERVING), default=0)
-    check_need(
-        findings, target(candidates=candidates, source=source, serving_revision=serving), request, unsound
-    )
+    planned = target(candidates=candidates, source=source, serving_revision=serving, loss=Loss())
+    check_need(findings, planned, request, unsound)
     refusals = [check.evidence for check in findings.checks if check.verdict == "refuse"]
     if refusal:
         assert refusal in refusals[0]

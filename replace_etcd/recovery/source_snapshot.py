@@ -1,0 +1,136 @@
+"""Saves the chosen copy as the snapshot that every member is restored from, and checks that it has room there."""
+
+import asyncio
+import os
+from collections.abc import Collection, Sequence
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+
+from replace_etcd.errors import CommandFailed, PreconditionFailed
+from replace_etcd.kubernetes.pods.utility_pod import CLIENT_DIRECTORY, DATA, SCRATCH
+from replace_etcd.models.plan import Findings
+from replace_etcd.models.recovery import RecoveryTarget
+from replace_etcd.recovery import choice
+from replace_etcd.recovery.database import File, revision_of, states_of
+from replace_etcd.recovery.opened_copy import OpenedCopy
+from replace_etcd.recovery.volume import SOURCE, WAL_BYTES, MemberVolume
+from replace_etcd.runtime.gather import gather
+from replace_etcd.snapshot.file import mebibytes
+from replace_etcd.step import reporting
+
+WORTH_DEFRAGMENTING = 2**24
+
+
+async def save_source(
+    target: RecoveryTarget, copy: OpenedCopy, findings: Findings, others: Sequence[MemberVolume] = ()
+) -> RecoveryTarget:
+    """Repair on the copy what a restore would carry over, save the copy, and add what it shows to the target.
+
+    The Pods of the `others` take the same snapshot at once. A Pod that cannot reach the copy gets the worker's file.
+    """
+
+    async def share(other: MemberVolume) -> None:
+        with suppress(CommandFailed):
+            await copy.save_in(other, SOURCE)
+
+    volume, update = copy.volume, dict[str, object]()
+    if alarms := await copy.disarm_alarms():
+        shrunk = "; the database is compacted and defragmented" if "NOSPACE" in alarms else ""
+        findings.warn(
+            "alarms", f"the source has the alarm {', '.join(sorted(alarms))}, which is disarmed{shrunk}"
+        )
+    elif copy.status.db_size - copy.status.db_size_in_use > max(
+        WORTH_DEFRAGMENTING, copy.status.db_size // 4
+    ):
+        await copy.defragment()
+    has_authentication = await copy.has_authentication()
+    if has_authentication and await copy.rejects_password():
+        await copy.set_password()
+        findings.warn(
+            "authentication", "the source has another password for root; it gets the password of etcd's pods"
+        )
+    if has_authentication:  # a simple token names a Raft index, and etcd waits for that index
+        evidence = (
+            "authentication stays on, and a client that has logged in before hangs until it logs in again"
+        )
+        findings.warn("logins", evidence, "restart the clients that the recovery does not stop")
+    has_secret = await volume.shell("test", 'ls "$1" 2>/dev/null || true', CLIENT_DIRECTORY)
+    if not (has_authentication and has_secret):
+        update |= {"client_secret": "", "client_password_key": ""}
+    with reporting("saving a snapshot of the source"):
+        copy.unchanged_snapshot = "" if others else copy.unchanged_snapshot
+        await gather(copy.save(SOURCE), *map(share, others))
+    if (await volume.restore_tool())[1]:
+        file = File(SOURCE, await volume.size_of(SOURCE), partial(volume.read, SOURCE))
+        states, _ = await states_of(volume.member.pod, file)
+        last = revision_of(states[0].newest[0]) if states and states[0].newest else 0
+        update["revision_bump"] = choice.revision_bump(target.candidates, last)
+    else:
+        evidence = "this release of etcd cannot raise the revision, so watchers may miss changes"
+        way_out = "afterwards restart every client that caches data, also outside this cluster"
+        findings.warn("revision", evidence, way_out)
+    update["source_pod"] = volume.member.pod
+    return target.model_copy(update=update)
+
+
+async def has_snapshot(volume: MemberVolume, path: Path) -> bool:
+    """Whether a Pod's snapshot has the data of the worker's file. Two snapshots of one copy have other checksums."""
+
+    async def read(offset: int, size: int) -> bytes:
+        with await asyncio.to_thread(path.open, "rb") as opened:
+            return await asyncio.to_thread(os.pread, opened.fileno(), size, offset)
+
+    async def last_change(file: File) -> list[object]:
+        states, _ = await states_of(volume.member.pod, file)
+        return [(each.index, each.term, each.newest) for each in states if not each.is_previous]
+
+    if not (size := await volume.size_of(SOURCE)):
+        return False
+    own = await last_change(File(SOURCE, size, partial(volume.read, SOURCE)))
+    size = (await asyncio.to_thread(path.stat)).st_size
+    return bool(own) and own == await last_change(File(str(path), size, read))
+
+
+async def with_peer_urls(target: RecoveryTarget, copy: OpenedCopy, listed: Collection[str]) -> RecoveryTarget:
+    """If a launcher hides the flags, a URL that is `listed` in the data is the pattern for all members."""
+    if all(member.peer_url for member in target.members):
+        return target
+    own = next(
+        ((each.pod, url) for url in listed for each in target.members if f"//{each.pod}." in url), None
+    )
+    if own is None and len(target.members) > 1:
+        raise PreconditionFailed("neither the pod template nor the data shows the members' peer URLs")
+    pod, url = own or ("", next(iter(listed), "") or await copy.peer_url())
+    urls = {each.pod: url.replace(f"//{pod}.", f"//{each.pod}.") for each in target.members}
+    return target.with_members(
+        [each.model_copy(update={"peer_url": urls[each.pod]}) for each in target.members]
+    )
+
+
+async def check_room(
+    findings: Findings, target: RecoveryTarget, volumes: Sequence[MemberVolume], size: int
+) -> None:
+    """Refuse unless a snapshot of this size fits into etcd's quota, into each Pod, and beside the old data."""
+
+    async def shortage(volume: MemberVolume) -> str:
+        try:
+            if not await volume.size_of(SOURCE):
+                await volume.must_have_room(SCRATCH, size)
+            await volume.must_have_room(DATA, size + WAL_BYTES)
+        except PreconditionFailed as error:
+            return str(error)
+        return ""
+
+    short = "; ".join(dict.fromkeys(filter(None, await gather(*map(shortage, volumes)))))
+    way_out = (
+        "make that room, for example by expanding the claim or moving other files away, then start again"
+    )
+    findings.judge("room", not short, short or f"each volume has room for {mebibytes(size)}", way_out)
+    if size > target.quota > 0:
+        evidence = (
+            f"the data has {mebibytes(size)}, but etcd accepts no write above {mebibytes(target.quota)}"
+        )
+        findings.refuse(
+            "quota", evidence, "raise --quota-backend-bytes in the pod template, then start again"
+        )

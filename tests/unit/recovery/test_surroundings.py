@@ -1,0 +1,67 @@
+"""What webhooks, SELinux and limits of a cluster mean for the recovery Pods."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from replace_etcd.cluster import CommandResult
+from replace_etcd.errors import PreconditionFailed
+from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
+from replace_etcd.recovery.members import _relabels
+from replace_etcd.recovery.pod import recovery_pod, volume_source
+from replace_etcd.recovery.pods import _can_be_used
+from replace_etcd.recovery.volume import MemberVolume
+from replace_etcd.settings import Settings
+from tests.unit.recovery.targets import target
+
+TEMPLATE = {"containers": [{"name": "etcd", "image": "etcd"}]}
+RECORD = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "record", "uid": "uid"}}
+MEMBER = target().members[0]
+
+
+def running_pod():
+    pod = recovery_pod(target(), MEMBER, TEMPLATE, Settings(), RECORD) | {"status": {"phase": "Running"}}
+    pod["spec"]["nodeName"] = "node-1"
+    return pod
+
+
+def test_pod_with_the_snapshot_stays_although_a_webhook_has_put_its_volume_first():
+    pod = running_pod()
+    pod["spec"]["volumes"].insert(0, {"name": "istio-envoy", "emptyDir": {}})
+    assert _can_be_used(pod, volume_source(MEMBER, Settings()))
+    assert not _can_be_used(pod, {"emptyDir": {}})
+
+
+def test_autoscalers_keep_the_node_of_a_recovery_pod():
+    assert running_pod()["metadata"]["annotations"] == {
+        "cluster-autoscaler.kubernetes.io/safe-to-evict": "false",
+        "karpenter.sh/do-not-disrupt": "true",
+    }
+
+
+async def test_limit_of_ephemeral_storage_counts_although_the_disk_has_room():
+    async def execute(_namespace, _pod, _container, command, *, seconds):
+        free = f"Filesystem 1024-blocks Used Available Capacity Mounted\ndisk {2**30} 0 {2**30} 0% /\n"
+        return CommandResult(free if "df -Pk" in command[2] else "0\t.\n", "", 0)
+
+    tools, pod = SimpleNamespace(cluster=SimpleNamespace(execute=execute)), running_pod()
+    await MemberVolume(tools, target(), MEMBER, pod).must_have_room(SCRATCH, 2**31)
+    for container in pod["spec"]["containers"]:
+        container["resources"] = {"limits": {"ephemeral-storage": "1Gi"}}
+    with pytest.raises(PreconditionFailed, match="the ephemeral storage of pod etcd-utility-recovery-0"):
+        await MemberVolume(tools, target(), MEMBER, pod).must_have_room(SCRATCH, 2**31)
+
+
+@pytest.mark.parametrize(
+    ("system", "level", "is_running", "expected"),
+    [
+        ("Bottlerocket OS 1.40 (aws-k8s-1.33)", "", True, True),
+        ("Bottlerocket OS 1.40 (aws-k8s-1.33)", "s0:c1,c2", True, False),
+        ("Bottlerocket OS 1.40 (aws-k8s-1.33)", "", False, False),
+        ("Ubuntu 24.04", "", True, False),
+    ],
+)
+def test_second_pod_would_relabel_the_volume_of_a_running_member(system, level, is_running, expected):
+    pod = {"spec": TEMPLATE | {"securityContext": {"seLinuxOptions": {"level": level}}}}
+    replica = SimpleNamespace(pod=pod, is_running=is_running, container="etcd")
+    assert _relabels({"status": {"nodeInfo": {"osImage": system}}}, replica) is expected
