@@ -31,6 +31,7 @@ from replace_etcd.kubernetes.pods.utility_pod import (
 )
 from replace_etcd.kubernetes.pods.wipe import (
     DELETE_OLD_DATA,
+    HISTORY,
     NOT_FOUND,
     OLD_DATA,
     REFUSALS,
@@ -43,7 +44,7 @@ from replace_etcd.kubernetes.pods.wipe import (
 from replace_etcd.kubernetes.shapes.data_directory import data_directory_in_container
 from replace_etcd.kubernetes.shapes.pod_template import NotFound
 from replace_etcd.models.data_volume import HostPath
-from replace_etcd.models.steps import LeftInPlace, StepInput, StepResult, UtilityPodInput
+from replace_etcd.models.steps import LeftInPlace, StepInput, UtilityPodInput
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.record.fence import fenced
 from replace_etcd.record.template_guard import guarded_edit
@@ -62,14 +63,18 @@ DELETE_SECONDS = 60.0
 
 def _summary(input: UtilityPodInput) -> str:
     claim = input.target.claim
-    return f"move the old data aside on {claim}" if input.target.keeps_old_data else f"empty {claim}"
+    return (
+        f"move the old data aside on {claim}"
+        if input.target.keeps_old_data or input.keeps_history
+        else f"empty {claim}"
+    )
 
 
 class DataDirectoryActivities(Activities):
     """The step that wipes the data directory."""
 
     @step(_summary, attempt=400, total=1800)
-    async def clean_data_directory(self, input: UtilityPodInput) -> StepResult:
+    async def clean_data_directory(self, input: UtilityPodInput) -> LeftInPlace:
         """Empty the data directory, including dot files, and verify that it is empty.
 
         Idempotent: wiping an empty directory changes nothing, and every attempt first checks that no member uses it.
@@ -98,6 +103,7 @@ class DataDirectoryActivities(Activities):
                 run=input.fence.first_run_id,
                 inode=input.member_inode,
                 token=attempt.token,
+                keeps_history=input.keeps_history,
             )
             pod = utility_pod_name(target, self._tools.settings)
             with reporting(f"waiting for the wipe of {target.data_volume}"):
@@ -108,8 +114,11 @@ class DataDirectoryActivities(Activities):
             raise PreconditionFailed(f"nothing was deleted: {why_not_wiped(answer)}")
         if answer.exit_code != 0:
             raise CommandFailed("emptying the data directory", answer.exit_code, answer.stderr)
+        if input.keeps_history:
+            left = f"{old_data_on_volume(target, HISTORY)} may have writes that the cluster never had, so it stays"
+            return LeftInPlace(note=left, left=[left])
         kept = f"; its old data is in {old_data_on_volume(target)}" if target.keeps_old_data else ""
-        return StepResult(note=f"{target.data_path} on {target.data_volume} is empty{kept}")
+        return LeftInPlace(note=f"{target.data_path} on {target.data_volume} is empty{kept}")
 
     async def _must_be_removed(self, input: UtilityPodInput) -> None:
         """Fail if the member is still listed. A member that somebody added is allowed until it starts or has data."""

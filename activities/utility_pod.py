@@ -19,6 +19,7 @@ from replace_etcd.kubernetes.pods.utility_pod import (
     utility_pod_name,
     why_not_ready,
 )
+from replace_etcd.kubernetes.pods.wipe import HISTORY, old_data_on_volume
 from replace_etcd.kubernetes.shapes.etcdctl_access import credentials_of
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.phase import Phase
@@ -28,6 +29,7 @@ from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.preflight.credentials.certificates import check_in_utility_pod
 from replace_etcd.preflight.storage.volume import WIPE, VolumeTrial, try_volume
 from replace_etcd.record.fence import Attempt, fenced
+from replace_etcd.recovery.only_copy import survivors_have_history
 from replace_etcd.step import FIRST, report_progress, step
 
 READY_SECONDS = 90.0
@@ -82,8 +84,12 @@ class UtilityPodActivities(Activities):
                 note += await check_in_utility_pod(self._tools, target, name)
             if target.client_secret:
                 await self._must_administer_etcd(target)
-        note += "".join(f"; {check.evidence}" for check in trial.checks if check.verdict is Verdict.WARN)
-        return UtilityPodReady(uid=uid, member_inode=trial.member_inode, checks=trial.checks, note=note)
+            keeps_history, of_history = await self._keeps_history(target, pod, trial)
+        checks = [*trial.checks, *of_history]
+        note += "".join(f"; {check.evidence}" for check in checks if check.verdict is Verdict.WARN)
+        return UtilityPodReady(
+            uid=uid, member_inode=trial.member_inode, checks=checks, keeps_history=keeps_history, note=note
+        )
 
     @step("delete the utility Pod", attempt=120, total=900, waits=True, gives_back=True, priority=FIRST)
     async def delete_utility_pod(self, input: StepInput) -> LeftInPlace:
@@ -110,6 +116,27 @@ class UtilityPodActivities(Activities):
                 left = f"pod {name} is deleted, but ends only when {target.node} answers again"
                 return LeftInPlace(note=left, left=[left])
         return LeftInPlace()
+
+    async def _keeps_history(
+        self, target: ReplacementTarget, pod: Object, trial: VolumeTrial
+    ) -> tuple[bool, list[Check]]:
+        """Keep the old data unless the survivors have its history. Another history that cannot be kept is final."""
+        has_data = mounts_data(target) and trial.member_inode
+        if not has_data or (is_known := await survivors_have_history(self._tools, target, pod)):
+            return False, []
+        evidence = (
+            f"{target.data_volume} {'may have' if is_known is None else 'has'} writes that the survivors lack"
+        )
+        # A start script takes any file in the data directory for a member's data.
+        if trial.has_room_to_keep and (target.joining.workflow_adds_member or target.data_path != "."):
+            kept = f"{evidence}, so its data is kept in {old_data_on_volume(target, HISTORY)}"
+            return True, [Check.of("old history", Verdict.WARN, kept)]
+        if is_known is False and not target.is_removed:
+            raise PreconditionFailed(
+                f"{evidence}, and no place to keep them; to compare both histories, run:"
+                f" replace-etcd recover --user-cluster {target.user_cluster} --dry-run"
+            )
+        return False, [Check.of("old history", Verdict.WARN, f"{evidence}, but no place to keep them")]
 
     async def _credentials(self, target: ReplacementTarget) -> list[Object]:
         """Return etcdctl's credentials for the utility Pod.

@@ -124,6 +124,7 @@ class UtilityPodInput(StepInput):
 
     utility_uid: str
     member_inode: str = ""
+    keeps_history: IfSet[bool] = False
 
 
 class NewMemberInput(StepInput):
@@ -189,6 +190,8 @@ class UtilityPodReady(StepResult):
     uid: str
     member_inode: str = ""
     checks: IfSet[list[Check]] = []
+    keeps_history: IfSet[bool] = False
+    """Whether the volume may have the only copy of a history, which the wipe then moves aside for good."""
 
 
 class MembersSeen(StepResult):

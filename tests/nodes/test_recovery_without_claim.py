@@ -55,6 +55,8 @@ async def test_two_deleted_pods_have_formed_an_empty_cluster(product):
     await damage(product, pods[2], fault="hang")
     await product.backend.kubectl("delete", "pod", *pods[:2], "--grace-period=1")
     await eventually(lambda: product.backend.etcdctl("get", "key", "-w", "json"), "a cluster of the new pods")
+    plan = (await product.result(await product.start(dry_run=True))).plan
+    assert "old history" in [each.name for each in plan.refusals], plan.refusals
     result = await recovered(product, before)
     assert result.plan.recovery.source.name == pods[2]
 
@@ -88,7 +90,7 @@ async def test_empty_dir_is_rolled_back_recovered_and_undone_in_the_same_pods(pr
 
     await eventually(lambda: product.backend.etcdctl("get", "late", member=pods[1]), "the second member")
     await damage(product, pods[1])
-    await recovered(product, before, missing=0)
+    await recovered(product, before)
     assert "write" in await product.backend.etcdctl("get", "late")
     assert await identities(product, pods) == same
 
@@ -103,7 +105,7 @@ async def test_size_limit_that_would_evict_the_pods_stops_the_recovery(product):
     same = await identities(product, pods)
     await damage(product, *pods[:2])
     result = await recover(product, "kube-etcd")
-    assert (result.outcome, "emptyDir data has" in result.reason) == ("rolled_back", True), result.reason
+    assert (result.outcome, "emptyDir data has" in result.reason) == ("refused", True), result.reason
     assert (await workloads(product), await identities(product, pods)) == (before, same)
 
 

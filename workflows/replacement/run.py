@@ -86,6 +86,7 @@ class Run(BaseRun[ReplacementRequest]):
             "required": self.request.require_snapshot,
             "utility_uid": self._utility_pod.uid,
             "member_inode": self._utility_pod.member_inode,
+            "keeps_history": self._utility_pod.keeps_history,
             "new_member_id": self.report.new_member_id,
             "patience_seconds": self.request.limits.rejoin.total_seconds(),
         }

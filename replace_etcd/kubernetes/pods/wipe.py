@@ -13,6 +13,8 @@ from replace_etcd.cluster import CommandResult
 from replace_etcd.kubernetes.pods.utility_pod import DATA, data_directory, log_directory
 from replace_etcd.models.target import ReplacementTarget
 
+HISTORY = "-history"
+"""Ends the name of old data that no step deletes."""
 OLD_DATA = ".replace-etcd-old-"
 """Followed by the removed member's ID, the name of the directory that keeps its old data. No wipe deletes it."""
 TOOLS = ("sh", "mv", "rm", "find", "stat", "sleep", "mkdir", "rmdir", "du", "sort", "head")
@@ -149,10 +151,18 @@ rm -rf "$1"
 
 
 def wipe_command(
-    target: ReplacementTarget, mode: Mode, *, uid: str, run: str, token: str, inode: str = ""
+    target: ReplacementTarget,
+    mode: Mode,
+    *,
+    uid: str,
+    run: str,
+    token: str,
+    inode: str = "",
+    keeps_history: bool = False,
 ) -> list[str]:
     """Return the wipe command for a Pod that mounts the volume. `Mode.TRY` prints the inode of `member/`, if any."""
     old = old_data_directory(target) if target.keeps_old_data else ""
+    old = old_data_directory(target) + HISTORY if keeps_history else old
     arguments = [data_directory(target), uid, run, inode, token, log_directory(target), mode.value, old]
     marker = [posixpath.join(DATA, target.removal_marker)] if target.removal_marker else []
     return ["/bin/sh", "-c", WIPE, "sh", *arguments, *marker]
@@ -169,9 +179,9 @@ def old_data_directory(target: ReplacementTarget, directory: str = "") -> str:
     return posixpath.join(parent, f"{OLD_DATA}{target.member_id}")
 
 
-def old_data_on_volume(target: ReplacementTarget) -> str:
+def old_data_on_volume(target: ReplacementTarget, suffix: str = "") -> str:
     """Describe where the old data is kept, for messages: the path on the volume, and the volume's name."""
-    return f"{posixpath.relpath(old_data_directory(target), DATA)} on {target.data_volume}"
+    return f"{posixpath.relpath(old_data_directory(target), DATA)}{suffix} on {target.data_volume}"
 
 
 def why_not_wiped(answer: CommandResult) -> str:

@@ -47,6 +47,7 @@ async def check_pod_volume(state: PreflightState) -> None:
     else:
         _check_flag_of_empty_dir(state, volume)
         _check_size_limit(state, volume)
+        _check_only_copy(state, volume)
 
 
 def check_pod_volume_of_template(state: PreflightState) -> None:
@@ -165,6 +166,22 @@ def _check_template(state: PreflightState, volume: PodVolume) -> None:
         state.findings.refuse(
             "cordon", evidence, f"take that toleration out of the template; {WITH_ON_DELETE}"
         )
+
+
+def _check_only_copy(state: PreflightState, volume: EmptyDir) -> None:
+    """Pods that were deleted together form a new cluster, in which the older pod's member has published no URL."""
+    created = {name: pod["metadata"].get("creationTimestamp", "") for name, pod in state.pods.items()}
+    own, member = created.pop(state.replica, ""), state.failed_member
+    if member.started and not member.client_urls and all(own < each for each in created.values()):
+        evidence = (
+            f"the other pods are younger than {state.replica}, and its member has never run in their cluster; so"
+            f" {volume} may have the only copy of earlier data, which a replacement would delete"
+        )
+        way_out = (
+            f"compare the data with `replace-etcd recover --user-cluster {state.namespace} --dry-run`; if the data of"
+            f" {state.replica} is not needed, delete that pod, and its successor joins"
+        )
+        state.findings.refuse("old history", evidence, way_out)
 
 
 def _check_alone(state: PreflightState, volume: HostPath) -> None:

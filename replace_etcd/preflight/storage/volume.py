@@ -53,6 +53,8 @@ class VolumeTrial:
 
     checks: list[Check]
     member_inode: str = ""
+    has_room_to_keep: bool = False
+    """Whether the new member would also fit beside the old data."""
 
 
 async def try_volume(cluster: AdminCluster, target: ReplacementTarget, pod: Object, run: str) -> VolumeTrial:
@@ -74,9 +76,9 @@ async def try_volume(cluster: AdminCluster, target: ReplacementTarget, pod: Obje
         return VolumeTrial([_failed_trial(target, trial)])
     contents = read_contents(listing, DATA)
     wipe = _failed_trial(target, trial) if trial.exit_code else _passed_trial(target, contents)
-    return VolumeTrial(
-        [wipe, check_files(target, contents), check_room(target, contents)], trial.stdout.strip()
-    )
+    checks = [wipe, check_files(target, contents), check_room(target, contents)]
+    beside = check_room(target.model_copy(update={"keeps_old_data": True}), contents)
+    return VolumeTrial(checks, trial.stdout.strip(), has_room_to_keep=beside.verdict is Verdict.OK)
 
 
 def read_contents(answer: CommandResult, root: str) -> VolumeContents:

@@ -1,0 +1,94 @@
+"""The newest writes are not where etcd would start, or a second history stands beside them; on real etcd."""
+
+import gzip
+import json
+
+import pytest
+
+from lab.fixture.names import NAMESPACE, REPLICAS, STATEFUL_SET
+from lab.options import LabOptions
+from replace_etcd.kubernetes.pods.wipe import HISTORY
+from tests.support.product import product_in_lab, until
+from tests.support.recovery import read, recover, write
+from tests.support.way_out import check_of
+
+pytestmark = [pytest.mark.tier("ci"), pytest.mark.needs("namespaces"), pytest.mark.timeout(600)]
+FIRST, SECOND, THIRD = REPLICAS
+
+
+def lab(directory):
+    options = LabOptions(kubernetes="simulated", pod_management="Parallel", shapes=("on-delete",))
+    return product_in_lab(options, directory, REPLACE_ETCD_SNAPSHOT_DIR=str(directory))
+
+
+async def keys_of(product, pod):
+    return (await until(lambda: read(product, pod)))[1]
+
+
+async def test_logs_beside_destroyed_databases_and_then_a_compressed_backup_into_the_running_cluster(
+    tmp_path,
+):
+    async with lab(tmp_path) as product:
+        await write(product, FIRST, "old")
+        await product.lab.destroy(FIRST, "hang")
+        await write(product, SECOND, "new")
+        await product.lab.destroy(SECOND, "hang")
+        for pod in (THIRD, SECOND):
+            await product.lab.destroy(pod, "corrupt-db")
+        await product.lab.signal_member(FIRST, "kill")
+
+        arguments = (await product.stateful_set())["spec"]["template"]["spec"]["containers"][0]["args"]
+        await set_arguments(product, [*arguments, "--force-new-cluster"])
+        refused = await recover(product, STATEFUL_SET)
+        assert [each.name for each in refused.plan.refusals] == ["--force-new-cluster"]
+        await set_arguments(product, arguments)
+
+        result = await recover(product, STATEFUL_SET)
+        assert "nothing that any volume has is lost" in result.reason
+        assert await keys_of(product, FIRST) == {"old", "new"}
+
+        (tmp_path / "backup.gz").write_bytes(gzip.compress((tmp_path / result.snapshot.path).read_bytes()))
+        await product.etcdctl(FIRST, "del", "--prefix", "written/")
+        await write(product, FIRST, "later")
+        result = await recover(product, STATEFUL_SET, from_snapshot="backup.gz")
+        assert result.outcome == "recovered", result.reason
+        assert "1 key" in check_of(result.plan, "data that is given up").evidence
+        assert await keys_of(product, THIRD) == {"old", "new"}
+    (running,) = tmp_path.glob("*/*-running.db")
+    assert b"written/later" in running.read_bytes()
+
+
+async def set_arguments(product, arguments):
+    containers = (await product.stateful_set())["spec"]["template"]["spec"]["containers"]
+    containers[0]["args"] = arguments
+    patch = {"spec": {"template": {"spec": {"containers": containers}}}}
+    await product.kube.patch("statefulsets", STATEFUL_SET, patch, NAMESPACE)
+
+
+async def test_only_copy_of_a_history_is_shown_by_a_recovery_and_kept_by_a_replacement(tmp_path):
+    """Two wiped members form a cluster under the old ID, and overtake the revision of the real data."""
+    async with lab(tmp_path) as product:
+        await write(product, FIRST, "real")
+        await product.etcdctl(FIRST, "defrag")  # the write reaches the database file
+        for pod in REPLICAS:
+            await product.lab.destroy(pod, "hang")
+        await product.lab.destroy(FIRST, "corrupt-wal")
+        for pod in (SECOND, THIRD):
+            await product.lab.destroy(pod, "wipe")
+        for number in range(10):
+            await write(product, SECOND, f"heartbeat-{number}")
+
+        asked = check_of((await recover(product, STATEFUL_SET)).plan, "which history")
+        assert ("1 key (" in asked.evidence, "10 keys (" in asked.evidence) == (True, True), asked.evidence
+        assert f"--source {FIRST}" in asked.way_out
+
+        before = [
+            inode
+            for path, inode in (await product.lab.files()).items()
+            if path.endswith(f"{FIRST}/member/snap/db")
+        ]
+        result = await product.result(await product.start(failed_replica=FIRST))
+        assert result.outcome == "replaced", result.reason
+        kept = {path: inode for path, inode in (await product.lab.files()).items() if HISTORY in path}
+        assert [inode for path, inode in kept.items() if path.endswith("/snap/db")] == before
+        assert HISTORY in json.dumps(result.model_dump(mode="json", exclude={"plan", "steps"}))
