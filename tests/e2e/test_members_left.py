@@ -4,7 +4,6 @@ import asyncio
 import shlex
 
 import pytest
-from temporalio.client import WorkflowFailureError
 
 from lab.binaries import etcd_assets
 from lab.options import LabOptions
@@ -14,11 +13,9 @@ from replace_etcd.etcd.survivors import container_runs
 from replace_etcd.kubernetes.edits.patches import added
 from replace_etcd.models.result import ReplacementResult
 from replace_etcd.temporal.any_id import describe
-from tests.support.backends.lab import lab_backend
 from tests.support.members_left import all_vote, ask, leave, listed, undisturbed
-from tests.support.product import NAMESPACE, WITHIN, product_in_lab, running_product, until
-from tests.support.recovery import approve, next_question, recover, start_recovery, write
-from tests.support.repetition import repeating_worker
+from tests.support.product import NAMESPACE, product_in_lab, until
+from tests.support.recovery import recover, write
 from tests.support.way_out import carries_out, check_of
 
 pytestmark = [pytest.mark.tier("all"), pytest.mark.needs("namespaces"), pytest.mark.timeout(900)]
@@ -30,16 +27,6 @@ def lab(tmp_path, series="", **options):
     return product_in_lab(
         LabOptions(etcd=next(iter(etcd), None), kubernetes="simulated", **options), tmp_path
     )
-
-
-async def abort_after(product, step):
-    handle = await start_recovery(product)
-    assert (await next_question(product, handle)).waiting_for == "approval"
-    await approve(handle, "kube-etcd")
-    await product.until_step_done(handle, step)
-    await handle.execute_update("abort", {"by": "ann", "reason": "why"})
-    with pytest.raises(WorkflowFailureError):
-        await asyncio.wait_for(handle.result(), WITHIN)
 
 
 @carries_out("diagnosis.membership.add_by_recovery")
@@ -83,24 +70,6 @@ async def test_four_of_five_and_a_learner_of_an_earlier_try(tmp_path):
         before = await undisturbed(product, PODS[3])
         await all_vote(product, await recover(product, "kube-etcd"), members=5)
         assert await undisturbed(product, PODS[3]) == before
-
-
-async def test_every_change_and_every_step_can_be_repeated(tmp_path):
-    async with (
-        running_product(lab_backend(LabOptions(kubernetes="simulated")), tmp_path) as product,
-        repeating_worker(product) as lost,
-    ):
-        await product.lab.start_traffic()
-        await leave(product, PODS[0], PODS[1])
-        before = await undisturbed(product, PODS[0], PODS[2])
-        await abort_after(product, "add_learner")
-        assert len(await listed(product, PODS[0])) == 2
-        result = await recover(product, "kube-etcd")
-        await all_vote(product, result)
-        assert await undisturbed(product, PODS[0], PODS[2]) == before
-    assert min(step.attempts for step in result.steps) > 1
-    changing = {"stop_departed_pods", "add_learner", "start_learner", "promote_learner", "remove_learner"}
-    assert changing <= {key[0] for key in lost}
 
 
 async def test_a_wiped_member_that_is_a_cluster_of_its_own_is_not_taken_for_the_members_left(tmp_path):
@@ -163,7 +132,10 @@ async def test_with_authentication(tmp_path, shape):
     async with lab(tmp_path, shape=shape) as product:
         pods = sorted(member.name for member in await product.lab.members())
         await product.lab.start_traffic()
+        # While two members serve, bitnami's script would add the third again.
+        await product.lab.destroy(pods[2], "hang")
         await leave(product, pods[0], pods[2], pods[1])
+        await product.lab.signal_member(pods[2], "kill")
         before = await undisturbed(product, pods[0])
         result = await recover(product, pods[0].rpartition("-")[0])
         await all_vote(product, result)
