@@ -56,7 +56,7 @@ def arguments() -> argparse.Namespace:
         "recovery", help="a lost quorum: recover, and the vendor's restore as a script"
     )
     recovery.add_argument("--runs", type=int, default=3)
-    recovery.add_argument("--database-size", default="250MB")
+    recovery.add_argument("--database-size", default="1GB")
     parts.add_parser("report", help="generate the tables and the picture from the stored results")
     return parser.parse_args()
 

@@ -12,8 +12,10 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 
 from benchmarks.models import Machine, Model, Spread, machine, save, spread
+from benchmarks.processes import memory_mib
 from benchmarks.say import say
 from lab.options import LabOptions
+from replace_etcd.snapshot.file import mebibytes
 from replace_etcd.temporal.replacements import has_worker
 from tests.support.product import NAMESPACE, ProductHarness, product_in_lab, until
 from tests.support.recovery import recover
@@ -29,6 +31,8 @@ class Recoveries(Model):
     machine: Machine
     vendor_seconds: Spread
     recover_seconds: Spread
+    worker_peak_mib: dict[str, float] = {}
+    """By the size of the database."""
 
 
 async def _by_recover(product: ProductHarness, _: Path) -> None:
@@ -58,7 +62,10 @@ async def _save_snapshot(product: ProductHarness, file: Path) -> None:
         )
 
 
-async def _timed(way: Callable[[ProductHarness, Path], Awaitable[None]], options: LabOptions) -> float:
+async def _timed(
+    way: Callable[[ProductHarness, Path], Awaitable[None]], options: LabOptions
+) -> tuple[float, float]:
+    """Return the seconds without service, and the worker's peak of memory."""
     with tempfile.TemporaryDirectory(prefix="bench-") as name:
         async with product_in_lab(options, Path(name), REPLACE_ETCD_SNAPSHOT_DIR=name) as product:
 
@@ -77,13 +84,20 @@ async def _timed(way: Callable[[ProductHarness, Path], Awaitable[None]], options
             await way(product, snapshot)
             await until(is_healthy)
             seconds = time.monotonic() - began
-    say(f"{way.__name__.strip('_')}: {seconds:.1f} s")
-    return seconds
+            peak = round(memory_mib(product.worker.pid or 0, "VmHWM"))
+    say(f"{way.__name__.strip('_')}: {seconds:.1f} s, and the worker had {peak} MiB")
+    return seconds, peak
 
 
 def run(runs: int, options: LabOptions) -> None:
     """Run the benchmark, and save the result."""
     here = machine()
     rounds = [[asyncio.run(_timed(way, options)) for way in (_by_recover, _by_vendor)] for _ in range(runs)]
-    ours, theirs = (spread(seconds) for seconds in zip(*rounds, strict=True))
-    say(f"written: {save('recovery', Recoveries(machine=here, vendor_seconds=theirs, recover_seconds=ours))}")
+    ours, theirs = (spread([seconds for seconds, _ in each]) for each in zip(*rounds, strict=True))
+    small = options.model_copy(update={"database_size": options.database_size // 4})
+    peaks = {
+        mebibytes(small.database_size): asyncio.run(_timed(_by_recover, small))[1],
+        mebibytes(options.database_size): max(each[0][1] for each in rounds),
+    }
+    result = Recoveries(machine=here, vendor_seconds=theirs, recover_seconds=ours, worker_peak_mib=peaks)
+    say(f"written: {save('recovery', result)}")

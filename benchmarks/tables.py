@@ -280,7 +280,9 @@ def recoveries(result: Recoveries, known: Machine) -> str:
         ["`recover`", shown(result.recover_seconds), f"{ratio:.2f}"],
     ]
     heading = ["", f"without service, s ({result.recover_seconds.runs} runs)", "ratio"]
-    return "\n\n".join([table(heading, rows), _place(result.machine, known)])
+    peaks = ", ".join(f"{peak:.0f} MiB with {size}" for size, peak in result.worker_peak_mib.items())
+    memory = f"The worker's peak of memory: {peaks} in the database."
+    return "\n\n".join([table(heading, rows), memory, _place(result.machine, known)])
 
 
 def _place(found: Machine, known: Machine | None = None) -> str:

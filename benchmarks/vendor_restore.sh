@@ -1,5 +1,5 @@
 #!/bin/bash
-# The steps of the vendor's restore from a snapshot, without pauses between them: vendor_restore.sh SNAPSHOT
+# The steps of the vendor's restore from a snapshot, without its pauses and its waits for SIGTERM: vendor_restore.sh SNAPSHOT
 set -euo pipefail
 snapshot=$1
 k() { kubectl --namespace user-cluster-1 "$@"; }
@@ -19,7 +19,7 @@ spec:
   containers:
     - name: etcd-utility
       image: gcr.io/gke-on-prem-release/etcd-util:latest
-      command: [/bin/sh, -c, "while true; do sleep 300; done"] # like the vendor's Pod, it ignores SIGTERM
+      command: [/bin/sh, -c, "trap exit TERM; sleep 3000 & wait"] # the vendor's Pod ignores SIGTERM
       volumeMounts: [{name: data, mountPath: /var/lib/etcd}, {name: scratch, mountPath: /scratch}]
   volumes:
     - {name: data, persistentVolumeClaim: {claimName: data-kube-etcd-$n}}
