@@ -32,7 +32,7 @@ DISK_ERRORS = (
 )
 LIST = r"""
 for file in "$data"/member/snap/db "$data"/member/snap/*.snap.db "$log"/*.wal; do
-  [ ! -s "$file" ] || echo "$(stat -L -c '%s %Y' "$file") ${file##*/}"
+  [ ! -f "$file" ] || [ ! -s "$file" ] || echo "$(stat -L -c '%s %Y' "$file") ${file##*/}"
 done
 ! grep -qs '"Path":"/1/' "$data"/member/snap/*.snap || echo 0 0 v2
 """

@@ -7,7 +7,10 @@ import base64
 import json
 from collections.abc import AsyncIterator
 
+import structlog
+
 from replace_etcd.cluster import Object
+from replace_etcd.errors import CommandFailed
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
 from replace_etcd.models.target import ReplacementTarget
@@ -26,9 +29,13 @@ async def survivors_have_history(tools: Toolbox, target: ReplacementTarget, pod:
     fields = target.model_dump(include={"user_cluster", "data_path", "log_path"})
     member = RecoveryMember.model_construct(pod=target.replica, **fields)
     volume = MemberVolume(tools, RecoveryTarget.model_construct(token="", **fields), member, pod)
-    files, names = await read_databases(volume, leaves=1)
-    if not files.databases and names:
-        (files,) = await read_files([volume], {})
+    try:
+        files, names = await read_databases(volume, leaves=1)
+        if not files.databases and names:
+            (files,) = await read_files([volume], {})
+    except CommandFailed as error:
+        structlog.get_logger().warning("the failed member's data cannot be read", error=str(error))
+        return None
     if not files.has_data:
         return True
     asked = 0

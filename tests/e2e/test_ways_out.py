@@ -202,7 +202,7 @@ async def claim_is_being_deleted(context):
 
 
 QUICK = [
-    Row("diagnosis.etcd_start._force_new_cluster", "--force-new-cluster", force_new_cluster),
+    Row("diagnosis.etcd_start.check_force_new_cluster", "--force-new-cluster", force_new_cluster),
     Row("preflight.stateful_set.rollout._way_back", "no rollout", template_that_no_pod_has),
 ]
 OTHERS = [
