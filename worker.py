@@ -24,6 +24,7 @@ from activities.discovery import DiscoveryActivities
 from activities.doctor import DoctorActivities
 from activities.etcd_health import SurveyActivities
 from activities.etcd_members import EtcdMemberActivities
+from activities.in_place import InPlaceActivities
 from activities.janitor import JanitorActivities
 from activities.node import NodeActivities
 from activities.notifications import NotificationActivities
@@ -81,6 +82,7 @@ STEPS = (
     OldDataActivities,
     VolumeClaimActivities,
     ReplicaPodActivities,
+    InPlaceActivities,
     RestartActivities,
     VerificationActivities,
     SnapshotActivities,

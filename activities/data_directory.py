@@ -21,6 +21,7 @@ from replace_etcd.etcd.removal import is_listed, must_leave_no_member
 from replace_etcd.etcd.survivors import output_of
 from replace_etcd.kubernetes.edits.cordon import keep_cordoned
 from replace_etcd.kubernetes.edits.drain import pods_on
+from replace_etcd.kubernetes.edits.held_pod import is_held
 from replace_etcd.kubernetes.pods import trial_pod
 from replace_etcd.kubernetes.pods.utility_pod import (
     CONTAINER,
@@ -151,11 +152,18 @@ class DataDirectoryActivities(Activities):
         for pod in pods:
             metadata = pod["metadata"]
             on_node = pod["spec"].get("nodeName")
-            if uses_data(pod, target) and on_node and metadata["uid"] != input.utility_uid:
+            if (
+                uses_data(pod, target)
+                and on_node
+                and metadata["uid"] != input.utility_uid
+                and not is_held(pod)
+            ):
                 error = PreconditionFailed if metadata.get("deletionTimestamp") else VolumeTaken
                 raise error(
                     f"pod {metadata['name']} uses {target.data_volume} on {on_node}, so nothing was deleted"
                 )
+        if target.in_place and not any(is_held(pod) and uses_data(pod, target) for pod in pods):
+            raise VolumeTaken(f"somebody has let pod {target.replica} go, so nothing was deleted")
         if all(pod["metadata"]["uid"] != input.utility_uid for pod in pods):
             name = utility_pod_name(target, self._tools.settings)
             raise UtilityPodGone(f"pod {name}, uid {input.utility_uid}, was deleted")

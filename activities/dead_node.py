@@ -12,6 +12,7 @@ from replace_etcd.cluster import CLAIM, LEASE, NODE, POD, Kind, Object, Patch
 from replace_etcd.diagnosis.pod import BEING_CREATED
 from replace_etcd.diagnosis.waiting import explaining_timeout
 from replace_etcd.errors import NotYet, PreconditionFailed
+from replace_etcd.etcd.learner import Learner
 from replace_etcd.etcd.removal import must_leave_no_member
 from replace_etcd.kubernetes.edits.cordon import release_node
 from replace_etcd.kubernetes.edits.kept_volume import keep_volume
@@ -167,6 +168,8 @@ class DeadNodeActivities(Activities):
             return
         if pod["spec"].get("nodeName") in (None, target.node):
             await guarded_delete(self._tools, attempt, POD, pod, grace=0)
+            if target.in_place:  # the node has failed while the pod was held
+                await Learner(self._tools, attempt, target, target.replica).hand_over(grace=0)
 
     async def _must_still_be_down(self, target: ReplacementTarget) -> None:
         node = await self._tools.cluster.get(NODE, target.node)

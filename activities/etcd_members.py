@@ -45,6 +45,7 @@ from replace_etcd.etcd.survivors import (
 )
 from replace_etcd.kubernetes.edits.cordon import release_node
 from replace_etcd.kubernetes.edits.flag_copy import ensure_flag_copy
+from replace_etcd.kubernetes.edits.held_pod import has_finalizer
 from replace_etcd.kubernetes.edits.stateful_set import flag_in_pod, stateful_set_name
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.phase import BEFORE_THE_REMOVAL, PAST_THE_REMOVAL, Phase
@@ -63,7 +64,7 @@ from replace_etcd.models.steps import (
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.preflight.recheck import Moment, recheck_before_change
 from replace_etcd.record.fence import Attempt, fenced
-from replace_etcd.record.template_guard import edit_is_undone, guarded_edit
+from replace_etcd.record.template_guard import delete_pod_without_existing, edit_is_undone, guarded_edit
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import FIRST, MONTH, report_progress, reporting, step
 
@@ -185,7 +186,7 @@ class EtcdMemberActivities(Activities):
         await ensure_flag_copy(self._tools, attempt, target)
         # The pod has been evicted, so a short probe is enough to detect a member that has recovered anyway.
         # A pod without a claim still runs, and its member answers if it is replaced for wrong data.
-        is_evicted = target.data_volume.follows_replica
+        is_evicted = target.data_volume.follows_replica or target.in_place
         probe = self._survivors.must_be_silent if is_evicted else self._survivors.must_not_have_recovered
         alarms, _ = await gather(
             recheck_before_change(self._tools, self._survivors, target, moment=Moment.REMOVAL),
@@ -296,11 +297,19 @@ class EtcdMemberActivities(Activities):
     async def _removal_outcome(self, target: ReplacementTarget) -> SentRemoval:
         """Find out whether the member was removed, when the record cannot show it.
 
-        The template is edited from before the removal until the new member is a voter, so an unedited template means
-        that no removal is pending.
+        The template is edited, or the pod is held, from before the removal until the new member is a voter. Otherwise
+        no removal is pending.
         """
-        name = stateful_set_name(target)
-        if edit_is_undone(await self._tools.cluster.get(STATEFUL_SET, name, target.user_cluster), target):
+        cluster, namespace = self._tools.cluster, target.user_cluster
+        if target.in_place:
+            is_undone = not (
+                target.volume_to_leave or has_finalizer(await cluster.get(POD, target.replica, namespace))
+            )
+        else:
+            is_undone = edit_is_undone(
+                await cluster.get(STATEFUL_SET, stateful_set_name(target), namespace), target
+            )
+        if is_undone:
             return SentRemoval.LOST
         with reporting(LATE_REMOVAL):
             return await removal.determine_outcome(self._survivors, target)
@@ -326,6 +335,7 @@ class EtcdMemberActivities(Activities):
         """Uncordon the node so that the pod starts on its empty directory, and wait until its image adds the member."""
         target = input.target
         async with fenced(self._tools, input) as attempt, guarded_edit(self._tools, attempt, target):
+            await delete_pod_without_existing(self._tools, attempt, target)
             await release_node(self._tools, attempt, target, keep_exclusive=True)
             explained = partial(with_diagnosis, tools=self._tools, target=target)
             added = await wait_for_image(self._tools, self._survivors, target, explained)
@@ -380,7 +390,7 @@ class EtcdMemberActivities(Activities):
                     return False
                 flag = flag_in_pod(pod, target)
                 progress.report(f"member {new_id} serves, and pod {target.replica} has {flag}")
-                return flag == target.flag.existing
+                return target.in_place or flag == target.flag.existing
 
             reached = with_diagnosis(is_healthy, self._tools, target)
             await wait_until(reached, f"voter {new_id}", tools=self._tools, seconds=input.patience_seconds)

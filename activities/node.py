@@ -5,10 +5,11 @@ other's cordon. A node that somebody else cordoned is refused, because the new m
 (docs/contract.md, Fencing, 5).
 """
 
+import asyncio
 import time
 from collections.abc import Callable
 from contextlib import suppress
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 from functools import partial
 
 from temporalio import activity
@@ -26,12 +27,13 @@ from replace_etcd.errors import (
     NotYet,
     PreconditionFailed,
 )
-from replace_etcd.etcd.failure_watch import recorded_seconds, seen_just_now, still_to_watch
+from replace_etcd.etcd.failure_watch import seconds_to_watch, seen_just_now
 from replace_etcd.etcd.survivors import LAST_PROBE_SECONDS, LEFT_TO_EVICTION_SECONDS, last_probe
 from replace_etcd.kubernetes.edits.cordon import (
     EXCLUSIVE,
     HOLDER_PREFIX,
     RUN_PREFIX,
+    UNSCHEDULABLE,
     cordon,
     exclusive_holder,
     must_be_unscheduled,
@@ -45,6 +47,7 @@ from replace_etcd.kubernetes.waits import until_gone
 from replace_etcd.models.steps import (
     DrainInput,
     EvictionInput,
+    NodeGuardInput,
     NodeTaken,
     StepInput,
     StepResult,
@@ -56,13 +59,19 @@ from replace_etcd.preflight.recheck import Moment, recheck_before_change
 from replace_etcd.record.events import send_event
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.record.node_holders import holder_names, locking_run, release_from_gone_holders
-from replace_etcd.record.template_guard import guarded_while_waiting
+from replace_etcd.record.template_guard import (
+    MISSING_A_VOTER,
+    delete_pod_without_existing,
+    guarded_edit,
+    guarded_while_waiting,
+)
 from replace_etcd.runtime.gather import gather
-from replace_etcd.step import FIRST, report_progress, step
+from replace_etcd.step import FIRST, MONTH, report_progress, step
 
 EVICTED_SECONDS = 45.0
 WATCH_SECONDS = 60.0
 TURN_SECONDS = 600.0
+GUARD_SECONDS = 1.0
 
 
 class NodeActivities(Activities):
@@ -140,11 +149,39 @@ class NodeActivities(Activities):
         holds, because the pod may have moved since the earlier run.
         """
         async with fenced(self._tools, input, defer=True) as attempt:
+            if attempt.furthest in MISSING_A_VOTER and not attempt.namespace_is_gone:
+                async with guarded_edit(self._tools, attempt, input.target):
+                    await delete_pod_without_existing(self._tools, attempt, input.target)
             change = partial(uncordon, keep_exclusive=input.keeps_it)
             _, note = await self._patch(attempt, input.target, change, may_be_gone=True)
             if input.fence.continues_earlier_run:
                 note += await self._release_others(attempt, input.target)
         return StepResult(note=note)
+
+    @step("let survivors start on {target.node}", attempt=MONTH, waits=True)
+    async def let_survivors_start(self, input: NodeGuardInput) -> StepResult:
+        """Until the step is cancelled, lift this replacement's cordon whenever a survivor's pod waits for a node.
+
+        The failed pod can then start, too. The other steps notice that, and roll back or evict the pod again. So an
+        uncordon is always safe, and needs no fence.
+        """
+        target, cluster = input.target, self._tools.cluster
+
+        def waits(pod: Object | None) -> bool:
+            return pod is not None and not pod["spec"].get("nodeName")
+
+        async def guard(survivor: str) -> None:
+            while True:
+                with suppress(NotYet):
+                    await cluster.wait_for(POD, survivor, target.user_cluster, waits, seconds=TURN_SECONDS)
+                    node = await cluster.get(NODE, target.node)
+                    is_ours = node and HOLDER_PREFIX + target.user_cluster in annotations_of(node)
+                    if node and is_ours and node["spec"].get("unschedulable"):
+                        await cluster.patch(NODE, target.node, None, [added(UNSCHEDULABLE, False)])
+                    await asyncio.sleep(GUARD_SECONDS)
+
+        await gather(*(guard(each.pod) for each in target.survivors))
+        return StepResult()
 
     @step("check that {target.replica} still fails", attempt=120, total=400, interruptible=True)
     async def watch_failed_member(self, input: WatchInput) -> StepResult:
@@ -154,7 +191,7 @@ class NodeActivities(Activities):
         enough. Raises `Recovered` if the member answers, and `PreconditionFailed` if a survivor fails.
         """
         target = input.target
-        left = await self._still_to_watch(input, began=time.monotonic()) - LEFT_TO_EVICTION_SECONDS
+        left = await seconds_to_watch(self._tools, input, began=time.monotonic()) - LEFT_TO_EVICTION_SECONDS
         if target.is_proved_wrong:
             await self._survivors.must_be_healthy(target)
             return StepResult(
@@ -190,7 +227,9 @@ class NodeActivities(Activities):
                 partial(self._evict, attempt, target),
                 partial(self._survivors.must_not_have_recovered, target, seconds=LAST_PROBE_SECONDS),
             )
-            if not eviction.admitted and (target.is_removed or target.follows_earlier_removal):
+            if not eviction.admitted and (
+                input.is_budget_strict or target.is_removed or target.follows_earlier_removal
+            ):
                 # The strict PDB, which now protects the survivors, would block this eviction forever.
                 await self._delete(target)
             elif not eviction.admitted:
@@ -207,7 +246,7 @@ class NodeActivities(Activities):
                 recheck_before_change(self._tools, self._survivors, target, moment=Moment.EVICTION),
             )
         else:
-            left = await self._still_to_watch(input, began=began)
+            left = await seconds_to_watch(self._tools, input, began=began)
             await self._survivors.must_still_fail(target, seconds=left)
             await recheck_before_change(self._tools, self._survivors, target, moment=Moment.EVICTION)
 
@@ -270,15 +309,6 @@ class NodeActivities(Activities):
             )
         must_be_unscheduled(successor, target)
         return StepResult()
-
-    async def _still_to_watch(self, input: WatchInput, *, began: float) -> float:
-        """Return for how many more seconds the member must be seen to fail, after what preflight or Kubernetes saw."""
-        target, whole = input.target, self._tools.settings.failure_probe_seconds
-        pod = await self._tools.cluster.get(POD, target.replica, target.user_cluster)
-        recorded = recorded_seconds(pod, target, self._tools.cluster.now())
-        info = activity.info()
-        now = info.started_time + timedelta(seconds=time.monotonic() - began)
-        return min(still_to_watch(whole, input.silent_since, now, info.attempt), max(0.0, whole - recorded))
 
     async def _reserve(self, attempt: Attempt, input: StepInput) -> str:
         """Reserve the node if it is free or its holder is gone; return the user cluster that then holds it."""

@@ -49,8 +49,9 @@ class RecordActivities(Activities):
 
         Idempotent: a retry writes the same values, and the fence rejects a stale attempt.
         """
+        etcd = await self._survivors.health_now(input.target)
         await _close(self._tools, input, input.outcome, input.reason)
-        return StepResult(note=input.reason)
+        return StepResult(note=input.reason, etcd=etcd)
 
     @step(
         "delete the record of {target.user_cluster}", attempt=90, total=900, gives_back=True, priority=FIRST
@@ -64,12 +65,15 @@ class RecordActivities(Activities):
         more.
         """
         must_know_earlier_changes(input)
+        is_rollback = input.fence.phase is Phase.ROLLING_BACK
+        etcd = await self._survivors.health_now(input.target) if is_rollback else None
         if input.target.user_cluster not in self._tools.records and await _get(self._tools, input) is None:
             await release_flag_copy(self._tools, input.target)
-            return StepResult(note="there was no record")
+            return StepResult(note="there was no record", etcd=etcd)
         config_map, record = await Attempt(self._tools, input).wait_for_turn()
         await release_flag_copy(self._tools, input.target)
-        return await _delete(self._tools, input, config_map, record)
+        await _delete(self._tools, input, config_map, record)
+        return StepResult(etcd=etcd)
 
 
 class RecoveryRecordActivities(RecoveryActivities):

@@ -12,7 +12,7 @@ from datetime import UTC, datetime
 from temporalio import activity
 
 from activities import RecoveryActivities
-from replace_etcd.cluster import CLAIM, NODE, POD, STATEFUL_SET, VOLUME, Object
+from replace_etcd.cluster import CLAIM, POD, STATEFUL_SET, VOLUME, Object
 from replace_etcd.diagnosis.judge import diagnose
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.errors import NoProgress, NotYet, PreconditionFailed
@@ -39,7 +39,7 @@ from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.access import try_other_accesses
 from replace_etcd.observation.lookup import find_stateful_set
 from replace_etcd.observation.observe import BRIEFLY, observe, read_objects
-from replace_etcd.observation.replica import with_unused_volumes
+from replace_etcd.observation.replica import visible_nodes, with_unused_volumes
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.record.node_holders import read_record
 from replace_etcd.record.unfinished_recovery import with_unfinished_replacement
@@ -224,11 +224,12 @@ class RecoveryMemberActivities(RecoveryActivities):
     async def observe_members(self, input: RecoveryInput) -> MembersObserved:
         """Find the members without their node or volume; after the switch, also those that do not serve."""
         target = input.target.model_copy(update={"stateful_set_uid": await self._uid_of_etcd(input.target)})
-        ready = {
-            each["metadata"]["name"]: each
-            for each in await self._tools.cluster.find(NODE)
-            if node_is_ready(each)
-        }
+        nodes = await visible_nodes(self._tools.cluster)
+        ready = (
+            None
+            if nodes is None
+            else {each["metadata"]["name"]: each for each in nodes if node_is_ready(each)}
+        )
         changed = await gather(*(self._changed(target, each, ready) for each in target.members))
         found = MembersObserved(stateful_set_uid=target.stateful_set_uid, members=[*filter(None, changed)])
         if target.action is Action.RESTORE and input.fence.phase is not Phase.SWITCHING:
@@ -255,14 +256,17 @@ class RecoveryMemberActivities(RecoveryActivities):
         return str(found["metadata"]["uid"])
 
     async def _changed(
-        self, target: RecoveryTarget, member: RecoveryMember, ready: dict[str, Object]
+        self, target: RecoveryTarget, member: RecoveryMember, ready: dict[str, Object] | None
     ) -> RecoveryMember | None:
         """Return the member as it is now; None if its volume can be used as the target says."""
         cluster, namespace = self._tools.cluster, target.user_cluster
         pod = await cluster.get(POD, member.pod, namespace)
         mounting = await cluster.get(POD, recovery_pod_name(member, self._tools.settings), namespace)
         nodes = [member.node, *(each["spec"].get("nodeName") for each in (pod, mounting) if each)]
-        lost, update = next((name for name in nodes if name and name not in ready), ""), dict[str, object]()
+        lost, update = (
+            next((name for name in nodes if name and ready is not None and name not in ready), ""),
+            dict[str, object](),
+        )
         if isinstance(member.volume, Claim):
             lost, update = await self._of_claim(namespace, member, lost, ready)
         elif not member.volume.outlives_pod and (not pod or is_over(pod)):
@@ -272,12 +276,14 @@ class RecoveryMemberActivities(RecoveryActivities):
         return member.model_copy(update=update) if update else None
 
     async def _of_claim(
-        self, namespace: str, member: RecoveryMember, lost: str, ready: dict[str, Object]
+        self, namespace: str, member: RecoveryMember, lost: str, ready: dict[str, Object] | None
     ) -> tuple[str, Object]:
         """Return the member's lost node, if it has one, and the fields that its claim changes."""
         claim = await self._tools.cluster.get(CLAIM, str(member.volume), namespace)
         if claim is None:
             return lost, WITHOUT_VOLUME
+        if ready is None:
+            return "", {}
         name = claim["spec"].get("volumeName", "")
         volume = await self._tools.cluster.get(VOLUME, name) if name else None
         places = [node for node in ready if volume and volume_fits(volume, ready[node])]

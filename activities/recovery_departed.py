@@ -6,12 +6,11 @@ the leader's member list, never on the answer to a change.
 
 import time
 from contextlib import AsyncExitStack, suppress
-from functools import partial
 
 from temporalio import activity
 
 from activities import RecoveryActivities
-from replace_etcd.cluster import POD, STATEFUL_SET, Object, Patch
+from replace_etcd.cluster import POD
 from replace_etcd.diagnosis.judge import diagnose_member
 from replace_etcd.diagnosis.pod import why_not_started
 from replace_etcd.diagnosis.process import why_silent
@@ -28,19 +27,16 @@ from replace_etcd.errors import (
 )
 from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.command_results import denial_in, error_message
-from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, USER_LIST, parse_hash
+from replace_etcd.etcd.etcdctl import USER_LIST, parse_hash
 from replace_etcd.etcd.health import read_health
+from replace_etcd.etcd.learner import Learner
 from replace_etcd.etcd.progress import Progress, wait_until
-from replace_etcd.etcd.survivors import container_runs
-from replace_etcd.kubernetes import kubectl_commands
-from replace_etcd.kubernetes.edits import departed_pods
-from replace_etcd.kubernetes.edits.departed_pods import LEARNER_FILE
+from replace_etcd.kubernetes.edits import held_pod
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods, restore_headless_service
-from replace_etcd.kubernetes.edits.patches import added, guarded_patch
-from replace_etcd.kubernetes.edits.stateful_set import on_delete_stays, pods_of, would_restart
+from replace_etcd.kubernetes.edits.stateful_set import pods_of
+from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.pods.utility_pod import DATA
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
-from replace_etcd.kubernetes.waits import wait_for
 from replace_etcd.models.plan import Findings, Member
 from replace_etcd.models.recovery import Candidate, RecoveryTarget
 from replace_etcd.models.recovery_steps import (
@@ -52,8 +48,6 @@ from replace_etcd.models.recovery_steps import (
     Verified,
 )
 from replace_etcd.models.steps import LeftInPlace, StepResult
-from replace_etcd.models.variants import ON_DELETE
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.observe import read_objects
 from replace_etcd.observation.replica import collect_member, now_of
 from replace_etcd.observation.value import MemberEvidence
@@ -66,31 +60,29 @@ from replace_etcd.recovery.addition import (
     is_newer,
     with_verdict,
 )
-from replace_etcd.recovery.answers import ANSWER_SECONDS, read_stateful_set
+from replace_etcd.recovery.answers import read_stateful_set
 from replace_etcd.recovery.choice import certain_revision
 from replace_etcd.recovery.departed import (
-    POD_SECONDS,
+    Voters,
     ask_voters,
     change_members,
-    edit_stateful_set,
     has_claim,
     is_own,
     keep_stopped,
     learners_of,
-    restore_command,
+    undo_edits_of_release_0_3,
     without_leftovers,
 )
 from replace_etcd.recovery.opened_copy import OpenedCopy, delete_copies
 from replace_etcd.recovery.pod import recovery_pod_name
 from replace_etcd.recovery.pods import ATTEMPTS, delete_pod, mount, with_few_attempts
 from replace_etcd.recovery.source import Reader
-from replace_etcd.recovery.volume import SHORT_SECONDS, WAL_BYTES, MemberVolume, directory_of, how_to_delete
+from replace_etcd.recovery.volume import WAL_BYTES, MemberVolume, directory_of, how_to_delete
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import FIRST, HOUR, MONTH, report_progress, step
 
 ADD_SECONDS = 60.0
 READY_SECONDS = 300.0
-NO_LOGIN = "rpc not supported for learner"
 
 
 class RecoveryDepartedActivities(RecoveryActivities):
@@ -144,7 +136,7 @@ class RecoveryDepartedActivities(RecoveryActivities):
         undo=("release_departed_pods",),
     )
     async def stop_departed_pods(self, input: PodsInput) -> StepResult:
-        """Set `OnDelete`, and keep the pods stopped, so that no start script adds a voter or forms a cluster.
+        """Hold the pods, so that no start script adds a voter or forms a cluster.
 
         Idempotent: a stopped pod stays stopped. A pod whose member has become a voter since the plan keeps running.
         """
@@ -152,7 +144,6 @@ class RecoveryDepartedActivities(RecoveryActivities):
         async with fenced(tools, input) as attempt:
             if learners_of(attempt) is None:
                 await attempt.write_down(learners={})
-            await edit_stateful_set(tools, attempt, target, departed_pods.on_delete)
             await publish_all_pods(tools, attempt, target)
             pods = await without_leftovers(tools, attempt, target, input.pods)
             await gather(*(keep_stopped(tools, attempt, target, pod) for pod in pods))
@@ -185,46 +176,25 @@ class RecoveryDepartedActivities(RecoveryActivities):
                     raise PreconditionFailed(f"{found.name} has other data than the plan knew: {doubt}")
         return StepResult(note=f"{len(changed)} of {len(volumes)} volumes had changed")
 
-    @step(
-        "restore StatefulSet {target.stateful_set}", attempt=240, total=900, gives_back=True, priority=FIRST
-    )
+    @step("let the held pods start again", attempt=900, total=1800, gives_back=True, priority=FIRST)
     async def release_departed_pods(self, input: RecoveryInput) -> LeftInPlace:
-        """Restore the template, let stopped pods go, and restore the Service and the update strategy.
+        """Hand over every member that has joined, release the other pods, and restore the Service.
 
-        The strategy stays `OnDelete` if it would restart a pod. Idempotent: only what still has our edit is changed.
+        Idempotent: only what still has our finalizer or our edit is changed.
         """
         tools, target, left = self._tools, input.target, list[str]()
         async with fenced(tools, input) as attempt:
-            found = None
             with suppress(PreconditionFailed):  # the StatefulSet was deleted, and only its pods have our edit
-                found = await restore_command(tools, attempt, target)
+                left = await undo_edits_of_release_0_3(tools, attempt, target)
             for pod in addition_of(target).departed:
-                await guarded_patch(
-                    tools, attempt, POD, pod, target.user_cluster, change=departed_pods.without_finalizer
-                )
+                learner = Learner(tools, attempt, target, pod)
+                with suppress(
+                    NoProgress
+                ):  # a rollback must end, because a restore may be the next thing to do
+                    await _wait_for_other_voters(learner, target)
+                await learner.hand_over()
             await restore_headless_service(tools, attempt, target)
-            if found:
-                left = await self._restore_strategy(attempt, target, found)
         return LeftInPlace(note="; ".join(left), left=left)
-
-    async def _restore_strategy(self, attempt: Attempt, target: RecoveryTarget, found: Object) -> list[str]:
-        strategy, place = addition_of(target).update_strategy, (target.stateful_set, target.user_cluster)
-        pods = [
-            pod for pod in await pods_of(self._tools, found) if "deletionTimestamp" not in pod["metadata"]
-        ]
-        if outdated := [pod["metadata"]["name"] for pod in pods if would_restart(pod, found, strategy)]:
-            way_out = WayOut(
-                sentence="once every member is healthy, and not before, continue the rollout",
-                commands=[kubectl_commands.set_strategy(target.user_cluster, target.stateful_set, strategy)],
-            )
-            return [f"{on_delete_stays(outdated)}; {way_out}"]
-
-        def restored(now: Object | None) -> Patch:
-            is_ours = now is not None and now["spec"]["updateStrategy"] == ON_DELETE != strategy
-            return [added("/spec/updateStrategy", strategy)] if is_ours else []
-
-        await guarded_patch(self._tools, attempt, STATEFUL_SET, *place, change=restored, found=found)
-        return []
 
     async def _with_access(self, target: RecoveryTarget, findings: Findings) -> RecoveryTarget:
         """Return the target with root's Secret only if the etcd pods may not administer etcd themselves."""
@@ -270,28 +240,24 @@ class RecoveryLearnerActivities(RecoveryActivities):
 
     @step("add {pod} as a learner", attempt=600, total=900, interruptible=True, undo=("remove_learner",))
     async def add_learner(self, input: LearnerInput) -> StepResult:
-        """Add the learner while its pod is stopped, and put its first log in the place of the old data.
+        """Move the old data aside while the pod is held, and add the learner.
 
-        Idempotent: its own learner is kept while the pod is stopped, and markers show how far the volume is.
+        Idempotent: its own learner is kept while the pod is held, and markers show how far the volume is.
         """
         tools, target, name = self._tools, input.target, input.pod
         async with with_few_attempts(), fenced(tools, input) as attempt:
-            pod = await self._created(target, name)
-            if not departed_pods.is_kept_stopped(pod) and await without_leftovers(
-                tools, attempt, target, [name]
-            ):
+            is_held = held_pod.is_held(await tools.cluster.get(POD, name, target.user_cluster))
+            if not is_held and await without_leftovers(tools, attempt, target, [name]):
                 await keep_stopped(tools, attempt, target, name)
-            if (await ask_voters(tools, target)).votes(name):
+            if (voters := await ask_voters(tools, target)).votes(name):
                 return StepResult(note=f"{name} has become a voter meanwhile")
             volume = await mount(tools, attempt, target, name)
-            await volume.must_have_room(DATA, (await ask_voters(tools, target)).status.db_size + WAL_BYTES)
+            await volume.must_have_room(DATA, voters.status.db_size + WAL_BYTES)
             learner = await self._add(attempt, target, name)
-            if not departed_pods.is_kept_stopped(await tools.cluster.get(POD, name, target.user_cluster)):
+            if not held_pod.is_held(await tools.cluster.get(POD, name, target.user_cluster)):
                 raise NotYet(f"somebody has let pod {name} start again")
             await attempt.check_before_change()
-            if not await volume.is_prepared():
-                await volume.prepare_learner(attempt.token, learner.id, addition_of(target))
-            await volume.exchange("old", "new")
+            await volume.set_data_aside()
             attempt.settled()
             mounting = recovery_pod_name(target.member(name), tools.settings)
             if found := await tools.cluster.get(POD, mounting, target.user_cluster):
@@ -300,32 +266,13 @@ class RecoveryLearnerActivities(RecoveryActivities):
                 )  # a ReadWriteOncePod claim has room for one Pod
         return StepResult(note=f"learner {learner.id}")
 
-    @step("start {pod} on its new data", attempt=400, total=600, interruptible=True)
+    @step("start the learner of {pod} in a Pod of ours", attempt=400, total=600, interruptible=True)
     async def start_learner(self, input: LearnerInput) -> StepResult:
-        """Let the StatefulSet create the pod. The template is edited only until that pod exists.
-
-        Idempotent: a pod that is no longer kept stopped is not touched.
-        """
-        tools, target, name = self._tools, input.target, input.pod
-        skips_scripts = addition_of(target).skips_scripts
-        async with with_few_attempts(), fenced(tools, input) as attempt:
-            pod = await tools.cluster.get(POD, name, target.user_cluster)
-            if pod is not None and departed_pods.has_finalizer(pod):
-                skipping = partial(departed_pods.skipping_scripts, container=target.container)
-                await edit_stateful_set(
-                    tools, attempt, target, skipping if skips_scripts else departed_pods.on_delete
-                )
-                await guarded_patch(
-                    tools, attempt, POD, name, target.user_cluster, change=departed_pods.without_finalizer
-                )
-            pod = await self._created(target, name, may_terminate=False)
-            await restore_command(tools, attempt, target)
-            runs_scripts = skips_scripts and not departed_pods.skips_scripts(pod, target.container)
-            if runs_scripts and not (await ask_voters(tools, target)).votes(name):
-                raise PreconditionFailed(
-                    f"somebody has undone the edit of the template, so {name} runs the start scripts"
-                )
-        return StepResult(note="without the start scripts" if skips_scripts else "")
+        """Create the learner Pod. Idempotent: the Pod has a fixed name."""
+        async with with_few_attempts(), fenced(self._tools, input) as attempt:
+            return StepResult(
+                note=await self._start(attempt, await ask_voters(self._tools, input.target), input.pod)
+            )
 
     @step(
         "promote the learner of {pod} when in sync",
@@ -342,19 +289,31 @@ class RecoveryLearnerActivities(RecoveryActivities):
             voters = await ask_voters(tools, target)
             if voters.votes(name):
                 return True
-            if (learner := voters.member_of(name)) is None:
-                raise NoProgress(
-                    f"the learner of {name} was removed; a preStop hook does that if a probe fails"
-                )
-            progress.see(learner.started)
-            await self._must_serve(target, name, time.monotonic() - began)
-            await change_members(tools, attempt, voters, "promote", learner.id)
-            return (await ask_voters(tools, target)).votes(name)
+            pod, learner = await self._start(attempt, voters, name), voters.member_of(name)
+            progress.see(learner and learner.started)
+            with suppress(NotYet):
+                if learner and await Learner(tools, attempt, target, name).serves(pod):
+                    await change_members(tools, attempt, voters, "promote", learner.id)
+                    return (await ask_voters(tools, target)).votes(name)
+            raise await self._why_silent(target, pod, time.monotonic() - began)
 
         async with fenced(tools, input) as attempt:
             await wait_until(votes, f"the learner of {name}", tools=tools, seconds=input.patience_seconds)
-            await self._allow_scripts(attempt, target, name)
         return StepResult(note=f"{name} is a voter")
+
+    @step(
+        "hand over to the StatefulSet's pod {pod}",
+        attempt=2 * READY_SECONDS,
+        total=4 * READY_SECONDS,
+        waits=True,
+    )
+    async def hand_over_added_member(self, input: LearnerInput) -> StepResult:
+        """Move the new voter from the learner Pod into its own pod. Done if that pod runs the voter."""
+        async with fenced(self._tools, input) as attempt:
+            learner = Learner(self._tools, attempt, input.target, input.pod)
+            await _wait_for_other_voters(learner, input.target)
+            await learner.hand_over()
+        return StepResult()
 
     @step(
         "verify the members",
@@ -393,7 +352,8 @@ class RecoveryLearnerActivities(RecoveryActivities):
     async def remove_learner(self, input: RecoveryInput) -> LeftInPlace:
         """Undo `add_learner` for a member that is no voter. Idempotent: markers show how far each volume is.
 
-        A member that somebody else has added stays, and so do its pod and its data.
+        A member that somebody else has added stays, and so do its pod and its data. The second of two voters is
+        removed, too: etcd would have no quorum while that voter moved into its own pod.
 
         Voters that do not answer, and a volume that cannot be mounted, must not block the rollback: a restore may be
         the next thing to do.
@@ -402,13 +362,13 @@ class RecoveryLearnerActivities(RecoveryActivities):
         place = f"{directory_of('POD')}/{target.token}/old"
         try:
             async with fenced(tools, input) as attempt:
+                await self._remove_second_voter(attempt, target)
                 pods = await without_leftovers(tools, attempt, target, departed, only=learners_of(attempt))
                 for pod in pods:
+                    await Learner(tools, attempt, target, pod).delete()
                     await self._put_old_data_back(attempt, target, pod)
                 listed = [pod for pod in departed if pod not in pods]
                 voting = [*filter((await ask_voters(tools, target)).votes, listed)] if listed else []
-                for pod in voting:
-                    await self._allow_scripts(attempt, target, pod)
         except (CommandFailed, NoProgress, NotStarted, NotYet, PreconditionFailed) as error:
             is_final = isinstance(error, NoProgress) or activity.info().attempt >= ATTEMPTS
             if isinstance(error, RecordGone) or not is_final:
@@ -424,12 +384,26 @@ class RecoveryLearnerActivities(RecoveryActivities):
         ]
         return LeftInPlace(note=", ".join(pods), left=left)
 
-    async def _created(self, target: RecoveryTarget, name: str, *, may_terminate: bool = True) -> Object:
-        def exists(pod: Object | None) -> bool:
-            return pod is not None and (may_terminate or "deletionTimestamp" not in pod["metadata"])
+    async def _start(self, attempt: Attempt, voters: Voters, pod: str) -> str:
+        """Return the name of the pod that runs the new member."""
+        tools, target = self._tools, voters.target
+        if (new := voters.member_of(pod)) is None:
+            raise NoProgress(f"somebody has removed the learner of {pod}")
+        own = new_pod(await read_stateful_set(tools, target), pod)
+        learner = Learner(tools, attempt, target, pod, target.member(pod).name)
+        return await learner.start(own, new, voters.members, has_scripts=addition_of(target).skips_scripts)
 
-        until = f"StatefulSet {target.stateful_set} has created pod {name}"
-        return await wait_for(self._tools, (POD, name, target.user_cluster), exists, until, POD_SECONDS) or {}
+    async def _remove_second_voter(self, attempt: Attempt, target: RecoveryTarget) -> None:
+        voters = await ask_voters(self._tools, target)
+        voting = [pod for pod in addition_of(target).departed if voters.votes(pod)]
+        if (
+            len(addition_of(target).voters) != 1
+            or len(voting) != 1
+            or not (second := voters.member_of(voting[0]))
+        ):
+            return
+        if await Learner(self._tools, attempt, target, voting[0]).find():
+            await change_members(self._tools, attempt, voters, "remove", second.id)
 
     async def _add(self, attempt: Attempt, target: RecoveryTarget, pod: str) -> Member:
         """etcd refuses a member until the voters have been connected for 5 s, which is not so after a promotion."""
@@ -458,33 +432,17 @@ class RecoveryLearnerActivities(RecoveryActivities):
         await note(found[0].id)
         return found[0]
 
-    async def _must_serve(self, target: RecoveryTarget, name: str, seconds: float) -> None:
-        """etcd promotes a learner at 90% of the log; a learner answers, or refuses a login, only when in sync."""
+    async def _why_silent(self, target: RecoveryTarget, name: str, seconds: float) -> NotYet | CannotStart:
         cluster, namespace = self._tools.cluster, target.user_cluster
         pod = await cluster.get(POD, name, namespace)
-        if pod is not None and container_runs(pod, target.container):
-            answer = await self._survivors.run(target, name, ENDPOINT_STATUS, seconds=ANSWER_SECONDS)
-            if not answer.exit_code or NO_LOGIN in answer.stderr or denial_in(answer.stderr):
-                return
         member = await collect_member(cluster, namespace, MemberEvidence(name, target.container, pod))
         if member.is_running and not member.container_status.get("restartCount"):
-            raise NotYet(f"{name} does not answer yet: its etcd starts, or receives the snapshot")
+            return NotYet(f"{name} does not answer yet: its etcd starts, or receives the snapshot")
         finding = why_not_started(member) or why_silent(member, now_of(cluster))
         found = describe_with_remedy(
             diagnose_member(finding, member, await read_stateful_set(self._tools, target))
         )
-        raise (CannotStart if needs_a_person(finding, member, seconds) else NotYet)(found)
-
-    async def _allow_scripts(self, attempt: Attempt, target: RecoveryTarget, pod: str) -> None:
-        """From now on the voter's container starts as the template says."""
-        if addition_of(target).skips_scripts:
-            command = ["bash", "-c", f'rm -f "$ETCD_DATA_DIR/{LEARNER_FILE}"']
-            await attempt.check_before_change()
-            answer = await self._tools.cluster.execute(
-                target.user_cluster, pod, target.container, command, seconds=SHORT_SECONDS
-            )
-            attempt.settled()
-            output_of(f"deleting {LEARNER_FILE} in {pod}", answer)
+        return (CannotStart if needs_a_person(finding, member, seconds) else NotYet)(found)
 
     async def _put_old_data_back(self, attempt: Attempt, target: RecoveryTarget, pod: str) -> None:
         if not await has_claim(self._tools, target, pod):
@@ -498,3 +456,24 @@ class RecoveryLearnerActivities(RecoveryActivities):
             await volume.exchange("old", "new")  # only a finished exchange can be reversed
             await volume.exchange("undone", "old")
             attempt.settled()
+
+
+async def _wait_for_other_voters(learner: Learner, target: RecoveryTarget) -> None:
+    """A hand-over stops the voter in the learner Pod, so every other voter has to serve."""
+    tools, replica = learner.tools, learner.replica
+
+    async def others_serve(_: Progress) -> bool:
+        voters = await ask_voters(tools, target)
+        for pod in (each.pod for each in target.members if each.pod != replica and voters.votes(each.pod)):
+            other = Learner(tools, learner.permit, target, pod)
+            runs_in = other.name if await other.find() else pod
+            # A start script may run etcd once and stop it again, before the pod is Ready.
+            is_starting = runs_in in addition_of(target).departed and not is_ready(
+                await tools.cluster.get(POD, pod, target.user_cluster)
+            )
+            if is_starting or not await other.serves(runs_in):
+                raise NotYet(f"{pod} does not answer, so {replica} cannot be stopped")
+        return True
+
+    if await learner.find():
+        await wait_until(others_serve, "the other voters", tools=tools, seconds=READY_SECONDS)

@@ -226,10 +226,11 @@ class RecoveryWorkloadActivities(RecoveryActivities):
             and not is_owned_by_record(pod, self._tools.settings)
         )
         if pod is not None and (is_condemned or "deletionTimestamp" in pod["metadata"]):
-            if (node := pod["spec"].get("nodeName")) and not node_is_ready(
-                await cluster.get(NODE, node) or {}
-            ):
-                return f"the former pod {member.pod} cannot terminate, because {node} is not Ready"
+            with suppress(Forbidden):  # the wait below then shows it
+                if (node := pod["spec"].get("nodeName")) and not node_is_ready(
+                    await cluster.get(NODE, node) or {}
+                ):
+                    return f"the former pod {member.pod} cannot terminate, because {node} is not Ready"
             try:
                 await delete_pod(self._tools, attempt, pod, grace=MEMBER_GRACE_SECONDS)
             except NotYet:

@@ -212,7 +212,7 @@ class GuardActivities(Activities):
         """Write the reason for the hold into the record. Idempotent: a retry writes the same text."""
         async with fenced(self._tools, input) as attempt:
             await attempt.write_down(reason=input.reason)
-        return StepResult()
+        return StepResult(etcd=await self._survivors.health_now(input.target))
 
     @step("guard the survivors against a restart", attempt=600, limit="hold", waits=True)
     async def stand_guard(self, input: StepInput) -> StepResult:
@@ -226,6 +226,8 @@ class GuardActivities(Activities):
         async with fenced(self._tools, input) as attempt:
             if attempt.namespace_is_gone:
                 return StepResult(note="nothing to guard: the namespace was deleted")
+            if input.target.in_place:
+                return StepResult(note="nothing to guard: nothing is edited")
             record = attempt.record
             if record.furthest not in PAST_THE_REMOVAL:
                 return StepResult(note="nothing to guard: no member is removed")

@@ -14,6 +14,7 @@ from replace_etcd.kubernetes.placement.nodes import node_is_ready
 from replace_etcd.kubernetes.pods.utility_pod import (
     RUN_LABEL,
     credentials_of_client,
+    has_started,
     mounts_data,
     utility_pod,
     utility_pod_name,
@@ -21,11 +22,10 @@ from replace_etcd.kubernetes.pods.utility_pod import (
 )
 from replace_etcd.kubernetes.pods.wipe import HISTORY, old_data_on_volume
 from replace_etcd.kubernetes.shapes.etcdctl_access import credentials_of
-from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.steps import LeftInPlace, StepInput, UtilityPodReady
-from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.models.target import UNSEEN, ReplacementTarget
 from replace_etcd.preflight.credentials.certificates import check_in_utility_pod
 from replace_etcd.preflight.storage.volume import WIPE, VolumeTrial, try_volume
 from replace_etcd.record.fence import Attempt, fenced
@@ -74,7 +74,7 @@ class UtilityPodActivities(Activities):
                 pod = await self._tools.cluster.create(POD, manifest, target.user_cluster)
                 attempt.settled()  # no change is in flight during the Pod's start, which may take long
             uid = pod["metadata"]["uid"]
-            report_progress(f"waiting until pod {name} is Ready")
+            report_progress(f"waiting until pod {name} has started")
             await self._wait_until_ready(pod)
             trial = await self._try_volume(input, pod)
             note = f"pod {name} on {target.node}, {target.data_volume} mounted"
@@ -168,13 +168,15 @@ class UtilityPodActivities(Activities):
         name, namespace = pod["metadata"]["name"], pod["metadata"]["namespace"]
         try:
             await self._tools.cluster.wait_for(
-                POD, name, namespace, is_ready, seconds=READY_SECONDS, after=pod
+                POD, name, namespace, has_started, seconds=READY_SECONDS, after=pod
             )
         except NotYet as error:
             why = why_not_ready(await self._tools.cluster.get(POD, name, namespace))
             raise NotYet(f"{error}; {why}" if why else str(error)) from error
 
     async def _node_answers(self, target: ReplacementTarget) -> bool:
+        if target.node_uid == UNSEEN:
+            return False
         node = await self._tools.cluster.get(NODE, target.node)
         return node is None or node_is_ready(node)
 

@@ -11,8 +11,10 @@ from replace_etcd.etcd.keyspace import hash_difference
 from replace_etcd.etcd.survivors import Survivors, pods_of_survivors
 from replace_etcd.kubernetes.edits.cordon import HOLDER_PREFIX, cordon_holders
 from replace_etcd.kubernetes.edits.stateful_set import flag_in_pod, flag_of, owned_pods, read_stateful_set
+from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
 from replace_etcd.kubernetes.pods.utility_pod import utility_pod_name
 from replace_etcd.models.plan import Member
+from replace_etcd.models.result import EtcdNow
 from replace_etcd.models.steps import MembersSeen, NewMemberInput
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.record.fence import fenced
@@ -52,10 +54,16 @@ class VerificationActivities(Activities):
         if problems := [*health_problems(health, target, input.new_member_id), *objects]:
             raise NotYet("; ".join(problems))
         note = f"{target.voters} started voters, equal hashkv, nothing left behind"
-        return MembersSeen(members=health.members or [], note=note)
+        return MembersSeen(
+            members=health.members or [], note=note, etcd=EtcdNow(voters=target.voters, healthy=target.voters)
+        )
 
     async def _object_problems(self, target: ReplacementTarget) -> list[str]:
         problems = []
+        if target.in_place:
+            names = (utility_pod_name(target, self._tools.settings), learner_pod_name(target.replica))
+            found = await gather(*(self._tools.cluster.get(POD, name, target.user_cluster) for name in names))
+            return [f"pod {pod['metadata']['name']} is still there" for pod in found if pod]
         stateful_set = await read_stateful_set(self._tools, target)
         flag = flag_of(stateful_set, target)
         if flag != target.flag.original:

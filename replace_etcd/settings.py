@@ -90,7 +90,14 @@ class Settings(BaseSettings):
 
     utility_image: str = Field(
         default="gcr.io/gke-on-prem-release/etcd-util:latest",
-        description=f"image of the utility Pod; if unset, other products' etcd uses {PUBLIC_UTILITY_IMAGE}",
+        description=f"image of the utility Pod; if unset, etcd's own, or else {PUBLIC_UTILITY_IMAGE}",
+    )
+    pod_labels: Annotated[dict[str, str], NoDecode] = Field(
+        default={},
+        description="further labels of the Pods that a run creates, as KEY=VALUE separated by commas",
+    )
+    pod_annotations: Annotated[dict[str, str], NoDecode] = Field(
+        default={}, description="further annotations of those Pods, in the same form"
     )
     utility_name_prefix: str = "etcd-utility"
     kubelet_directory: str = Field(
@@ -217,3 +224,11 @@ class Settings(BaseSettings):
     def _split(cls, value: Any) -> Any:
         """Parse the environment variable as comma-separated names instead of as JSON."""
         return _names(value) if isinstance(value, str) else value
+
+    @field_validator("pod_labels", "pod_annotations", mode="before")
+    @classmethod
+    def _split_pairs(cls, value: Any) -> Any:
+        pairs = [pair.partition("=") for pair in _names(value)] if isinstance(value, str) else []
+        if not all(key and sign for key, sign, _ in pairs):
+            raise ValueError("is not a list of KEY=VALUE, separated by commas")
+        return {key.strip(): text.strip() for key, _, text in pairs} if isinstance(value, str) else value

@@ -1,25 +1,31 @@
-"""`ReplaceEtcdReplica`: plan, wait for approval, run the runbook, and roll back or hold when a step fails.
+"""`ReplaceEtcdReplica`: plan, wait for approval, run a procedure, and roll back or hold when a step fails.
 
-The runbook itself is in `replacement/runbook.py`. The updates and signals are in `engine/answers.py`.
+The procedures are `replacement/in_place.py` and `runbook.py`. The updates and signals are in `engine/answers.py`.
 """
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any
 
 from temporalio import workflow
 
 from workflows.engine import versions
+from workflows.engine.activities import start
 from workflows.engine.answers import accept
 from workflows.engine.errors import StepFailed, Stopped
 from workflows.engine.parent import Parent
 from workflows.engine.run import RunWorkflow
 from workflows.replacement import planning
+from workflows.replacement.in_place import replace_in_place
 from workflows.replacement.run import Run
 from workflows.replacement.runbook import replace_member
 
 with workflow.unsafe.imports_passed_through():
+    from activities.node import NodeActivities as Node
     from replace_etcd.models.failed_replicas import ApprovedPlan
     from replace_etcd.models.request import ReplacementRequest
     from replace_etcd.models.result import Outcome, ReplacementResult
+    from replace_etcd.models.steps import NodeGuardInput
 
 MAX_UTILITY_POD_RECREATIONS = 3
 """Recreate the utility Pod at most this often after it was deleted or lost its volume, then fail the step."""
@@ -54,7 +60,7 @@ class ReplaceEtcdReplica(RunWorkflow):
             if run.request.dry_run:
                 return run.report.finish(Outcome.PLANNED)
             if parent:
-                planning.take_approval_of_parent(run, parent)
+                await planning.take_approval_of_parent(run, parent)
             if run.request.require_approval:
                 await planning.wait_for_approval(run)
         except Stopped:
@@ -64,13 +70,17 @@ class ReplaceEtcdReplica(RunWorkflow):
         if run.steps.stop_requested and not run.steps.can_roll_back:  # an earlier run has removed a member
             await run.report.end_as_cancelled(planning.nothing_changed())
 
-        while True:
-            try:
-                await replace_member(run)
-                return run.report.finish(Outcome.REPLACED)
-            except (Stopped, StepFailed) as error:
-                await self._recover(error)
-            await self._plan_again_or_hold()
+        replicas = run.target.replicas
+        with _letting_survivors_start(run):
+            while True:
+                try:
+                    await (replace_in_place(run) if run.target.in_place else replace_member(run))
+                    if not run.target.other_members:
+                        several = f"replaced {' and '.join(replicas)}" if len(replicas) > 1 else ""
+                        return run.report.finish(Outcome.REPLACED, several)
+                except (Stopped, StepFailed) as error:
+                    await self._recover(error)
+                await self._plan_again_or_hold()
 
     async def _recover(self, error: Stopped | StepFailed) -> None:
         """Roll back, or hold until somebody answers `retry`. Returns at once if a new plan is enough to continue."""
@@ -97,3 +107,20 @@ class ReplaceEtcdReplica(RunWorkflow):
     def _publish_stop(self) -> None:
         versions.mark_command_after_background_task()
         super()._publish_stop()
+
+
+@contextmanager
+def _letting_survivors_start(run: Run) -> Iterator[None]:
+    """If a survivor is on the node that the runbook cordons, guard that survivor beside the steps."""
+    target = run.steps.target
+    summary = f"let survivors start on {target.node}"
+    guard = (
+        start(Node.let_survivors_start, NodeGuardInput(target=target), summary)
+        if target.shares_node
+        else None
+    )
+    try:
+        yield
+    finally:
+        if guard and not guard.done():
+            guard.cancel()

@@ -15,6 +15,10 @@ userClusters: []
 # The admin cluster's name, where several share a Temporal namespace (docs/settings.md).
 adminCluster: ""
 
+# With false, the chart creates only Roles in `namespaces`, so the admin of a namespace can install it. The worker then
+# replaces members only in place, and its fleet-wide stop is the ConfigMap replace-etcd-stop in the release's namespace.
+clusterWide: true
+
 # The optional permissions; docs/install.md says what the worker cannot do without each.
 drainNodes: true      # list and evict the pods of all namespaces
 newVolumes: true      # list and patch all PersistentVolumes, delete claims

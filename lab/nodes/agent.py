@@ -165,7 +165,9 @@ class NodeAgent:
 
     def _take(self, pod: Json) -> None:
         uid = pod["metadata"]["uid"]
-        if pod.get("status", {}).get("phase") in {"Succeeded", "Failed"} and uid not in self.runtime.records:
+        has_ended = pod.get("status", {}).get("phase") in {"Succeeded", "Failed"}
+        is_held = pod["metadata"].get("deletionGracePeriodSeconds") == 0
+        if (has_ended or is_held) and uid not in self.runtime.records:
             return
         record = self.runtime.records.setdefault(uid, PodRecord.of(pod))
         self._worker(record).update(pod)

@@ -110,7 +110,7 @@ def _conditions(pod: Json, record: PodRecord, phase: str) -> list[Json]:
     facts: dict[str, tuple[bool, Json]] = {
         "PodReadyToStartContainers": (record.sandbox is not None, {}),
         "Initialized": (not record.uninitialized, uninitialized),
-        "Ready": (not others, unready),
+        "Ready": (record.is_ready, unready if others else {"reason": "ReadinessGatesNotReady"}),
         "ContainersReady": (not others, unready),
     }
     own = [_condition(record, kind, *fact) for kind, fact in facts.items()]

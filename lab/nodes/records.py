@@ -152,8 +152,10 @@ class PodRecord:
 
     @property
     def is_ready(self) -> bool:
-        """Whether every container of the pod is ready."""
-        return all(item.ready for item in self.containers.values())
+        """Whether every container of the pod is ready. Nothing in the lab opens a readiness gate."""
+        return all(item.ready for item in self.containers.values()) and not self.pod["spec"].get(
+            "readinessGates"
+        )
 
     @property
     def age(self) -> float:

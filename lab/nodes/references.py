@@ -109,4 +109,5 @@ def field(pod: Json, record: PodRecord, path: str) -> str:
         "spec.nodeName": pod["spec"].get("nodeName", ""),
         "status.podIP": record.address,
     }
+    fields |= {f"metadata.labels['{key}']": value for key, value in pod["metadata"].get("labels", {}).items()}
     return str(fields[path])

@@ -23,6 +23,7 @@ FaultName = Literal["corrupt-wal", "corrupt-db", "wipe", "hang"]
 DemoFaultName = Literal["corrupt-wal", "corrupt-db", "wipe", "hang", "quorum"]
 JoinAsName = Literal["auto", "learner", "voter"]
 PdbModeName = Literal["delete", "keep"]
+ProcedureName = Literal["auto", "in-place", "runbook"]
 DrainModeName = Literal["auto", "node", "replica"]
 ControlPlaneName = Literal["simulated", "real"]
 PodManagementName = Literal["OrderedReady", "Parallel"]
@@ -80,8 +81,8 @@ Pdb = Annotated[
     PdbModeName | None,
     typer.Option(
         "--pdb",
-        help="Delete the PodDisruptionBudget for the eviction, or keep it.",
-        show_default="delete, as in the runbook",
+        help="Runbook: delete the failed pod in spite of the PodDisruptionBudget, or keep to the budget.",
+        show_default="delete",
     ),
 ]
 Drain = Annotated[

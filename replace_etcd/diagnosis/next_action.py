@@ -18,7 +18,13 @@ from replace_etcd.diagnosis.remedies import way_to_ask, way_to_create
 from replace_etcd.etcd.etcdctl import belongs_to
 from replace_etcd.etcd.health import CLOSE_RAFT_INDEXES, ClusterHealth
 from replace_etcd.kubernetes.kubectl_commands import kubectl
-from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
+from replace_etcd.kubernetes.shapes.hosted_etcd import (
+    has_config_file,
+    is_of_runbook,
+    read_etcd,
+    why_not_in_place,
+)
+from replace_etcd.kubernetes.shapes.known_shapes import accepts_learners
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cause, Cure, EtcdDiagnosis, NextAction, Problem
 from replace_etcd.models.plan import NOTHING_TO_REPLACE, Member
 from replace_etcd.models.way_out import WayOut
@@ -30,21 +36,30 @@ OUTLAST_A_RESTORE = (Cause.IMAGE, Cause.CONFIGURATION)
 Advice = tuple[ActionKind, WayOut]
 
 
-def assess(observed: Observation, *, obstacle: str = "", is_alone: bool = False) -> EtcdDiagnosis:
+def assess(
+    observed: Observation, *, obstacle: str = "", is_alone: bool = False, in_place: bool | None = None
+) -> EtcdDiagnosis:
     """Return the diagnosis with its next action.
 
     `obstacle` is why the StatefulSet allows no replacement. A command names the StatefulSet unless it `is_alone`.
+    `in_place` is the procedure of a plan; by default the procedure that the manifest suggests.
     """
     diagnosis = diagnose(observed)
     which = f"--user-cluster {observed.namespace}" + ("" if is_alone else f" --stateful-set {observed.name}")
-    kind, way_out = next_action(observed, diagnosis, which, obstacle)
+    if in_place is None:
+        is_vendors = is_of_runbook(observed.stateful_set, "kube-etcd")
+        name, found = observed.container.get("name"), observed.stateful_set
+        in_place = not (is_vendors or not name or why_not_in_place(found, name, observed.config_maps))
+    kind, way_out = next_action(observed, diagnosis, which, obstacle, in_place=in_place)
     etcd = read_etcd(observed.stateful_set) if kind in (REPLACE, ADD_MEMBERS, RESTORE) else None
     if etcd and etcd.own_way and not observed.unfinished_recovery:
         kind, way_out = DECIDE, _advise(f"{etcd.recognised_as} manages it; its own way: {etcd.own_way}")
     return diagnosis.model_copy(update={"next": NextAction(kind=kind, way_out=way_out)})
 
 
-def next_action(observed: Observation, diagnosis: EtcdDiagnosis, which: str, obstacle: str) -> Advice:  # noqa: PLR0911
+def next_action(  # noqa: PLR0911
+    observed: Observation, diagnosis: EtcdDiagnosis, which: str, obstacle: str, *, in_place: bool = False
+) -> Advice:
     """Return the first action that applies. `which` has the options that name this etcd to a command."""
     way_out, where = diagnosis.way_out, f"--user-cluster {observed.namespace}"
     if observed.unfinished_recovery:  # any other advice could disturb the recovery
@@ -59,7 +74,7 @@ def next_action(observed: Observation, diagnosis: EtcdDiagnosis, which: str, obs
         sentence = f"the replacement of {replica} has not finished; see where it stands"
         return WAIT, _advise(sentence, f"replace-etcd status {shlex.quote(run)}")
     if diagnosis.cure is Cure.REPLACE:
-        return _replacement(observed, diagnosis, which, obstacle)
+        return _replacement(observed, diagnosis, which, obstacle, in_place and runs_learners(observed))
     if diagnosis.problem is Problem.MEMBERS_LEFT and way_out:
         return ADD_MEMBERS, _advise(way_out.sentence, *(way_out.commands or [f"replace-etcd plan {which}"]))
     if way_out:
@@ -97,7 +112,9 @@ def _remedy(observed: Observation, diagnosis: EtcdDiagnosis, way_out: WayOut) ->
     return kind, _advise(f"{way_out.sentence}; then diagnose again", again)
 
 
-def _replacement(observed: Observation, diagnosis: EtcdDiagnosis, which: str, obstacle: str) -> Advice:
+def _replacement(
+    observed: Observation, diagnosis: EtcdDiagnosis, which: str, obstacle: str, by_learner: bool
+) -> Advice:
     """A new member cures every failed member. Return the replacement, or else what has to come first."""
     failed, listed = [each.pod for each in diagnosis.failed], observed.majority.members
     survivors = {pod: status for pod, status in observed.following.items() if pod not in failed}
@@ -108,16 +125,36 @@ def _replacement(observed: Observation, diagnosis: EtcdDiagnosis, which: str, ob
         return REPAIR, way_to_create(observed.namespace, missing[0])
     if listed and (first_of_all := _unsettled(observed, ClusterHealth(survivors), failed)):
         return first_of_all
+    if listed and by_learner and not obstacle and are_replaced_together(observed, diagnosis, leaving):
+        return REPLACE, _advise(f"replace {' and '.join(failed)}", f"replace-etcd start {which}")
     if listed and len(failed) > 1 and (of_several := _several(observed, diagnosis, leaving, obstacle)):
         return of_several
     pod = next((pod for pod in failed if leaving and belongs_to(leaving[0], pod)), failed[0])
     stated = {name for name, _ in initial_cluster_of(observed, pod)}
-    if listed and stated and len(stated) != len(staying) + 1:
+    if listed and stated and not by_learner and len(stated) != len(staying) + 1:
         obstacle = obstacle or f"--initial-cluster does not name the members that {pod} would join"
     if obstacle or (not listed and len(failed) > 1):
         why = obstacle or f"{len(failed)} members have failed"
         return REPAIR, _advise(f"{why}; the plan has the details", f"replace-etcd plan {which}")
     return REPLACE, _advise(f"replace {pod}", f"replace-etcd start {which}")
+
+
+def runs_learners(observed: Observation) -> bool:
+    """Whether a learner Pod would run the new member, with the present members as its `--initial-cluster`."""
+    return accepts_learners(observed.stateful_set, observed.container) and not has_config_file(
+        observed.container
+    )
+
+
+def are_replaced_together(observed: Observation, diagnosis: EtcdDiagnosis, leaving: list[Member]) -> bool:
+    """Whether one replacement in place cures several failed members: each is silent, on a node that works."""
+    failed = diagnosis.failed
+    return (
+        len(failed) > 1
+        and all(each.cause.cure is Cure.REPLACE and each.cause is not Cause.NODE_DOWN for each in failed)
+        and all(each.pod not in observed.statuses for each in failed)
+        and all(any(belongs_to(member, each.pod) for each in failed) for member in leaving)
+    )
 
 
 def _several(

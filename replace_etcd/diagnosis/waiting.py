@@ -15,7 +15,7 @@ from replace_etcd.errors import CannotStart, NotYet, RecordGone
 from replace_etcd.etcd.progress import TRANSIENT_ERRORS, Progress, Reached
 from replace_etcd.kubernetes.edits.stateful_set import read_stateful_set
 from replace_etcd.models.etcd_diagnosis import Cause, MemberDiagnosis
-from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.models.target import UNSEEN, ReplacementTarget
 from replace_etcd.observation.replica import collect_member, now_of, with_node
 from replace_etcd.observation.value import MemberEvidence
 from replace_etcd.step import report_progress
@@ -68,7 +68,11 @@ class PodWatch:
         cluster, target = self._tools.cluster, self._target
         member = MemberEvidence(name, target.container, await cluster.get(POD, name, target.user_cluster))
         member = await collect_member(cluster, target.user_cluster, member)
-        node = await cluster.get(NODE, _node_of(member.pod) or target.node)
+        node = (
+            None
+            if target.node_uid == UNSEEN
+            else await cluster.get(NODE, _node_of(member.pod) or target.node)
+        )
         if node is not None and (member.pod is None or _node_of(member.pod) or not target.volume_can_move):
             member = await with_node(cluster, member, [node])
         finding = why_not_started(member) or why_silent(member, now_of(cluster))
@@ -99,7 +103,7 @@ def describe_with_remedy(found: MemberDiagnosis) -> str:
     return f"{found}; {found.way_out}" if found.way_out else str(found)
 
 
-def with_diagnosis(reached: Reached, tools: Toolbox, target: ReplacementTarget) -> Reached:
+def with_diagnosis(reached: Reached, tools: Toolbox, target: ReplacementTarget, pod: str = "") -> Reached:
     """Wrap a polled condition so that each unsuccessful poll reports the diagnosis of the new member.
 
     The wrapper raises `CannotStart` if waiting cannot help.
@@ -115,7 +119,7 @@ def with_diagnosis(reached: Reached, tools: Toolbox, target: ReplacementTarget) 
             raise
         except TRANSIENT_ERRORS as error:
             seen = str(error)
-        found = await watch.diagnosis(target.replica)
+        found = await watch.diagnosis(pod or target.replica)
         if found and watch.waiting_cannot_help:
             raise CannotStart(
                 f"the new member cannot join, and waiting does not help: {describe_with_remedy(found)}"

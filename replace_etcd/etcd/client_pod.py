@@ -21,8 +21,7 @@ from replace_etcd.kubernetes.pods.client_pod import (
     client_pod_name,
     is_owned_by_record,
 )
-from replace_etcd.kubernetes.pods.utility_pod import why_not_ready
-from replace_etcd.kubernetes.shapes.pod_template import is_ready
+from replace_etcd.kubernetes.pods.utility_pod import has_started, why_not_ready
 from replace_etcd.models.recovery import Target
 from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.toolbox import Toolbox
@@ -87,24 +86,26 @@ class ClientPod:
         cluster, namespace = self._tools.cluster, target.user_cluster
         pod = await self._find(namespace)
         usable = pod is not None and can_be_used(pod, target)
-        if pod is not None and usable and is_ready(pod):
-            return
-        if pod is not None and not (usable and await self._may_start(pod)):
+        if pod is not None and not (usable and await self._has_usable_node(pod)):
             await self._delete(pod)
             pod = None
+        if has_started(pod):
+            return
         if pod is None:
             await self._create(target)
         try:
-            await cluster.wait_for(POD, self._name, namespace, is_ready, seconds=READY_SECONDS)
+            await cluster.wait_for(POD, self._name, namespace, has_started, seconds=READY_SECONDS)
         except NotYet as error:
             why = why_not_ready(await cluster.get(POD, self._name, namespace))
             raise NotYet(f"{error}; {why}" if why else str(error)) from error
 
-    async def _may_start(self, pod: Object) -> bool:
-        """Whether the Pod can still start: it is unscheduled, or on a Ready node and perhaps pulling its image."""
-        name = pod["spec"].get("nodeName")
-        node = await self._tools.cluster.get(NODE, name) if name else None
-        return not name or (node is not None and node_is_ready(node))
+    async def _has_usable_node(self, pod: Object) -> bool:
+        """Whether the Pod is unscheduled, or its node is not known to have failed."""
+        try:
+            name = pod["spec"].get("nodeName")
+            return not name or node_is_ready(await self._tools.cluster.get(NODE, name) or {})
+        except Forbidden:
+            return True
 
     async def _find(self, namespace: str) -> Object | None:
         """Return the client Pod, or None; `NotYet` if a pod of that name was not created by replace-etcd."""

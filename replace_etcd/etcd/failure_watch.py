@@ -1,10 +1,15 @@
 """Computes how long a failed member must still be probed before its pod is evicted. No I/O here."""
 
-from datetime import datetime
+import time
+from datetime import datetime, timedelta
 from typing import TypeGuard
 
-from replace_etcd.cluster import Object
+from temporalio import activity
+
+from replace_etcd.cluster import POD, Object
+from replace_etcd.models.steps import WatchInput
 from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.toolbox import Toolbox
 
 SEEN_SECONDS = 30.0
 SHARE_BY_PREFLIGHT = 0.5
@@ -57,3 +62,12 @@ def recorded_seconds(pod: Object | None, target: ReplacementTarget, now: datetim
     if not since or not states or any("running" in state or not state for state in states):
         return 0.0
     return max(0.0, (now - since[0]).total_seconds() - WHOLE_SECOND)
+
+
+async def seconds_to_watch(tools: Toolbox, input: WatchInput, *, began: float) -> float:
+    """Return for how many more seconds the member must be seen to fail, after what preflight or Kubernetes saw."""
+    target, whole = input.target, tools.settings.failure_probe_seconds
+    pod = await tools.cluster.get(POD, target.replica, target.user_cluster)
+    recorded, info = recorded_seconds(pod, target, tools.cluster.now()), activity.info()
+    now = info.started_time + timedelta(seconds=time.monotonic() - began)
+    return min(still_to_watch(whole, input.silent_since, now, info.attempt), max(0.0, whole - recorded))

@@ -6,6 +6,7 @@ timed out may be applied seconds later (docs/contract.md, Phases).
 
 import asyncio
 import math
+import re
 import time
 from datetime import datetime
 from functools import partial
@@ -20,7 +21,7 @@ from replace_etcd.errors import (
     ReplacementError,
 )
 from replace_etcd.etcd.client import EtcdClient, Place, output_of
-from replace_etcd.etcd.command_results import answer_of, denial_in
+from replace_etcd.etcd.command_results import OutcomeKind, answer_of, denial_in
 from replace_etcd.etcd.etcdctl import (
     ALARM_LIST,
     ENDPOINT_STATUS,
@@ -33,6 +34,7 @@ from replace_etcd.etcd.etcdctl import (
 )
 from replace_etcd.etcd.health import read_statuses, unplanned_members
 from replace_etcd.models.plan import Member
+from replace_etcd.models.result import EtcdNow
 from replace_etcd.models.target import ReplacementTarget, Survivor
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import report_progress
@@ -48,6 +50,7 @@ GONE_PROBE_SECONDS = 0.3
 """The probe timeout after the failed pod has terminated: a member that is running again answers at once."""
 FEWEST_PROBES = 3
 STATUS_TRIES = 3
+_NO_POD = re.compile(r"pods .* not found|does not have a host assigned")
 
 
 class Survivors(EtcdClient):
@@ -74,6 +77,28 @@ class Survivors(EtcdClient):
     async def alarms(self, target: ReplacementTarget) -> list[Alarm]:
         """Return the alarms of the whole cluster, according to one survivor."""
         return parse_alarms(output_of("etcdctl alarm list", await self.run_in_any(target, ALARM_LIST)))
+
+    async def health_now(self, target: ReplacementTarget) -> EtcdNow:
+        """Ask every member once, so that a run can say how etcd is when it holds or ends. No answer is an error."""
+        pods = [*target.replicas, *pods_of_survivors(target)]
+        health = await read_statuses(self, target, pods, seconds=PROBE_SECONDS)
+        following = {pod: each for pod, each in health.statuses.items() if each.leader_id != NOBODY}
+        listed = await answer_of(partial(self.members_by, target, max(following))) if following else None
+        members = listed.value if listed else None
+        voters = {each.id for each in members or [] if not each.learner}
+        return EtcdNow(
+            voters=len(voters) or target.voters,
+            healthy=sum(
+                each.member_id in voters if voters else not each.learner for each in following.values()
+            ),
+            unasked=[
+                pod
+                for pod, answer in health.silent.items()
+                if pod not in target.replicas
+                and answer.kind is not OutcomeKind.NOT_REACHABLE
+                and not _NO_POD.search(answer.words)
+            ],
+        )
 
     async def may_serve(self, place: Place, pod: Object) -> bool:
         """Whether the pod's member may be serving: it answers or denies, or it runs and cannot be queried.

@@ -5,13 +5,22 @@ ConfigMap lifts it.
 """
 
 from replace_etcd.cluster import CONFIG_MAP
+from replace_etcd.errors import Forbidden
 from replace_etcd.toolbox import Toolbox
 
 
 async def stop_reason(tools: Toolbox) -> str | None:
-    """Return the message of the emergency stop; None if the stop ConfigMap does not exist."""
+    """Return the message of the emergency stop; None if the stop ConfigMap does not exist.
+
+    A shared worker always obeys the stop. In local mode, a person who may not read the ConfigMap is not stopped.
+    """
     namespace, _, name = tools.settings.stop_config_map.partition("/")
-    found = await tools.cluster.get(CONFIG_MAP, name, namespace)
+    try:
+        found = await tools.cluster.get(CONFIG_MAP, name, namespace)
+    except Forbidden:
+        if not tools.temporal.owner:
+            raise
+        return None
     if found is None:
         return None
     reason = ((found.get("data") or {}).get("reason") or "").strip()

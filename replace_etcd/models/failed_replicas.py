@@ -15,6 +15,7 @@ from replace_etcd.models.free_volumes import VolumeDemand
 from replace_etcd.models.notice import WaitReason
 from replace_etcd.models.request import (
     Approval,
+    ChosenProcedure,
     DrainMode,
     FreeText,
     Incident,
@@ -62,6 +63,7 @@ class FailedReplicasRequest(Input):
     force_drain: bool = False
     require_snapshot: bool = False
     new_volume: bool = False
+    procedure: ChosenProcedure = None
 
     @property
     def where(self) -> str:

@@ -30,6 +30,9 @@ def changes_of(plan: Plan) -> list[str]:
             _leaving_volume(target.claim, target.volume_to_leave),
             f"{add} on another node, with a new volume",
         ]
+    elif target.in_place and begins_at in (Phase.PROTECTING, Phase.CLEANING):
+        changes = [f"stop pod {target.user_cluster}/{target.replica}", *removal]
+        changes.append(f"{_emptying(target)}, then add a new member")
     elif begins_at in (Phase.PROTECTING, Phase.CLEANING):
         eviction = [_eviction(plan, target)]
         first = [*eviction, *removal] if target.data_volume.follows_replica else [*removal, *eviction]
@@ -38,6 +41,9 @@ def changes_of(plan: Plan) -> list[str]:
         changes = [f"verify {target.replica}, which is a voter already"]
     else:
         changes = [add]
+    changes += [f"replace {each.replica} in the same way" for each in target.other_members]
+    if target.in_place and not target.service_to_widen:
+        return [*changes, "change no node, StatefulSet, ConfigMap or PodDisruptionBudget"]
     return [*changes, f"change, then restore: {', '.join(_edited(target))}"]
 
 
@@ -65,7 +71,7 @@ def _emptying(target: ReplacementTarget) -> str:
 
 
 def _edited(target: ReplacementTarget) -> list[str]:
-    edited = [] if target.node_is_deleted else [f"node {target.node} (cordon)"]
+    edited = [] if target.node_is_deleted or target.in_place else [f"node {target.node} (cordon)"]
     if target.edit_policy.allows_edits:
         budget = f"PodDisruptionBudget {target.pdb}{'' if target.pdb_uid else ' (temporary)'}"
         edited = [f"StatefulSet {target.replica.rpartition('-')[0]}", budget, *edited]

@@ -35,7 +35,7 @@ THE_FILE = "the snapshot file"
 
 
 class Addition(Message):
-    """The cluster that is left, the pods that join it, and the parts of the StatefulSet that change meanwhile.
+    """The cluster that is left, the pods that join it, and the parts of the StatefulSet that release 0.3.0 edited.
 
     If members have left and the others have a quorum, a recovery adds members, and restores nothing.
     """

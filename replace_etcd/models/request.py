@@ -38,7 +38,7 @@ class JoinAs(StrEnum):
 
 
 class PdbMode(StrEnum):
-    """Whether the PodDisruptionBudget is deleted for the eviction of the failed pod."""
+    """Whether the failed pod is deleted in spite of the PodDisruptionBudget, or only if that admits its eviction."""
 
     DELETE = "delete"
     KEEP = "keep"
@@ -54,6 +54,23 @@ class DrainMode(StrEnum):
     AUTO = "auto"
     NODE = "node"
     REPLICA = "replica"
+
+
+class Procedure(StrEnum):
+    """How a member is replaced. `auto` is in place wherever that is possible, except for GKE on-prem."""
+
+    AUTO = "auto"
+    IN_PLACE = "in-place"
+    RUNBOOK = "runbook"
+
+
+ChosenProcedure = Annotated[
+    Procedure | None,
+    Field(
+        description="in-place edits nothing that others own; by default auto, or runbook for an option of the runbook",
+        exclude_if=lambda name: name is None,  # workers of release 0.3.0 refuse the field
+    ),
+]
 
 
 class Limits(Input):
@@ -114,6 +131,17 @@ class ReplacementRequest(Input):
     take_over: FreeText | None = Field(
         default=None, description="why the record of a run whose Temporal does not answer may be taken over"
     )
+    procedure: ChosenProcedure = None
+
+    @property
+    def wanted_procedure(self) -> Procedure:
+        """The procedure that the request names, or that its options imply."""
+        deletes_budget = (
+            "pod_disruption_budget" in self.model_fields_set and self.pod_disruption_budget is PdbMode.DELETE
+        )
+        if self.procedure in (None, Procedure.AUTO) and (deletes_budget or self.drain_mode is DrainMode.NODE):
+            return Procedure.RUNBOOK
+        return self.procedure or Procedure.AUTO
 
     @property
     def drain_mode(self) -> DrainMode:

@@ -49,6 +49,31 @@ class Step(Message):
     error: str = ""
 
 
+class EtcdNow(Message):
+    """The health of an etcd at the moment at which a run holds or ends."""
+
+    voters: int
+    healthy: int
+    unasked: IfSet[list[str]] = []
+    """The pods whose member may be healthy, but could not be asked."""
+
+    @property
+    def tolerance(self) -> int:
+        """How many more voters may fail; negative without a quorum."""
+        return self.healthy - self.voters // 2 - 1
+
+    def __str__(self) -> str:
+        state = f"{self.healthy} of {self.voters} voters {'is' if self.healthy == 1 else 'are'} healthy"
+        if self.unasked:
+            return f"{state}, and {', '.join(self.unasked)} could not be asked"
+        if self.tolerance < 0:
+            return f"etcd has no quorum: {state}"
+        margin = (
+            f"{self.tolerance} more may fail" if self.tolerance else "one more failure would lose the quorum"
+        )
+        return f"{state}; {margin}"
+
+
 class ReplacementResult(Shown):
     """The result of `ReplaceEtcdReplica`. If the workflow fails, its error has this model as the only detail."""
 
@@ -69,6 +94,7 @@ class ReplacementResult(Shown):
     snapshot: Snapshot | None = None
     resumed_from: Phase | None = None
     plan: Plan | None = None
+    etcd: IfSet[EtcdNow | None] = None
 
     @property
     def outcome_to_act_on(self) -> Outcome:
@@ -116,3 +142,5 @@ class Progress(Shown):
     rejected_signal: IfSet[str] = ""
     """Why the last answer that came as a signal was not accepted."""
     overview: IfSet[Overview | None] = None
+    etcd: IfSet[EtcdNow | None] = None
+    """etcd's health when the run began to hold, or ended."""

@@ -9,7 +9,7 @@ from replace_etcd.models.audit import AuditEvent
 from replace_etcd.models.notice import Notice
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Backup, Check, Member, Plan
-from replace_etcd.models.result import Outcome, Snapshot
+from replace_etcd.models.result import EtcdNow, Outcome, Snapshot
 from replace_etcd.models.target import IfSet, ReplacementTarget
 
 LONG_AGO = datetime.fromtimestamp(0, UTC)
@@ -70,6 +70,12 @@ class StepInput(Message):
     fence: Fence
 
 
+class NodeGuardInput(Message):
+    """The input of the guard that runs beside the steps."""
+
+    target: ReplacementTarget
+
+
 class BudgetInput(StepInput):
     """The input of the steps that need the backup of the PodDisruptionBudget."""
 
@@ -95,6 +101,8 @@ class EvictionInput(WatchInput):
 
     seen_to_fail_at: datetime | None = None
     """When an earlier step last saw the member fail; None if no step has watched the member."""
+    is_budget_strict: IfSet[bool] = False
+    """Whether the PodDisruptionBudget admits no eviction already, so that the pod is deleted."""
 
 
 class UncordonInput(StepInput):
@@ -161,6 +169,8 @@ class StepResult(Message):
     finished_at: datetime = LONG_AGO
     attempts: int = 1
     note: str = ""
+    etcd: IfSet[EtcdNow | None] = None
+    """etcd's health, from a step after which a run holds or ends."""
 
 
 class EarlierChanges(StepResult):

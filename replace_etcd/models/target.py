@@ -19,6 +19,7 @@ from replace_etcd.models.data_volume import Claim, DataVolume, PodVolume, Unknow
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.variants import EditPolicy, Joining, edit_policy_for, joining_for
 
+UNSEEN = "unseen"
 T = TypeVar("T")
 IfSet = Annotated[T, Field(exclude_if=lambda value: not value)]
 """A field that is omitted from the JSON while empty, to keep step inputs small. Never add this to a released field."""
@@ -86,11 +87,6 @@ class MemberPart(Message):
     is_reconciled: IfSet[bool] = False
     """Whether a controller reverts edits of StatefulSet and PodDisruptionBudget. Code uses `edit_policy` instead."""
     survivors: list[Survivor]
-
-    @property
-    def edit_policy(self) -> EditPolicy:
-        """Whether the StatefulSet and the PodDisruptionBudget may be edited, and what follows from that."""
-        return edit_policy_for(is_reconciled=self.is_reconciled)
 
 
 class StatefulSetPart(Message):
@@ -163,7 +159,7 @@ class NodePart(Message):
 
     node: str
     node_uid: str
-    """Empty if the node was deleted from Kubernetes."""
+    """Empty if the node was deleted from Kubernetes, and `UNSEEN` if nodes may not be read."""
     node_hostname: str
     """The node's hostname label; empty if the node has none."""
 
@@ -176,7 +172,7 @@ class NodePart(Message):
 class UtilityPodPart(Message):
     """What the Pods that replace-etcd creates need in order to be admitted and to run.
 
-    A plan keeps `pod_fields`, `image_user`, `resources` and `database_bytes` in `Plan.for_steps`, outside the approval.
+    A plan keeps the fields from `pod_fields` on in `Plan.for_steps`, outside the approval.
     """
 
     tolerations: list[dict[str, Any]] = []
@@ -195,6 +191,8 @@ class UtilityPodPart(Message):
     """The requests and limits with which the Pods are admitted."""
     database_bytes: IfSet[int] = 0
     """The size of the largest database among the survivors."""
+    pod_labels: IfSet[dict[str, str]] = {}
+    """The labels that policies may want, with values by which nothing takes the Pods for etcd's."""
 
 
 class NodeFailurePart(Message):
@@ -248,8 +246,34 @@ class EvictionPart(Message):
     """A value of `DrainMode`: `node` or `replica`, because the preflight has resolved `auto`."""
 
 
+class OtherMember(Message):
+    """A further failed member. It is removed together with the first member, and added afterwards."""
+
+    replica: str
+    pod_uid: str
+    member_id: str
+    member_name: str
+    peer_urls: list[str]
+    client_urls: list[str]
+    keeps_old_data: bool
+
+
+class ProcedurePart(Message):
+    """Which procedure replaces the member, and what only that procedure needs."""
+
+    in_place: IfSet[bool] = False
+    other_members: IfSet[list[OtherMember]] = []
+    has_start_scripts: IfSet[bool] = False
+    """Whether the image has start scripts that change members, which the learner Pod skips."""
+    member_labels: IfSet[dict[str, str]] = {}
+    """The labels of etcd's pods, for a utility Pod that takes the place of the held pod. In `Plan.for_steps`."""
+    shares_node: IfSet[bool] = False
+    """Whether a survivor is on the node that the runbook cordons. In `Plan.for_steps`."""
+
+
 # pydantic collects fields from the last base class to the first, so the JSON begins with `MemberPart`.
 class ReplacementTarget(
+    ProcedurePart,
     EvictionPart,
     DiagnosisPart,
     LeftoversPart,
@@ -267,6 +291,21 @@ class ReplacementTarget(
     def joining(self) -> Joining:
         """Who adds the new member, and what follows from that."""
         return joining_for(joins_by_itself=self.joins_by_itself, flag=self.flag)
+
+    @property
+    def edit_policy(self) -> EditPolicy:
+        """Whether the StatefulSet and the PodDisruptionBudget may be edited, and what follows from that."""
+        return edit_policy_for(is_reconciled=self.is_reconciled or self.in_place)
+
+    @property
+    def each_replica(self) -> list[Self]:
+        """This target, and a copy for each of the other failed members."""
+        return [self, *(self.model_copy(update=dict(other)) for other in self.other_members)]
+
+    @property
+    def replicas(self) -> list[str]:
+        """The pods of all members that are still to be replaced."""
+        return [each.replica for each in self.each_replica]
 
     @property
     def without_node(self) -> Self:

@@ -1,11 +1,15 @@
 """Reads files in etcd's running pods: its certificates, and the scripts of its image. Private keys are never read."""
 
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from dataclasses import replace
 
-from replace_etcd.cluster import AdminCluster, Object
-from replace_etcd.errors import NotSent, OutcomeUnknown, ReplacementError
+from replace_etcd.cluster import NETWORK_POLICY, AdminCluster, Object
+from replace_etcd.errors import ClusterError, NotSent, NotStarted, OutcomeUnknown, ReplacementError
 from replace_etcd.kubernetes.pods.new_pod import all_containers
+from replace_etcd.kubernetes.pods.wipe import TOOLS
+from replace_etcd.kubernetes.shapes.config_maps import in_template
+from replace_etcd.kubernetes.shapes.hosted_etcd import is_of_runbook
 from replace_etcd.kubernetes.shapes.known_shapes import ENTRYPOINT
 from replace_etcd.kubernetes.shapes.pod_template import expand, option
 from replace_etcd.models.advice_text import printable
@@ -14,6 +18,7 @@ from replace_etcd.observation.replica import now_of
 from replace_etcd.observation.value import CertificateFile, CertificatesInPods, Observation
 from replace_etcd.runtime.certificates import Certificate, parse_certificates
 from replace_etcd.runtime.gather import gather
+from replace_etcd.toolbox import Toolbox
 
 READ_SECONDS = 10.0
 NO_PROGRAM = "executable file not found"
@@ -21,6 +26,25 @@ OPTIONS = ("cert-file", "peer-cert-file", "client-cert-file", "trusted-ca-file",
 _BY_SHELL = (
     'for file; do [ ! -e "$file" ] || while IFS= read -r line || [ -n "$line" ]; do printf "%s\\n" "$line"; done'
     ' <"$file" || exit; done'
+)
+_FURTHER_TOOLS = (
+    "etcdctl",
+    "cat",
+    "chmod",
+    "cp",
+    "cut",
+    "date",
+    "dd",
+    "df",
+    "grep",
+    "id",
+    "ls",
+    "md5sum",
+    "tail",
+    "touch",
+)
+_HAS_TOOLS = (
+    'for tool; do command -v "$tool" || exit; done; command -v etcdutl || etcdctl version | grep " 3.[45]."'
 )
 
 
@@ -60,6 +84,32 @@ async def read_entrypoint(cluster: AdminCluster, observed: Observation, pods: It
         return await read_files(cluster, observed, observed.container, ENTRYPOINT, pods)
     except NoReader:  # the scripts need a shell
         return ""
+
+
+async def read_pod_needs(tools: Toolbox, observed: Observation) -> tuple[list[Object], bool]:
+    """Return the namespace's NetworkPolicies, and whether etcd's image has the tools of a utility image.
+
+    Both only improve the chances of our Pods, which are tried before any change. So what cannot be read counts as
+    absent.
+    """
+    if is_of_runbook(observed.stateful_set, tools.settings.stateful_set):
+        return [], False
+    container, cluster, policies, has_tools = observed.container, tools.cluster, list[Object](), False
+    running = [each.name for each in observed.members if each.pod and each.is_running]
+    # A variable that the image itself sets would be set in our Pods, too.
+    cleared = set(observed.etcdctl.clear if observed.etcdctl else ()) - set(in_template(container))
+    with suppress(ClusterError):
+        if await cluster.permitted("list", NETWORK_POLICY.group, NETWORK_POLICY.plural, observed.namespace):
+            policies = await cluster.find(NETWORK_POLICY, observed.namespace)
+    pod = next((pod for pod in running if _runs_image(observed.pods[pod], container)), None)
+    if pod and not cleared and "utility_image" not in tools.settings.model_fields_set:
+        with suppress(NotStarted, OutcomeUnknown):
+            command = ["/bin/sh", "-c", _HAS_TOOLS, "sh", *TOOLS, *_FURTHER_TOOLS]
+            answer = await cluster.execute(
+                observed.namespace, pod, container["name"], command, seconds=READ_SECONDS
+            )
+            has_tools = not answer.exit_code
+    return policies, has_tools
 
 
 def _runs_image(pod: Object, container: Object) -> bool:

@@ -35,7 +35,7 @@ RECENTLY = timedelta(minutes=5)
 LOG_IS_GONE = ("unable to retrieve container logs", "failed to try resolving symlinks")
 """The kubelet sends these texts in place of a log, with status 200."""
 TO_KUBELET = {"default", "stdout", "stderr", "/dev/stdout", "/dev/stderr"}
-STORAGE = "claims and volumes"
+STORAGE, VOLUMES = "claims and volumes", "volumes"
 
 
 def now_of(cluster: AdminCluster) -> datetime:
@@ -78,10 +78,21 @@ async def with_storage(
         is_scheduled = bool(member.pod and member.pod["spec"].get("nodeName"))
         is_new = bool(own) and not is_scheduled and not any(map(bound.get, own))
         member = replace(member, claims=[each for each in found if each], never_had_volume=is_new)
-        volumes = {claim: await cluster.get(VOLUME, name) for claim, name in bound.items() if name}
     except Forbidden as error:
         return replace(member, unread=(*member.unread, Unread(STORAGE, str(error))))
+    try:
+        volumes = {claim: await cluster.get(VOLUME, name) for claim, name in bound.items() if name}
+    except Forbidden as error:
+        return replace(member, unread=(*member.unread, Unread(VOLUMES, str(error))))
     return replace(member, volumes={claim: volume for claim, volume in volumes.items() if volume})
+
+
+async def visible_nodes(cluster: AdminCluster) -> list[Object] | None:
+    """Return all nodes; None for an identity that may not list them, such as the admin of one namespace."""
+    try:
+        return await cluster.find(NODE)
+    except Forbidden:
+        return None
 
 
 async def with_node(

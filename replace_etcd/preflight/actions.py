@@ -2,7 +2,9 @@
 
 from dataclasses import dataclass
 
+from replace_etcd.kubernetes.edits.held_pod import FINALIZER
 from replace_etcd.kubernetes.edits.stateful_set import stateful_set_name
+from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
 from replace_etcd.kubernetes.pods.wipe import old_data_on_volume
 from replace_etcd.kubernetes.shapes.flag_in_config_map import needs_copy
 from replace_etcd.models.plan import TAKE_SNAPSHOT
@@ -31,6 +33,8 @@ def actions_of(
 
 
 def _changes(request: ReplacementRequest, target: ReplacementTarget, *, has_backup: bool) -> list[str]:
+    if target.in_place and not target.volume_to_leave:
+        return _in_place(target)
     objects = (
         _with_edits(request, target, has_backup=has_backup)
         if target.edit_policy.allows_edits
@@ -51,6 +55,35 @@ def _changes(request: ReplacementRequest, target: ReplacementTarget, *, has_back
         *_joining(target),
         *objects.restore,
         _deletion_of_old_data(target) if target.keeps_old_data else "",
+    ]
+    return [action for action in actions if action]
+
+
+def _in_place(target: ReplacementTarget) -> list[str]:
+    replica, learner = target.replica, learner_pod_name(target.replica)
+    others = target.each_replica[1:]
+    joining = [f"release {replica}, and wait until its image has added it as a new member"]
+    if target.joining.workflow_adds_member:
+        joining = [
+            f"add {target.member_name} as a {'learner' if target.join_as_learner else 'voter'}, and run it in pod"
+            f" {learner}, which is never Ready, until it is a voter in sync",
+            f"delete pod {learner}, and release {replica}, whose next pod starts on the new data",
+        ]
+    actions = [
+        f"let Service {target.service_to_widen} name pods that are not Ready, until the end"
+        if target.service_to_widen
+        else "",
+        f"check that {replica} still fails, then stop its pod ({target.pod_uid}), held by the finalizer {FINALIZER}",
+        *(f"stop and hold pod {each.replica} ({each.pod_uid})" for each in others),
+        f"create the utility Pod on {target.node}, with {target.data_volume}",
+        _removal(target),
+        *(f"remove member {each.member_id} ({each.member_name})" for each in others if each.member_id),
+        f"{_emptying(target)}, then delete the utility Pod",
+        f"copy ConfigMap {target.flag.original}, with the flag existing" if needs_copy(target) else "",
+        *joining,
+        "verify the result",
+        _deletion_of_old_data(target) if target.keeps_old_data else "",
+        *(f"empty the data directory of {each.replica}, and add it in the same way" for each in others),
     ]
     return [action for action in actions if action]
 
@@ -104,12 +137,13 @@ def _joining(target: ReplacementTarget) -> list[str]:
 
 def _with_new_volume(target: ReplacementTarget, objects: _ObjectActions) -> list[str]:
     """Return the actions if the volume is left on a dead node. Once the pod is on another node, a new plan is made."""
+    cordon = "" if target.in_place else f"cordon node {target.node}, and "
     return [
         f"wait until somebody confirms that {target.node} is off",
         *objects.edit_for_new_volume,
         f"delete pod {target.replica} by force, unless Kubernetes has done so since {target.node} was deleted"
         if target.node_is_deleted
-        else f"cordon node {target.node}, and delete pod {target.replica} ({target.pod_uid}) by force",
+        else f"{cordon}delete pod {target.replica} ({target.pod_uid}) by force",
         f"create a utility Pod on {target.utility_node}, for the snapshot",
         _removal(target),
         f"set the reclaim policy of PersistentVolume {target.volume_to_leave} to Retain, and keep it",
@@ -128,9 +162,11 @@ def _with_edits(
     # An unfinished replacement may have deleted the PDB, and has its backup.
     has_pdb = target.pdb_uid is not None or has_backup
     widen = f"let Service {target.service_to_widen} name pods that are not Ready, until the end"
-    still_fails = f"check that {target.replica} still fails"
-    delete_pdb = f"{still_fails}, then delete PodDisruptionBudget {target.pdb}"
-    before_eviction = delete_pdb if target.pdb_uid else still_fails
+    strict = (
+        "let the PodDisruptionBudget admit no eviction (maxUnavailable: 0), until the new member is verified"
+    )
+    pod = f"pod {target.replica} ({target.pod_uid})"
+    keeps = request.pod_disruption_budget is PdbMode.KEEP
     strategy = f"restore updateStrategy {target.update_strategy.get('type', '')} unless that restarts a pod"
     return _ObjectActions(
         edit=[
@@ -143,11 +179,9 @@ def _with_edits(
             f"{f'back up {pdb}' if has_pdb else f'create a temporary {pdb}'}, and admit no eviction until the end",
             patch,
         ],
-        evict=[
-            "" if request.pod_disruption_budget is PdbMode.KEEP else before_eviction,
-            f"evict pod {target.replica} ({target.pod_uid})",
-            "create a PodDisruptionBudget with maxUnavailable: 0, until the new member is verified",
-        ],
+        evict=[f"evict {pod}", strict]
+        if keeps
+        else [strict, f"check that {target.replica} still fails, then delete {pod}"],
         restore=[
             joining.describe_restore(flag, target.replica, strategy),
             f"{f'restore {pdb}' if has_pdb else 'delete the temporary PodDisruptionBudget'}, verify the result",

@@ -1,15 +1,18 @@
 """Preflight: checks the failed pod's volume and node, then runs the checks of eviction, drain and new pod."""
 
+from replace_etcd.errors import ReplacementError
 from replace_etcd.kubernetes.edits.cordon import cordon_holders
 from replace_etcd.kubernetes.kubectl_commands import delete_pod, kubectl
 from replace_etcd.kubernetes.placement.nodes import deleted_node, node_is_ready
 from replace_etcd.kubernetes.placement.scheduling import labels_of
+from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
 from replace_etcd.kubernetes.pods.trial_pod import is_trial
 from replace_etcd.kubernetes.pods.utility_pod import RUN_LABEL
 from replace_etcd.kubernetes.shapes.data_directory import locate_data, must_be_of_one_replica
 from replace_etcd.kubernetes.shapes.pod_template import NotFound, uses_claim
 from replace_etcd.models.data_volume import Claim
 from replace_etcd.models.phase import Phase
+from replace_etcd.models.target import UNSEEN
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.surroundings import observe_surroundings
 from replace_etcd.preflight.members.joining import check_joining
@@ -18,7 +21,7 @@ from replace_etcd.preflight.node_holders import check_node_holders
 from replace_etcd.preflight.objects import find_certificates
 from replace_etcd.preflight.pods.drain import check_drain, check_eviction, check_neighbours
 from replace_etcd.preflight.pods.new_pod import check_new_pod
-from replace_etcd.preflight.pods.placement import check_readiness, look_elsewhere
+from replace_etcd.preflight.pods.placement import check_readiness, check_unseen_node, look_elsewhere
 from replace_etcd.preflight.state import PreflightState, run_check
 from replace_etcd.preflight.stateful_set.image_scripts import check_image_scripts
 from replace_etcd.preflight.storage.claims import check_claims, way_to_new_claim
@@ -36,10 +39,25 @@ async def check_node(state: PreflightState) -> None:
         return
     await run_check(state, _volume, find_certificates, find_node)
     if state.node:
-        await run_check(state, check_readiness, check_node_holders)
+        await run_check(
+            state,
+            *((check_readiness, check_node_holders) if state.around.sees_nodes else (check_unseen_node,)),
+        )
     if state.node and state.pod_volume:
-        others = () if state.joins_only else (_utility_pod, check_neighbours)
+        others = (
+            ()
+            if state.joins_only
+            else (_utility_pod,)
+            if state.in_place
+            else (_utility_pod, check_neighbours)
+        )
         await run_check(state, check_pod_volume, *others)
+    elif state.node and state.in_place:
+        await run_check(
+            state,
+            *(() if state.joins_only else (_utility_pod,)),
+            *(() if state.node_ready else (look_elsewhere,)),
+        )
     elif state.node and not state.joins_only:
         await run_check(state, _utility_pod, look_elsewhere, check_eviction, check_neighbours, check_drain)
     elif state.node and not state.node_ready and state.replica not in state.statuses:
@@ -56,6 +74,8 @@ async def _surroundings(state: PreflightState) -> None:
     member = (state.observed or state.objects).member(state.replica)
     last_node = state.record.node if state.record and state.record.replica == state.replica else ""
     state.around = await observe_surroundings(state.tools, state.stateful_set, member, last_node)
+    if not (state.in_place or (state.around.sees_nodes and state.around.sees_volumes)):
+        raise ReplacementError("the runbook's procedure has to read nodes and PersistentVolumes")
 
 
 def _volume(state: PreflightState) -> None:
@@ -91,7 +111,8 @@ def _alone(state: PreflightState, claim: str) -> None:
         for pod in state.around.pods
         if uses_claim(pod, claim)
         and not is_trial(pod)
-        and pod["metadata"]["name"] not in (state.replica, _utility_name(state))
+        and pod["metadata"]["name"]
+        not in (state.replica, learner_pod_name(state.replica), _utility_name(state))
     ]
     evidence = f"{', '.join(others)} mount {claim}" if others else f"only {state.replica} mounts {claim}"
     commands = [delete_pod(state.namespace, pod) for pod in others if pod not in state.pods]
@@ -115,11 +136,12 @@ def find_node(state: PreflightState) -> None:
         omit = f"omit node from the request, or set it to {name}"
         state.findings.refuse("node", f"{state.replica} is on {name}, not on {requested}", omit)
     if node is None:
-        state.node = deleted_node(name)
+        unseen = {"metadata": {"name": name, "uid": UNSEEN}, "spec": {}}
+        state.node = deleted_node(name) if state.around.sees_nodes else unseen
         return
     state.node = node
     cordoned = bool(node["spec"].get("unschedulable")) and not cordon_holders(node)
-    if cordoned and is_half_done(state) and not is_scheduled:
+    if cordoned and is_half_done(state) and not is_scheduled and not state.in_place:
         evidence = (
             f"{name} is cordoned, as in step 4 of the runbook; it is uncordoned when the new member is added"
         )

@@ -25,7 +25,7 @@ from replace_etcd.kubernetes.shapes.flag_in_config_map import (
     is_in_config_map,
     needs_copy,
 )
-from replace_etcd.kubernetes.shapes.hosted_etcd import container_name, too_few
+from replace_etcd.kubernetes.shapes.hosted_etcd import container_name, has_config_file, too_few
 from replace_etcd.kubernetes.shapes.pod_template import (
     VARIABLE,
     FlagNotSet,
@@ -35,10 +35,12 @@ from replace_etcd.kubernetes.shapes.pod_template import (
 )
 from replace_etcd.models.phase import PAST_THE_REMOVAL
 from replace_etcd.models.way_out import WayOut
+from replace_etcd.observation.files import read_pod_needs
 from replace_etcd.observation.lookup import find_stateful_set
 from replace_etcd.observation.observe import observe, read_objects
 from replace_etcd.preflight.credentials.root_identity import check_client_secret
 from replace_etcd.preflight.members.resume import check_record
+from replace_etcd.preflight.procedure import choose_procedure
 from replace_etcd.preflight.state import PreflightState, run_check
 from replace_etcd.preflight.stateful_set.budget import check_budget
 from replace_etcd.preflight.stateful_set.controllers import (
@@ -74,6 +76,8 @@ async def check_objects(state: PreflightState) -> None:
     if state.findings.may_go_on:
         check_client_secret(state)
         await check_budget(state)
+    if state.findings.may_go_on and state.request.procedure:
+        state.policies, state.image_has_tools = await read_pod_needs(state.tools, state.objects)
 
 
 async def check_manifest(state: PreflightState, *, with_pods: bool = True) -> None:
@@ -161,7 +165,11 @@ async def _find_flag(state: PreflightState) -> None:
     try:
         state.container = container_name(state.stateful_set, settings.container)
         await _read_config_maps(state, template)
-        if state.joining.edits_flag:
+        await choose_procedure(state)
+        if state.in_place and not has_config_file(state.etcd_container):
+            state.flag = nothing_to_edit(template, state.container)
+            evidence = "not edited: the new member starts in a Pod of ours, or its image adds it"
+        elif state.joining.edits_flag:
             state.flag = find_flag_anywhere(template, state.container, state.config_maps, copy_name(settings))
             evidence = _place_of_flag(state)
         else:
@@ -287,7 +295,7 @@ async def _fleet_stop(state: PreflightState) -> None:
     name, place = "fleet-wide stop", state.tools.settings.stop_config_map
     stopped = await stop_reason(state.tools)
     if stopped is None:
-        state.findings.ok(name, f"there is no ConfigMap {place}")
+        state.findings.ok(name, f"there is no ConfigMap {place} that this identity may read")
     elif state.record is not None and state.record.furthest in PAST_THE_REMOVAL:
         state.findings.warn(name, f"{stopped}; this replacement continues: its member is already removed")
     else:

@@ -37,7 +37,8 @@ def target_of(state: PreflightState) -> ReplacementTarget:
     request, member, node, earlier = state.request, state.failed_member, state.node, state.begun
     version = state.statuses[state.survivors[0].pod].version
     strategy = state.stateful_set["spec"]["updateStrategy"]
-    removed_id = earlier.member_id if earlier and state.is_removed else member.id
+    own = state.begun_for(state.replica) if state.in_place else earlier
+    removed_id = own.member_id if own and state.is_removed else member.id
     if state.resume and state.resume.new_member_id == removed_id:
         removed_id = ""  # the new member cannot also be the removed member
     return ReplacementTarget(
@@ -98,6 +99,12 @@ def target_of(state: PreflightState) -> ReplacementTarget:
         follows_earlier_removal=state.follows_earlier_removal,
         keeps_old_data=state.keeps_old_data,
         is_proved_wrong=state.is_proved_wrong,
+        in_place=state.in_place,
+        other_members=state.other_members,
+        has_start_scripts=state.has_start_scripts,
+        member_labels=labels_of(state.stateful_set["spec"]["template"]) if state.in_place else {},
+        shares_node=not state.in_place
+        and any(pod["spec"].get("nodeName") == node["metadata"]["name"] for pod in state.surviving.values()),
     )
 
 
@@ -143,6 +150,14 @@ def _actions(state: PreflightState, target: ReplacementTarget) -> list[str]:
 
 def _for_steps(target: ReplacementTarget) -> dict[str, Any]:
     """Return the target's fields that may change after an approval or a worker upgrade without voiding the approval."""
-    names = {"pod_fields", "image_user", "resources", "database_bytes"}
+    names = {
+        "pod_fields",
+        "image_user",
+        "resources",
+        "database_bytes",
+        "pod_labels",
+        "member_labels",
+        "shares_node",
+    }
     # With an image other than the vendor's, the approvals of release 0.2.0 include the security contexts.
     return target.model_dump(include=names if target.utility_image else {*names, "security_contexts"})

@@ -6,6 +6,7 @@ node that is unreachable for some seconds) raise `NotYet`, and the recheck is re
 """
 
 from collections.abc import Coroutine
+from contextlib import suppress
 from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any
@@ -19,15 +20,17 @@ from replace_etcd.etcd.quorum import tolerance_while_replacing
 from replace_etcd.etcd.survivors import Survivors, pods_of_survivors
 from replace_etcd.kubernetes.edits.cordon import must_be_cordoned, must_be_unscheduled
 from replace_etcd.kubernetes.edits.headless_service import must_publish_all_pods
+from replace_etcd.kubernetes.edits.held_pod import is_held
 from replace_etcd.kubernetes.edits.stateful_set import must_be_edited, read_stateful_set
 from replace_etcd.kubernetes.fleet_stop import stop_reason
 from replace_etcd.kubernetes.placement.node_fit import obstacles_on
 from replace_etcd.kubernetes.placement.nodes import is_planned_node, node_is_ready
 from replace_etcd.kubernetes.placement.storage import claim_problem, volume_problem
+from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
 from replace_etcd.kubernetes.pods.new_pod import lasting_finalizers, new_pod, try_admission
 from replace_etcd.kubernetes.pods.utility_pod import uses_data, utility_pod_name
 from replace_etcd.models.plan import Member
-from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.models.target import UNSEEN, ReplacementTarget
 from replace_etcd.preflight.stateful_set.budget import must_keep_quorum
 from replace_etcd.runtime.gather import gather
 from replace_etcd.toolbox import Toolbox
@@ -61,7 +64,7 @@ async def recheck_before_change(
 
 def _is_evicted(target: ReplacementTarget, moment: Moment) -> bool:
     """Whether the failed pod is gone at this moment. A pod without a claim stays until after the removal."""
-    return moment is Moment.REMOVAL and target.data_volume.follows_replica
+    return moment is Moment.REMOVAL and (target.data_volume.follows_replica or target.in_place)
 
 
 def permanent_changes(health: ClusterHealth, target: ReplacementTarget) -> list[str]:
@@ -91,7 +94,8 @@ def is_planned_new_member(member: Member, target: ReplacementTarget) -> bool:
 
 def _changes_of_members(members: list[Member], target: ReplacementTarget) -> list[str]:
     planned = {survivor.member_id for survivor in target.survivors}
-    members = [member for member in members if not is_planned_new_member(member, target)]
+    failed = {each.member_id for each in target.other_members}
+    members = [each for each in members if each.id not in failed and not is_planned_new_member(each, target)]
     listed = {member.id for member in members if member.id != target.member_id}
     wrong = []
     if listed != planned:
@@ -188,19 +192,25 @@ class _ObjectRecheck:
         self._read.claim = claim
         volume = (claim.get("spec") or {}).get("volumeName")
         if volume and self._moment is Moment.REMOVAL:
-            self._read.volume = await self._tools.cluster.get(VOLUME, volume)
+            with suppress(*([Forbidden] if target.in_place else [])):
+                self._read.volume = await self._tools.cluster.get(VOLUME, volume)
+                self._read.volume_problem = volume_problem(volume, self._read.volume)
 
     async def _node(self) -> None:
         """Check that the node has the planned UID, is still Ready if it was, and is cordoned before the removal."""
         target = self._target
+        if target.node_uid == UNSEEN:
+            return
         node = await self._tools.cluster.get(NODE, target.node)
         if not is_planned_node(node, target):
             raise PreconditionFailed(f"node {target.node} was deleted or re-created since the plan")
         if node is None:
             return
         self._read.node = node
-        if self._moment is Moment.REMOVAL:
+        if self._moment is Moment.REMOVAL and not target.in_place:
             must_be_cordoned(node, target)
+        if target.in_place and target.node_ready and node["spec"].get("unschedulable"):
+            raise NotYet(f"somebody has cordoned {target.node}, where the new member has to start")
         if target.node_ready and not node_is_ready(node):
             raise NotYet(f"node {target.node} is not Ready any more")
 
@@ -213,7 +223,10 @@ class _ObjectRecheck:
         target = self._target
         pods = self._read.pods = await self._tools.cluster.find(POD, target.user_cluster)
         pod = next((each for each in pods if each["metadata"]["name"] == target.replica), None)
-        if _is_evicted(target, self._moment):
+        if _is_evicted(target, self._moment) and target.in_place and not target.volume_to_leave:
+            if not is_held(pod):
+                raise PreconditionFailed(f"somebody has let pod {target.replica} start again")
+        elif _is_evicted(target, self._moment):
             must_be_unscheduled(pod, target)
         elif not target.data_volume.follows_replica and (
             pod is None or pod["metadata"]["uid"] != target.pod_uid
@@ -224,7 +237,11 @@ class _ObjectRecheck:
 
     def _other_users_of_data(self, pods: list[Object]) -> list[str]:
         target = self._target
-        known = (target.replica, f"{self._tools.settings.utility_name_prefix}-{target.ordinal}")
+        known = (
+            target.replica,
+            learner_pod_name(target.replica),
+            f"{self._tools.settings.utility_name_prefix}-{target.ordinal}",
+        )
         names = [pod["metadata"]["name"] for pod in pods if uses_data(pod, target)]
         return [f"pod {name} uses {target.data_volume}" for name in names if name not in known]
 
@@ -247,6 +264,7 @@ class NewPodObjects:
 
     claim: Object = field(default_factory=dict)
     volume: Object | None = None
+    volume_problem: str = ""
     node: Object = field(default_factory=dict)
     pods: list[Object] = field(default_factory=list)
 
@@ -274,9 +292,8 @@ async def recheck_new_pod(
                 f"pod {target.replica} would not terminate: it has the finalizer {', '.join(finalizers)}"
             )
     if is_evicted or not target.data_volume.follows_replica:  # the last moment before the removal
-        if name := (read.claim.get("spec") or {}).get("volumeName"):
-            problems.append(volume_problem(name, read.volume))
-        if pod is None or not is_evicted:
+        problems.append(read.volume_problem)
+        if pod is None or not is_evicted or target.in_place:
             ending = [each for each in (pod, utility) if each]
             pod = new_pod(await read_stateful_set(tools, target), target.replica)
             if refused := (await try_admission(tools.cluster, pod, ending)).refused:

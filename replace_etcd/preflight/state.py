@@ -30,7 +30,7 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import DrainedPod, Findings, Member, Resume
 from replace_etcd.models.record import Record
 from replace_etcd.models.request import DrainMode, ReplacementRequest
-from replace_etcd.models.target import EtcdctlAccess, ReplacementTarget, Survivor
+from replace_etcd.models.target import EtcdctlAccess, OtherMember, ReplacementTarget, Survivor
 from replace_etcd.models.variants import EditPolicy, Joining, edit_policy_for, joining_for
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.files import NO_PROGRAM
@@ -57,6 +57,12 @@ class PreflightState:
     """Whether the etcd image adds the new member. Checks use `joining` instead."""
     is_reconciled: bool = False
     """Whether a controller reverts edits of StatefulSet and PodDisruptionBudget. Checks use `edit_policy` instead."""
+    in_place: bool = False
+    other_members: list[OtherMember] = field(default_factory=list)
+    has_start_scripts: bool = False
+    policies: list[Object] = field(default_factory=list)
+    """The NetworkPolicies of the namespace."""
+    image_has_tools: bool = False
     pdb: Object | None = None
     pdb_name: str = ""
     """The name of the PodDisruptionBudget, or the name for a temporary PDB if none exists."""
@@ -126,7 +132,7 @@ class PreflightState:
 
     def adopt(self, observed: Observation) -> None:
         """Base the later checks on this observation."""
-        self.observed, self.diagnosis = observed, assess(observed)
+        self.observed, self.diagnosis = observed, assess(observed, in_place=self.in_place)
         self.pods = self.pods | observed.pods
         self.etcdctl, self.asked_at = observed.etcdctl, observed.asked_at
         self.members, read = observed.majority.members or [], observed.certificates_in_pods
@@ -144,6 +150,19 @@ class PreflightState:
         """The target of the unfinished replacement that this run continues."""
         return self.record.target if self.record else None
 
+    def begun_for(self, replica: str) -> ReplacementTarget | None:
+        """Return what the unfinished replacement knows about this replica."""
+        return (
+            next((each for each in self.begun.each_replica if each.replica == replica), None)
+            if self.begun
+            else None
+        )
+
+    @property
+    def runs_learner(self) -> bool:
+        """Whether the new member starts in the learner Pod."""
+        return self.in_place and self.joining.workflow_adds_member
+
     @property
     def surviving(self) -> dict[str, Object]:
         """The survivors' pods, by name."""
@@ -152,7 +171,7 @@ class PreflightState:
     @property
     def advice(self) -> WayOut:
         """The next action, as every command gives it."""
-        action = assess(self.observed or self.objects).next
+        action = assess(self.observed or self.objects, in_place=self.in_place).next
         assert action is not None  # noqa: S101 - `assess` sets it
         return action.way_out
 
@@ -160,7 +179,14 @@ class PreflightState:
     def utility_image_fields(self) -> dict[str, Any]:
         """The target's fields that describe the utility Pod."""
         pods = list(self.surviving.values())
-        return utility_image_fields(self.stateful_set, self.etcd_container, pods, self.tools.settings)
+        return utility_image_fields(
+            self.stateful_set,
+            self.etcd_container,
+            pods,
+            self.tools.settings,
+            self.policies,
+            has_tools=self.image_has_tools,
+        )
 
     @property
     def joining(self) -> Joining:
@@ -170,7 +196,7 @@ class PreflightState:
     @property
     def edit_policy(self) -> EditPolicy:
         """Whether the StatefulSet and the PodDisruptionBudget may be edited, and what follows from that."""
-        return edit_policy_for(is_reconciled=self.is_reconciled)
+        return edit_policy_for(is_reconciled=self.is_reconciled or self.in_place)
 
     @property
     def stateful_set_name(self) -> str:
@@ -207,7 +233,7 @@ class PreflightState:
     @property
     def keeps_old_data(self) -> bool:
         """Whether the old data is kept until the new member is a voter. A resumed run keeps the earlier decision."""
-        decided = self.begun and self.begun.replica == self.replica and self.begun.keeps_old_data
+        decided = (earlier := self.begun_for(self.replica)) is not None and earlier.keeps_old_data
         can_keep = self.pod_volume is None or self.pod_volume.outlives_pod
         return decided or (can_keep and self.cause is Cause.UNKNOWN_ERROR and not self.is_removed)
 
@@ -220,16 +246,17 @@ class PreflightState:
     def joins_as_learner(self, version: str) -> bool:
         """Whether replace-etcd adds the new member as a learner.
 
-        It does not if the image adds the member, or if clients log in with a password, which a learner does not allow.
+        It does not if the image adds the member, or if the member's own pod logs in with a password, which a learner
+        does not allow.
         """
         possible = self.joining.workflow_adds_member and not credentials_of(self.etcd_container)
         possible = possible and not (self.trial_client and self.client_password_key)
-        return possible and joins_as_learner(version, self.request.join_as.value)
+        return (possible or self.runs_learner) and joins_as_learner(version, self.request.join_as.value)
 
     @property
     def drains_node(self) -> bool:
         """Whether the whole node is drained, not only the failed pod evicted. Never if no pod is evicted."""
-        if self.volume_to_leave or self.pod_volume:
+        if self.volume_to_leave or self.pod_volume or self.in_place:
             return False
         mode = self.request.drain_mode
         if mode is DrainMode.AUTO:

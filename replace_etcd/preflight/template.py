@@ -20,7 +20,7 @@ from replace_etcd.kubernetes.shapes.pod_template import NotFound
 from replace_etcd.models.data_volume import Claim
 from replace_etcd.models.discovery import HostedEtcd
 from replace_etcd.models.plan import Findings, Verdict
-from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.models.request import Procedure, ReplacementRequest
 from replace_etcd.preflight.members.joining import check_joining
 from replace_etcd.preflight.objects import check_manifest
 from replace_etcd.preflight.pods.new_pod import check_template_of_new_pod
@@ -82,7 +82,7 @@ async def _check(state: PreflightState, *, with_pods: bool) -> list[str]:
 
 def manifest_state(tools: Toolbox, stateful_set: Object) -> PreflightState:
     """Return the state with which `check_manifest` starts, for a request with the default options."""
-    request = ReplacementRequest(user_cluster=stateful_set["metadata"]["namespace"])
+    request = ReplacementRequest(user_cluster=stateful_set["metadata"]["namespace"], procedure=Procedure.AUTO)
     return PreflightState(tools, request, Findings(), stateful_set)
 
 
@@ -109,11 +109,11 @@ def _with_new_pod(state: PreflightState) -> PreflightState:
 
 def _conditions(state: PreflightState) -> Iterator[str]:
     container = state.etcd_container
-    if not state.edit_policy.allows_edits:
+    if state.is_reconciled and not state.in_place:
         yield "its PodDisruptionBudget keeps a quorum Ready"
     if expects_entrypoint(state.stateful_set, container) and is_on(container, "start-from-snapshot"):
         yield "the image has no start script that restores a snapshot"
-    if state.pod_volume and not state.joining.workflow_adds_member:
+    if state.pod_volume and not state.in_place and not state.joining.workflow_adds_member:
         yield "you first remove the failed member, with the command that `plan` prints"
     if state.pod_volume and state.pod_volume.outlives_pod:
         yield f"no other pod on the node uses the member's directory in {state.pod_volume}"

@@ -1,7 +1,8 @@
 """Preflight: tests the utility Pod's image and the failed member's volume in a short-lived trial Pod.
 
 A dry run creates no Pod, so it lists the volume only if the failed container is running. A real run creates the trial
-Pod if a person has to approve the plan, or if the image is not the vendor's. The step that creates the utility Pod
+Pod if a person has to approve the plan, if the image is neither the vendor's nor etcd's, or if nodes may not be
+read. The step that creates the utility Pod
 always repeats these checks while a rollback is possible, so an inconclusive trial is no reason to refuse.
 """
 
@@ -17,6 +18,7 @@ from replace_etcd.kubernetes.pods.utility_pod import (
     data_directory,
     log_directory,
     where_to_copy,
+    why_not_ready,
 )
 from replace_etcd.kubernetes.pods.volume_contents import VolumeContents, contents_command, size_in_words
 from replace_etcd.kubernetes.pods.wipe import TOOLS, old_data_on_volume
@@ -55,7 +57,10 @@ async def try_image_and_volume(state: PreflightState, target: ReplacementTarget)
     """Check the utility image and the files on the volume, in a trial Pod if the request allows one."""
     request = state.request
     _check_place_of_old_data(state, target)
-    tries_image = target.utility_image and not (state.record or target.is_removed)
+    is_unproved = (
+        target.utility_image not in ("", state.etcd_container["image"]) or not state.around.sees_nodes
+    )
+    tries_image = is_unproved and not (state.record or target.is_removed)
     has_node = target.node_ready or target.utility_node
     if has_node and not request.dry_run and (request.require_approval or tries_image):
         await _try_in_pod(state, target)
@@ -96,10 +101,19 @@ async def _try_in_pod(state: PreflightState, target: ReplacementTarget) -> None:
     cluster, settings = state.tools.cluster, state.tools.settings
     image = target.utility_image or settings.utility_image
     tried = f"{image} on {target.utility_node or target.node}"
+
+    def is_unschedulable(pod: Object | None) -> bool:
+        return not state.around.sees_nodes and why_not_ready(pod).startswith("Unschedulable")
+
     report_progress(f"trying the image and the wipe in pod {trial_pod.trial_pod_name(settings)}")
     try:
-        async with trial_pod.started(cluster, trial_pod.trial_pod(target, settings)) as pod:
-            if failure := trial_pod.failure_of(pod):
+        async with trial_pod.started(cluster, trial_pod.trial_pod(target, settings), is_unschedulable) as pod:
+            if is_unschedulable(pod):
+                evidence = (
+                    f"no pod can start on {target.node}, which may be cordoned or off: {why_not_ready(pod)}"
+                )
+                state.findings.refuse("node", evidence, "ask the owner of the cluster about that node")
+            elif failure := trial_pod.failure_of(pod):
                 is_not_pulled = failure.get("reason") in trial_pod.NOT_PULLED
                 way_out = where_to_copy(image) if is_not_pulled else ANOTHER_IMAGE
                 state.findings.refuse(IMAGE, f"{tried}: {trial_pod.why_failed(failure)}", way_out)

@@ -18,7 +18,7 @@ from replace_etcd.etcd.command_results import answer_of
 from replace_etcd.etcd.etcdctl import CLIENT_PORT
 from replace_etcd.kubernetes.pods import trial_pod
 from replace_etcd.kubernetes.pods.client_pod import access_in_client_pod, client_pod, client_pod_name
-from replace_etcd.kubernetes.pods.utility_pod import why_not_ready
+from replace_etcd.kubernetes.pods.utility_pod import has_started, why_not_ready
 from replace_etcd.kubernetes.shapes.etcdctl_access import POD as POD_NAME
 from replace_etcd.kubernetes.shapes.etcdctl_access import documented_access
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
@@ -79,7 +79,7 @@ async def _start(state: PreflightState, member: str) -> None:
     await trial_pod.delete_left_over(cluster, name, state.namespace)
     report_progress(f"starting pod {name}, to ask etcd as root")
     pod = await state.clean_up.enter_async_context(trial_pod.started(cluster, manifest))
-    if not is_ready(pod):
+    if not has_started(pod):
         raise NotStarted(f"pod {name} does not run: {why_not_ready(pod) or pod['status'].get('phase')}")
     failures = []
     for endpoint in _endpoints(state):
@@ -128,7 +128,7 @@ def _manifest(member: str, state: PreflightState, target: ReplacementTarget) -> 
     manifest = client_pod(target, settings, {"metadata": {"name": member, "uid": beside["metadata"]["uid"]}})
     metadata = manifest["metadata"]
     metadata["ownerReferences"][0]["kind"] = "Pod"
-    metadata |= {"name": f"{client_pod_name(settings)}-trial", "labels": {trial_pod.LABEL: "client"}}
+    metadata["name"], metadata["labels"][trial_pod.LABEL] = f"{client_pod_name(settings)}-trial", "client"
     manifest["spec"] |= {
         "nodeName": beside["spec"]["nodeName"],
         "restartPolicy": "Never",

@@ -11,19 +11,21 @@ from contextlib import asynccontextmanager, suppress
 from functools import partial
 from typing import cast
 
-from replace_etcd.cluster import STATEFUL_SET, Object, Patch
+from replace_etcd.cluster import POD, STATEFUL_SET, Object, Patch
 from replace_etcd.errors import ClusterError, LockLost, NotYet, PreconditionFailed, RecordGone, Unreachable
+from replace_etcd.kubernetes.edits.disruption_budget import keep_strict
 from replace_etcd.kubernetes.edits.flag_copy import ensure_flag_copy
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods
-from replace_etcd.kubernetes.edits.patches import guarded_patch, replaced
+from replace_etcd.kubernetes.edits.patches import guarded_delete, guarded_patch, replaced
 from replace_etcd.kubernetes.edits.stateful_set import (
+    flag_in_pod,
     flag_of,
     stateful_set_name,
     strategy_during_replacement,
     suspend_hooks,
 )
 from replace_etcd.kubernetes.shapes.flag_in_config_map import needs_copy
-from replace_etcd.models.phase import PAST_THE_REMOVAL, REJOINED, Phase
+from replace_etcd.models.phase import JOINING, PAST_THE_REMOVAL, REJOINED, Phase
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.models.variants import ON_DELETE
 from replace_etcd.record.fence import Attempt
@@ -32,7 +34,7 @@ from replace_etcd.toolbox import Toolbox
 
 MISSING_A_VOTER = tuple(phase for phase in PAST_THE_REMOVAL if phase not in REJOINED)
 WATCH_SECONDS = 300.0
-RETRY_SECONDS = 0.5
+RETRY_SECONDS, BUDGET_SECONDS = 0.5, 1.0
 NEIGHBOURS_SECONDS = (
     5.0  # Services and ConfigMaps are polled, so the worker needs no permission to watch them
 )
@@ -77,6 +79,22 @@ async def guarded_while_waiting(
         yield
 
 
+async def delete_pod_without_existing(tools: Toolbox, attempt: Attempt, target: ReplacementTarget) -> None:
+    """Delete a Pending pod that was created while the edit was reverted: it would write the old ID to the volume."""
+    if (
+        target.in_place
+        or target.flag.original == target.flag.existing
+        or not target.data_volume.follows_replica
+    ):
+        return
+    pod = await tools.cluster.get(POD, target.replica, target.user_cluster)
+    if pod and not pod["spec"].get("nodeName") and flag_in_pod(pod, target) != target.flag.existing:
+        await guarded_delete(tools, attempt, POD, pod)
+        raise NotYet(
+            f"somebody had reverted the edit when pod {target.replica} was created, so it is created again"
+        )
+
+
 def _has_not_failed(guard: asyncio.Task[None]) -> bool:
     """Whether the guard is still running, was cancelled, or has lost the record to another attempt."""
     return not guard.done() or guard.cancelled() or guard.exception() is None
@@ -84,7 +102,16 @@ def _has_not_failed(guard: asyncio.Task[None]) -> bool:
 
 async def _guard(tools: Toolbox, attempt: Attempt, target: ReplacementTarget, flag: bool) -> None:
     """Guard the StatefulSet, the Service and the ConfigMap copy concurrently. When one guard ends, all end."""
+    if target.in_place:  # nothing is edited
+        return
     guards = [asyncio.create_task(_guard_stateful_set(tools, attempt, target, flag))]
+    if target.edit_policy.allows_edits and attempt.furthest in JOINING:
+        keep = _restore_periodically(
+            f"PodDisruptionBudget {target.pdb} could not be made strict again",
+            partial(keep_strict, tools, attempt, target),
+            seconds=BUDGET_SECONDS,
+        )
+        guards.append(asyncio.create_task(keep))
     if flag and (service := target.service_to_widen):
         keep = _restore_periodically(
             f"Service {service} does not name the new member",
@@ -107,7 +134,9 @@ async def _guard(tools: Toolbox, attempt: Attempt, target: ReplacementTarget, fl
         await asyncio.gather(*guards, return_exceptions=True)
 
 
-async def _restore_periodically(error_prefix: str, restore: Callable[[], Awaitable[None]]) -> None:
+async def _restore_periodically(
+    error_prefix: str, restore: Callable[[], Awaitable[None]], seconds: float | None = None
+) -> None:
     """Call `restore` periodically, to restore a Service or ConfigMap that the new member needs.
 
     An operator may revert the Service later than the StatefulSet. A failure is reported with the prefix `error_prefix`,
@@ -122,7 +151,7 @@ async def _restore_periodically(error_prefix: str, restore: Callable[[], Awaitab
             return
         except (ClusterError, Unreachable, PreconditionFailed) as error:
             report_progress(f"{error_prefix}: {error}")
-        await asyncio.sleep(NEIGHBOURS_SECONDS)
+        await asyncio.sleep(seconds or NEIGHBOURS_SECONDS)
 
 
 async def _guard_stateful_set(

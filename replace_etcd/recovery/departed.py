@@ -1,27 +1,28 @@
 """What the steps that add members share: asking the voters, and keeping a departed member's pod stopped."""
 
-from contextlib import suppress
 from dataclasses import dataclass
-from functools import partial
 
-from replace_etcd.cluster import CLAIM, POD, STATEFUL_SET, Object
-from replace_etcd.errors import Conflict, NotYet, PreconditionFailed
+from replace_etcd.cluster import CLAIM, POD, STATEFUL_SET, Object, Patch
+from replace_etcd.errors import NotYet, PreconditionFailed
 from replace_etcd.etcd.client import EtcdClient, output_of
-from replace_etcd.etcd.etcdctl import MemberStatus, belongs_to, same_member
-from replace_etcd.kubernetes.edits import departed_pods
-from replace_etcd.kubernetes.edits.patches import Change, guarded_delete, guarded_patch
-from replace_etcd.kubernetes.edits.stateful_set import pods_of
-from replace_etcd.kubernetes.waits import until_observed, wait_for
+from replace_etcd.etcd.etcdctl import NOBODY, MemberStatus, belongs_to, same_member
+from replace_etcd.kubernetes.edits import held_pod
+from replace_etcd.kubernetes.edits.patches import added, guarded_patch
+from replace_etcd.kubernetes.edits.stateful_set import on_delete_stays, pods_of, revision_of, would_restart
+from replace_etcd.kubernetes.kubectl_commands import set_strategy
+from replace_etcd.kubernetes.pods.new_pod import new_pod
+from replace_etcd.kubernetes.shapes.pod_template import container_in, container_index
+from replace_etcd.kubernetes.waits import until_observed
 from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import RecoveryTarget
+from replace_etcd.models.variants import ON_DELETE
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.record.fence import Attempt
 from replace_etcd.recovery.addition import addition_of
 from replace_etcd.recovery.answers import ask_running_members, read_stateful_set
+from replace_etcd.recovery.members import new_claim
 from replace_etcd.toolbox import Toolbox
 
-GRACE_SECONDS = 5
-POD_SECONDS = 180.0
-"""Under `OrderedReady` a pod is created only once the pod before it is Ready, and a probe may begin after a minute."""
 OBSERVED_SECONDS = 60.0
 Learners = dict[str, str] | None
 """As in `Record.learners`."""
@@ -81,6 +82,12 @@ async def ask_voters(tools: Toolbox, target: RecoveryTarget) -> Voters:
     leader = next(
         (pod for pod, each in statuses.items() if (each.cluster_id, each.member_id) in followed), None
     )
+    if (
+        leader is None and followed
+    ):  # the leader may run in a learner Pod, and a follower forwards its changes
+        leader = next(
+            (pod for pod in addition.voters if pod in statuses and statuses[pod].leader_id != NOBODY), None
+        )
     if leader is None:
         raise NotYet(f"no member in {', '.join(addition.voters)} follows a leader that answers")
     status = statuses[leader]
@@ -123,42 +130,63 @@ async def has_claim(tools: Toolbox, target: RecoveryTarget, pod: str) -> bool:
 
 
 async def keep_stopped(tools: Toolbox, attempt: Attempt, target: RecoveryTarget, name: str) -> None:
-    """Delete a pod that has no member, if it exists, and keep the StatefulSet from creating it again."""
-    namespace = target.user_cluster
-    pod = await guarded_patch(tools, attempt, POD, name, namespace, change=departed_pods.with_finalizer)
-    if pod is None or departed_pods.is_kept_stopped(pod):
-        return
-    uid = pod["metadata"]["uid"]
-    with suppress(Conflict):  # the name belongs to another pod by now
-        await guarded_delete(tools, attempt, POD, pod, grace=GRACE_SECONDS)
+    """Hold a pod that has no member, so that no start script adds a voter or forms a cluster.
 
-    def has_ended(now: Object | None) -> bool:
-        return now is None or now["metadata"]["uid"] != uid or departed_pods.is_kept_stopped(now)
-
-    until = f"the containers of {name} have ended"
-    if not departed_pods.is_kept_stopped(
-        await wait_for(tools, (POD, name, namespace), has_ended, until, POD_SECONDS)
-    ):
-        raise NotYet(f"pod {name} was terminating already, and its successor has to be stopped")
+    With `OrderedReady` the pod may not exist yet. A pod that no scheduler takes then holds its name and gets its claim.
+    """
+    cluster, namespace = tools.cluster, target.user_cluster
+    if (pod := await cluster.get(POD, name, namespace)) is None:
+        found = await read_stateful_set(tools, target)
+        pod = new_pod(found, name)
+        pod["metadata"]["finalizers"], pod["spec"]["schedulerName"] = [held_pod.FINALIZER], "replace-etcd"
+        await attempt.check_before_change()
+        pod = await cluster.create(POD, pod, namespace)
+        if not await has_claim(tools, target, name):
+            await cluster.create(CLAIM, new_claim(found, target.member(name)), namespace)
+        attempt.settled()
+    await held_pod.hold(tools, attempt, pod)
 
 
-async def edit_stateful_set(
-    tools: Toolbox, attempt: Attempt, target: RecoveryTarget, change: Change
-) -> Object:
-    """Patch the StatefulSet, and return it once its controller creates pods from the result."""
-    place, found = (target.stateful_set, target.user_cluster), await read_stateful_set(tools, target)
-    found = await guarded_patch(tools, attempt, STATEFUL_SET, *place, change=change, found=found) or found
-    return await until_observed(tools, found, OBSERVED_SECONDS) or found
+async def undo_edits_of_release_0_3(tools: Toolbox, attempt: Attempt, target: RecoveryTarget) -> list[str]:
+    """Restore the command and the update strategy, which that release edited; return what has to stay."""
+    addition, place = addition_of(target), (STATEFUL_SET, target.stateful_set, target.user_cluster)
 
-
-async def restore_command(tools: Toolbox, attempt: Attempt, target: RecoveryTarget) -> Object:
-    """Put the template's command back, so that no pod counts as outdated, and return the StatefulSet."""
-    addition = addition_of(target)
-    change = partial(departed_pods.running_scripts, container=target.container, addition=addition)
-    found = await edit_stateful_set(tools, attempt, target, change)
-    for pod in await pods_of(tools, found):
-        change = partial(departed_pods.as_unedited, container=target.container, addition=addition)
-        await guarded_patch(
-            tools, attempt, POD, pod["metadata"]["name"], target.user_cluster, change=change, found=pod
+    def is_edited(pod: Object) -> bool:
+        return "replace-etcd-learner" in " ".join(
+            container_in(pod["spec"], target.container).get("command") or []
         )
-    return found
+
+    def with_command(found: Object | None) -> Patch:
+        if found is None or not is_edited(template := found["spec"]["template"]):
+            return []
+        path = f"/spec/template/spec/containers/{container_index(template['spec'], target.container)}/command"
+        return [added(path, addition.command) if addition.command else {"op": "remove", "path": path}]
+
+    def with_revision(pod: Object | None) -> Patch:
+        is_due = pod is not None and is_edited(pod) and revision_of(pod) != addition.revision
+        return [added("/metadata/labels/controller-revision-hash", addition.revision)] if is_due else []
+
+    found = await read_stateful_set(tools, target)
+    strategy = addition.update_strategy
+    if found["spec"]["updateStrategy"] != ON_DELETE:
+        return []
+    found = await guarded_patch(tools, attempt, *place, change=with_command, found=found) or found
+    found, outdated = await until_observed(tools, found, OBSERVED_SECONDS) or found, []
+    for pod in await pods_of(tools, found):
+        name = pod["metadata"]["name"]
+        now = await guarded_patch(
+            tools, attempt, POD, name, target.user_cluster, change=with_revision, found=pod
+        )
+        if now and "deletionTimestamp" not in now["metadata"] and would_restart(now, found, strategy):
+            outdated.append(name)
+    if outdated:
+        way_out = WayOut(
+            sentence="once every member is healthy, and not before, continue the rollout",
+            commands=[set_strategy(target.user_cluster, target.stateful_set, strategy)],
+        )
+        return [f"{on_delete_stays(outdated)}; {way_out}"]
+    if strategy != ON_DELETE:
+        await guarded_patch(
+            tools, attempt, *place, change=lambda _: [added("/spec/updateStrategy", strategy)]
+        )
+    return []

@@ -1,6 +1,6 @@
 """Describes each replica for a recovery: its name and URLs from the pod template, and where its volume is."""
 
-from replace_etcd.cluster import CLAIM, LEASE, NODE, STORAGE_CLASS, VOLUME, AdminCluster, Object
+from replace_etcd.cluster import CLAIM, LEASE, STORAGE_CLASS, VOLUME, AdminCluster, Object
 from replace_etcd.etcd.etcdctl import belongs_to, reachable_urls
 from replace_etcd.kubernetes.placement.binding import class_of, predict_binding
 from replace_etcd.kubernetes.placement.nodes import (
@@ -27,7 +27,7 @@ from replace_etcd.kubernetes.shapes.pod_template import (
 from replace_etcd.models.data_volume import Claim, EmptyDir
 from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import LostNode, RecoveryMember
-from replace_etcd.observation.replica import STORAGE
+from replace_etcd.observation.replica import STORAGE, VOLUMES, visible_nodes
 from replace_etcd.observation.value import MemberEvidence, Observation
 from replace_etcd.recovery.pod import is_over
 
@@ -37,8 +37,8 @@ WITHOUT_VOLUME: Object = {"needs_volume": True, "node": "", "pod_ip": "", "is_ex
 
 async def describe_members(cluster: AdminCluster, observed: Observation) -> list[RecoveryMember]:
     """Return every replica; `NotFound` with the reason if the data of one cannot be restored where it is."""
-    nodes = await cluster.find(NODE)
-    ready = [node for node in nodes if node_is_ready(node)]
+    nodes = await visible_nodes(cluster)
+    ready = None if nodes is None else [node for node in nodes if node_is_ready(node)]
     members = [
         await _place(cluster, observed, _from_template(observed, pod), ready)
         for pod in pod_names(observed.stateful_set)
@@ -96,11 +96,11 @@ def _on_loopback(observed: Observation) -> list[str]:
 
 
 async def _place(
-    cluster: AdminCluster, observed: Observation, member: RecoveryMember, ready: list[Object]
+    cluster: AdminCluster, observed: Observation, member: RecoveryMember, ready: list[Object] | None
 ) -> RecoveryMember:
-    """Add whether the member's volume can be mounted now, later, or never."""
-    lost = ""
-    if member.node and member.node not in [node["metadata"]["name"] for node in ready]:
+    """Add whether the member's volume can be mounted now, later, or never. Unseen nodes count as Ready."""
+    lost, sees_nodes, ready = "", ready is not None, ready or []
+    if sees_nodes and member.node and member.node not in [node["metadata"]["name"] for node in ready]:
         lost = member.node
     if isinstance(member.volume, EmptyDir):
         member = _in_its_pod(observed, member, member.volume)
@@ -115,7 +115,9 @@ async def _place(
     if claim["metadata"].get("deletionTimestamp"):
         raise NotFound(f"{claim_problem(claim)}, and stopping {member.pod} would delete its data")
     name = claim["spec"].get("volumeName", "")
-    volume = replica.volumes.get(member.volume.name)
+    volume = replica.volumes.get(member.volume.name) if sees_nodes else None
+    if lost and any(fact.what == VOLUMES for fact in replica.unread):
+        raise NotFound(f"{lost} is not Ready, and this identity may not read the volume of {member.pod}")
     places = [node["metadata"]["name"] for node in ready if volume and volume_fits(volume, node)]
     if volume and not lost and not places:
         lost = node_of_volume(volume, claim) or f"the node of {name}"
@@ -170,8 +172,9 @@ async def must_have_new_volumes(
 ) -> None:
     """Raise `NotFound` with the reason unless each member that needs a new volume would get one."""
     taken, needy = set[str](), [each for each in members if each.needs_volume]
-    ready = [node for node in await cluster.find(NODE) if node_is_ready(node)] if needy else []
-    for member in needy:
+    nodes = await visible_nodes(cluster) if needy else None
+    ready = [node for node in nodes or [] if node_is_ready(node)]
+    for member in [] if nodes is None else needy:  # without nodes, only the scheduler can tell
         pod = new_pod(stateful_set, member.pod)
         places = [node for node in ready if not obstacles(pod, node, None, set())]
         if not places:

@@ -7,7 +7,7 @@ import base64
 import json
 from collections.abc import AsyncIterator
 
-import structlog
+from temporalio import activity
 
 from replace_etcd.cluster import Object
 from replace_etcd.errors import CommandFailed
@@ -34,7 +34,7 @@ async def survivors_have_history(tools: Toolbox, target: ReplacementTarget, pod:
         if not files.databases and names:
             (files,) = await read_files([volume], {})
     except CommandFailed as error:
-        structlog.get_logger().warning("the failed member's data cannot be read", error=str(error))
+        activity.logger.warning(f"the failed member's data cannot be read: {error}")
         return None
     if not files.has_data:
         return True

@@ -21,6 +21,7 @@ from replace_etcd.kubernetes.pods.utility_pod import (
     common_pod_fields,
     credentials_of_client,
     node_affinity,
+    pod_manifest,
     tolerations_of,
 )
 from replace_etcd.kubernetes.shapes.etcdctl_access import credentials_of
@@ -34,11 +35,6 @@ IDLE = ["etcd", "gateway", "start", "--listen-addr=127.0.0.1:23790", "--endpoint
 """Keeps the container running. etcd's images have no `sleep`, and the gateway opens no data."""
 NO_PEERS = [{"name": name, "value": "http://127.0.0.1:1"} for name in ("HTTP_PROXY", "HTTPS_PROXY")]
 """An opened copy has a real member's ID. This dead proxy keeps it from reaching the peers, where it could vote."""
-NOT_TO_EVICT = {
-    "cluster-autoscaler.kubernetes.io/safe-to-evict": "false",
-    "karpenter.sh/do-not-disrupt": "true",
-}
-"""While the members are stopped, an autoscaler takes a node with only this Pod for unused."""
 REQUIRED, PREFERRED = (f"{kind}DuringSchedulingIgnoredDuringExecution" for kind in ("required", "preferred"))
 
 
@@ -100,26 +96,17 @@ def recovery_pod(
         {"name": "data", **(source or volume_source(member, settings))},
         {"name": "snapshot", "emptyDir": {}},
     ]
-    return {
-        "apiVersion": "v1",
-        "kind": "Pod",
-        "metadata": {
-            "name": recovery_pod_name(member, settings),
-            "namespace": target.user_cluster,
-            "labels": {LABEL: target.stateful_set},
-            "annotations": NOT_TO_EVICT,
-            "ownerReferences": [owner_of(record)],
-        },
-        "spec": {
-            "containers": [shell, own_image],
-            "volumes": [*volumes, *map(_optional_if_of_root, certificate_sources(target))],
-            "hostAliases": _host_aliases(target),
-            "tolerations": tolerations_of(target),
-            "enableServiceLinks": False,  # a Service called etcd would set variables that etcd reads
-            **({"affinity": node_affinity(member.node)} if member.node else _like_etcd(target, template)),
-            **common_pod_fields(target),
-        },
+    spec = {
+        "containers": [shell, own_image],
+        "volumes": [*volumes, *map(_optional_if_of_root, certificate_sources(target))],
+        "hostAliases": _host_aliases(target),
+        "tolerations": tolerations_of(target),
+        "enableServiceLinks": False,  # a Service called etcd would set variables that etcd reads
+        **({"affinity": node_affinity(member.node)} if member.node else _like_etcd(target, template)),
+        **common_pod_fields(target),
     }
+    name, labels = recovery_pod_name(member, settings), {LABEL: target.stateful_set}
+    return pod_manifest(name, target, settings, spec, labels=labels, ownerReferences=[owner_of(record)])
 
 
 def member_pod(stateful_set: Object, member: RecoveryMember, record: Object) -> Object:

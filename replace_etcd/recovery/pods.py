@@ -19,8 +19,7 @@ from replace_etcd.errors import (
 from replace_etcd.kubernetes.edits.patches import guarded_delete
 from replace_etcd.kubernetes.placement.scheduling import labels_of
 from replace_etcd.kubernetes.pods.trial_pod import NOT_CREATED, NOT_PULLED
-from replace_etcd.kubernetes.pods.utility_pod import where_to_copy, why_not_ready
-from replace_etcd.kubernetes.shapes.pod_template import is_ready
+from replace_etcd.kubernetes.pods.utility_pod import has_started, where_to_copy, why_not_ready
 from replace_etcd.kubernetes.waits import until_gone, wait_for
 from replace_etcd.models.data_volume import Claim
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
@@ -69,7 +68,7 @@ async def mount(
             POD, recovery_pod(target, member, template, tools.settings, record, source=source), namespace
         )
         attempt.settled()
-    if not is_ready(found):
+    if not has_started(found):
         found = await _until_ready(tools, found, member)
     member = member.model_copy(update={"node": found["spec"]["nodeName"]})
     return MemberVolume(tools, target, member, found, has_data="emptyDir" not in source)
@@ -105,7 +104,7 @@ async def _until_ready(tools: Toolbox, pod: Object, member: RecoveryMember) -> O
     remedy = "" if member.volume.outlives_pod else NO_EMPTY_DIR
 
     def is_decided(now: Object | None) -> bool:
-        return is_ready(now) or bool(_failure(now))
+        return has_started(now) or bool(_failure(now))
 
     # Kubernetes detaches a volume from a lost node after six minutes.
     for seconds, reasons in (
@@ -121,7 +120,7 @@ async def _until_ready(tools: Toolbox, pod: Object, member: RecoveryMember) -> O
             break
         if said := await _why_not_mounted(tools.cluster, pod, member, reasons):
             raise CannotMount(f"pod {name} cannot mount it ({quoted(said)})")
-    if not is_ready(pod):
+    if not has_started(pod):
         raise NoProgress(f"pod {name} does not start: {_failure(pod) or why_not_ready(pod) + remedy}")
     return pod
 

@@ -28,13 +28,15 @@ from replace_etcd.models.plan import Findings
 from replace_etcd.models.recovery import Action, RecoveryMember, RecoveryRequest, RecoveryTarget
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.access import client_secrets
+from replace_etcd.observation.files import read_pod_needs
+from replace_etcd.observation.replica import visible_nodes
 from replace_etcd.observation.value import Observation
 from replace_etcd.recovery.clients import find_clients
 from replace_etcd.recovery.findings import check_v2_keys
 from replace_etcd.recovery.in_place import UNKNOWN_DIGEST, stopped_pod
 from replace_etcd.recovery.members import describe_members
 from replace_etcd.recovery.pod import recovery_pod
-from replace_etcd.settings import Settings
+from replace_etcd.settings import PUBLIC_UTILITY_IMAGE, Settings
 from replace_etcd.toolbox import Toolbox
 
 ADMISSION = "admission of etcd's pods"
@@ -61,6 +63,7 @@ async def plan_target(
         findings.refuse("volumes", str(error), "fix this, then start again")
         return None
     template, container = observed.stateful_set["spec"]["template"]["spec"], observed.container
+    policies, has_tools = await read_pod_needs(tools, observed)
     target = RecoveryTarget(
         user_cluster=observed.namespace,
         stateful_set=observed.name,
@@ -76,10 +79,20 @@ async def plan_target(
         tolerations=template.get("tolerations") or [],
         pull_secrets=template.get("imagePullSecrets") or [],
         **_credentials(observed, members[0], tools.settings, request.client_secret),
-        **utility_image_fields(observed.stateful_set, container, observed.pods.values(), tools.settings),
+        **utility_image_fields(
+            observed.stateful_set,
+            container,
+            observed.pods.values(),
+            tools.settings,
+            policies,
+            has_tools=has_tools,
+        ),
     )
     if not await check_rights(tools, findings, target):
         return None
+    if await visible_nodes(tools.cluster) is None:
+        evidence = "nodes and PersistentVolumes; the recovery Pods show whether each volume can be mounted"
+        findings.warn("not visible", evidence)
     if request.action is not Action.DELETE_OLD_DATA:
         _check_start(observed, findings, target)
         target = await _with_admitted_stop(tools, observed, findings, target)
@@ -131,6 +144,7 @@ async def check_rights(tools: Toolbox, findings: Findings, target: RecoveryTarge
             None if resource == "persistentvolumes" else target.user_cluster,
             name=names.get(resource, ""),
         )
+        and (resource != "persistentvolumes" or any(member.volume_to_keep for member in target.members))
     ]
     evidence = f"this identity may not {', '.join(missing)}" if missing else "all are granted"
     way_out = "grant the permissions for a recovery (docs/install.md), or use --local as an administrator"
@@ -263,6 +277,14 @@ async def _admitted(
     if "runAsUser" in refusal:  # OpenShift assigns the user, and refuses root
         contexts = security_contexts(template.get("securityContext") or {}, observed.container, as_root=False)
         target = target.model_copy(update={"security_contexts": contexts, "image_user": 0})
+        resources, refusal = await smallest_admitted(template, observed.container, refusal_of)
+    if (
+        refusal
+        and target.utility_image == PUBLIC_UTILITY_IMAGE
+        and not any(each.is_running for each in observed.members)
+    ):
+        # No member could show whether etcd's image has the tools, and a policy may admit no other.
+        target = target.model_copy(update={"utility_image": observed.container["image"]})
         resources, refusal = await smallest_admitted(template, observed.container, refusal_of)
     if refusal:
         findings.refuse("admission of the recovery Pods", f"refused in a dry run: {refusal}", NOT_ADMITTED)

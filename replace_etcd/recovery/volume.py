@@ -15,12 +15,11 @@ from replace_etcd.diagnosis.etcd_log import last_error, last_lines
 from replace_etcd.diagnosis.quoting import quoted
 from replace_etcd.errors import CommandFailed, NotStarted, OutcomeUnknown, PreconditionFailed
 from replace_etcd.etcd.client import output_of
-from replace_etcd.kubernetes.edits.departed_pods import LEARNER_FILE
 from replace_etcd.kubernetes.placement.resources import demands
 from replace_etcd.kubernetes.pods.utility_pod import DATA, SCRATCH
 from replace_etcd.kubernetes.shapes.known_shapes import MEMBER_ID_FILE, REMOVAL_MARKER
-from replace_etcd.models.recovery import Addition, RecoveryMember, RecoveryTarget
-from replace_etcd.recovery import identity, wal
+from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
+from replace_etcd.recovery import identity
 from replace_etcd.recovery.pod import ETCD, SHELL, recovery_pod_name
 from replace_etcd.runtime.gather import gather
 from replace_etcd.snapshot.file import free_bytes, mebibytes, space_needed
@@ -55,13 +54,6 @@ mkdir -p "$1/member/wal"
 cp "$log"/*.wal "$1/member/wal/"
 chmod -R a+rwX "$1"
 """
-# $1 the new directory, $2 the member ID for start scripts, $3 the log in it, $4 the log's bytes, $5 a file or nothing.
-FIRST_DATA = r"""
-set -- "$work/$1" "$2" "$3" "$4" "$5"
-mkdir -p "$1/member/snap" "$1/${3%/*}"
-printf "$4" >"$1/$3"
-[ -z "$5" ] || : >"$1/$5"
-"""
 # `sync` without a file would flush every file system of the node.
 FUNCTIONS = r"""
 flush() { sync -f "$work" 2>/dev/null || sync; }
@@ -87,7 +79,7 @@ flush
 """
 # etcd writes into its data directory, too, which a new volume lacks.
 DATA_DIRECTORY = r"""
-if [ ! -d "$data" ] && [ -d "$work/new" ]; then mkdir -p "$data"; give "$(stat -c %u:%g "$work/new")" "$data"; fi
+if [ ! -d "$data" ] && [ -d "$work/new/member" ]; then mkdir -p "$data"; give "$(stat -c %u:%g "$work/new")" "$data"; fi
 """
 # $1 the file, $2 the first block, $3 the number of blocks.
 READ = r"""
@@ -383,18 +375,10 @@ class MemberVolume:
         member_id = identity.member_id(target, member) if target.has_start_scripts else ""
         await self.shell("finishing the restored data", FINISH, partial, member_id)
 
-    async def prepare_learner(self, attempt: str, member_id: str, addition: Addition) -> None:
-        """Write a learner's first log beside the old data, in the attempt's own directory."""
-        log = "".join(f"\\{byte:03o}" for byte in wal.first_log(member_id, addition.cluster_id))
-        await self.shell(
-            "writing the learner's first log",
-            FIRST_DATA + FINISH,
-            f"partial-{attempt}",
-            member_id if self._target.has_start_scripts else "",
-            posixpath.join("log" if self.member.log_path else "member/wal", wal.FIRST_FILE),
-            log,
-            LEARNER_FILE if addition.skips_scripts else "",
-        )
+    async def set_data_aside(self) -> None:
+        """Leave no data in the data directory, so that a new member can start there."""
+        await self.shell("making a directory on the volume", '(umask 022; mkdir -p "$work/new")')
+        await self.exchange("old", "new")
 
     async def exchange(self, aside: str, following: str) -> None:
         """Move the present data into the directory `aside`, and the data of `following` into its place."""

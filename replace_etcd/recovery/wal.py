@@ -285,15 +285,6 @@ class Writer:
         return struct.pack("<Q", _frame(len(record))) + record + bytes(-len(record) % 8)
 
 
-def first_log(member_id: str, cluster_id: str) -> bytes:
-    """Return the log of a member that has no entry yet, and has never voted.
-
-    An etcd without a log joins only if `--initial-cluster` names exactly the listed members and the state is
-    `existing`, which no pod template says while several members are missing. An etcd with a log ignores both options.
-    """
-    return Writer().begin(int(member_id, 16), int(cluster_id, 16))
-
-
 def _frame(size: int) -> int:
     padding = -size % 8
     return size | (padding and 0x80 | padding) << 56

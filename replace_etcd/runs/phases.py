@@ -68,8 +68,8 @@ _ON_HOLD = "is on hold until somebody decides: {reason}"
 _NO_WAY_BACK = "from here on it cannot be rolled back"
 
 _NOT_REMOVED = _reversible(
-    "the failed member is not removed yet, and its data is untouched. The StatefulSet may be edited, the"
-    " PodDisruptionBudget replaced and the node cordoned; all of that can be rolled back"
+    "the failed member is not removed yet, and its data is untouched. Its pod may be stopped; with the runbook, the"
+    " StatefulSet and the PodDisruptionBudget may be edited, and the node cordoned; all of that can be rolled back"
 )
 _LACKS_VOTER = "removed, which cannot be rolled back. etcd lacks one voter until the replacement is finished"
 _REMOVED = _irreversible(f"the failed member is {_LACKS_VOTER}")
@@ -85,7 +85,7 @@ REPLACEMENT = Phases(
             "waits for {node}, which another replacement has locked", _NOT_REMOVED
         ),
         Phase.PROTECTING: Meaning("has started: member {member}, on {node}", _NOT_REMOVED),
-        Phase.DRAINING: Meaning("evicts {replica} from {node}", _NOT_REMOVED),
+        Phase.DRAINING: Meaning("stops {replica} on {node}", _NOT_REMOVED),
         Phase.SNAPSHOTTING: Meaning("takes a snapshot of a survivor", _NOT_REMOVED),
         Phase.REMOVING: Meaning(
             f"removes member {{member}}; {_NO_WAY_BACK}",

@@ -271,6 +271,9 @@ def dead_node(target: ReplacementTarget) -> str:
 
 def what_stays(phase: Phase, target: ReplacementTarget, *, removed: bool) -> str:
     """Describe the state that an unfinished replacement leaves. `removed` means the survivors confirmed the removal."""
+    if target.in_place:
+        member = "the member is removed" if removed else "nobody can tell whether the member is removed"
+        return f"{member}; until its successor is a voter, a finalizer keeps {', '.join(target.replicas)} stopped"
     if phase in REJOINED:
         member, edit = "the new member is a voter", "; the StatefulSet stays as it is now"
     elif not removed:

@@ -15,6 +15,7 @@ from workflows.engine.errors import StepFailed
 from workflows.engine.steps import Steps
 
 with workflow.unsafe.imports_passed_through():
+    from activities.in_place import InPlaceActivities as InPlace
     from activities.node import NodeActivities as Node
     from activities.pod_disruption_budget import PodDisruptionBudgetActivities as Budget
     from activities.record import RecordActivities as Record
@@ -23,6 +24,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.utility_pod import UtilityPodActivities as Utility
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.plan import Backup
+    from replace_etcd.models.target import UNSEEN
     from replace_etcd.step import options_of
 
 IN_ORDER: dict[str, Activity[Any, Any]] = {
@@ -32,10 +34,12 @@ IN_ORDER: dict[str, Activity[Any, Any]] = {
         Template.restore_flag_and_strategy,
         Restart.replace_pod_with_wrong_flag,
         Utility.delete_utility_pod,
+        InPlace.release_failed_pod,
         Node.uncordon_node,
         Record.delete_replacement_record,
     )
 }
+OF_THE_RUNBOOK = ("restore_pod_disruption_budget", "restore_flag_and_strategy", "replace_pod_with_wrong_flag")
 UTILITY_POD_DELETION_TIMEOUT = timedelta(seconds=300)
 """Before a hold, a utility Pod that does not terminate must not keep the run from asking people."""
 
@@ -70,7 +74,7 @@ class Compensations:
         This restores the PodDisruptionBudget, deletes the utility Pod and uncordons the node; `existing` and `OnDelete`
         stay. The node stays cordoned if the member may still be listed: with an empty directory and `existing`, the
         member could rejoin under its old ID and forget its votes. The node also stays cordoned if the utility Pod does
-        not terminate, as on a dead node; the result then says so, and is otherwise empty.
+        not terminate, as on a dead node; the result then says so, and is otherwise empty. In place, the pod stays held.
         """
         await self._undo("restore_pod_disruption_budget")
         try:
@@ -78,14 +82,22 @@ class Compensations:
         except StepFailed as error:
             if error.lost_lock:
                 raise
-            return f"the utility Pod is not gone, and the node stays cordoned: {error.why}"
+            cordon = "" if self._steps.target.in_place else ", and the node stays cordoned"
+            return f"the utility Pod is not gone{cordon}: {error.why}"
         if removed:
             await self._undo("uncordon_node")
         return ""
 
+    def _applies(self, name: str) -> bool:
+        """In place, a node has something to restore only if somebody has asked for the out-of-service taint."""
+        target = self._steps.target
+        if not target.in_place:
+            return name != "release_failed_pod"
+        return name not in OF_THE_RUNBOOK and not (name == "uncordon_node" and target.node_uid == UNSEEN)
+
     async def _undo(self, *names: str, within: timedelta | None = None) -> None:
         for name in names:
-            if name not in self._steps.to_undo:
+            if name not in self._steps.to_undo or not self._applies(name):
                 continue
             activity = IN_ORDER[name]
             takes_backup = "backup" in options_of(activity).input.model_fields

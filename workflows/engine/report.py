@@ -99,6 +99,7 @@ class Report:
             drained=self.plan.drained if self.plan else [],
             overview=Overview(changes=changes_of(to_approve)) if to_approve else None,
             rejected_signal=self.rejections.last,
+            etcd=steps.etcd,
         )
 
     async def end_as_cancelled(self, what: str) -> NoReturn:
@@ -113,7 +114,8 @@ class Report:
     def fail(self, outcome: Outcome, reason: str) -> NoReturn:
         """End the workflow as failed, with the result in the error."""
         result = self.finish(outcome, reason)
-        raise ApplicationError(reason, result, type=ERROR_TYPES[outcome], non_retryable=True)
+        message = f"{result.etcd}; {reason}" if result.etcd else reason
+        raise ApplicationError(message, result, type=ERROR_TYPES[outcome], non_retryable=True)
 
     def finish(self, outcome: Outcome, reason: str = "") -> ReplacementResult:
         """Set the outcome. Only this method does, so that the result, the search attributes and the page agree."""
@@ -140,6 +142,7 @@ class Report:
             snapshot=self.snapshot,
             resumed_from=self.plan.resume.step if self.plan and self.plan.resume else None,
             plan=self.plan,
+            etcd=steps.etcd,
         )
         self._audit.note_result(result)
         if isinstance(self.request, ReplacementRequest) and self.request.dry_run:

@@ -23,7 +23,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.phase import BEFORE_THE_REMOVAL, Phase, further
     from replace_etcd.models.recovery_steps import FencedInput
     from replace_etcd.models.request import Limits
-    from replace_etcd.models.result import Step
+    from replace_etcd.models.result import EtcdNow, Step
     from replace_etcd.models.steps import Fence, LeftInPlace, StepResult
     from replace_etcd.models.target import ReplacementTarget
     from replace_etcd.step import options_of
@@ -44,6 +44,8 @@ class Steps:
         self.current: str | None = None
         self.current_since: datetime | None = None
         self.stops = 0
+        self.etcd: EtcdNow | None = None
+        """etcd's health according to the last step that has asked; None once a later step may have changed it."""
         self.member_removal = MemberRemoval()
         self.to_undo: set[str] = set()
         """The names of the compensations that a rollback has to run."""
@@ -84,6 +86,8 @@ class Steps:
     def rollback_summary(self) -> str:
         """The end of the reason of a run that has rolled back."""
         but = f", but: {'; '.join(self.left)}" if self.left else ""
+        if self.etcd and self.etcd.tolerance < 0:
+            return f"the changes of this run are rolled back{but}"
         return f"everything is restored{but}"
 
     def bind(
@@ -300,6 +304,7 @@ class Steps:
             note=result.note,
         )
         self._note(step, result)
+        self.etcd = result.etcd or (self.etcd if self.phase in (Phase.VERIFYING, Phase.RESTORING) else None)
         if isinstance(result, LeftInPlace):
             # A step that restores replaces its earlier report; other steps add to theirs, one volume after another.
             earlier = [] if restores else self._left.get(name, [])

@@ -85,6 +85,21 @@ def undo_looks_again() -> bool:
     return workflow.patched("an-undo-looks-again")
 
 
+def procedure_is_chosen() -> bool:
+    """Whether the preflight may choose the procedure in place."""
+    return workflow.patched("a-procedure-is-chosen")
+
+
+def budget_is_never_deleted() -> bool:
+    """Whether the runbook makes the PodDisruptionBudget strict and deletes the failed pod, instead of the budget."""
+    return workflow.patched("the-budget-is-never-deleted")
+
+
+def members_are_handed_over() -> bool:
+    """Whether the members that a recovery adds run in learner Pods, until all of them are voters."""
+    return workflow.patched("members-are-handed-over")
+
+
 def mark_earlier_changes_inherited() -> None:
     """Mark that the run takes responsibility for what earlier runs have changed or sent."""
     workflow.deprecate_patch("nothing-begun-is-forgotten")

@@ -5,6 +5,7 @@ There is no point of no return: a failed step rolls back, and a promoted member 
 
 from temporalio import workflow
 
+from workflows.engine import versions
 from workflows.recovery.run import Run
 
 with workflow.unsafe.imports_passed_through():
@@ -35,9 +36,11 @@ async def carry_out(run: Run) -> str:
         await run.step(Learners.add_learner, pod=pod)             # and moves the old data aside
         await run.step(Learners.start_learner, pod=pod)
         await run.step(Learners.promote_learner, pod=pod, patience_seconds=patience)
+    for pod in departed if versions.members_are_handed_over() else ():
+        await run.step(Learners.hand_over_added_member, pod=pod)  # only now: two voters cannot spare one
     run.report.members = (await run.step(Learners.verify_added_members)).members
     await run.step(Workloads.delete_recovery_pods)
-    await run.step(Departed.release_departed_pods)                # the update strategy and the Service
+    await run.step(Departed.release_departed_pods)                # the Service
     await run.step(Record.delete_recovery_record)
     return f"every member is a voter again, with {', '.join(departed)}; nothing was restored, and no write was lost"
 # fmt: on

@@ -44,11 +44,18 @@ async def wait_for_approval(run: Run) -> None:
         run.report.fail(Outcome.REFUSED, f"{CHANGED_SINCE_APPROVAL}; {nothing_changed()}")
 
 
-def take_approval_of_parent(run: Run, parent: Parent) -> None:
+async def take_approval_of_parent(run: Run, parent: Parent) -> None:
     """Use the approval that `ReplaceFailedReplicas` got for many plans, unless this run's plan differs by now."""
-    # Keeping data needs no approval.
-    deleting_old_data = run.target.model_copy(update={"keeps_old_data": False})
-    if not (parent.has_approved(run.target) or parent.has_approved(deleting_old_data)):
+
+    def is_approved() -> bool:  # keeping data needs no approval
+        return any(
+            map(parent.has_approved, (run.target, run.target.model_copy(update={"keeps_old_data": False})))
+        )
+
+    if not is_approved() and run.target.in_place:  # release 0.3.0 may have made the approved plan
+        run.may_choose = False
+        await make_plan(run)
+    if not is_approved():
         run.report.fail(Outcome.REFUSED, f"{CHANGED_SINCE_APPROVAL}; {nothing_changed()}")
     run.questions.approve(parent.approval)
 
@@ -83,8 +90,9 @@ def nothing_changed() -> str:
 async def _preflight(run: Run) -> Plan:
     # The preflight lists the volume's files with a trial Pod, but only for a plan that a person still has to approve.
     awaits_approval = run.request.require_approval and not run.questions.approved
+    procedure = run.request.wanted_procedure if run.may_choose and versions.procedure_is_chosen() else None
     request = run.request.model_copy(
-        update={"drain": run.request.drain_mode, "require_approval": awaits_approval}
+        update={"drain": run.request.drain_mode, "require_approval": awaits_approval, "procedure": procedure}
     )
     summary = f"preflight for {request.failed_replica or 'the failed replica'} of {request.user_cluster}"
     plan = (await run.steps.run_read_only(PreflightActivities.preflight, request, summary)).plan

@@ -2,6 +2,7 @@
 
 from temporalio import workflow
 
+from workflows.engine import versions
 from workflows.replacement.planning import plan_again
 from workflows.replacement.run import Run
 
@@ -27,7 +28,6 @@ async def evict_and_mount_volume(run: Run) -> None:
     if not run.target.claim_is_exclusive:
         await run.step(Utility.create_utility_pod)
     await _evict_failed_pod(run)
-    await run.step(Budget.protect_survivors)
     if run.target.claim_is_exclusive:  # ReadWriteOncePod: only one pod at a time can mount the volume
         await run.step(Utility.create_utility_pod)
     if run.drains_node and not run.steps.member_removal.is_removed:
@@ -38,14 +38,19 @@ async def evict_and_mount_volume(run: Run) -> None:
 
 
 async def _evict_failed_pod(run: Run) -> None:
-    """The PodDisruptionBudget is deleted only for this eviction, and only if the request and the plan allow that."""
+    """The strict PodDisruptionBudget comes first, unless the request wants an eviction under the original budget."""
     seen_to_fail_at = None
-    deletes_budget = PdbMode.DELETE == run.request.pod_disruption_budget == run.target.pdb_mode
-    if deletes_budget and not run.follows_a_removal:
+    deletes = PdbMode.DELETE == run.request.pod_disruption_budget == run.target.pdb_mode
+    if deletes and not run.follows_a_removal:
+        if versions.budget_is_never_deleted():
+            await run.step(Budget.protect_survivors)
+            await run.step(Node.evict_failed_pod, is_budget_strict=True)
+            return
         watched = await run.step(Node.watch_failed_member)
         deleted = await run.step(Budget.delete_pod_disruption_budget, seen_to_fail_at=watched.finished_at)
         seen_to_fail_at = deleted.seen_to_fail_at or watched.finished_at
     await run.step(Node.evict_failed_pod, seen_to_fail_at=seen_to_fail_at)
+    await run.step(Budget.protect_survivors)
 
 
 async def remove_member(run: Run) -> None:
@@ -89,10 +94,12 @@ async def move_to_new_volume(run: Run) -> None:
 
     The pod is deleted before the removal, so that nothing starts on the old data if the node returns after all.
     """
-    await run.step(Budget.protect_survivors)
-    await run.step(Template.join_existing_on_delete)
+    if not run.target.in_place:
+        await run.step(Budget.protect_survivors)
+        await run.step(Template.join_existing_on_delete)
     run.enter(Phase.DRAINING)
-    await run.step(Node.cordon_node)
+    if not run.target.in_place:
+        await run.step(Node.cordon_node)
     await run.step(Utility.create_utility_pod, f"create the utility Pod on {run.target.utility_node}")
     await run.rollback.delete_pod_of_dead_node(run.target)
     if run.todo.remove:

@@ -29,6 +29,8 @@ async def reserve(run: Run) -> None:
         versions.mark_left_alarm_disarmed()
         await run.step(Members.disarm_alarm_of_removed_member)
     await _wait_for_usable_node(run)
+    if run.target.in_place:
+        return
     while run.todo.wipe and _needs_node_lock(run):
         await _lock_node(run)
         if run.target.node_ready or not versions.node_is_checked_after_the_lock():

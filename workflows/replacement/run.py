@@ -57,6 +57,8 @@ class Run(BaseRun[ReplacementRequest]):
         self.silent_since: datetime | None = None
         """Since when the failed member has not answered, according to the latest preflight."""
         self.has_left_a_volume = False
+        self.may_choose = True
+        """Whether the preflight may choose the procedure."""
         self._utility_pod = UtilityPodReady(uid="")
 
     @property

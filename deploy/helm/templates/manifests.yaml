@@ -11,6 +11,9 @@
 {{- if .Values.snapshotClaim }}
   {{- $_ := set $settings "REPLACE_ETCD_SNAPSHOT_DIR" "/snapshots" }}
 {{- end }}
+{{- if eq (toString .Values.clusterWide) "false" }}
+  {{- $_ := set $settings "REPLACE_ETCD_STOP_CONFIG_MAP" (printf "%s/replace-etcd-stop" .Release.Namespace) }}
+{{- end }}
 {{- $settings = mergeOverwrite $settings .Values.settings }}
 apiVersion: v1
 kind: ConfigMap

@@ -13,11 +13,25 @@
 {{- /* The values of release 0.2.0, which have only userClusters, grant no more than they did. */}}
 {{- if not (or .Values.readNamespaces .Values.namespaces) }}{{ $off = append $off "read-namespaces" }}{{ end }}
 
+{{- $isClusterWide := ne (toString .Values.clusterWide) "false" }}
+{{- if not $isClusterWide }}
+  {{- if .Values.userClusters }}{{ fail "GKE on-prem needs cluster-wide permissions: remove clusterWide=false" }}{{ end }}
+  {{- $stop := dict "name" "replace-etcd-stop" "namespace" .Release.Namespace }}
+  {{- $api := "rbac.authorization.k8s.io" }}
+  {{- $rule := dict "apiGroups" (list "") "resources" (list "configmaps") "resourceNames" (list $stop.name) "verbs" (list "get") }}
+  {{- $role := dict "apiVersion" (printf "%s/v1" $api) "kind" "Role" "metadata" $stop "rules" (list $rule) }}
+  {{- $subjects := list (dict "kind" "ServiceAccount" "name" "replace-etcd") }}
+  {{- $reference := dict "apiGroup" $api "kind" "Role" "name" $stop.name }}
+  {{- include "replace-etcd.granted" (list $ $role) }}
+  {{- include "replace-etcd.granted" (list $ (dict "apiVersion" $role.apiVersion "kind" "RoleBinding" "metadata" $stop "roleRef" $reference "subjects" $subjects)) }}
+{{- end }}
+
 {{- /* What does not depend on an etcd. Helm creates the Namespace. */}}
 {{- range $ofAdminCluster }}
   {{- $object := fromYaml . }}
   {{- $isOfUserCluster := hasPrefix "user-cluster-1" ($object.metadata.namespace | default "") }}
-  {{- if not (or $isOfUserCluster (eq $object.kind "Namespace") (has (dig "metadata" "labels" $label "" $object) $off)) }}
+  {{- $isAllowed := or $isClusterWide (eq $object.kind "ServiceAccount") }}
+  {{- if not (or (not $isAllowed) $isOfUserCluster (eq $object.kind "Namespace") (has (dig "metadata" "labels" $label "" $object) $off)) }}
     {{- include "replace-etcd.granted" (list $ $object) }}
   {{- end }}
 {{- end }}
@@ -68,7 +82,7 @@
 
 {{- /* The recovery from a lost quorum, which has to be asked for. */}}
 {{- if .Values.recovery }}
-  {{- range splitList "\n---\n" (.Files.Get "kubernetes/recovery/cluster/rbac.yaml") }}
+  {{- range ternary (splitList "\n---\n" (.Files.Get "kubernetes/recovery/cluster/rbac.yaml")) list $isClusterWide }}
     {{- include "replace-etcd.granted" (list $ (fromYaml .)) }}
   {{- end }}
   {{- range $name := splitList "," (include "replace-etcd.namespaces" $) }}

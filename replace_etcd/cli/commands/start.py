@@ -121,6 +121,13 @@ class PlanOptions:
         options.JoinAsName | None,
         typer.Option(help="How the new member joins the cluster.", show_default="auto"),
     ] = None
+    procedure: Annotated[
+        options.ProcedureName | None,
+        typer.Option(
+            help="in-place changes no node, StatefulSet or PodDisruptionBudget; runbook is the vendor's way.",
+            show_default="in-place; runbook for GKE on-prem",
+        ),
+    ] = None
     pod_disruption_budget: options.Pdb = None
     drain: options.Drain = None
     keep_emptydir_data: Annotated[

@@ -39,7 +39,8 @@ async def keep_cordoned(tools: Toolbox, permit: ChangePermit, target: Replacemen
             return []
         return cordon(node, holder, adopt=True)[0]
 
-    await guarded_patch(tools, permit, NODE, target.node, None, change=decide)
+    if not target.in_place:
+        await guarded_patch(tools, permit, NODE, target.node, None, change=decide)
 
 
 def cordon_holders(node: Object) -> dict[str, str]:
@@ -89,7 +90,8 @@ async def release_node(
             return []
         return uncordon(node, holder, keep_exclusive=keep_exclusive)[0]
 
-    await guarded_patch(tools, permit, NODE, target.node, None, change=decide, found=found)
+    if not target.in_place:
+        await guarded_patch(tools, permit, NODE, target.node, None, change=decide, found=found)
 
 
 def uncordon(node: Object, holder: str, *, keep_exclusive: bool = False) -> tuple[Patch, str]:

@@ -3,13 +3,15 @@
 import json
 from typing import Any
 
-from replace_etcd.cluster import AdminCluster, Kind, Object, Patch
+from replace_etcd.cluster import PDB, AdminCluster, Kind, Object, Patch
 from replace_etcd.errors import Forbidden, PreconditionFailed
-from replace_etcd.kubernetes.edits.patches import added, annotations_of
+from replace_etcd.kubernetes.edits.patches import ChangePermit, added, annotations_of, guarded_patch
 from replace_etcd.models.in_words import in_words
 from replace_etcd.models.plan import Backup
 from replace_etcd.models.steps import BudgetInput
+from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.settings import Settings
+from replace_etcd.toolbox import Toolbox
 
 # Fields that the server sets, and refuses or ignores in a POST: a backup with a resourceVersion cannot be created.
 SERVER_FIELDS = ("resourceVersion", "uid", "creationTimestamp", "generation", "managedFields", "selfLink")
@@ -99,6 +101,18 @@ def strict_patch(budget: Object, input: BudgetInput) -> Patch:
     annotations = annotations_of(budget) | temporary_annotations(input)
     strict = strict_spec(budget["spec"]["selector"])
     return [added("/metadata/annotations", annotations), added("/spec", strict)]
+
+
+async def keep_strict(tools: Toolbox, permit: ChangePermit, target: ReplacementTarget) -> None:
+    """Make the temporary PDB strict again if an applier has put its original spec back, which counts a learner."""
+
+    def decide(found: Object | None) -> Patch:
+        if found is None or json.loads(annotations_of(found).get(INSTEAD_OF, "null")) != found["spec"]:
+            return []
+        strict = strict_spec(found["spec"]["selector"])
+        return [] if found["spec"] == strict else [added("/spec", strict)]
+
+    await guarded_patch(tools, permit, PDB, target.pdb, target.user_cluster, change=decide)
 
 
 def restoring_patch(budget: Object, wanted: Object) -> Patch:

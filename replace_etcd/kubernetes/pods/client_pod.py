@@ -14,9 +14,10 @@ from replace_etcd.kubernetes.pods.utility_pod import (
     common_container_fields,
     common_pod_fields,
     credentials_of_client,
+    has_started,
     pod_manifest,
 )
-from replace_etcd.kubernetes.shapes.pod_template import is_ready, owner_reference
+from replace_etcd.kubernetes.shapes.pod_template import owner_reference
 from replace_etcd.models.recovery import Target
 from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.settings import Settings
@@ -50,7 +51,7 @@ def client_pod(target: Target, settings: Settings, record: Object) -> Object:
         "tolerations": target.tolerations,
         **common_pod_fields(target),
     }
-    return pod_manifest(client_pod_name(settings), target.user_cluster, spec, ownerReferences=[owner])
+    return pod_manifest(client_pod_name(settings), target, settings, spec, ownerReferences=[owner])
 
 
 def is_owned_by_record(pod: Object, settings: Settings) -> bool:
@@ -62,7 +63,7 @@ def is_owned_by_record(pod: Object, settings: Settings) -> bool:
 def can_be_used(pod: Object, target: Target) -> bool:
     """Whether an existing client Pod is Ready or starting, and mounts the Secret named in the plan.
 
-    The Pod has no readiness probe: if it is Running but not Ready, its node is dead or its container has exited.
+    A Pod that is Running but has not started has a container that has exited.
     """
     secrets = [
         volume["secret"]["secretName"]
@@ -72,4 +73,4 @@ def can_be_used(pod: Object, target: Target) -> bool:
     starts = pod["status"].get("phase", "Pending") == "Pending" and not pod["metadata"].get(
         "deletionTimestamp"
     )
-    return secrets == [target.client_secret] and (is_ready(pod) or starts)
+    return secrets == [target.client_secret] and (has_started(pod) or starts)

@@ -11,6 +11,7 @@ from datetime import datetime
 
 from replace_etcd.cluster import POD, AdminCluster, Object
 from replace_etcd.errors import Conflict, Forbidden, Invalid
+from replace_etcd.kubernetes.edits.held_pod import FINALIZER
 from replace_etcd.kubernetes.placement.resources import fits_quota_without
 from replace_etcd.kubernetes.shapes.flag_in_config_map import is_in_config_map
 from replace_etcd.kubernetes.shapes.pod_template import in_pod, write_pointer
@@ -144,7 +145,7 @@ def lasting_finalizers(pod: Object, survivors: list[Object]) -> list[str]:
     return [
         each
         for each in pod["metadata"].get("finalizers") or []
-        if each not in {*expected, *REMOVED_BY_KUBERNETES}
+        if each not in {*expected, *REMOVED_BY_KUBERNETES, FINALIZER}
     ]
 
 

@@ -4,26 +4,27 @@ The trial Pod is a utility Pod without certificates, for commands before or afte
 preflight uses it to test the image and the wipe, and the last step uses it to delete kept old data.
 
 The image trial Pod tests whether a node can start the containers of etcd's pod template. It has the template's images,
-variables, Secrets and ConfigMaps, but no claim, and none of the template's labels or commands. So no Service sends
-requests to the Pod, and it never starts a member.
+variables, Secrets and ConfigMaps, but no claim, and none of the template's commands. It is never Ready, so no Service
+sends requests to the Pod, and it never starts a member.
 """
 
 import posixpath
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
 
-from replace_etcd.cluster import CLAIM, NODE, POD, AdminCluster, Object
+from replace_etcd.cluster import CLAIM, NODE, POD, AdminCluster, Condition, Object
 from replace_etcd.errors import NotStarted, NotYet
 from replace_etcd.kubernetes.pods.new_pod import all_containers
 from replace_etcd.kubernetes.pods.utility_pod import (
     CONTAINER,
+    has_started,
     mounts_data,
     pod_manifest,
     utility_pod,
     why_not_ready,
 )
-from replace_etcd.kubernetes.shapes.pod_template import is_ready, owner_reference
-from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.kubernetes.shapes.pod_template import owner_reference
+from replace_etcd.models.target import UNSEEN, ReplacementTarget
 from replace_etcd.settings import Settings
 
 LABEL = "replace-etcd/trial"
@@ -50,6 +51,7 @@ _COPIED_POD_FIELDS = (
     "runtimeClassName",
     "tolerations",
     "os",
+    "hostNetwork",
 )
 _COPIED_CONTAINER_FIELDS = (
     "name",
@@ -85,7 +87,7 @@ def owner_of_trial(claim: str, claim_uid: str, node: str, node_uid: str) -> Obje
 def trial_pod(target: ReplacementTarget, settings: Settings) -> Object:
     """Return the manifest of the trial Pod, with the utility Pod's node, image, user and, if possible, volume."""
     owner = owner_of_trial(target.claim, target.claim_uid, target.node, target.node_uid)
-    spec = utility_pod(target, settings, RUN, 0)["spec"]
+    spec = utility_pod(target.model_copy(update={"member_labels": {}}), settings, RUN, 0)["spec"]
     (container,) = spec["containers"]
     volume = spec["volumes"][0] if can_mount_volume(target) else {"name": "data", "emptyDir": {}}
     spec |= {
@@ -94,8 +96,10 @@ def trial_pod(target: ReplacementTarget, settings: Settings) -> Object:
         "restartPolicy": "Never",
         "activeDeadlineSeconds": LIFE_SECONDS,
     }
+    if target.node_uid == UNSEEN:  # only the scheduler can say whether the member's next pod may use the node
+        spec["tolerations"] = target.tolerations
     name = trial_pod_name(settings)
-    return pod_manifest(name, target.user_cluster, spec, labels={LABEL: "image"}, ownerReferences=[owner])
+    return pod_manifest(name, target, settings, spec, labels={LABEL: "image"}, ownerReferences=[owner])
 
 
 def is_trial(pod: Object) -> bool:
@@ -134,8 +138,10 @@ async def delete_left_over(cluster: AdminCluster, name: str, namespace: str) -> 
 
 
 @asynccontextmanager
-async def started(cluster: AdminCluster, manifest: Object) -> AsyncIterator[Object]:
-    """Create the Pod, yield it once it is Ready or has failed, then delete it; raise `NotYet` on a timeout."""
+async def started(
+    cluster: AdminCluster, manifest: Object, ends: Condition = lambda _: False
+) -> AsyncIterator[Object]:
+    """Create the Pod, yield it once it runs, has failed or `ends` the wait, and delete it; `NotYet` on a timeout."""
     name, namespace = manifest["metadata"]["name"], manifest["metadata"]["namespace"]
     pod = await cluster.create(POD, manifest, namespace)
     try:
@@ -144,7 +150,7 @@ async def started(cluster: AdminCluster, manifest: Object) -> AsyncIterator[Obje
                 POD,
                 name,
                 namespace,
-                lambda found: is_ready(found) or bool(failure_of(found)),
+                lambda found: has_started(found) or bool(failure_of(found)) or ends(found),
                 seconds=START_SECONDS,
                 after=pod,
             )
@@ -183,12 +189,11 @@ def _statuses(pod: Object) -> dict[str, Object]:
     return {each["name"]: each for each in both}
 
 
-def image_trial(pod: Object, *, name: str, etcd: str, node: str, owner: Object) -> Object:
-    """Return the manifest of the image trial Pod for the new `pod`; init containers become regular containers.
-
-    `etcd` is the name of the container that runs etcd.
-    """
-    spec = pod["spec"]
+def image_trial(
+    pod: Object, target: ReplacementTarget, settings: Settings, *, node: str, owner: Object
+) -> Object:
+    """Return the manifest of the image trial Pod for the new `pod`; init containers become regular containers."""
+    spec, etcd = pod["spec"], target.container
     volumes = [volume for volume in spec["volumes"] if not _WITHOUT_DATA.isdisjoint(volume)]
     kept = {volume["name"] for volume in volumes}
     containers = [
@@ -209,8 +214,8 @@ def image_trial(pod: Object, *, name: str, etcd: str, node: str, owner: Object) 
         "automountServiceAccountToken": False,
         "activeDeadlineSeconds": LIFE_SECONDS,
     }
-    namespace = pod["metadata"]["namespace"]
-    return pod_manifest(name, namespace, trial, labels={LABEL: "template"}, ownerReferences=[owner])
+    name = f"{settings.utility_name_prefix}-template-trial"
+    return pod_manifest(name, target, settings, trial, labels={LABEL: "template"}, ownerReferences=[owner])
 
 
 def _version_command(container: Object) -> list[str]:

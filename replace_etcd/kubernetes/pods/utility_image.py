@@ -1,9 +1,8 @@
 """Chooses the image, the user and the resources of our own Pods, and the fields that they copy from etcd's template.
 
 Only kubeception needs its vendor's image, even if the settings give its StatefulSet another name. Every other product
-uses a public image. Both images run as the user of the etcd pods, because that user owns etcd's files.
-
-Labels are not copied: Services, PodDisruptionBudgets and the StatefulSet would select the Pod.
+uses etcd's own image if that has the tools, and otherwise a public image. The Pods run as the user of the etcd pods,
+because that user owns etcd's files.
 """
 
 import re
@@ -11,23 +10,52 @@ from collections.abc import Awaitable, Callable, Iterable
 from typing import Any
 
 from replace_etcd.cluster import Object
+from replace_etcd.kubernetes.placement.scheduling import matches_labels
 from replace_etcd.kubernetes.quantity import QUANTITY, quantity
 from replace_etcd.kubernetes.shapes.known_shapes import KUBECEPTION, recognise
 from replace_etcd.settings import PUBLIC_UTILITY_IMAGE, Settings
 
 ROOT = 0
-OF_POD = ("serviceAccountName", "priorityClassName", "runtimeClassName", "hostUsers")
+OF_POD = (
+    *("serviceAccountName", "priorityClassName", "runtimeClassName", "hostUsers"),
+    *("hostNetwork", "dnsPolicy", "dnsConfig"),
+)
 SMALL = {"cpu": "200m", "memory": "256Mi"}
 """Enough for a shell and for `etcdctl`, which writes a snapshot to a file as it arrives."""
 _MINIMUM = re.compile(rf"minimum (cpu|memory) usage per (?:Container|Pod) is ({QUANTITY})")
 _MAXIMUM = re.compile(rf"maximum (cpu|memory) usage per (?:Container|Pod) is ({QUANTITY})")
 MOST_DRY_RUNS = 6
-NOT_ADMITTED = "raise the quota, or change the policy so that it admits this Pod, then start again"
+NOT_ADMITTED = (
+    "give the Pod what the policy wants with REPLACE_ETCD_POD_LABELS, REPLACE_ETCD_POD_ANNOTATIONS or"
+    " REPLACE_ETCD_UTILITY_IMAGE, or raise the quota, then start again"
+)
 
 
 def pod_fields(template: Object) -> Object:
     """Return the fields of the template's spec on which admission, scheduling and the pull of an image depend."""
     return {name: template[name] for name in OF_POD if template.get(name) not in (None, "")}
+
+
+def pod_labels(stateful_set: Object, policies: Iterable[Object]) -> dict[str, str]:
+    """Return the keys of etcd's labels, which admission policies may require.
+
+    A label that selects etcd's pods gets another value, unless one of these NetworkPolicies needs etcd's value. Even
+    then it does, if the Pod could otherwise keep a member from being scheduled.
+    """
+    template = stateful_set["spec"]["template"]
+    own: dict[str, str] = template.get("metadata", {}).get("labels") or {}
+
+    def keys_in(value: Any, field: str) -> set[str]:
+        if isinstance(value, dict) and value.get(field) and matches_labels(value[field], own):
+            expressions = value[field].get("matchExpressions") or []
+            return {*(value[field].get("matchLabels") or {}), *(each["key"] for each in expressions)}
+        parts = value.values() if isinstance(value, dict) else value if isinstance(value, list) else ()
+        return {key for part in parts for key in keys_in(part, field)}
+
+    apart = (template["spec"].get("affinity") or {}).get("podAntiAffinity") or {}
+    repelling = keys_in(apart.get("requiredDuringSchedulingIgnoredDuringExecution"), "labelSelector")
+    selecting = keys_in(stateful_set["spec"], "selector") - keys_in([*policies], "podSelector")
+    return own | dict.fromkeys(own.keys() & (selecting | repelling), "replace-etcd")
 
 
 def security_contexts(of_pod: Object, container: Object, *, as_root: bool = True) -> dict[str, Object]:
@@ -78,15 +106,27 @@ def resource_choices(template: Object, container: Object, refusals: str = "") ->
 
 
 def utility_image_fields(
-    stateful_set: Object, container: Object, pods: Iterable[Object], settings: Settings
+    stateful_set: Object,
+    container: Object,
+    pods: Iterable[Object],
+    settings: Settings,
+    policies: Iterable[Object] = (),
+    *,
+    has_tools: bool = False,
 ) -> dict[str, Any]:
-    """Return a target's fields that describe our Pods, except for their resources. etcd has run in the `pods`."""
+    """Return a target's fields that describe our Pods, except for their resources. etcd has run in the `pods`.
+
+    `policies` are the NetworkPolicies of the namespace, and `has_tools` says that etcd's image has our tools.
+    """
     template, product = stateful_set["spec"]["template"]["spec"], recognise(stateful_set, container)[0].name
     of_settings = stateful_set["metadata"]["name"] == settings.stateful_set
     is_of_vendor = product == KUBECEPTION or (of_settings and not product)
     # If the template sets no user, the vendor's etcd and utility images share one, and other etcd images run as root.
-    contexts = security_contexts(template.get("securityContext") or {}, container, as_root=not is_of_vendor)
-    image = settings.utility_image if "utility_image" in settings.model_fields_set else PUBLIC_UTILITY_IMAGE
+    is_set = "utility_image" in settings.model_fields_set
+    is_own = has_tools and not is_set
+    of_pod = template.get("securityContext") or {}
+    contexts = security_contexts(of_pod, container, as_root=not (is_of_vendor or is_own))
+    image = settings.utility_image if is_set else container["image"] if is_own else PUBLIC_UTILITY_IMAGE
     statuses = [each for pod in pods for each in (pod.get("status") or {}).get("containerStatuses") or []]
     # A kubelet reports the user of a container from Kubernetes 1.33 on.
     users = [each.get("user", {}).get("linux") for each in statuses if each["name"] == container["name"]]
@@ -95,6 +135,7 @@ def utility_image_fields(
         "security_contexts": contexts if any(contexts.values()) else {},
         "pod_fields": pod_fields(template),
         "image_user": next((int(user["uid"]) for user in users if user), ROOT),
+        "pod_labels": pod_labels(stateful_set, policies),
     }
 
 

@@ -5,6 +5,7 @@ The steps create the Pod, and so does an operator who follows the manual instruc
 
 import posixpath
 from collections.abc import Sequence
+from typing import Any
 
 from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.placement.scheduling import HOSTNAME
@@ -19,6 +20,13 @@ DATA = "/var/lib/etcd"
 SCRATCH = "/snapshot"
 CLIENT_VOLUME, CLIENT_DIRECTORY = "client", "/etc/replace-etcd/client"
 RUN_LABEL = "replace-etcd/run"
+LEFT_ALONE = {
+    "cluster-autoscaler.kubernetes.io/safe-to-evict": "false",
+    "karpenter.sh/do-not-disrupt": "true",
+    "argocd.argoproj.io/compare-options": "IgnoreExtraneous",
+    "argocd.argoproj.io/sync-options": "Prune=false",
+}
+"""The annotations that keep autoscalers from evicting a Pod, and Argo CD from pruning a Pod with etcd's labels."""
 # PID 1 of a container ignores SIGTERM unless it handles it: the vendor's Pod takes 32 s to end.
 SLEEP_UNTIL_TERM = "trap 'exit 0' TERM; while :; do sleep 5 & wait $!; done"
 
@@ -103,13 +111,38 @@ def utility_pod(
         **common_pod_fields(target),
     }
     labels = {RUN_LABEL: run, "replace-etcd/generation": str(generation)}
-    return pod_manifest(utility_pod_name(target, settings), target.user_cluster, spec, labels=labels)
+    if takes_place_of_member(target):  # past the scheduler, because the held pod may repel these labels
+        spec["nodeName"], labels = target.node, target.member_labels | labels
+    return pod_manifest(utility_pod_name(target, settings), target, settings, spec, labels=labels)
 
 
-def pod_manifest(name: str, namespace: str, spec: Object, **metadata: object) -> Object:
-    """Return the manifest of a Pod."""
-    metadata = {"name": name, "namespace": namespace, **metadata}
-    return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}
+def takes_place_of_member(target: ReplacementTarget) -> bool:
+    """Whether the utility Pod runs only while the member's pod is held, and so can have the labels of that pod."""
+    return bool(target.member_labels) and not target.volume_to_leave
+
+
+def pod_manifest(name: str, target: Target, settings: Settings, spec: Object, **metadata: Any) -> Object:
+    """Return the manifest of a Pod of ours. It is never Ready, so no budget counts it as a healthy member."""
+    metadata |= {
+        "name": name,
+        "namespace": target.user_cluster,
+        "labels": target.pod_labels | settings.pod_labels | metadata.get("labels", {}),
+        "annotations": metadata.get("annotations", {}) | LEFT_ALONE | settings.pod_annotations,
+    }
+    gates = [{"conditionType": "replace-etcd/never-ready"}]
+    return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec | {"readinessGates": gates}}
+
+
+def has_started(pod: Object | None) -> bool:
+    """Whether all containers of a Pod of ours run, and its node reports that."""
+    conditions = {
+        each["type"]: each["status"] for each in (pod or {}).get("status", {}).get("conditions") or []
+    }
+    return (
+        pod is not None
+        and not pod["metadata"].get("deletionTimestamp")
+        and ("True" in (conditions.get("ContainersReady"), conditions.get("Ready")))
+    )
 
 
 def common_pod_fields(target: Target) -> Object:

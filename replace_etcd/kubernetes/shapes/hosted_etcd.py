@@ -10,15 +10,17 @@ from dataclasses import replace
 
 from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.ordinals import first_pod
-from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps, spec_as_started
+from replace_etcd.kubernetes.shapes.config_maps import ORIGIN, ConfigMaps, spec_as_started
 from replace_etcd.kubernetes.shapes.data_directory import locate_data, must_be_of_one_replica
 from replace_etcd.kubernetes.shapes.etcdctl_access import option_in_any_pod
 from replace_etcd.kubernetes.shapes.flag_in_config_map import find_flag_anywhere
 from replace_etcd.kubernetes.shapes.known_shapes import (
     KUBECEPTION,
     KnownShape,
+    accepts_learners,
     data_directory,
     expects_entrypoint,
+    has_start_scripts,
     recognise,
     why_not_adding,
 )
@@ -30,6 +32,7 @@ from replace_etcd.kubernetes.shapes.pod_template import (
     etcd_container,
     expand,
     option,
+    without_comments,
 )
 from replace_etcd.models.discovery import POD, Certificates, DataDirectory, HostedEtcd, JoinMethod
 
@@ -60,6 +63,9 @@ def read_etcd(stateful_set: Object, config_maps: ConfigMaps | None = None) -> Ho
         shape, evidence = _without_adding(shape), [*evidence, f"but {lacking}"]
     data, no_data = _data(stateful_set, container)
     managed = f"{shape.name} manages it; its own way: {shape.own_way}" if shape.own_way else ""
+    is_in_place = shape.name != KUBECEPTION and not why_not_in_place(
+        as_written, in_template["name"], config_maps
+    )
     return HostedEtcd(
         namespace=namespace,
         name=metadata["name"],
@@ -76,12 +82,40 @@ def read_etcd(stateful_set: Object, config_maps: ConfigMaps | None = None) -> Ho
         join_method=shape.join_method,
         own_way=shape.own_way,
         is_reconciled=shape.is_reconciled,
-        provided_that=HAS_SCRIPTS if _relies_on_scripts(stateful_set, container, shape) else "",
+        provided_that=HAS_SCRIPTS
+        if not is_in_place and _relies_on_scripts(stateful_set, container, shape)
+        else "",
         why_not=managed
         or too_few(replicas)
-        or _why_flag_is_missing(as_written, in_template["name"], shape, config_maps)
+        or ("" if is_in_place else _why_flag_is_missing(as_written, in_template["name"], shape, config_maps))
         or no_data,
     )
+
+
+def why_not_in_place(stateful_set: Object, name: str, config_maps: ConfigMaps) -> str:
+    """Return why the manifest rules out a replacement in place; empty if it does not."""
+    template = stateful_set["spec"]["template"]
+    spec = spec_as_started(template, name, config_maps)
+    container, started = container_in(spec, name), stateful_set["spec"] | {"template": {"spec": spec}}
+    data, _ = _data(stateful_set | {"spec": started}, container)
+    if data and data.volume.startswith("emptyDir"):
+        return f"the data is in {data.volume}, which no other Pod can mount"
+    if not accepts_learners(stateful_set, container) or has_start_scripts(container):
+        return ""
+    try:
+        find_flag_anywhere(template["spec"], name, config_maps, "")
+    except NotFound as error:
+        words = " ".join(map(without_comments, arguments(container))).split()
+        runs_etcd = not words or words[0].startswith("-") or "etcd" in map(posixpath.basename, words)
+        if not runs_etcd or has_config_file(container):
+            return f"a Pod of ours could not set the state to existing: {error}"
+    return ""
+
+
+def has_config_file(container: Object) -> bool:
+    """Whether etcd takes its options from a file, and so ignores its flags and variables."""
+    origins = (entry.get(ORIGIN) for entry in container.get("env") or [])
+    return bool(option(container, "config-file")) or any(origin and origin.is_file for origin in origins)
 
 
 def _relies_on_scripts(stateful_set: Object, container: Object, shape: KnownShape) -> bool:

@@ -78,13 +78,18 @@ async def check_rights(state: PreflightState) -> None:
     settings = with_names(state.tools.settings, state.stateful_set_name, state.pdb_name)
     is_vendors = is_of_runbook(state.stateful_set, state.tools.settings.stateful_set)
     wanted = rights(settings, state.namespace, whole_node=state.drains_node, is_vendors=is_vendors)
+    unseen = list[Right]()
+    if state.in_place:
+        wanted, unseen = in_place_rights(settings, state.namespace, is_shared=not state.tools.temporal.owner)
+        wanted += unseen if state.request.new_volume else []
     wanted += new_volume_rights(state.namespace) if state.request.new_volume else []
     if copy_name(settings) in (state.flag.original, state.flag.existing):
         wanted += copy_rights(settings, state.namespace)
     optional = (
         ("permissions, for people", event_rights(state.namespace), WITHOUT_EVENTS),
         ("permissions, for the diagnosis", log_rights(state.namespace), WITHOUT_LOGS),
-        ("permissions, for node locks", lock_rights(), WITHOUT_NAMESPACES),
+        ("permissions, for node locks", [] if state.in_place else lock_rights(), WITHOUT_NAMESPACES),
+        ("not visible", unseen, ""),
         ("permissions, for checks", template_rights(state.namespace), GRANT_READING),
         *([] if is_vendors else [("permissions, for names", name_rights(state.namespace), GRANT_NAMES)]),
     )
@@ -160,6 +165,28 @@ def rights(
     ]
 
 
+def in_place_rights(
+    settings: Settings, namespace: str, *, is_shared: bool
+) -> tuple[list[Right], list[Right]]:
+    """Return the permissions that the procedure in place requires, and those with which it checks more.
+
+    The role `admin` of the namespace has the first. A worker that `is_shared` also has to read the fleet-wide stop.
+    """
+    lease, stop = _shared_rights(settings)
+    required = [
+        right
+        for right in (*_namespace_rights(settings, namespace), *pod_volume_rights(namespace))
+        if right.subresource != "eviction" and (right.group == "" or right.verb == "get")
+    ]
+    further = [
+        Right("get", "", "nodes"),
+        Right("list", "", "nodes"),
+        Right("get", "", "persistentvolumes"),
+        lease,
+    ]
+    return ([*required, stop], further) if is_shared else (required, [*further, stop])
+
+
 def event_rights(user_cluster: str) -> list[Right]:
     """Return the optional permissions to create Events, and to list Events so that messages can quote them."""
     return [Right(verb, "", "events", namespace=user_cluster) for verb in ("create", "list")]
@@ -184,10 +211,11 @@ def template_rights(user_cluster: str) -> list[Right]:
 
 
 def name_rights(user_cluster: str) -> list[Right]:
-    """Return the permissions to list StatefulSets and PDBs and to patch Services, which GKE on-prem does not need."""
+    """Return the permissions to list StatefulSets, PDBs and NetworkPolicies, and to patch Services."""
     return [
         Right("list", "apps", "statefulsets", namespace=user_cluster),
         Right("list", "policy", "poddisruptionbudgets", namespace=user_cluster),
+        Right("list", "networking.k8s.io", "networkpolicies", namespace=user_cluster),
         Right("patch", "", "services", namespace=user_cluster),
     ]
 
@@ -203,7 +231,7 @@ def new_volume_rights(user_cluster: str) -> list[Right]:
 
 
 def pod_volume_rights(user_cluster: str) -> list[Right]:
-    """Return the permission for data on a hostPath or in an emptyDir: to label the new pod with a revision."""
+    """Return the permission to hold a pod, or to label a new pod without a claim with a revision."""
     return [Right("patch", "", "pods", namespace=user_cluster)]
 
 

@@ -1,12 +1,16 @@
 """Preflight: identifies the failed member, and the replica that it belongs to."""
 
+from dataclasses import replace
+
 from replace_etcd.diagnosis.membership import way_to_remove
+from replace_etcd.diagnosis.next_action import are_replaced_together, runs_learners
 from replace_etcd.etcd.etcdctl import belongs_to, is_address, reachable_urls
 from replace_etcd.etcd.health import ClusterHealth
+from replace_etcd.kubernetes.ordinals import ordinal_of
 from replace_etcd.models.plan import NOTHING_TO_REPLACE, Member
-from replace_etcd.models.target import Survivor
+from replace_etcd.models.target import OtherMember, Survivor
 from replace_etcd.models.way_out import WayOut
-from replace_etcd.preflight.members.membership import command_for_people
+from replace_etcd.preflight.members.membership import command_for_people, listed_by_template
 from replace_etcd.preflight.members.resume import (
     resume_from_removed,
     resume_with_all_answering,
@@ -23,6 +27,11 @@ def find_failed_member(state: PreflightState, health: ClusterHealth) -> bool:
     answered = {status.member_id for status in state.statuses.values()}
     failed = [member for member in state.members if member.id not in answered]
     silent = list(health.silent)
+    if _are_replaced_together(state, failed, silent):
+        silent.sort(key=ordinal_of)  # with OrderedReady, a pod is created only once those before it are Ready
+        state.other_members = [_other_member(state, pod, failed) for pod in silent[1:]]
+        state.pods_without_member, silent = silent[1:], silent[:1]
+        failed = [member for member in failed if belongs_to(member, silent[0])]
     if len(failed) > 1:
         evidence = f"{describe_members(failed)} have failed; {len(state.statuses)} of {state.voters} answer"
         state.findings.refuse("exactly one failed member", evidence, _remove_first(state, failed), fatal=True)
@@ -40,7 +49,9 @@ def find_failed_member(state: PreflightState, health: ClusterHealth) -> bool:
         return False
     if not _matches_requested_replica(state) or not _has_peer_url(state):
         return False
-    if others := state.pods_without_member:
+    if state.other_members:
+        evidence += f"; {', '.join(state.pods_without_member)} failed, too, and will be replaced next"
+    elif others := state.pods_without_member:
         evidence += f"; {', '.join(others)} has no member and needs its own replacement after this one"
     state.findings.ok("exactly one failed member", evidence)
     urls = reachable_urls(state.failed_member, state.members)
@@ -48,6 +59,34 @@ def find_failed_member(state: PreflightState, health: ClusterHealth) -> bool:
     state.survivors = _survivors(state)
     _check_member_matches_pod(state)
     return True
+
+
+def _are_replaced_together(state: PreflightState, failed: list[Member], silent: list[str]) -> bool:
+    """A resumed run replaces only the members of its approval, whose causes its own steps have hidden."""
+    if len(silent) < 2 or not (state.in_place and state.observed and runs_learners(state.observed)):
+        return False
+    if state.begun:
+        return set(silent) <= set(state.begun.replicas) and all(
+            any(belongs_to(member, pod) for pod in silent) for member in failed
+        )
+    return state.diagnosis is not None and are_replaced_together(state.observed, state.diagnosis, failed)
+
+
+def _other_member(state: PreflightState, pod: str, failed: list[Member]) -> OtherMember:
+    uid = state.pods[pod]["metadata"]["uid"]
+    if earlier := state.begun_for(pod):
+        return OtherMember.model_validate(dict(earlier) | {"pod_uid": uid})
+    as_first = replace(state, replica=pod)
+    member = next((each for each in failed if belongs_to(each, pod)), None) or listed_by_template(as_first)
+    return OtherMember(
+        replica=pod,
+        pod_uid=uid,
+        member_id=member.id,
+        member_name=member.name or pod,
+        peer_urls=member.peer_urls,
+        client_urls=reachable_urls(member, state.members),
+        keeps_old_data=as_first.keeps_old_data,
+    )
 
 
 def _without_pods_for_later(state: PreflightState, failed: list[Member], silent: list[str]) -> list[str]:
@@ -63,7 +102,8 @@ def _without_pods_for_later(state: PreflightState, failed: list[Member], silent:
 
 def _matches_requested_replica(state: PreflightState) -> bool:
     named, name = state.request.failed_replica, "the named replica"
-    if named is None or named == state.replica:
+    is_next = state.in_place and state.begun_for(state.replica) is not None
+    if is_next or named in (None, state.replica, *(each.replica for each in state.other_members)):
         return True
     if named in state.pods_without_member:
         evidence = f"{named} has no member, and the failed member of {state.replica} is still listed"

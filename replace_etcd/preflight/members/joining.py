@@ -60,7 +60,7 @@ def _identity_problem(state: PreflightState) -> str:
     name, cluster = _option(state, "name"), _option(state, "initial-cluster")
     entries = [entry.strip().partition("=") for entry in cluster.split(",")] if name and cluster else []
     urls = {url for each, _, url in entries if each == name}
-    if entries and not urls:
+    if entries and not urls and not state.runs_learner:
         return f"{state.replica} starts with the name {name}, which --initial-cluster lacks"
     survivors = {survivor.member_id for survivor in state.survivors}
     for member in state.members:

@@ -3,6 +3,7 @@
 from urllib.parse import urlsplit
 
 from replace_etcd.diagnosis.membership import initial_cluster_of, peer_urls_of
+from replace_etcd.diagnosis.next_action import runs_learners
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.etcdctl import belongs_to
 from replace_etcd.kubernetes import kubectl_commands
@@ -47,6 +48,9 @@ def check_initial_cluster(state: PreflightState) -> None:
     if state.resume is not None and state.resume.step is Phase.RESTORING:
         return
     name, listed = "--initial-cluster", _members_after_adding(state)
+    if state.in_place and runs_learners(state.objects):
+        state.findings.ok(name, "the learner Pod names the members that are listed")
+        return
     given = initial_cluster_of(state.objects, state.replica)
     if not given and not state.joining.workflow_adds_member:
         state.findings.ok(name, "left to the image")

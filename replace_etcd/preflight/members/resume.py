@@ -14,9 +14,11 @@ import shlex
 
 from replace_etcd.cluster import CONFIG_MAP, Object
 from replace_etcd.kubernetes import kubectl_commands
+from replace_etcd.kubernetes.edits.held_pod import has_finalizer, is_held
 from replace_etcd.kubernetes.shapes.flag_in_config_map import copied_from, is_in_config_map
 from replace_etcd.kubernetes.shapes.known_shapes import expects_entrypoint
 from replace_etcd.kubernetes.shapes.pod_template import container_index, flag_text_in
+from replace_etcd.models.etcd_diagnosis import Cause
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.phase import BEFORE_THE_EDIT, PAST_THE_REMOVAL, Phase
 from replace_etcd.models.plan import Member, Resume
@@ -123,7 +125,7 @@ async def _chain(state: PreflightState, record: Record) -> Chain:
 def original_flag(state: PreflightState) -> FlagPlace:
     """Return `--initial-cluster-state` as it was before any edit, from the record or from the survivors' pods."""
     flag, target = state.flag, state.begun
-    if not state.joining.edits_flag:
+    if not state.joining.edits_flag or state.in_place:
         return flag
     if target is not None and flag.original in (target.flag.original, target.flag.existing):
         return target.flag.model_copy(update={"lifecycles": target.flag.lifecycles | flag.lifecycles})
@@ -140,7 +142,8 @@ def original_flag(state: PreflightState) -> FlagPlace:
 
 def is_half_done(state: PreflightState) -> bool:
     """Whether a replacement was begun: a record exists, or the template has `existing` and the survivors do not."""
-    return state.record is not None or original_flag(state).original != state.flag.original
+    is_held = any(map(has_finalizer, state.pods.values()))
+    return state.record is not None or is_held or original_flag(state).original != state.flag.original
 
 
 def only_the_flag_differs(state: PreflightState, pod: Object) -> bool:
@@ -165,8 +168,8 @@ def _without_state(value: object, flag: FlagPlace) -> str:
 def resume_from_removed(state: PreflightState, silent: list[str]) -> bool:
     """Resume at `cleaning` if exactly one pod does not answer and its member is removed; return whether that is so."""
     answered = {status.member_id for status in state.statuses.values()}
-    others = {member.id for member in state.members}
-    if len(silent) != 1 or len(state.members) != state.voters - 1 or others != answered:
+    others = {member.id for member in state.members} - {each.member_id for each in state.other_members}
+    if len(silent) != 1 or len(others) != state.voters - 1 or others != answered:
         return False
     state.replica = silent[0]
     state.failed_member = _removed_member(state)
@@ -177,7 +180,8 @@ def resume_from_removed(state: PreflightState, silent: list[str]) -> bool:
 def resume_with_silent_member(state: PreflightState, failed: Member) -> None:
     """Decide where to resume if a listed member does not answer: it is the failed member, or the new member."""
     record = state.record
-    if record is not None and record.furthest in AFTER_ADDING and _was_added(failed, record):
+    is_new = record is not None and record.furthest in AFTER_ADDING and _was_added(failed, record)
+    if is_new and (failed.started or state.volume_is_lost or not _has_started_wrongly(state)):
         if state.volume_is_lost:
             why = f"the new member {failed.id} is lost with its node, and is replaced too"
             _resume(state, Phase.PROTECTING, why)
@@ -200,9 +204,17 @@ def resume_with_silent_member(state: PreflightState, failed: Member) -> None:
         _resume(state, Phase.PROTECTING, f"member {failed.id} is not removed yet")
 
 
+def _has_started_wrongly(state: PreflightState) -> bool:
+    """Whether the replica's pod may have written to the emptied volume, as a member other than the added one."""
+    if state.runs_learner:
+        return not is_held(state.pods[state.replica])
+    has_other_id = state.cause in (Cause.REMOVED, Cause.OTHER_CLUSTER)
+    return state.joining.workflow_adds_member and has_other_id and _may_be_kept(state)
+
+
 def _may_be_kept(state: PreflightState) -> bool:
     """Whether the pod can start as a member that is listed already: start scripts that add the member cannot."""
-    return not expects_entrypoint(state.stateful_set, state.etcd_container)
+    return state.runs_learner or not expects_entrypoint(state.stateful_set, state.etcd_container)
 
 
 def _was_added(member: Member, record: Record) -> bool:
@@ -258,8 +270,7 @@ def _resume(state: PreflightState, step: Phase, why: str) -> None:
 
 def _removed_member(state: PreflightState) -> Member:
     """Return the removed member as the record describes it, or else as the options in the pod template do."""
-    target = state.begun
-    if target is not None and target.replica == state.replica:
+    if target := state.begun_for(state.replica):
         return Member(
             id=target.member_id,
             name=target.member_name,

@@ -7,7 +7,10 @@ from collections.abc import Callable
 
 from replace_etcd.cluster import POD, Object
 from replace_etcd.errors import Conflict, ReplacementError
+from replace_etcd.kubernetes.placement.resources import fits_quota_without
 from replace_etcd.kubernetes.pods.client_pod import client_pod
+from replace_etcd.kubernetes.pods.learner_pod import learner_pod
+from replace_etcd.kubernetes.pods.new_pod import new_pod, try_admission
 from replace_etcd.kubernetes.pods.trial_pod import can_mount_volume, trial_pod
 from replace_etcd.kubernetes.pods.utility_image import NOT_ADMITTED, smallest_admitted
 from replace_etcd.kubernetes.pods.utility_pod import utility_pod
@@ -32,12 +35,20 @@ async def admit_pods(
         state.etcd_container,
         lambda resources: _first_refusal(state, manifests(resources)),
     )
+    if not refusal and state.runs_learner and pods is None:
+        refusal = await _refusal_of_learner(state, target)
     if refusal:  # after the wipe, these Pods may already exist and use up the quota that the dry run needs
         report = state.findings.warn if state.joins_only else state.findings.refuse
         report(NAME, f"refused in a dry run: {refusal}", NOT_ADMITTED)
     elif names := ", ".join(manifest["metadata"]["name"] for manifest in manifests(resources)):
         state.findings.ok(NAME, f"admitted in a dry run: {names}")
     return target.model_copy(update={"resources": resources})
+
+
+async def _refusal_of_learner(state: PreflightState, target: ReplacementTarget) -> str:
+    own, held = new_pod(state.stateful_set, state.replica), state.pods[state.replica]
+    manifest = learner_pod(own, held, target, state.tools.settings, members=state.members)
+    return (await try_admission(state.tools.cluster, manifest, [held])).refused
 
 
 def _manifests(state: PreflightState, target: ReplacementTarget) -> list[Object]:
@@ -62,5 +73,7 @@ async def _first_refusal(state: PreflightState, manifests: list[Object]) -> str:
         except ReplacementError as error:
             if is_transient(state, error):
                 raise
-            return str(error)
+            # In place, the Pods run only while the member's pod is stopped.
+            if not (state.in_place and fits_quota_without(str(error), [state.pods[state.replica]])):
+                return str(error)
     return ""

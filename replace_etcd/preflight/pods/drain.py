@@ -7,7 +7,6 @@ import asyncio
 from functools import partial
 
 from replace_etcd.cluster import Eviction
-from replace_etcd.kubernetes.edits.disruption_budget import controller_of
 from replace_etcd.kubernetes.edits.drain import WORKER, drain_verdicts, evict_until_decided
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.plan import REPLICA_RECOMMENDED, DrainedPod
@@ -22,7 +21,7 @@ ASK_AGAIN_SECONDS = 0.3
 
 
 async def check_eviction(state: PreflightState) -> None:
-    """Check whether the failed pod can be evicted under its PodDisruptionBudget, or else the PDB can be deleted."""
+    """Check whether the failed pod can be evicted under its PodDisruptionBudget, or else may be deleted."""
     if not state.edit_policy.evicts_pod:
         evidence = (
             f"{state.replica} is deleted by UID: the PDB stays, and refuses evictions while a member is down"
@@ -33,7 +32,6 @@ async def check_eviction(state: PreflightState) -> None:
     eviction = await _dry_run(state, state.namespace, state.replica, pod["metadata"]["uid"])
     kept = state.request.pod_disruption_budget is PdbMode.KEEP
     name = "eviction under the budget"
-    controller = controller_of(state.pdb) if state.pdb else None
     if eviction.admitted:
         state.findings.ok(name, "the eviction would be admitted, also with pod_disruption_budget: keep")
     elif eviction.status == TWO_BUDGETS:
@@ -47,11 +45,8 @@ async def check_eviction(state: PreflightState) -> None:
         state.findings.refuse(name, eviction.reason, way_out)
     elif kept:
         state.findings.refuse(name, eviction.reason, "use pod_disruption_budget: delete")
-    elif controller:
-        way_out = f"pause {controller}: it would re-create the budget before the eviction"
-        state.findings.refuse(name, eviction.reason, way_out)
     else:
-        state.findings.ok(name, f"the PDB blocks the eviction, and is deleted first: {eviction.reason}")
+        state.findings.ok(name, f"the PDB blocks the eviction, so the pod is deleted: {eviction.reason}")
 
 
 def check_neighbours(state: PreflightState) -> None:

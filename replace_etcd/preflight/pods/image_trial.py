@@ -17,6 +17,7 @@ from replace_etcd.kubernetes.pods.trial_pod import (
     unproved_images,
     without_requests,
 )
+from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.preflight.state import PreflightState
 from replace_etcd.step import report_progress
 
@@ -60,10 +61,12 @@ async def check_images(
 async def _run_trial_pod(state: PreflightState, pod: Object, node: str) -> str:
     """Run and delete the trial Pod; return why it failed, or "". Any leftover trial Pod is deleted first."""
     cluster, namespace = state.tools.cluster, state.namespace
-    name = f"{state.tools.settings.utility_name_prefix}-template-trial"
     claim, own = state.claim.get("metadata", {}), state.node["metadata"]
     owner = owner_of_trial(claim.get("name", ""), claim.get("uid", ""), own["name"], own.get("uid", ""))
-    manifest = image_trial(pod, name=name, etcd=state.container, node=node, owner=owner)
+    fields = {"user_cluster": namespace, "container": state.container, **state.utility_image_fields}
+    target = ReplacementTarget.model_construct(**fields)
+    manifest = image_trial(pod, target, state.tools.settings, node=node, owner=owner)
+    name = manifest["metadata"]["name"]
     await delete_left_over(cluster, name, namespace)
     try:
         trial = await cluster.create(POD, without_requests(manifest), namespace)

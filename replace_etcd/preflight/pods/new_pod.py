@@ -5,6 +5,7 @@ from functools import partial
 from replace_etcd.cluster import CONFIG_MAP, POD, SECRET, Object
 from replace_etcd.errors import Forbidden, NotYet, ReplacementError
 from replace_etcd.kubernetes import kubectl_commands
+from replace_etcd.kubernetes.edits.held_pod import is_held
 from replace_etcd.kubernetes.edits.stateful_set import has_other_revision
 from replace_etcd.kubernetes.kubectl_commands import kubectl, patch
 from replace_etcd.kubernetes.ordinals import ordinal_of
@@ -14,6 +15,7 @@ from replace_etcd.kubernetes.placement.node_fit import (
     obstacles_in_cluster,
     obstacles_on,
 )
+from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
 from replace_etcd.kubernetes.pods.new_pod import (
     as_admitted,
     lasting_finalizers,
@@ -45,10 +47,11 @@ async def check_new_pod(state: PreflightState) -> None:
         if not state.joins_only:
             _check_old_pod(state)
         await _check_creation(state)
-        planned = with_existing(new_pod(state.stateful_set, state.replica), state.flag)
+        planned = new_pod(state.stateful_set, state.replica)
+        planned = planned if state.in_place else with_existing(planned, state.flag)
         pod, _ = await gather(as_admitted(state.tools.cluster, planned), _check_admission(state, planned))
         _check_scheduler(state, planned)
-        if state.node_ready:
+        if state.node_ready and state.around.sees_nodes:
             _check_scheduling(state, pod)
         unread = await _check_references(state, planned)
         if (state.claim or state.pod_volume) and not state.is_removed:
@@ -70,7 +73,7 @@ def _check_old_pod(state: PreflightState) -> None:
     """Check that the old pod will terminate. The eviction's grace period already limits its preStop hook."""
     name, pod, found = "end of the old pod", state.pods[state.replica], state.stateful_set
     of_template = (found["spec"]["template"].get("metadata") or {}).get("finalizers") or []
-    is_overdue = overdue_seconds(pod, state.tools.cluster.now()) > OVERDUE_SECONDS
+    is_overdue = not is_held(pod) and overdue_seconds(pod, state.tools.cluster.now()) > OVERDUE_SECONDS
     # No controller is expected to remove a finalizer that the template sets, or that is still on an overdue pod.
     lasting = lasting_finalizers(pod, [] if of_template or is_overdue else [*state.surviving.values()])
     if finalizers := list(dict.fromkeys([*lasting, *of_template])):
@@ -178,7 +181,7 @@ def _check_scheduler(state: PreflightState, pod: Object) -> None:
     placed = [each for each in state.pods.values() if each["spec"].get("nodeName")]
     scheduler = spec.get("schedulerName") or DEFAULT_SCHEDULER
     problems = {}
-    if spec.get("nodeName"):
+    if spec.get("nodeName") and not state.in_place:
         problems["nodeName"] = (
             f"nodeName {spec['nodeName']}, with which it would start in spite of the cordon"
         )
@@ -201,6 +204,9 @@ def _check_scheduling(state: PreflightState, pod: Object) -> None:
     nodes, on_node = state.around.nodes, state.around.on_node  # `check_neighbours` warns if they are unread
     known = [*state.around.pods, *([] if isinstance(on_node, Unread) else on_node)]
     leaving = {state.pods[state.replica]["metadata"]["uid"], state.stray_utility_uid}
+    leaving |= {
+        p["metadata"]["uid"] for p in known if p["metadata"]["name"] == learner_pod_name(state.replica)
+    }
     leaving |= {row.uid for row in state.drained if row.evict}
     others = [each for uid, each in {p["metadata"]["uid"]: p for p in known}.items() if uid not in leaving]
     found = obstacles_on(state.node, pod, others=others, nodes=nodes)

@@ -5,14 +5,16 @@ machine is off. If the volume can move, the evicted pod could start on another n
 deleted, unless the utility Pod keeps the volume on its node.
 """
 
+import re
 from datetime import UTC, datetime
 
-from replace_etcd.cluster import Object
+from replace_etcd.cluster import LEASE, Object
+from replace_etcd.errors import ReplacementError
 from replace_etcd.kubernetes.edits.cordon import cordon_holders
 from replace_etcd.kubernetes.edits.stateful_set import has_other_revision
 from replace_etcd.kubernetes.kubectl_commands import kubectl
 from replace_etcd.kubernetes.placement.node_fit import obstacles_in_cluster, obstacles_on
-from replace_etcd.kubernetes.placement.nodes import is_deleted, lease_renewed_at, node_is_ready
+from replace_etcd.kubernetes.placement.nodes import NODE_LEASES, is_deleted, lease_renewed_at, node_is_ready
 from replace_etcd.kubernetes.placement.scheduling import (
     excluded_domains,
     obstacles,
@@ -27,7 +29,7 @@ from replace_etcd.preflight.storage.new_volume import check_new_volume
 NODES_SHOWN = 5
 
 
-def check_readiness(state: PreflightState) -> None:
+async def check_readiness(state: PreflightState) -> None:
     """Report whether the node is Ready, its taints, and when its kubelet last renewed the Lease."""
     node = state.node
     name = node["metadata"]["name"]
@@ -52,12 +54,31 @@ def check_readiness(state: PreflightState) -> None:
     if state.node_ready:
         state.findings.ok("node", evidence)
         return
+    if lease is None and not await state.tools.cluster.permitted(
+        "get", LEASE.group, LEASE.plural, NODE_LEASES
+    ):
+        evidence += f"; without its Lease in {NODE_LEASES}, nothing shows whether the machine is off"
+        state.findings.refuse(
+            "node", evidence, "bring the node back, or let somebody who may read Leases start"
+        )
+        return
     state.node_lease = lease_renewed_at(lease)  # not stored for a Ready node, whose Lease keeps changing
     way_out = (
         "bring the node back; if the machine is off for good, the run holds until somebody confirms that with"
         " confirm_node_down, because the etcd member could still be running on it"
     )
     state.findings.warn("node", f"{evidence}; {ready.get('message', 'no reason given')}", way_out)
+
+
+def check_unseen_node(state: PreflightState) -> None:
+    """Refuse if the kubelet does not answer: the machine may be off, or may still run the member."""
+    node = state.node["metadata"]["name"]
+    said = state.observed.member(state.replica).logs.unread if state.observed else ""
+    if re.search(r"dial tcp|error dialing|has not sent|no route to host|No agent available", said):
+        evidence = f"the kubelet of {node} does not answer, and this identity may not read nodes: {said}"
+        state.findings.refuse(
+            "node", evidence, "bring the node back, or let somebody who may read nodes start"
+        )
 
 
 def describe_lease(lease: Object | None) -> str:
@@ -73,6 +94,10 @@ async def look_elsewhere(state: PreflightState) -> None:
     """Check which other nodes the new pod could start on after the eviction."""
     pod, own = _next_pod(state), state.node["metadata"]["name"]
     nodes, others = state.around.nodes, _others(state)
+    if not state.around.sees_volumes:
+        raise ReplacementError(
+            f"{own} is not Ready, and this identity may not read whether the volume can move"
+        )
     volume = state.around.volumes.get(state.claim.get("spec", {}).get("volumeName"))
     elsewhere = [node for node in nodes if node["metadata"]["name"] != own]
     state.volume_can_move = volume is None or any(volume_fits(volume, node) for node in elsewhere)

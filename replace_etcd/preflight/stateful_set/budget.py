@@ -27,7 +27,9 @@ async def check_budget(state: PreflightState) -> None:
         state.pdb = await find_budget(state.tools, state.stateful_set)
     if state.pdb is not None:
         state.pdb_name = state.pdb["metadata"]["name"]
-    if state.edit_policy.allows_edits:
+    if state.in_place:
+        _report_untouched_budget(state)
+    elif state.edit_policy.allows_edits:
         _report_editable_budget(state)
     else:
         _check_reconciled_budget(state)
@@ -64,6 +66,14 @@ def _keeps_quorum(budget: Object | None, voters: int) -> bool:
     return is_counted and bool(status.get("desiredHealthy", 0) >= quorum(voters))
 
 
+def _report_untouched_budget(state: PreflightState) -> None:
+    if state.pdb is not None and _keeps_quorum(state.pdb, state.voters):
+        state.findings.ok(NAME, f"{state.pdb_name}: {limit_of(state.pdb)}; it stays, and keeps the quorum")
+    else:
+        evidence = f"no PDB of {state.stateful_set_name} alone keeps a drain from evicting a survivor"
+        state.findings.warn(NAME, evidence, "drain no node until the replacement has ended")
+
+
 def _check_reconciled_budget(state: PreflightState) -> None:
     """Refuse a PDB that cannot be edited and does not protect the quorum, unless the member is already removed."""
     limit = limit_of(state.pdb) if state.pdb else "there is none"
@@ -78,7 +88,7 @@ def _check_reconciled_budget(state: PreflightState) -> None:
 
 async def must_keep_quorum(tools: Toolbox, target: ReplacementTarget) -> None:
     """Raise `NotYet` if the PDB cannot be edited and does not protect the quorum, unless the member is removed."""
-    if target.edit_policy.allows_edits or target.is_removed:
+    if target.edit_policy.allows_edits or target.in_place or target.is_removed:
         return
     budget = await tools.cluster.get(PDB, target.pdb, target.user_cluster)
     if not _keeps_quorum(budget, target.voters):

@@ -20,6 +20,18 @@ NAME = "who replaces members"
 OWNER = "owner of the StatefulSet"
 ADDS = "replace-etcd, which also adds the new one"
 MANAGER = "no other manager"
+APPLIERS = {
+    "Argo CD": (("argocd.argoproj.io/", "argocd-"), "argocd app set {name} --sync-policy none"),
+    "Flux": (("kustomize.toolkit.fluxcd.io/",), "flux suspend kustomization {name} -n {namespace}"),
+    "Flux's helm-controller": (
+        ("helm.toolkit.fluxcd.io/",),
+        "flux suspend helmrelease {name} -n {namespace}",
+    ),
+    "Fleet": (("objectset.rio.cattle.io/",), "set spec.paused in its GitRepo"),
+    "Config Sync": (("configsync.gke.io/", "configmanagement.gke.io/"), "scale its reconciler to 0"),
+    "kapp-controller": (("kapp.k14s.io/app",), "kctrl app pause -a {name}"),
+}
+"""For each tool, the beginnings of its labels, annotations and field managers, and how it is paused."""
 SOON = timedelta(minutes=1)
 
 
@@ -63,7 +75,12 @@ def warn_of_unknown_owners(state: PreflightState) -> None:
         if (group := owner["apiVersion"].rpartition("/")[0]) or owner.get("controller")
         if not (known and group == known) and group != USER_CLUSTER.group
     ]
-    if owners:
+    if owners and state.in_place:
+        evidence = f"{', '.join(owners)} owns {state.stateful_set_name}, and may restart pods or change etcd's members"
+        state.findings.warn(
+            OWNER, evidence, "if its controller does either, pause it until the replacement has ended"
+        )
+    elif owners:
         evidence = (
             f"{', '.join(owners)} owns {state.stateful_set_name}; it is not known whether its controller reverts"
             " edits of the StatefulSet, restarts pods, or changes etcd's members"
@@ -77,8 +94,10 @@ def check_managers(state: PreflightState) -> None:
     A tool that people run by hand causes only a warning.
     """
     if not state.edit_policy.allows_edits:
-        state.findings.ok(MANAGER, "its controller would undo an edit, so nothing is edited")
+        why = "in place" if state.in_place else "its controller would undo an edit, so"
+        state.findings.ok(MANAGER, f"{why} nothing is edited")
         return
+    _warn_of_appliers(state)
     found = owners(state.stateful_set, state.joining.edited_fields(state.flag))
     others = [owner for owner in found if owner.manager != FIELD_MANAGER]
     applying = [owner for owner in others if owner.applies]
@@ -96,10 +115,29 @@ def check_managers(state: PreflightState) -> None:
         state.findings.ok(MANAGER, "nobody applies the flag or updateStrategy")
 
 
+def _warn_of_appliers(state: PreflightState) -> None:
+    """Name the tools that would undo the edit. With client-side apply they own no field, but they mark the object."""
+    metadata = state.stateful_set["metadata"]
+    marks = (metadata.get("labels") or {}) | (metadata.get("annotations") or {})
+    signs = [*marks, *(each.get("manager", "") for each in metadata.get("managedFields") or [])]
+    for tool, (prefixes, pause) in APPLIERS.items():
+        if found := [sign for sign in signs if sign.startswith(prefixes)]:
+            owner = {
+                key.rpartition("/")[2]: value for key, value in marks.items() if key.startswith(prefixes)
+            }
+            name = (
+                owner.get("name")
+                or (owner.get("tracking-id") or owner.get("instance", "NAME")).partition(":")[0]
+            )
+            command = pause.format(name=name, namespace=owner.get("namespace", "NAMESPACE"))
+            evidence = f"{tool} manages {state.stateful_set_name} ({found[0]}); a sync may restart a survivor"
+            state.findings.warn(tool, evidence, f"use --procedure in-place, or pause it first: {command}")
+
+
 def _remove_ownership(state: PreflightState) -> WayOut:
     change = [replaced("/metadata/managedFields", [{}])]
     return WayOut(
-        sentence="pause it, then remove its ownership",
+        sentence="use --procedure in-place; or pause it, then remove its ownership",
         commands=[kubectl_commands.patch(state.namespace, "statefulset", state.stateful_set_name, change)],
     )
 

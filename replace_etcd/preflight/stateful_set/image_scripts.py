@@ -59,15 +59,18 @@ async def _check_entrypoint(state: PreflightState) -> None:
         scripts = await read_entrypoint(state.tools.cluster, state.objects, state.surviving)
     except NotRead as error:
         unread = f"the start scripts were not read: {error}"
-    if not state.joining.workflow_adds_member:
+    if state.in_place:
+        state.has_start_scripts = bool(scripts or unread)
+        _correct(state, {who_replaces.NAME: f"{who_replaces.ADDS}, in a Pod that skips the image's scripts"})
+    elif not state.joining.workflow_adds_member:
         # Check again now that the ConfigMaps are read: they may set ETCD_INITIAL_CLUSTER_STATE.
         why = why_not_adding(state.stateful_set, state.etcd_container)
         why = why or ("" if scripts or unread else f"the image has no scripts in {SCRIPTS}")
         if why and not _switch_to_adding_by_workflow(state, why):
             return
-    if state.joining.workflow_adds_member:
+    if state.joining.workflow_adds_member and not state.in_place:
         _choose_who_adds_after_the_edit(state, scripts, unread)
-    elif unread:
+    elif unread and not state.in_place:
         state.findings.warn(NAME, f"{unread}; the template shows that the image adds the new member")
     if unread or REMOVAL_MARKER in scripts:
         _plan_to_delete_marker(state)
@@ -172,7 +175,7 @@ async def check_pre_stop_hooks(state: PreflightState) -> None:
         if not does:
             continue
         evidence = f"the hook of container {container['name']} {does}"
-        if flag.original == flag.existing:
+        if flag.original == flag.existing or state.in_place:
             consequence = "the new pod is not restarted"
         elif does == REMOVES and _new_pod_has_hook(state, container):
             way_out = "finish by hand without a restart of that pod, and keep updateStrategy OnDelete"
@@ -186,7 +189,7 @@ async def check_pre_stop_hooks(state: PreflightState) -> None:
             consequence = "the hook is taken out of the template until the new member is a voter"
             if isinstance(state.pod_volume, EmptyDir):
                 consequence += ", and the new pod, which cannot be restarted, stays without the hook"
-        if not state.is_removed and state.pod_volume is None:
+        if not state.is_removed and (state.pod_volume is None or state.in_place):
             consequence += (
                 f". The eviction of {state.replica} still runs the hook, so the failed member may be removed before"
                 " the snapshot"

@@ -20,7 +20,7 @@ LOCAL = "serializable=true"
 
 async def check_new_member(state: PreflightState) -> None:
     """Check the Service that gives the new member its DNS name, and its probes; skipped once the member is a voter."""
-    if state.resume is not None and state.resume.step is Phase.RESTORING:
+    if state.resume is not None and state.resume.step is Phase.RESTORING and not state.in_place:
         return
     await run_check(state, _service, _probes)
 
@@ -33,7 +33,7 @@ async def _service(state: PreflightState) -> None:
     name, service = "names of new pods", service_of(state.replica, state.failed_member.peer_urls)
     containers = state.stateful_set["spec"]["template"]["spec"]["containers"]
     if service is None or not (
-        any(map(_may_stay_unready, containers)) or _verifies_peers(state.etcd_container)
+        state.runs_learner or any(map(_may_stay_unready, containers)) or _verifies_peers(state.etcd_container)
     ):
         state.findings.ok(name, "a new pod is Ready, and has a DNS name, as soon as it runs")
         return
@@ -120,7 +120,7 @@ def _probes(state: PreflightState) -> None:
     probe = fatal_probe(container)
     size = ClusterHealth(state.statuses).database_size
     needed = START_SECONDS + size / SLOWEST_BYTES_PER_SECOND
-    if probe is None or probe_deadline_seconds(container[probe]) >= needed:
+    if probe is None or state.runs_learner or probe_deadline_seconds(container[probe]) >= needed:
         state.findings.ok(name, "the probes give the new member enough time to receive its snapshot")
         return
     what = f"the snapshot of {size / 2**20:.0f} MiB" if state.statuses else "the start of a new member"

@@ -65,7 +65,7 @@ def _judge_rollout(state: PreflightState, behind: list[str], evidence: str) -> N
     """Record the verdict for the case that at least one survivor has an older revision than the template."""
     findings, waiting = state.findings, _would_be_restarted(state)
     proof = _proof_of_template(state, behind)
-    if waiting and not state.edit_policy.allows_edits:
+    if waiting and state.is_reconciled:
         evidence += f"; its controller would undo OnDelete, so the rollout could restart {', '.join(waiting)}"
         way_out = "wait until the rollout has ended; change nothing in the template while a member is down"
         findings.refuse(NAME, evidence, way_out)
@@ -77,6 +77,9 @@ def _judge_rollout(state: PreflightState, behind: list[str], evidence: str) -> N
         if state.replica not in behind:
             doubt = f"only {state.replica} has the template, which may be why it fails"
         findings.refuse(NAME, f"{evidence}; {doubt}", _way_back(state))
+    elif waiting and state.in_place:
+        continues = f"the rollout restarts {', '.join(waiting)} once the new member is a Ready voter"
+        findings.warn(NAME, f"{evidence}; the rollout stands at {state.replica}; {proof}", continues)
     elif waiting:
         stays = (
             f"updateStrategy stays OnDelete, so that {', '.join(waiting)} keeps running; the result has the"

@@ -29,9 +29,15 @@ def check_claims(state: PreflightState) -> None:
     if metadata["uid"] == claim_being_left(state) or (state.volume_to_leave and not is_deleted):
         return
     volume = state.around.volumes.get(bound)
-    of_volume = volume_problem(bound, volume) if bound else ""
+    of_volume = volume_problem(bound, volume) if bound and state.around.sees_volumes else ""
     evidence = "; ".join(filter(None, [claim_problem(state.claim), of_volume]))
-    if not evidence and volume is not None and state.node_ready and not volume_fits(volume, state.node):
+    if (
+        not evidence
+        and volume is not None
+        and state.node_ready
+        and state.around.sees_nodes
+        and not volume_fits(volume, state.node)
+    ):
         node = state.node["metadata"]["name"]
         evidence = f"the node affinity of PersistentVolume {bound} does not match the labels of {node}"
         refuse_unless_removed(state, NAME, evidence, f"restore the labels of {node}")

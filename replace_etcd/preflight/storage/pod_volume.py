@@ -3,6 +3,7 @@
 from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.edits.node_pin import is_pinned, selected_hostname
 from replace_etcd.kubernetes.placement.scheduling import CORDON, HOSTNAME, labels_of, untolerated_taints
+from replace_etcd.kubernetes.pods.learner_pod import LABEL as LEARNER
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.pods.trial_pod import is_trial
 from replace_etcd.kubernetes.pods.utility_pod import RUN_LABEL
@@ -37,8 +38,9 @@ async def check_pod_volume(state: PreflightState) -> None:
         return
     # Only a pod without a member may start on another node.
     state.volume_can_move = not state.node_ready and state.is_removed and not state.joins_only
-    await _check_same_node(state, volume)
-    _warn_of_later_start(state, volume)
+    if not state.in_place:
+        await _check_same_node(state, volume)
+        _warn_of_later_start(state, volume)
     if state.joins_only:
         return
     _check_template(state, volume)
@@ -54,7 +56,7 @@ def check_pod_volume_of_template(state: PreflightState) -> None:
     """Run the checks that need only the pod template, for the commands that read no pod, node or member."""
     if (volume := state.pod_volume) is None:
         return
-    if not state.edit_policy.allows_edits:
+    if state.is_reconciled and not state.in_place:
         _refuse_undone_pin(state, _why_pinned(volume, "the failed pod's node"))
     _check_template(state, volume)
     if isinstance(volume, EmptyDir):
@@ -66,7 +68,7 @@ def check_pod_adds_itself(state: PreflightState) -> None:
 
     The deletion would destroy that member's data. This check runs last, because its remedy removes the member.
     """
-    if state.pod_volume is None or state.joining.workflow_adds_member or state.joins_only:
+    if state.pod_volume is None or state.joining.workflow_adds_member or state.joins_only or state.in_place:
         return
     flag = original_flag(state)
     if state.joining.edits_flag and flag_text_in(state.pods[state.replica], state.container) != flag.existing:
@@ -161,7 +163,7 @@ def _check_template(state: PreflightState, volume: PodVolume) -> None:
         )
         state.findings.refuse(NEW_VOLUME, evidence, way_out)
     cordoned: Object = {"spec": {"unschedulable": True}}
-    if volume.outlives_pod and not untolerated_taints(pod, cordoned):
+    if volume.outlives_pod and not state.in_place and not untolerated_taints(pod, cordoned):
         evidence = f"the pod template tolerates {CORDON}, so the new pod would start on the old data despite the cordon"
         state.findings.refuse(
             "cordon", evidence, f"take that toleration out of the template; {WITH_ON_DELETE}"
@@ -207,7 +209,7 @@ def _check_alone(state: PreflightState, volume: HostPath) -> None:
 
 def _is_expected(state: PreflightState, pod: Object) -> bool:
     """Whether this is the failed pod, or a Pod of replace-etcd, which has its own checks."""
-    is_ours = is_trial(pod) or RUN_LABEL in labels_of(pod)
+    is_ours = is_trial(pod) or not {RUN_LABEL, LEARNER}.isdisjoint(labels_of(pod))
     return pod["metadata"]["namespace"] == state.namespace and (
         is_ours or pod["metadata"]["name"] == state.replica
     )

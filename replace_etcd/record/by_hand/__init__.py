@@ -5,11 +5,13 @@ shell can run (`replace_etcd.record.by_hand.shell`). The text begins with the st
 must not be done. The remaining steps follow, and each step can be repeated safely.
 """
 
+from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
 from replace_etcd.models.phase import PAST_THE_REMOVAL, REJOINED, Phase, further
 from replace_etcd.models.record import BY_HAND, Record
 from replace_etcd.models.result import one_line
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.record.by_hand.completion import Completion, CompletionByImage
+from replace_etcd.record.by_hand.in_place import STATE, InPlace
 from replace_etcd.record.by_hand.names import basics
 from replace_etcd.record.by_hand.recovery import recovery_instructions
 from replace_etcd.record.by_hand.rollback import Rollback
@@ -76,6 +78,9 @@ def _opening(record: Record, settings: Settings) -> str:
 def _state(record: Record) -> str:
     """Describe the state of the replacement, and what must not be done in that state."""
     furthest = _furthest(record)
+    why = f"Why it stopped: {one_line(record.reason)}" if record.reason else ""
+    if (target := record.target) and target.in_place:
+        return remark(f"{STATE.format(pods=', '.join(target.replicas))} {why}")
     completion = _completion(record.target)
     is_edited = record.target is None or record.target.edit_policy.allows_edits
     sentences = [STATES.get(furthest, BEFORE)]
@@ -94,7 +99,7 @@ def _state(record: Record) -> str:
         "adding": completion.NEXT_AFTER_WIPE,
     }
     state = [sentence.format(**facts) for sentence in sentences]
-    return remark(" ".join([*state, f"Why it stopped: {one_line(record.reason)}" if record.reason else ""]))
+    return remark(" ".join([*state, why]))
 
 
 def _completion(target: ReplacementTarget | None) -> type[Completion]:
@@ -110,6 +115,8 @@ def _steps(record: Record, settings: Settings) -> list[Step]:
     target = record.target
     if target is None or not target.survivors:
         return _without_target(record, settings)
+    if target.in_place:
+        return InPlace(record, target, settings).all(is_removed=_furthest(record) in PAST_THE_REMOVAL)
     if _furthest(record) in PAST_THE_REMOVAL:
         steps = _complete(_completion(target)(record, target, settings))
     else:

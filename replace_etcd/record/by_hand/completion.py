@@ -188,7 +188,7 @@ class Completion(Steps):
                 f"{delete} {self.utility} --grace-period=1",
                 fed(f"{self.kubectl} apply", manifest),
                 *self._delete_replica(),
-                f"{self.kubectl} wait --for=condition=Ready pod/{self.utility} --timeout=180s",
+                f"{self.kubectl} wait --for=condition=ContainersReady pod/{self.utility} --timeout=180s",
             ],
             explanation=f"{UNLESS_LISTED} {target.replica} is re-created at once, and stays Pending.",
             only_if="absent",
@@ -248,7 +248,7 @@ class Completion(Steps):
         commands = [
             delete_pod,
             f"{{ {fed(f'{self.kubectl} create', trial_pod(target, self.settings))}\n}} &&",
-            f"  {self.kubectl} wait --for=condition=Ready pod/{pod} --timeout=180s &&",
+            f"  {self.kubectl} wait --for=condition=ContainersReady pod/{pod} --timeout=180s &&",
             f"  {self.kubectl} exec {pod} -- {script} ||\n  [ $? = {NOT_FOUND} ] || {stays}",
             delete_pod,
         ]

@@ -2,7 +2,7 @@
 
 import shlex
 
-from replace_etcd.kubernetes.edits.departed_pods import FINALIZER
+from replace_etcd.kubernetes.edits.held_pod import FINALIZER
 from replace_etcd.kubernetes.kubectl_commands import kubectl
 from replace_etcd.models.phase import IRREVERSIBLE, Phase
 from replace_etcd.models.record import Record
@@ -22,7 +22,8 @@ SWITCHING = (
 AFTER = "The data is switched on every volume. The next run starts the members, and then their clients."
 ADDING = (
     "Nothing is restored, and the voters keep running. The other pods may be kept stopped by the finalizer"
-    f" {FINALIZER}, and updateStrategy may be OnDelete. The next run undoes that, and adds the missing members."
+    f" {FINALIZER}, and a new voter may run in a Pod of ours: do not delete either. The next run undoes that,"
+    " and adds the missing members."
 )
 
 

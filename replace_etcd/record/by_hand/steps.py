@@ -85,7 +85,7 @@ class Steps:
                 [
                     f"{self.kubectl} delete pod {name} --ignore-not-found --force --grace-period=0",
                     fed(f'sed "s/{RECORD_UID}/{uid}/"', manifest, into=f"{self.kubectl} create -f -"),
-                    f"{self.kubectl} wait --for=condition=Ready pod/{name} --timeout=180s",
+                    f"{self.kubectl} wait --for=condition=ContainersReady pod/{name} --timeout=180s",
                 ],
                 explanation="An earlier Pod is deleted first, since its node may be dead. If the new Pod does not"
                 f" become Ready, `{self.kubectl} describe pod {name}` says why; that says nothing about etcd. The Pod"
@@ -188,7 +188,7 @@ class Steps:
         commands = ["members", f"etcdctl_in {self.survivor} alarm list"]
         commands += [
             f"{self.kubectl} get pdb,statefulset,pods -o wide",
-            f"kubectl get node {quote(target.node)} --ignore-not-found",
+            *([] if target.in_place else [f"kubectl get node {quote(target.node)} --ignore-not-found"]),
         ]
         explanation = f"{target.replica} still fails; everything else is as it was before."
         if replaced:

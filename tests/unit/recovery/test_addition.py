@@ -6,9 +6,9 @@ import os
 import subprocess
 
 import pytest
+from replace_etcd.kubernetes.edits.departed_pods import LEARNER_FILE, skipping_scripts
 
 from lab.binaries import distributed_etcd_folder, etcd_assets
-from replace_etcd.kubernetes.edits.departed_pods import LEARNER_FILE, skipping_scripts
 from replace_etcd.models.recovery import Candidate, Reading
 from replace_etcd.recovery.addition import doubt_about
 from replace_etcd.recovery.wal import FIRST_FILE, first_log

@@ -1,0 +1,161 @@
+"""The steps of the procedure in place, which change only the failed member's pod and Pods of our own."""
+
+import time
+
+from activities import Activities
+from replace_etcd.cluster import POD
+from replace_etcd.diagnosis.waiting import with_diagnosis
+from replace_etcd.errors import NoProgress, NotYet, PreconditionFailed, VolumeTaken
+from replace_etcd.etcd import removal
+from replace_etcd.etcd.failure_watch import seconds_to_watch
+from replace_etcd.etcd.joining import promote
+from replace_etcd.etcd.learner import Learner
+from replace_etcd.etcd.progress import Progress, wait_until
+from replace_etcd.etcd.survivors import GONE_PROBE_SECONDS, LAST_PROBE_SECONDS
+from replace_etcd.kubernetes.edits import held_pod
+from replace_etcd.kubernetes.edits.flag_copy import ensure_flag_copy
+from replace_etcd.kubernetes.edits.headless_service import publish_all_pods, restore_headless_service
+from replace_etcd.kubernetes.edits.stateful_set import read_stateful_set
+from replace_etcd.kubernetes.pods.new_pod import new_pod
+from replace_etcd.kubernetes.shapes.pod_template import in_pod, write_pointer
+from replace_etcd.models.steps import NewMemberInput, StepInput, StepResult, WatchInput
+from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.preflight.recheck import Moment, recheck_before_change
+from replace_etcd.record.fence import Attempt, fenced
+from replace_etcd.runtime.gather import gather
+from replace_etcd.step import FIRST, MONTH, step
+
+
+class InPlaceActivities(Activities):
+    """Steps that hold the failed pod, and run the new member in the learner Pod."""
+
+    @step(
+        lambda input: f"stop {', '.join(input.target.replicas)}",
+        attempt=150,
+        total=400,
+        interruptible=True,
+        undo=("release_failed_pod",),
+    )
+    async def hold_failed_pod(self, input: WatchInput) -> StepResult:
+        """Stop the failed pods, and keep the StatefulSet from creating them again. Done if they are held.
+
+        Raises `Recovered` if a member answers, and `VolumeTaken` if a pod has added a member since the plan.
+        """
+        target, began = input.target, time.monotonic()
+        async with fenced(self._tools, input, defer=True) as attempt:
+            await publish_all_pods(self._tools, attempt, target)
+            if target.is_removed:
+                await self._must_have_no_member(target)
+                await self._learner(attempt, target).delete()
+            else:
+                seconds = await seconds_to_watch(self._tools, input, began=began)
+                await gather(
+                    self._survivors.must_still_fail(target, seconds=seconds),
+                    recheck_before_change(self._tools, self._survivors, target, moment=Moment.EVICTION),
+                )
+            for other in target.each_replica[1:]:
+                await self._survivors.must_be_silent(other, seconds=LAST_PROBE_SECONDS)
+            await gather(*(self._hold(attempt, each) for each in target.each_replica))
+        return StepResult(note=f"the finalizer {held_pod.FINALIZER} keeps the pod")
+
+    @step("remove the other failed members", attempt=120, total=900)
+    async def remove_other_members(self, input: StepInput) -> StepResult:
+        """etcd adds no member while another is disconnected. Idempotent: done if no survivor lists these IDs."""
+        target = input.target
+        async with fenced(self._tools, input) as attempt:
+            for other in target.each_replica[1:]:
+                if not removal.is_listed(await self._survivors.members(target), other.member_id):
+                    continue
+                if not held_pod.is_held(
+                    await self._tools.cluster.get(POD, other.replica, target.user_cluster)
+                ):
+                    raise VolumeTaken(f"somebody has let pod {other.replica} start again")
+                await self._survivors.must_be_silent(other, seconds=GONE_PROBE_SECONDS)
+                await self._survivors.must_be_healthy(target)
+                await attempt.check_before_change()
+                await self._survivors.run_in_any(target, ["member", "remove", other.member_id])
+                await removal.wait_until_applied(self._survivors, other)
+                attempt.settled()
+        return StepResult(
+            note=", ".join(f"{each.member_id} ({each.replica})" for each in target.other_members)
+        )
+
+    @step("run the new member in a Pod of ours, until it is a voter", attempt=MONTH, total=MONTH, waits=True)
+    async def run_learner(self, input: NewMemberInput) -> StepResult:
+        """Start the new member in the learner Pod, and promote the member once it serves. Done if it is a voter.
+
+        A learner Pod that somebody has deleted is created again.
+        """
+        target, new_id = input.target, input.new_member_id
+        async with fenced(self._tools, input) as attempt:
+            learner = self._learner(attempt, target)
+            own = new_pod(await read_stateful_set(self._tools, target), target.replica)
+            if target.flag.original != target.flag.existing:  # a config file, of which the Pod mounts a copy
+                write_pointer(own, in_pod(target.flag), target.flag.existing)
+
+            async def votes(progress: Progress) -> bool:
+                members, *_ = await gather(
+                    self._survivors.members_by_any(target),
+                    publish_all_pods(self._tools, attempt, target),
+                    ensure_flag_copy(self._tools, attempt, target),
+                )
+                if (new := next((each for each in members if each.id == new_id), None)) is None:
+                    raise NoProgress(f"somebody has removed the new member {new_id}")
+                pod = await learner.start(own, new, members, has_scripts=target.has_start_scripts)
+                progress.see(new.started)
+                if not await learner.serves(pod):
+                    raise NotYet(f"{pod} does not answer yet: its etcd starts, or receives the snapshot")
+                return await promote(self._survivors, attempt, target, new_id, progress)
+
+            reached = with_diagnosis(votes, self._tools, target, learner.name)
+            await wait_until(reached, f"learner {new_id}", tools=self._tools, seconds=input.patience_seconds)
+        return StepResult(note=f"{new_id} is a voter")
+
+    @step("hand over to the StatefulSet's pod {target.replica}", attempt=120, total=900, waits=True)
+    async def hand_over_member(self, input: StepInput) -> StepResult:
+        """Delete the learner Pod, and release the member's own pod. Done if neither exists.
+
+        That stops a voter for some seconds, so every survivor has to be healthy.
+        """
+        target = input.target
+        async with fenced(self._tools, input, defer=True) as attempt:
+            learner = self._learner(attempt, target)
+            if (found := await learner.find()) and "deletionTimestamp" not in found["metadata"]:
+                await self._survivors.must_be_healthy(target)
+            await learner.hand_over()
+        return StepResult()
+
+    @step("restore Service {target.service_to_widen}", attempt=90, total=900, gives_back=True)
+    async def restore_service(self, input: StepInput) -> StepResult:
+        """Let the Service publish only Ready pods again. Done unless the Service has our annotation."""
+        async with fenced(self._tools, input, defer=True) as attempt:
+            await restore_headless_service(self._tools, attempt, input.target)
+        return StepResult()
+
+    @step("let {target.replica} start again", attempt=90, total=900, gives_back=True, priority=FIRST)
+    async def release_failed_pod(self, input: StepInput) -> StepResult:
+        """Undo `hold_failed_pod`. Idempotent: only our finalizer and our edit of the Service are removed."""
+        target = input.target
+        async with fenced(self._tools, input, defer=True) as attempt:
+            for replica in target.replicas:
+                await held_pod.release(self._tools, attempt, replica, target.user_cluster)
+            await restore_headless_service(self._tools, attempt, target)
+        return StepResult()
+
+    def _learner(self, attempt: Attempt, target: ReplacementTarget) -> Learner:
+        return Learner(self._tools, attempt, target, target.replica, target.member_name)
+
+    async def _must_have_no_member(self, target: ReplacementTarget) -> None:
+        members = await self._survivors.members(target)
+        try:
+            removal.must_leave_no_member(members, target)
+        except PreconditionFailed as error:
+            raise VolumeTaken(str(error)) from error
+
+    async def _hold(self, attempt: Attempt, target: ReplacementTarget) -> None:
+        pod = await self._tools.cluster.get(POD, target.replica, target.user_cluster)
+        if not target.is_removed and (pod is None or pod["metadata"]["uid"] != target.pod_uid):
+            raise PreconditionFailed(f"pod {target.replica} was deleted or re-created since the plan")
+        if pod is None:
+            raise NotYet(f"the StatefulSet has not created pod {target.replica} yet")
+        await held_pod.hold(self._tools, attempt, pod)

@@ -1,0 +1,106 @@
+"""Runs a new member in the learner Pod while the member's own pod is held, and hands over to the StatefulSet."""
+
+from contextlib import suppress
+from dataclasses import dataclass
+
+from replace_etcd.cluster import POD, Object
+from replace_etcd.errors import Conflict, NotYet, VolumeTaken
+from replace_etcd.etcd.client import EtcdClient
+from replace_etcd.etcd.command_results import denial_in
+from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS
+from replace_etcd.etcd.survivors import container_runs
+from replace_etcd.kubernetes.edits import held_pod
+from replace_etcd.kubernetes.edits.patches import ChangePermit, guarded_delete
+from replace_etcd.kubernetes.placement.resources import has_ended
+from replace_etcd.kubernetes.pods.learner_pod import learner_pod, learner_pod_name
+from replace_etcd.kubernetes.shapes.etcdctl_access import documented_access
+from replace_etcd.kubernetes.waits import until_gone, wait_for
+from replace_etcd.models.plan import Member
+from replace_etcd.models.recovery import Target
+from replace_etcd.toolbox import Toolbox
+
+ANSWER_SECONDS, GONE_SECONDS = 5.0, 60.0
+GRACE_SECONDS = 10
+"""Enough for a leader to transfer its leadership."""
+NO_LOGIN = "rpc not supported for learner"
+
+
+@dataclass(frozen=True)
+class Learner:
+    """The new member of one replica."""
+
+    tools: Toolbox
+    permit: ChangePermit
+    target: Target
+    replica: str
+    member_name: str = ""
+
+    @property
+    def name(self) -> str:
+        """The name of the learner Pod."""
+        return learner_pod_name(self.replica)
+
+    async def find(self) -> Object | None:
+        """Read the learner Pod."""
+        return await self.tools.cluster.get(POD, self.name, self.target.user_cluster)
+
+    async def start(self, own: Object, new: Member, members: list[Member], *, has_scripts: bool) -> str:
+        """Create the learner Pod unless it exists, and return the name of the pod in which the `new` member runs.
+
+        That is the member's own pod if somebody has released that pod, and the member has started. If it has not, the
+        own pod may have written to the volume, so `VolumeTaken` is raised.
+        """
+        cluster, namespace = self.tools.cluster, self.target.user_cluster
+        held, found = await cluster.get(POD, self.replica, namespace), await self.find()
+        if held is None or not held_pod.is_held(held):
+            if not new.started:
+                raise VolumeTaken(f"somebody has let pod {self.replica} start before its new member")
+            return self.replica
+        if found is not None and has_ended(found):
+            await self.delete()
+            raise NotYet(f"pod {self.name} has ended: {found['status'].get('message') or 'no reason given'}")
+        if found is None:
+            named = [each.model_copy(update={"name": each.name or self.member_name}) for each in members]
+            manifest = learner_pod(
+                own,
+                held,
+                self.target,
+                self.tools.settings,
+                members=named,
+                script_id=new.id if has_scripts else "",
+            )
+            await self.permit.check_before_change()
+            await cluster.create(POD, manifest, namespace)
+            self.permit.settled()
+        return self.name
+
+    async def serves(self, pod: str) -> bool:
+        """Wait briefly for the member in this pod to answer, or to refuse a login, which it does only when in sync.
+
+        etcd itself would promote a learner that has 90% of the log.
+        """
+        target, place = self.target, (POD, pod, self.target.user_cluster)
+
+        def runs(found: Object | None) -> bool:
+            return found is not None and container_runs(found, target.container)
+
+        await wait_for(self.tools, place, runs, f"etcd runs in {pod}", ANSWER_SECONDS)
+        endpoint = (target.etcdctl or documented_access(self.tools.settings)).endpoint_in(self.replica)
+        without_root = target.model_copy(update={"client_secret": ""})
+        answer = await EtcdClient(self.tools).run(
+            without_root, pod, ENDPOINT_STATUS, endpoint=endpoint, seconds=ANSWER_SECONDS
+        )
+        return not answer.exit_code or NO_LOGIN in answer.stderr or bool(denial_in(answer.stderr))
+
+    async def delete(self, grace: int = GRACE_SECONDS) -> None:
+        """Delete the learner Pod if it exists, and wait until the volume is free."""
+        if found := await self.find():
+            with suppress(Conflict):  # the name belongs to another pod by now
+                await guarded_delete(self.tools, self.permit, POD, found, grace=grace)
+            place = (self.name, self.target.user_cluster, found["metadata"]["uid"])
+            await until_gone(self.tools, POD, *place, seconds=GONE_SECONDS)
+
+    async def hand_over(self, grace: int = GRACE_SECONDS) -> None:
+        """Delete the learner Pod, and release the member's own pod, whose successor starts on the same data."""
+        await self.delete(grace)
+        await held_pod.release(self.tools, self.permit, self.replica, self.target.user_cluster)

@@ -1,0 +1,44 @@
+"""The manual steps for a replacement in place. kubectl can roll back or hand over, but not make the learner Pod."""
+
+from replace_etcd.kubernetes.edits.held_pod import FINALIZER
+from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
+from replace_etcd.record.by_hand.shell import Step, as_json, command_line, quote
+from replace_etcd.record.by_hand.steps import Steps
+
+STATE = (
+    f"The finalizer {FINALIZER} may keep {{pods}} stopped, and the new member may run in a Pod of ours. Do not"
+    " restart or drain a survivor, and do not remove that finalizer except by the steps below."
+)
+
+
+class InPlace(Steps):
+    """The steps read the state from the cluster, so they are the same in every phase."""
+
+    def all(self, *, is_removed: bool) -> list[Step]:
+        """Return the steps. They stop before the first change if the old member is gone and no new one votes."""
+        target = self.target
+        names, take_over, *others = self.begin()
+        resume = command_line(
+            ["replace-etcd", "--local", "take-over", target.user_cluster, "--reason", "WHY"]
+        )
+        why = f"only replace-etcd can continue, with a kubeconfig and without Temporal: {resume}, then start"
+        possible = "removed && voter" if is_removed else "! removed"
+        if is_removed and target.other_members:
+            possible = "false"
+        check = Step("Make sure that kubectl is enough.", [f"{possible} || stop {quote(why)}"])
+        without = as_json({"metadata": {"$deleteFromPrimitiveList/finalizers": [FINALIZER]}})
+        release = Step(
+            f"Let the StatefulSet create {', '.join(target.replicas)} again.",
+            [
+                check.commands[0],
+                f"{self.kubectl} delete pod {quote(learner_pod_name(target.replica))} --ignore-not-found",
+                *(
+                    f"[ -z \"$(field pod {quote(pod)} '{{.metadata.finalizers}}')\" ] ||\n"
+                    f"  {self.kubectl} patch pod {quote(pod)} -p {without}"
+                    for pod in target.replicas
+                ),
+                *(["wait_until healthy"] if is_removed else []),
+            ],
+        )
+        last = [*self.restore_service(), *self.end(replaced=is_removed)]
+        return [names, *others, check, take_over, self.delete_utility_pod(), release, *last]

@@ -1,0 +1,62 @@
+"""The procedure in place: the member is replaced, and no node, StatefulSet, ConfigMap or budget of others changes.
+
+A step that fails raises, and `ReplaceEtcdReplica` then rolls back or holds.
+"""
+
+from temporalio import workflow
+
+from workflows.replacement.removal import move_to_new_volume, remove_member
+from workflows.replacement.reservation import reserve
+from workflows.replacement.run import Run
+
+with workflow.unsafe.imports_passed_through():
+    from activities.data_directory import DataDirectoryActivities as Data
+    from activities.data_directory import OldDataActivities as OldData
+    from activities.etcd_members import EtcdMemberActivities as Members
+    from activities.in_place import InPlaceActivities as InPlace
+    from activities.record import RecordActivities as Record
+    from activities.utility_pod import UtilityPodActivities as Utility
+    from activities.verification import VerificationActivities as Verification
+    from replace_etcd.models.phase import Phase
+
+
+# fmt: off
+async def replace_in_place(run: Run) -> None:
+    """Replace the first failed member. A resumed run skips the parts that the preflight found done."""
+    await reserve(run)                                            # lock the record
+    while run.target.volume_to_leave:                             # --new-volume
+        await move_to_new_volume(run)                             # removes the member, then plans again
+        await reserve(run)
+
+    if run.todo.wipe:
+        run.enter(Phase.DRAINING)
+        await run.step(InPlace.hold_failed_pod)                   # a finalizer keeps the pod's name
+        await run.step(Utility.create_utility_pod)
+        if run.todo.remove:
+            await remove_member(run)                              # snapshot; the point of no return
+        run.enter(Phase.CLEANING)
+        if run.target.other_members:
+            await run.step(InPlace.remove_other_members)
+        await run.step(Data.clean_data_directory)
+
+    if run.todo.add:
+        await run.step(Utility.delete_utility_pod)
+        run.enter(Phase.ADDING)
+        if not run.target.joining.workflow_adds_member:           # the image adds the member, in its own pod
+            await run.step(InPlace.hand_over_member)
+        await run.step(Members.add_member)
+    run.enter(Phase.REJOINING)
+    if run.target.joining.workflow_adds_member:
+        await run.step(InPlace.run_learner)                       # never Ready, so no budget counts a learner
+        await run.step(InPlace.hand_over_member)
+    await run.step(Members.wait_for_voter)
+
+    if run.target.service_to_widen:
+        await run.step(InPlace.restore_service)
+    run.enter(Phase.VERIFYING)
+    run.report.members = (await run.step(Verification.verify_replacement)).members
+    if run.target.keeps_old_data:
+        await run.step(OldData.delete_old_data)
+    if not run.target.other_members:                              # otherwise the next member follows
+        await run.step(Record.delete_replacement_record)
+# fmt: on
