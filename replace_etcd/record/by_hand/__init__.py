@@ -5,7 +5,6 @@ shell can run (`replace_etcd.record.by_hand.shell`). The text begins with the st
 must not be done. The remaining steps follow, and each step can be repeated safely.
 """
 
-from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
 from replace_etcd.models.phase import PAST_THE_REMOVAL, REJOINED, Phase, further
 from replace_etcd.models.record import BY_HAND, Record
 from replace_etcd.models.result import one_line
