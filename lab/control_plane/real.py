@@ -20,7 +20,8 @@ from lab.processes import Component
 CONTROLLERS = (
     "statefulset-controller,disruption-controller,node-lifecycle-controller,taint-eviction-controller,"
     "garbage-collector-controller,namespace-controller,persistentvolume-binder-controller,"
-    "persistentvolumeclaim-protection-controller,persistentvolume-protection-controller"
+    "persistentvolumeclaim-protection-controller,persistentvolume-protection-controller,"
+    "clusterrole-aggregation-controller"
 )
 SERVICE_NETWORK = IPv4Network("10.96.0.0/16")
 READY_WITHIN = 240.0  # start-up needs 4 s of CPU time, which can take minutes on a busy machine

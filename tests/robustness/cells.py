@@ -30,6 +30,8 @@ class Way(StrEnum):
     BACK = "back"
     RESET = "reset"
     HELD = "held"
+    IN_PLACE = "in place"
+    IN_PLACE_BACK = "in place, back"
 
 
 class Fault(StrEnum):
@@ -67,12 +69,14 @@ TOGETHER = (
     {Way.FORWARD, Way.DEAD, Way.ALARMED},
     {Way.FORWARD, Way.ALARMED, Way.INTERRUPTED, Way.HELD},
     {Way.LOST},
+    {Way.IN_PLACE},
+    {Way.IN_PLACE_BACK},
 )
 """What one replacement can be led through."""
 POINT_OF_NO_RETURN = "remove_member"
 TAKEN_FOR_ANOTHER = ("preflight", "claim_replacement_record")
 """Where a conflict that stays means that somebody else was first."""
-ROADS = (Way.FORWARD, Way.DEAD)
+ROADS = (Way.FORWARD, Way.DEAD, Way.IN_PLACE)
 """Where a fault may end a replacement."""
 
 
@@ -269,10 +273,10 @@ def _fits(cell: Cell, chosen: Sequence[Cell]) -> bool:
 def _on_one_way(row: Row, other: Cell) -> bool:
     """Whether a replacement that is steered to the one cell also reaches the other."""
     ways = {row.way, other.row.way}
-    if other.may_end:
-        return ways <= set(ROADS) and row.place < other.row.place
     if not any(ways <= together for together in TOGETHER):
         return False
+    if other.may_end:
+        return ways <= set(ROADS) and row.place < other.row.place
     return _before_turn(row, other.row)
 
 

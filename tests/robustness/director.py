@@ -39,6 +39,7 @@ FORGETTING = Cell(
     Fault.RESET,
 )
 """During a rollback; the next run does not know how far the rollback got."""
+IN_PLACE = {Way.IN_PLACE, Way.IN_PLACE_BACK}
 REJOIN = {"limits": {"rejoin": "PT3S"}}
 
 
@@ -113,6 +114,8 @@ class ScenarioRun(FaultyRun):
         fields: dict[str, Any] = REJOIN if Way.HELD in self._scenario.ways else {}
         if Way.LOST in self._scenario.ways:
             fields = {"new_volume": True}
+        if self._scenario.ways & IN_PLACE:
+            fields = {"procedure": "in-place"}
         return await start(
             self._product.client, "ReplaceEtcdReplica", "replace-etcd", self._namespace, self._queue, **fields
         )
@@ -129,7 +132,7 @@ class ScenarioRun(FaultyRun):
             rules += self._in_the_middle(INTERRUPTION)
         if Way.RESET in self._scenario.ways:
             rules += self._in_the_middle(FORGETTING)
-        if self._scenario.ways & {Way.BACK, Way.RESET}:
+        if self._scenario.ways & {Way.BACK, Way.RESET, Way.IN_PLACE_BACK}:
             rules.append(Rule(on("remove_member", path="/configmaps"), answers(403), times=None))
         return rules
 
@@ -190,4 +193,5 @@ class ScenarioRun(FaultyRun):
             sightings=tuple(self._cluster.sightings),
             acknowledged=acknowledged,
             read=read,
+            in_place=bool(self._scenario.ways & IN_PLACE),
         )

@@ -29,6 +29,7 @@ Report = Callable[[Cell, str], None]
 Hire = Callable[[str], Component]
 """Makes the worker of a task queue."""
 CLEAN = "clean"
+IN_BOTH = ("remove_member", "clean_data_directory", "add_member")
 RECORDED_WITHIN = 400.0
 ENDS = {
     Way.FORWARD: "replaced",
@@ -39,6 +40,8 @@ ENDS = {
     Way.BACK: "rolled_back",
     Way.RESET: "rolled_back",
     Way.HELD: "left_incomplete",
+    Way.IN_PLACE: "replaced",
+    Way.IN_PLACE_BACK: "rolled_back",
 }
 
 
@@ -104,6 +107,9 @@ class Matrix:
             *back,
             *rows(Way.RESET, calls[Way.RESET], POINT_OF_NO_RETURN, skip=[*forward, *back]),
             *held,
+            # These steps are the runbook's too, but leave another state to the run that resumes.
+            *rows(Way.IN_PLACE, calls[Way.IN_PLACE], skip=[r for r in forward if r.activity not in IN_BOTH]),
+            *rows(Way.IN_PLACE_BACK, calls[Way.IN_PLACE_BACK], POINT_OF_NO_RETURN, skip=back),
         ]
 
     async def play(self, wanted: Sequence[Cell], report: Report, within: float) -> Result:

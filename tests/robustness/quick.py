@@ -32,6 +32,14 @@ ELSEWHERE = {
         ("stop_rollouts", "recreate_failed_pod", "adopt_replaced_pod"),
         "the model has data only on claims; tests/nodes/test_without_claim.py has a few interruptions",
     ),
+    **dict.fromkeys(
+        ("watch_failed_member", "delete_pod_disruption_budget"),
+        "on a claim, only a run of release 0.3.0 has them; tests/activities repeats them",
+    ),
+    **dict.fromkeys(
+        ("remove_other_members", "restore_service", "let_survivors_start"),
+        "the model has three members, no Service and no shared node; see tests/e2e/test_in_place.py",
+    ),
     **{row.activity: "a recovery needs etcd's files: see tests/robustness/recovery" for row in ROWS},
     "diagnose": "only reads, in a workflow of its own",
     "discover_etcd": "only reads, in a workflow of its own",

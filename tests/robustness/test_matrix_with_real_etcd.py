@@ -12,7 +12,7 @@ from tests.robustness import quick
 from tests.robustness.cells import Fault, Way
 from tests.robustness.matrix import RECORDED_WITHIN
 
-WAYS = (Way.FORWARD, Way.ALARMED, Way.BACK, Way.HELD)
+WAYS = (Way.FORWARD, Way.ALARMED, Way.BACK, Way.HELD, Way.IN_PLACE)
 WITHIN = 720
 pytestmark = [pytest.mark.tier("all"), pytest.mark.timeout(RECORDED_WITHIN + WITHIN + 60)]
 

@@ -141,6 +141,7 @@ async def _judge(
             sightings=sightings(evidence),
             acknowledged=frozenset(evidence.acknowledged),
             read={name: frozenset(keys) for name, keys in evidence.read.items()},
+            in_place=context.request.get("procedure") == "in-place",
         )
         try:
             watcher.observations.ended = await ended_steps(

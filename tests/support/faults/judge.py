@@ -58,6 +58,8 @@ class ClusterState:
     marks: tuple[str, ...] = ()
     """The product's annotations on any object, as `OBJECT: KEY`."""
     utility_pods: tuple[str, ...] = ()
+    held: tuple[str, ...] = ()
+    """The pods with a finalizer, and the learner Pod."""
     recorded: str | None = None
     """The reason in the record; None if there is no record, and empty if the record has no reason."""
 
@@ -77,6 +79,7 @@ class ObservedScenario:
     acknowledged: frozenset[str]
     read: Mapping[str, frozenset[str]] = field(default_factory=dict)
     """The keys that each member has locally."""
+    in_place: bool = False
 
 
 def judge(scenario: ObservedScenario) -> list[str]:
@@ -86,8 +89,12 @@ def judge(scenario: ObservedScenario) -> list[str]:
         found += _replaced(scenario)
     elif scenario.outcome in EVERYTHING_BACK:
         found += _as_before(scenario)
+    elif scenario.in_place:
+        found += _template_as_before(scenario)
+        return [*found, *([] if scenario.after.recorded else ["no reason is recorded"])]
     else:
         found += _at_rest(scenario)
+    found += [f"pod {name} is left from the procedure in place" for name in scenario.after.held]
     return found
 
 
@@ -122,10 +129,10 @@ def _still_failed(scenario: ObservedScenario) -> str:
 def _always(scenario: ObservedScenario) -> Iterator[str]:
     """Check what must be restored after every outcome."""
     before, after = scenario.before, scenario.after
-    strict = _lets_nobody_go(scenario)
+    strict = _lets_nobody_go(scenario) and not scenario.in_place
     if after.budget != before.budget and not strict:
         yield f"the PodDisruptionBudget is {after.budget}, not {before.budget}"
-    if _waits_for_a_voter(scenario) and not strict:
+    if _waits_for_a_voter(scenario) and not strict and not (scenario.in_place and after.held):
         yield f"the PodDisruptionBudget is {after.budget}: a survivor may go while the new member is no voter"
     if after.unschedulable != before.unschedulable:
         yield f"the node is {'un' if after.unschedulable else ''}schedulable, unlike before"

@@ -34,7 +34,7 @@ from tests.support.faults.etcdctl import Answer, UnknownCommand
 from tests.support.faults.judge import Listed
 from tests.support.faults.membership import Directory, Etcd, Refused, TimedOut
 from tests.support.faults.proxy import NotRunning
-from tests.support.faults.user_cluster import FAILED, UTILITY, flag_in, is_ready
+from tests.support.faults.user_cluster import FAILED, LEARNER, UTILITY, flag_in, is_ready
 
 STDOUT, STDERR, STATUS = 1, 2, 3
 SETTLE, ELECTION = 0.5, 0.05
@@ -120,8 +120,8 @@ class Running:
 
     @property
     def name(self) -> str:
-        """The name of the pod."""
-        return str(self.pod["metadata"]["name"])
+        """The name of the pod; for a learner Pod, the name of the member that it runs."""
+        return _member_of(self.pod)
 
     @property
     def uid(self) -> str:
@@ -375,7 +375,7 @@ class Nodes(Generic[C]):
                     self._take(cluster, kind, pod)
 
     def _take(self, cluster: C, kind: str, pod: Json) -> None:
-        name, uid, namespace = (pod["metadata"][key] for key in ("name", "uid", "namespace"))
+        name, uid, namespace = _member_of(pod), pod["metadata"]["uid"], pod["metadata"]["namespace"]
         known = cluster.pods.get(name)
         if known is not None and known.uid == uid:
             known.pod = pod
@@ -383,9 +383,11 @@ class Nodes(Generic[C]):
             if known is not None and known.uid == uid:
                 del cluster.pods[name]
                 cluster.stop(name)
-            if kind != "DELETED":
-                self._keep(self._remove(namespace, name, uid))
+            if kind != "DELETED" and pod["metadata"].get("deletionGracePeriodSeconds"):
+                self._keep(self._remove(namespace, pod["metadata"]["name"], uid))
         elif pod["spec"].get("nodeName") and (known is None or known.uid != uid):
+            if known is not None:  # a learner Pod beside the member's own pod: one etcd has the directory
+                cluster.stop(name)
             running = cluster.pods[name] = Running(pod)
             if name in REPLICAS:
                 cluster.start(running)
@@ -428,7 +430,7 @@ class Nodes(Generic[C]):
             with suppress(ApiError):  # gone meanwhile
                 await self._client.patch(
                     "pods",
-                    running.name,
+                    running.pod["metadata"]["name"],
                     {"status": _pod_status(running, ready=ready)},
                     namespace,
                     subresource="status",
@@ -439,7 +441,8 @@ class Nodes(Generic[C]):
     async def execute(self, namespace: str, name: str, command: list[str]) -> dict[int, bytes]:
         """Run a command in a pod; return its stdout, stderr and Status."""
         cluster = self.clusters.get(namespace)
-        if cluster is None or name not in cluster.pods:
+        pod, name = name, name.removesuffix(LEARNER)
+        if cluster is None or name not in cluster.pods or cluster.pods[name].pod["metadata"]["name"] != pod:
             raise NotRunning(404)
         if name in REPLICAS and not cluster.runs(name):
             raise NotRunning(500)
@@ -503,6 +506,10 @@ class Nodes(Generic[C]):
         return Answer(output.decode(errors=RAW), errors.decode(errors=RAW), process.returncode or 0)
 
 
+def _member_of(pod: Json) -> str:
+    return str(pod["metadata"]["name"]).removesuffix(LEARNER)
+
+
 def _pod_status(running: Running, *, ready: bool) -> Json:
     word = "True" if ready else "False"
     since = "2026-01-01T00:00:00Z"
@@ -513,7 +520,14 @@ def _pod_status(running: Running, *, ready: bool) -> Json:
         state = {"terminated": {"exitCode": 0}}
     return {
         "phase": "Running",
-        "conditions": [{"type": kind, **entry} for kind in ("PodScheduled", "Ready", "ContainersReady")],
+        "conditions": [
+            *({"type": kind, **entry} for kind in ("PodScheduled", "ContainersReady")),
+            {
+                "type": "Ready",
+                **entry,
+                **({"status": "False"} if running.pod["spec"].get("readinessGates") else {}),
+            },
+        ],
         "containerStatuses": [
             {
                 "name": item["name"],

@@ -1,6 +1,7 @@
 """Derives a schedule from a seed: the replacement to run, and the faults to inject. The same seed replays it.
 
-A seed determines the failed replica, its damage, the options, and two to five faults with their moments, but not how
+An odd seed replaces in place. A seed determines the failed replica,
+ its damage, the options, and two to five faults with their moments, but not how
 processes interleave. A schedule contains only what the product is expected to survive. One survivor at a time is
 disturbed, and only temporarily, because no procedure can handle a lost quorum. No survivor is killed on etcd 3.5.1,
 which is known to corrupt data then. No change is delayed for more than 15 s, the timeout of a request. Manual kubectl
@@ -27,10 +28,8 @@ STEPS = (
     "join_existing_on_delete",
     "cordon_node",
     "create_utility_pod",
-    "watch_failed_member",
-    "delete_pod_disruption_budget",
-    "evict_failed_pod",
     "protect_survivors",
+    "evict_failed_pod",
     "drain_node",
     "wait_until_failed_pod_is_gone",
     "take_snapshot",
@@ -49,6 +48,11 @@ STEPS = (
     "delete_replacement_record",
 )
 UNTIL_THE_EVICTION = STEPS[STEPS.index("join_existing_on_delete") : STEPS.index("drain_node")]
+IN_PLACE = (
+    *("preflight", "claim_replacement_record", "hold_failed_pod", "create_utility_pod", "take_snapshot"),
+    *("remove_member", "clean_data_directory", "delete_utility_pod", "add_member", "run_learner"),
+    *("hand_over_member", "wait_for_voter", "verify_replacement", "delete_replacement_record"),
+)
 DAMAGES: tuple[Damage, ...] = ("corrupt-wal", "corrupt-db", "wipe", "hang")
 
 
@@ -108,6 +112,7 @@ class _Draw:
 
     def __init__(self, seed: int, replicas: Sequence[str]) -> None:
         self._random = random.Random(seed)  # noqa: S311 - reproducible, no secret
+        self.steps = IN_PLACE if seed % 2 else STEPS
         self.replica = self.one_of(replicas)
         self.victim = self.one_of([name for name in REPLICAS if name != self.replica])
 
@@ -133,7 +138,7 @@ Make = Callable[[_Draw], tuple[Moment, Fault]]
 def _anywhere(draw: _Draw) -> Moment:
     if draw.likely(0.2):
         return Moment(delay=draw.seconds(0, 25))
-    return _during(draw, STEPS)
+    return _during(draw, draw.steps)
 
 
 def _during(draw: _Draw, steps: tuple[str, ...]) -> Moment:
@@ -185,15 +190,15 @@ def _wire(kind: str, **choices: tuple[Any, ...]) -> Make:
 
 def _late(draw: _Draw) -> tuple[Moment, Fault]:
     """Draw a delay of one of a step's changes, which takes effect when its sender may have given up."""
-    step = draw.one_of(STEPS[1:])
+    step = draw.one_of(draw.steps[1:])
     return Moment(step), Fault("late-request", draw.seconds(3, 15), {"step": step, "nth": draw.number(1, 3)})
 
 
 def _early(kind: str) -> Make:
-    """Draw a fault before the removal, because it would do harm by itself afterwards."""
+    """Draw a fault before the removal, because it would do harm by itself afterwards; in place, at any time."""
 
     def make(draw: _Draw) -> tuple[Moment, Fault]:
-        return _during(draw, UNTIL_THE_EVICTION), Fault(kind)
+        return _during(draw, UNTIL_THE_EVICTION if draw.steps is STEPS else IN_PLACE[2:]), Fault(kind)
 
     return make
 
@@ -258,6 +263,7 @@ def _request(draw: _Draw) -> Params:
         "drain": (None, None, "replica"),
         "join_as": (None, None, "learner", "voter"),
         "failed_replica": (None, draw.replica),
+        "procedure": (None if draw.steps is STEPS else "in-place",),
     }
     drawn = {name: draw.one_of(values) for name, values in choices.items()}
     return {name: value for name, value in drawn.items() if value is not None}

@@ -23,7 +23,7 @@ OWN = "replace-etcd/"
 FLAG = "--initial-cluster-state="
 MEMBERS = "--initial-cluster="
 FAILED = REPLICAS[1]
-UTILITY = "etcd-utility-"
+UTILITY, LEARNER = "etcd-utility-", "-learner"
 RECORD = "kube-etcd-replacement"
 SHARED_NODE = "shared"
 CLUSTER_NAME = "kubernetes.googleapis.com/cluster-name"
@@ -184,6 +184,11 @@ async def read_cluster_state(
         on_disk=frozenset(on_disk),
         marks=tuple(sorted(f"{what}: {key}" for what, obj in found for key in _marks(obj))),
         utility_pods=tuple(p["metadata"]["name"] for p in pods if p["metadata"]["name"].startswith(UTILITY)),
+        held=tuple(
+            p["metadata"]["name"]
+            for p in pods
+            if p["metadata"].get("finalizers") or p["metadata"]["name"].endswith(LEARNER)
+        ),
         recorded=reason_in(record),
     )
 

@@ -31,7 +31,9 @@ def verdict(
 ) -> list[str]:
     """Return every violation; an empty list means that the run passed."""
     forgiven = replace(scenario, sightings=without_kills(scenario.sightings, excuses.killed))
-    if excuses.budget_lost and scenario.after.budget is None:
+    if (
+        excuses.budget_lost or (excuses.budget_deleted and scenario.in_place)
+    ) and scenario.after.budget is None:
         forgiven = replace(forgiven, before=replace(scenario.before, budget=None))
     return [
         *judge(forgiven),
@@ -72,6 +74,17 @@ def _check_samples(
             keeps_budget and not sample.has_budget and not excuses.budget_deleted
         ),
     }
+    if scenario.in_place:
+        before = scenario.before
+        rules = {
+            "a survivor is no member": rules["a survivor is no member"],
+            "the StatefulSet is edited": lambda sample: (
+                (sample.flag, sample.strategy) != (before.flag, before.strategy)
+            ),
+            "there is no PodDisruptionBudget": lambda sample: (
+                not sample.has_budget and not excuses.budget_deleted
+            ),
+        }
     for rule, breaks in rules.items():
         breaches = [sample.at for sample in samples if breaks(sample)]
         if breaches:

@@ -15,6 +15,7 @@ CHANGE_NOTHING = REPORTING | {
     *("recall_what_was_begun", "settle_removal", "observe_members"),
 }
 """The steps that change nothing in a cluster. Every other step is required, and so is a new step."""
+GUARDS = ("stand_guard", "let_survivors_start")
 IN_A_ROLLBACK = " in a rollback"
 WITHIN = 30.0
 
@@ -34,7 +35,7 @@ def completed_in(events):
         started.add(event.activity_task_started_event_attributes.scheduled_event_id)
         completed.add(event.activity_task_completed_event_attributes.scheduled_event_id)
         cancelled = event.activity_task_canceled_event_attributes.scheduled_event_id
-        if cancelled in started & set(scheduled) and scheduled[cancelled].activity_type.name == "stand_guard":
+        if cancelled in started & set(scheduled) and scheduled[cancelled].activity_type.name in GUARDS:
             completed.add(cancelled)
     found = set()
     for step in (scheduled[number] for number in completed & set(scheduled)):

@@ -77,6 +77,14 @@ async def revert_edit(context: RunContext, fault: Fault) -> str:
     if record is None or record.target is None or record.furthest in PAST_THE_REMOVAL:
         return "too late"
     found = await context.kube.get("statefulsets", STATEFUL_SET, context.place.namespace)
+    if record.target.in_place:
+        try:
+            await context.kube.patch(
+                "pods", context.replica, {"metadata": {"finalizers": None}}, context.place.namespace
+            )
+        except ApiError as error:
+            return _unless_gone(error)
+        return "the finalizer is removed"
     flag = record.target.flag
     if read_pointer(found, flag.path) != flag.existing:
         return "nothing to revert"

@@ -1,0 +1,131 @@
+"""The procedure in place, and the runbook beside a survivor, on real etcd and a real control plane."""
+
+import json
+
+import pytest
+import yaml
+
+from lab.fixture import facts_of
+from lab.options import LabOptions
+from replace_etcd.cluster import NODE, POD
+from replace_etcd.kubernetes.edits.held_pod import has_finalizer
+from tests.support.faults.proxy import Held, Rule, answers, on
+from tests.support.lab.kubectl import Kubectl
+from tests.support.local_mode import person
+from tests.support.product import FAILED, NAMESPACE, nothing_lost, product_behind_proxy, until
+
+pytestmark = [pytest.mark.tier("ci"), pytest.mark.needs("kubectl"), pytest.mark.timeout(900)]
+TENANT = "system:serviceaccount:default:tenant"
+
+
+@pytest.mark.parametrize("kubernetes", ["real"])
+async def test_two_of_five_are_replaced_and_then_one_by_a_tenant(tmp_path, kubernetes):
+    """Kamaji's Service publishes only Ready pods, so that Service is the one object of others that is changed."""
+    audit_log = tmp_path / "audit.log"
+    options = LabOptions(kubernetes=kubernetes, shape="kamaji", members=5, audit_log=audit_log)
+    replicas = facts_of(options).replicas(5)
+    async with product_behind_proxy(tmp_path, options) as product:
+        await product.destroy(replicas[1])
+        await product.lab.destroy(replicas[3], "wipe")
+        old = {member.id for member in await product.lab.members() if member.name in replicas[1::2]}
+
+        def creates_a_pod(call):
+            return on("create_utility_pod", "POST", "/pods")(call)
+
+        product.set_proxy_rules(Rule(creates_a_pod, answers(403), times=None))
+        result = await product.result(await product.start())
+        assert (result.outcome, result.left) == ("rolled_back", []), result.reason
+        assert "release_failed_pod" in {step.name for step in result.steps}
+        assert not any(map(has_finalizer, await product.cluster.find(POD, NAMESPACE)))
+        assert old <= {member.id for member in await product.lab.members()}
+
+        product.set_proxy_rules()
+        await until(lambda: _all_fail(product, replicas[1::2]))
+        result = await product.result(await product.start())
+        assert (result.outcome, result.left) == ("replaced", []), result.reason
+        assert old.isdisjoint(member.id for member in await product.lab.members())
+        assert str(result.etcd).startswith("5 of 5")
+
+        await product.lab.destroy(replicas[0], "corrupt-db")
+        async with person(tmp_path, await _tenant(product, tmp_path)) as ann:
+            await ann.runs("diagnose", "-n", NAMESPACE, code=1)
+            said = await ann.runs("start", "-n", NAMESPACE, "--yes")
+        report = await product.judgement()
+    assert "in place" in said.text
+    nothing_lost(report)
+    assert [each.healthy and not each.learner for each in report.members] == [True] * 5
+    changed = _changed(audit_log)
+    assert {resource for resource, _ in changed} == {"pods", "configmaps", "services"}
+    assert {name for resource, name in changed if resource == "configmaps"} == {"kube-etcd-replacement"}
+    assert not {replicas[2], replicas[4]} & {name for _, name in changed}
+
+
+async def _all_fail(product, replicas):
+    pods = [await product.cluster.get(POD, replica, NAMESPACE) for replica in replicas]
+    statuses = [(pod or {}).get("status", {}).get("containerStatuses") for pod in pods]
+    return all(each and each[0]["restartCount"] for each in statuses)
+
+
+async def _tenant(product, directory):
+    """Return the kubeconfig of somebody who has only the role `admin` in the namespace."""
+    kubectl = Kubectl(product.lab.kubeconfig, NAMESPACE, directory)
+    await kubectl("create", "serviceaccount", "tenant", "--namespace", "default")
+    await kubectl("create", "rolebinding", "tenant", "--clusterrole=admin", f"--user={TENANT}")
+    config = yaml.safe_load(product.lab.kubeconfig.read_text())
+    token = await kubectl("create", "token", "tenant", "--namespace", "default")
+    config["users"][0]["user"] = {"token": token.strip()}
+    (directory / "tenant").write_text(yaml.safe_dump(config))
+    return directory / "tenant"
+
+
+def _changed(audit_log):
+    """Return the objects that the product has changed, according to the API server."""
+    entries = map(json.loads, audit_log.read_text().rpartition("\n")[0].splitlines())
+    return {
+        (entry["objectRef"]["resource"], entry["objectRef"].get("name"))
+        for entry in entries
+        if entry["verb"] in ("create", "update", "patch", "delete")
+        and entry["userAgent"].startswith(("replace-etcd", "Python"))
+        and "dryRun" not in entry["requestURI"]
+        and entry["objectRef"].get("subresource") != "exec"
+        and entry["objectRef"].get("namespace") == NAMESPACE
+        and entry["objectRef"]["resource"] != "events"
+    }
+
+
+@pytest.mark.parametrize("kubernetes", ["real"])
+async def test_the_runbook_lets_a_survivor_start_on_the_cordoned_node(tmp_path, kubernetes):
+    options = LabOptions(
+        kubernetes=kubernetes, pod_management="Parallel", shapes=("network-disks", "soft-anti-affinity")
+    )
+    async with product_behind_proxy(tmp_path, options) as product:
+        kubectl, survivor = Kubectl(product.lab.kubeconfig, NAMESPACE, tmp_path), "kube-etcd-2"
+        node = (await product.cluster.get(POD, FAILED, NAMESPACE))["spec"]["nodeName"]
+        others = [
+            name for each in await product.cluster.find(NODE) if (name := each["metadata"]["name"]) != node
+        ]
+
+        async def restart_survivor():
+            async def is_ready_on_the_node():
+                pod = await product.cluster.get(POD, survivor, NAMESPACE) or {"spec": {}}
+                statuses = pod.get("status", {}).get("containerStatuses") or [{}]
+                return pod["spec"].get("nodeName") == node and statuses[0].get("ready")
+
+            await kubectl("delete", "pod", survivor)
+            await until(is_ready_on_the_node)
+
+        await kubectl("cordon", *others)
+        await restart_survivor()
+        await product.destroy()
+        addition = Held()
+        product.set_proxy_rules(Rule(on("add_member", path="/exec"), addition))
+        handle = await product.start(drain="replica", pod_disruption_budget="delete")
+        await addition.arrived.wait()
+        assert (await product.cluster.get(NODE, node))["spec"]["unschedulable"]
+        await restart_survivor()
+        addition.release()
+        result = await product.result(handle)
+        report = await product.judgement()
+    assert (result.outcome, report.judgement.lost_writes) == ("replaced", 0), result.reason
+    assert report.judgement.seconds_without_pdb == 0
+    assert [each.healthy and not each.learner for each in report.members] == [True] * 3
