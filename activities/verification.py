@@ -43,8 +43,8 @@ class VerificationActivities(Activities):
         The step takes the record although it changes nothing else, so that the record's instructions match this phase.
         """
         target = input.target
-        survivors = pods_of_survivors(target)
         async with fenced(self._tools, input, changes=False):
+            survivors = await self._survivors.without_evicted(target)
             health, objects = await gather(
                 read_health(self._survivors, target, [target.replica, *survivors], listed_by=survivors),
                 self._object_problems(target),
@@ -54,9 +54,10 @@ class VerificationActivities(Activities):
         if problems := [*health_problems(health, target, input.new_member_id), *objects]:
             raise NotYet("; ".join(problems))
         note = f"{target.voters} started voters, equal hashkv, nothing left behind"
-        return MembersSeen(
-            members=health.members or [], note=note, etcd=EtcdNow(voters=target.voters, healthy=target.voters)
-        )
+        if evicted := [pod for pod in pods_of_survivors(target) if pod not in survivors]:
+            note += f"; {', '.join(evicted)} was evicted by somebody else, and waits for a node"
+        now = EtcdNow(voters=target.voters, healthy=target.voters - len(evicted))
+        return MembersSeen(members=health.members or [], note=note, etcd=now)
 
     async def _object_problems(self, target: ReplacementTarget) -> list[str]:
         problems = []

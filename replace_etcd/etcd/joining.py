@@ -205,7 +205,8 @@ async def serving_members(
 ) -> list[Member]:
     """Return the agreed member list once the new member is a started, healthy voter; until then an empty list."""
     etcd = await survivors.prefetch_through(target, target.replica, MEMBER_LIST, own=ENDPOINT_STATUS)
-    members = await etcd.agreed_members(target, pods_of_survivors(target))
+    asked = await survivors.without_evicted(target) if target.in_place else pods_of_survivors(target)
+    members = await etcd.agreed_members(target, asked)
     member = find_member(members, member_id)
     # This counts as progress even if the status query fails.
     progress.see("started" if member.started else "listed")

@@ -78,6 +78,16 @@ class Survivors(EtcdClient):
         """Return the alarms of the whole cluster, according to one survivor."""
         return parse_alarms(output_of("etcdctl alarm list", await self.run_in_any(target, ALARM_LIST)))
 
+    async def without_evicted(self, target: ReplacementTarget) -> list[str]:
+        """Return the survivors' pods without those that wait for a node, if the new member has a quorum with them.
+
+        A drain may evict a survivor as soon as the new member is Ready. The replacement cannot bring that pod back.
+        """
+        names = pods_of_survivors(target)
+        pods = await gather(*(self._tools.cluster.get(POD, name, target.user_cluster) for name in names))
+        placed = [name for name, pod in zip(names, pods, strict=True) if not pod or pod["spec"].get("nodeName")]
+        return placed if len(placed) >= max(1, target.voters // 2) else names
+
     async def health_now(self, target: ReplacementTarget) -> EtcdNow:
         """Ask every member once, so that a run can say how etcd is when it holds or ends. No answer is an error."""
         pods = [*target.replicas, *pods_of_survivors(target)]

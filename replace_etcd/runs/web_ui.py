@@ -45,6 +45,7 @@ def details(
         replica = f"the recovery of {plan.recovery.stateful_set if plan and plan.recovery else 'etcd'}"
     outcome = f": {progress.outcome.value.replace('_', ' ')}" if progress.outcome else ""
     lines = [f"### {replica} of {request.user_cluster}{outcome}", ""]
+    lines += [_as_code(str(progress.etcd)), ""] if progress.etcd else []
     lines += in_cluster(progress.cluster)
     lines += rejection(progress.rejected_signal)
     if progress.diagnosis:

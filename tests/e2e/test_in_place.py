@@ -1,5 +1,6 @@
 """The procedure in place, and the runbook beside a survivor, on real etcd and a real control plane."""
 
+import asyncio
 import json
 
 import pytest
@@ -29,10 +30,7 @@ async def test_two_of_five_are_replaced_and_then_one_by_a_tenant(tmp_path, kuber
         await product.lab.destroy(replicas[3], "wipe")
         old = {member.id for member in await product.lab.members() if member.name in replicas[1::2]}
 
-        def creates_a_pod(call):
-            return on("create_utility_pod", "POST", "/pods")(call)
-
-        product.set_proxy_rules(Rule(creates_a_pod, answers(403), times=None))
+        product.set_proxy_rules(Rule(on(path="command=member&command=remove"), answers(403), times=None))
         result = await product.result(await product.start())
         assert (result.outcome, result.left) == ("rolled_back", []), result.reason
         assert "release_failed_pod" in {step.name for step in result.steps}
@@ -118,9 +116,9 @@ async def test_the_runbook_lets_a_survivor_start_on_the_cordoned_node(tmp_path, 
         await restart_survivor()
         await product.destroy()
         addition = Held()
-        product.set_proxy_rules(Rule(on("add_member", path="/exec"), addition))
+        product.set_proxy_rules(Rule(on(path="command=member&command=add"), addition))
         handle = await product.start(drain="replica", pod_disruption_budget="delete")
-        await addition.arrived.wait()
+        await asyncio.wait_for(addition.arrived.wait(), 240)
         assert (await product.cluster.get(NODE, node))["spec"]["unschedulable"]
         await restart_survivor()
         addition.release()

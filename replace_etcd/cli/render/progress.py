@@ -294,6 +294,8 @@ def print_question(
     """Print the decision that the run waits for, and the command for each choice."""
     if not progress.waiting_for:
         return
+    if progress.etcd:
+        print_text(console, str(progress.etcd), "bold")
     until = f" until {progress.deadline.astimezone():%Y-%m-%d %H:%M %Z}" if progress.deadline else ""
     print_labelled(console, Text(f"{about}{_waiting(progress)}{until}", "bold yellow"), progress.reason)
     answers = answers_of(workflow_id, workflow_type)

@@ -106,6 +106,8 @@ def print_ending(console: Console, ending: Ending, *, verbose: bool = False) -> 
         if needs_no_replacement(plan) or not reason:
             return
         reason = reason.removeprefix(one_line(refusal(plan))).removeprefix("; ")  # shown above
+    if result and result.etcd:
+        print_text(console, str(result.etcd), "bold")
     if result and (news := news_of_result(result)):
         print_text(console, news, "bold green")
     elif result and result.outcome is Outcome.RECOVERED:
