@@ -11,7 +11,7 @@ import time
 from datetime import datetime
 from functools import partial
 
-from replace_etcd.cluster import Object
+from replace_etcd.cluster import POD, Object
 from replace_etcd.errors import (
     CommandFailed,
     NotSent,
@@ -84,7 +84,7 @@ class Survivors(EtcdClient):
         A drain may evict a survivor as soon as the new member is Ready. The replacement cannot bring that pod back.
         """
         names = pods_of_survivors(target)
-        pods = await gather(*(self._tools.cluster.get(POD, name, target.user_cluster) for name in names))
+        pods = await gather(*(self._cluster.get(POD, name, target.user_cluster) for name in names))
         placed = [name for name, pod in zip(names, pods, strict=True) if not pod or pod["spec"].get("nodeName")]
         return placed if len(placed) >= max(1, target.voters // 2) else names
 
