@@ -26,7 +26,7 @@ def actions_of(
     request: ReplacementRequest, target: ReplacementTarget, *, takes_snapshot: bool, has_backup: bool
 ) -> list[str]:
     """Return the actions of the replacement, in the order of its steps."""
-    actions = _changes(request, target, has_backup=has_backup)
+    actions = [action for action in _changes(request, target, has_backup=has_backup) if action]
     if takes_snapshot and not target.is_removed:
         actions.insert(actions.index(_removal(target)), TAKE_SNAPSHOT)
     return actions
@@ -44,7 +44,7 @@ def _changes(request: ReplacementRequest, target: ReplacementTarget, *, has_back
         return _with_new_volume(target, objects)
     if not target.data_volume.follows_replica:
         return _without_claim(target)
-    actions = [
+    return [
         *objects.edit,
         f"cordon node {target.node}",
         f"create the utility Pod on {target.node}, with the volume {target.claim}",
@@ -56,7 +56,6 @@ def _changes(request: ReplacementRequest, target: ReplacementTarget, *, has_back
         *objects.restore,
         _deletion_of_old_data(target) if target.keeps_old_data else "",
     ]
-    return [action for action in actions if action]
 
 
 def _in_place(target: ReplacementTarget) -> list[str]:
@@ -69,10 +68,8 @@ def _in_place(target: ReplacementTarget) -> list[str]:
             f" {learner}, which is never Ready, until it is a voter in sync",
             f"delete pod {learner}, and release {replica}, whose next pod starts on the new data",
         ]
-    actions = [
-        f"let Service {target.service_to_widen} name pods that are not Ready, until the end"
-        if target.service_to_widen
-        else "",
+    return [
+        _widening(target),
         f"check that {replica} still fails, then stop its pod ({target.pod_uid}), held by the finalizer {FINALIZER}",
         *(f"stop and hold pod {each.replica} ({each.pod_uid})" for each in others),
         f"create the utility Pod on {target.node}, with {target.data_volume}",
@@ -85,7 +82,6 @@ def _in_place(target: ReplacementTarget) -> list[str]:
         _deletion_of_old_data(target) if target.keeps_old_data else "",
         *(f"empty the data directory of {each.replica}, and add it in the same way" for each in others),
     ]
-    return [action for action in actions if action]
 
 
 def _without_claim(target: ReplacementTarget) -> list[str]:
@@ -93,17 +89,16 @@ def _without_claim(target: ReplacementTarget) -> list[str]:
     volume, flag, replica, node = target.data_volume, target.flag, target.replica, target.node
     pdb = f"PodDisruptionBudget {target.user_cluster}/{target.pdb}"
     patch = f"patch StatefulSet {target.user_cluster}/{stateful_set_name(target)}"
-    widen = f"let Service {target.service_to_widen} name pods that are not Ready, until the end"
     has_flag, stays = flag.original != flag.existing, volume.outlives_pod
     restart = (
         f"restart {replica} on {node}" if stays else f"{replica} is not restarted, and keeps {flag.existing}"
     )
-    actions = [
+    return [
         f"back up {pdb}, and admit no eviction until the end"
         if target.pdb_uid
         else f"create a temporary {pdb}",
         f"{patch}: updateStrategy OnDelete",
-        widen if target.service_to_widen else "",
+        _widening(target),
         f"cordon node {node}",
         f"create the utility Pod on {node}, {f'with {volume}' if stays else 'for the snapshot'}",
         f"check that {replica} still fails",
@@ -119,7 +114,6 @@ def _without_claim(target: ReplacementTarget) -> list[str]:
         f"{'restore' if target.pdb_uid else 'delete'} {pdb}, verify the result",
         _deletion_of_old_data(target) if target.keeps_old_data else "",
     ]
-    return [action for action in actions if action]
 
 
 def _emptying(target: ReplacementTarget) -> str:
@@ -161,7 +155,6 @@ def _with_edits(
     patch = f"patch StatefulSet {target.user_cluster}/{stateful_set_name(target)}: {edit}"
     # An unfinished replacement may have deleted the PDB, and has its backup.
     has_pdb = target.pdb_uid is not None or has_backup
-    widen = f"let Service {target.service_to_widen} name pods that are not Ready, until the end"
     strict = (
         "let the PodDisruptionBudget admit no eviction (maxUnavailable: 0), until the new member is verified"
     )
@@ -173,7 +166,7 @@ def _with_edits(
             f"back up {pdb}" if has_pdb else "",
             f"copy ConfigMap {flag.original}, with the flag existing" if needs_copy(target) else "",
             patch,
-            widen if target.service_to_widen else "",
+            _widening(target),
         ],
         edit_for_new_volume=[
             f"{f'back up {pdb}' if has_pdb else f'create a temporary {pdb}'}, and admit no eviction until the end",
@@ -195,6 +188,11 @@ def _without_edits(target: ReplacementTarget) -> _ObjectActions:
         f" PodDisruptionBudget {target.pdb} stays, and refuses every eviction while a member is down"
     )
     return _ObjectActions(edit=[], edit_for_new_volume=[], evict=[delete_pod], restore=["verify the result"])
+
+
+def _widening(target: ReplacementTarget) -> str:
+    service = target.service_to_widen
+    return service and f"let Service {service} name pods that are not Ready, until the end"
 
 
 def _removal(target: ReplacementTarget) -> str:

@@ -200,7 +200,7 @@ def _set_flag(state: PreflightState, error: NotFound) -> WayOut:
     else:
         sentence = "set --initial-cluster-state=new exactly once in the args, and use no --config-file"
         commands = kubectl_commands.edit_by_hand(found)
-    return WayOut(sentence=sentence, commands=commands, afterwards=kubectl_commands.afterwards(found))
+    return state.way_to_edit(sentence, *commands)
 
 
 def _place_of_flag(state: PreflightState) -> str:

@@ -9,7 +9,7 @@ from replace_etcd.kubernetes.edits.held_pod import has_finalizer
 from replace_etcd.kubernetes.placement.node_fit import obstacles_in_cluster, obstacles_on
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.shapes.data_directory import locate_data
-from replace_etcd.kubernetes.shapes.hosted_etcd import is_of_runbook, why_not_in_place
+from replace_etcd.kubernetes.shapes.hosted_etcd import why_not_in_place
 from replace_etcd.kubernetes.shapes.known_shapes import accepts_learners
 from replace_etcd.kubernetes.shapes.pod_template import NotFound
 from replace_etcd.models.data_volume import HostPath
@@ -35,7 +35,7 @@ async def choose_procedure(state: PreflightState) -> None:
         _choose(state, "the unfinished replacement has begun so", in_place=is_begun)
     elif wanted is Procedure.RUNBOOK:
         _choose(state, "requested with --procedure runbook, --drain node or --pdb delete", in_place=False)
-    elif wanted is Procedure.AUTO and is_of_runbook(state.stateful_set, state.tools.settings.stateful_set):
+    elif wanted is Procedure.AUTO and state.is_vendors:
         _choose(state, "the default for GKE on-prem; --procedure in-place edits nothing", in_place=False)
     elif not (obstacle := await _obstacle(state)):
         _choose(state, EDITS_NOTHING, in_place=True)

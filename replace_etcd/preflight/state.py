@@ -18,11 +18,12 @@ from replace_etcd.errors import (
 )
 from replace_etcd.etcd.client_pod import TrialClient
 from replace_etcd.etcd.etcdctl import MemberStatus, joins_as_learner
+from replace_etcd.kubernetes.kubectl_commands import afterwards
 from replace_etcd.kubernetes.pods.utility_image import utility_image_fields
 from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps, spec_as_started
 from replace_etcd.kubernetes.shapes.etcdctl_access import credentials_of
 from replace_etcd.kubernetes.shapes.hosted_etcd import is_of_runbook
-from replace_etcd.kubernetes.shapes.pod_template import container_index
+from replace_etcd.kubernetes.shapes.pod_template import container_in
 from replace_etcd.models.data_volume import PodVolume
 from replace_etcd.models.etcd_diagnosis import Cause, EtcdDiagnosis
 from replace_etcd.models.flag import FlagPlace
@@ -152,11 +153,8 @@ class PreflightState:
 
     def begun_for(self, replica: str) -> ReplacementTarget | None:
         """Return what the unfinished replacement knows about this replica."""
-        return (
-            next((each for each in self.begun.each_replica if each.replica == replica), None)
-            if self.begun
-            else None
-        )
+        each_replica = self.begun.each_replica if self.begun else []
+        return next((each for each in each_replica if each.replica == replica), None)
 
     @property
     def runs_learner(self) -> bool:
@@ -205,11 +203,19 @@ class PreflightState:
         return found or self.request.stateful_set or self.tools.settings.stateful_set
 
     @property
+    def is_vendors(self) -> bool:
+        """Whether the vendor's runbook is written for this etcd."""
+        return is_of_runbook(self.stateful_set, self.tools.settings.stateful_set)
+
+    def way_to_edit(self, sentence: str, *commands: str) -> WayOut:
+        """Return a remedy that edits the pod template under `OnDelete`, with the reminder to restore the strategy."""
+        return WayOut(sentence=sentence, commands=[*commands], afterwards=afterwards(self.stateful_set))
+
+    @property
     def etcd_container(self) -> Object:
         """The etcd container of the pod template, with the options from ConfigMaps merged in. Only for reading."""
         template = spec_as_started(self.stateful_set["spec"]["template"], self.container, self.config_maps)
-        container: Object = template["containers"][container_index(template, self.container)]
-        return container
+        return container_in(template, self.container)
 
     def as_started(self, pod: str) -> Object:
         """Return the pod, with the options from ConfigMaps merged into its etcd container. Only for reading."""
@@ -259,9 +265,7 @@ class PreflightState:
         if self.volume_to_leave or self.pod_volume or self.in_place:
             return False
         mode = self.request.drain_mode
-        if mode is DrainMode.AUTO:
-            return is_of_runbook(self.stateful_set, self.tools.settings.stateful_set)
-        return mode is DrainMode.NODE
+        return self.is_vendors if mode is DrainMode.AUTO else mode is DrainMode.NODE
 
     @property
     def joins_only(self) -> bool:

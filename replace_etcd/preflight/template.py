@@ -75,19 +75,17 @@ async def judge(tools: Toolbox, stateful_set: Object, *, with_remedy: bool = Fal
     return Judgement(etcd.model_copy(update=verdict), state)
 
 
-async def _check(state: PreflightState, *, with_pods: bool) -> list[str]:
-    await check_manifest(state, with_pods=with_pods)
-    return await _check_template(state) if state.findings.may_go_on else []
-
-
 def manifest_state(tools: Toolbox, stateful_set: Object) -> PreflightState:
     """Return the state with which `check_manifest` starts, for a request with the default options."""
     request = ReplacementRequest(user_cluster=stateful_set["metadata"]["namespace"], procedure=Procedure.AUTO)
     return PreflightState(tools, request, Findings(), stateful_set)
 
 
-async def _check_template(state: PreflightState) -> list[str]:
+async def _check(state: PreflightState, *, with_pods: bool) -> list[str]:
     """Add the refusals that hold for every member. Return the conditions that only `plan` can check."""
+    await check_manifest(state, with_pods=with_pods)
+    if not state.findings.may_go_on:
+        return []
     assumed = _with_new_pod(state)
     await run_check(
         assumed, check_pod_volume_of_template, check_joining, check_new_member, check_template_of_new_pod

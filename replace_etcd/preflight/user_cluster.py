@@ -10,7 +10,7 @@ import re
 
 from replace_etcd.cluster import USER_CLUSTER, Object
 from replace_etcd.errors import Forbidden
-from replace_etcd.kubernetes.shapes.hosted_etcd import is_of_runbook, read_etcd
+from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
 from replace_etcd.kubernetes.shapes.known_shapes import KUBECEPTION
 from replace_etcd.preflight.credentials.rights import GRANT
 from replace_etcd.preflight.state import PreflightState
@@ -71,11 +71,9 @@ def settle_checks_of_vendor(state: PreflightState) -> None:
     etcd = read_etcd(state.stateful_set)
     if etcd and etcd.recognised_as not in ("", KUBECEPTION):
         state.findings.checks[:] = [check for check in state.findings.checks if check.name not in OF_VENDOR]
-    if not is_of_runbook(state.stateful_set, settings.stateful_set):
-        return
-    if state.owner_not_read:
+    if state.is_vendors and state.owner_not_read:
         state.findings.refuse("kubeception", f"could not be checked: {state.owner_not_read}", GRANT)
-    elif state.owner_is_missing:
+    elif state.is_vendors and state.owner_is_missing:
         owner = f"onpremuserclusters {name}{settings.management_namespace_suffix}/{name}"
         state.findings.warn("user cluster", f"there is no {owner} that says whether this is kubeception")
 

@@ -13,7 +13,6 @@ from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.edits.disruption_budget import usual_budget_name
 from replace_etcd.kubernetes.placement.nodes import NODE_LEASES
 from replace_etcd.kubernetes.shapes.flag_in_config_map import copy_name
-from replace_etcd.kubernetes.shapes.hosted_etcd import is_of_runbook
 from replace_etcd.preflight.state import PreflightState
 from replace_etcd.runtime.gather import gather
 from replace_etcd.settings import Settings
@@ -76,7 +75,7 @@ GRANT_LIST = "grant list on configmaps cluster-wide, or set REPLACE_ETCD_NAMESPA
 async def check_rights(state: PreflightState) -> None:
     """Refuse if the worker lacks a required permission, warn if it lacks an optional one, and list them all."""
     settings = with_names(state.tools.settings, state.stateful_set_name, state.pdb_name)
-    is_vendors = is_of_runbook(state.stateful_set, state.tools.settings.stateful_set)
+    is_vendors = state.is_vendors
     wanted = rights(settings, state.namespace, whole_node=state.drains_node, is_vendors=is_vendors)
     unseen = list[Right]()
     if state.in_place:
@@ -156,13 +155,10 @@ def rights(
     `whole_node` adds the permissions to drain a node. `is_vendors` adds the permission to read the OnPremUserCluster of
     GKE on-prem, which other products do not have.
     """
-    return [
-        *_namespace_rights(settings, user_cluster),
-        *(_owner_rights(settings, user_cluster) if is_vendors else ()),
-        *_shared_rights(settings),
-        *_cluster_rights(),
-        *(_drain_rights() if whole_node else ()),
-    ]
+    management = user_cluster + settings.management_namespace_suffix
+    owner = Right("get", "onprem.cluster.gke.io", "onpremuserclusters", "", management, user_cluster)
+    own = [*_namespace_rights(settings, user_cluster), *([owner] if is_vendors else [])]
+    return own + common_rights(settings, whole_node=whole_node)
 
 
 def in_place_rights(
@@ -246,7 +242,14 @@ def copy_rights(settings: Settings, user_cluster: str) -> list[Right]:
 
 def common_rights(settings: Settings, *, whole_node: bool = True) -> list[Right]:
     """Return the permissions that do not depend on the user cluster."""
-    return [*_shared_rights(settings), *_cluster_rights(), *(_drain_rights() if whole_node else ())]
+    nodes = [Right(verb, "", "nodes") for verb in ("get", "list", "watch", "patch")]
+    drain = [Right("list", "", "pods"), Right("watch", "", "pods"), Right("create", "", "pods", "eviction")]
+    return [
+        *_shared_rights(settings),
+        *nodes,
+        Right("get", "", "persistentvolumes"),
+        *(drain if whole_node else ()),
+    ]
 
 
 def janitor_rights(settings: Settings) -> list[Right]:
@@ -282,25 +285,7 @@ def _namespace_rights(settings: Settings, namespace: str) -> Iterable[Right]:
     yield Right("get", "", "persistentvolumeclaims", namespace=namespace)
 
 
-def _owner_rights(settings: Settings, user_cluster: str) -> Iterable[Right]:
-    management = user_cluster + settings.management_namespace_suffix
-    group, owners = "onprem.cluster.gke.io", "onpremuserclusters"
-    yield Right("get", group, owners, namespace=management, name=user_cluster)
-
-
 def _shared_rights(settings: Settings) -> Iterable[Right]:
     yield Right("get", "coordination.k8s.io", "leases", namespace=NODE_LEASES)
     namespace, _, name = settings.stop_config_map.partition("/")
     yield Right("get", "", "configmaps", namespace=namespace, name=name)
-
-
-def _cluster_rights() -> Iterable[Right]:
-    for verb in ("get", "list", "watch", "patch"):
-        yield Right(verb, "", "nodes")
-    yield Right("get", "", "persistentvolumes")
-
-
-def _drain_rights() -> Iterable[Right]:
-    for verb in ("list", "watch"):
-        yield Right(verb, "", "pods")
-    yield Right("create", "", "pods", "eviction")

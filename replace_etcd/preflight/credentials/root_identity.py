@@ -7,11 +7,11 @@ a Pod for the preflight.
 from replace_etcd.diagnosis.remedies import ASK_FOR_SECRET, SECRET_SETTING
 from replace_etcd.errors import CommandFailed
 from replace_etcd.etcd.survivors import Survivors
+from replace_etcd.kubernetes.shapes.etcdctl_access import POD
 from replace_etcd.models.target import Survivor
 from replace_etcd.observation.access import client_secrets
 from replace_etcd.preflight.state import PreflightState
 
-POD = "{pod}"
 PROBE_SECONDS = 3.0
 NO_ENDPOINT = (
     "a separate client Pod cannot administer etcd, because the members advertise no client URLs that contain their"

@@ -92,7 +92,7 @@ def _set_initial_cluster(state: PreflightState, value: str) -> WayOut:
         commands = [kubectl_commands.edit_template(found, in_command_line[0])]
     else:
         commands = kubectl_commands.edit_by_hand(found)
-    return WayOut(sentence=sentence, commands=commands, afterwards=kubectl_commands.afterwards(found))
+    return state.way_to_edit(sentence, *commands)
 
 
 def _members_after_adding(state: PreflightState) -> list[tuple[str, str]]:

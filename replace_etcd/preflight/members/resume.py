@@ -17,7 +17,7 @@ from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.edits.held_pod import has_finalizer, is_held
 from replace_etcd.kubernetes.shapes.flag_in_config_map import copied_from, is_in_config_map
 from replace_etcd.kubernetes.shapes.known_shapes import expects_entrypoint
-from replace_etcd.kubernetes.shapes.pod_template import container_index, flag_text_in
+from replace_etcd.kubernetes.shapes.pod_template import container_in, flag_text_in
 from replace_etcd.models.etcd_diagnosis import Cause
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.phase import BEFORE_THE_EDIT, PAST_THE_REMOVAL, Phase
@@ -28,6 +28,7 @@ from replace_etcd.preflight.members.membership import listed_by_template
 from replace_etcd.preflight.state import PreflightState
 from replace_etcd.temporal.runs import Chain
 
+NAME = "no other replacement"
 _INITIAL_CLUSTER = re.compile(r"--?initial-cluster[= ][^\s'\"]+")
 AFTER_THE_REMOVAL = tuple(phase for phase in PAST_THE_REMOVAL if phase is not Phase.REMOVING)
 AFTER_ADDING = (Phase.ADDING, Phase.REJOINING, Phase.RESTORING, Phase.VERIFYING)
@@ -43,7 +44,7 @@ async def check_record(state: PreflightState) -> None:
     config_map = await state.tools.cluster.get(CONFIG_MAP, name, state.namespace)
     findings = state.findings
     if config_map is None:
-        findings.ok("no other replacement", "no replacement has a record in this namespace")
+        findings.ok(NAME, "no replacement has a record in this namespace")
         return
     record = Record.from_data(config_map["data"])
     status = record.outcome.value if record.outcome else "under way"
@@ -53,50 +54,35 @@ async def check_record(state: PreflightState) -> None:
     chain = await _chain(state, record)
     if record.taken_by_hand:
         evidence = f"{record.taken_by_hand} has taken over {record.workflow_id} and continues by hand"
-        findings.refuse("no other replacement", evidence, _give_back(state.namespace, name))
+        give = kubectl_commands.patch(
+            state.namespace, "configmap", name, {"data": {"taken-over-by-hand": None}}
+        )
+        sentence = "wait until it is finished, or give the record back"
+        findings.refuse(NAME, evidence, WayOut(sentence=sentence, commands=[give]))
     elif _is_own_unused_record(state, record):
-        findings.ok("no other replacement", "the record belongs to this run")
+        findings.ok(NAME, "the record belongs to this run")
     elif chain is Chain.CLOSED:
         state.record = record
-        findings.warn("no other replacement", f"{evidence}; its run has ended, and this run continues it")
+        findings.warn(NAME, f"{evidence}; its run has ended, and this run continues it")
     elif state.request.dry_run:
-        findings.warn(
-            "no other replacement", evidence, "a plan changes nothing; a replacement would be refused"
-        )
+        findings.warn(NAME, evidence, "a plan changes nothing; a replacement would be refused")
     elif chain is Chain.UNKNOWN and state.request.take_over:
         state.record = record
-        findings.warn("no other replacement", f"{evidence}; taken over: {state.request.take_over}")
+        findings.warn(NAME, f"{evidence}; taken over: {state.request.take_over}")
     elif chain is Chain.UNKNOWN and record.held_by:
-        findings.refuse("no other replacement", evidence, _ask_holder(record.held_by, state.namespace))
+        way_out = WayOut(
+            sentence=f"ask {record.held_by} to finish or abort it: the same command continues it on that machine."
+            " If that machine is gone for good, take the record over",
+            commands=[shlex.join(["replace-etcd", "take-over", state.namespace, "--reason", "WHY"])],
+            afterwards="then start again",
+        )
+        findings.refuse(NAME, evidence, way_out)
     elif chain is Chain.UNKNOWN:
-        findings.refuse("no other replacement", f"{evidence}; its Temporal cannot be asked", BY_HAND)
+        findings.refuse(NAME, f"{evidence}; its Temporal cannot be asked", BY_HAND)
     else:
-        findings.refuse("no other replacement", evidence, _wait_or_cancel(record.workflow_id))
-
-
-def _give_back(namespace: str, record: str) -> WayOut:
-    return WayOut(
-        sentence="wait until it is finished, or give the record back",
-        commands=[
-            kubectl_commands.patch(namespace, "configmap", record, {"data": {"taken-over-by-hand": None}})
-        ],
-    )
-
-
-def _ask_holder(holder: str, namespace: str) -> WayOut:
-    return WayOut(
-        sentence=f"ask {holder} to finish or abort it: the same command continues it on that machine."
-        " If that machine is gone for good, take the record over",
-        commands=[shlex.join(["replace-etcd", "take-over", namespace, "--reason", "WHY"])],
-        afterwards="then start again",
-    )
-
-
-def _wait_or_cancel(workflow_id: str) -> WayOut:
-    return WayOut(
-        sentence=f"wait for {workflow_id}, or stop it",
-        commands=[shlex.join(["temporal", "workflow", "cancel", "--workflow-id", workflow_id])],
-    )
+        cancel = shlex.join(["temporal", "workflow", "cancel", "--workflow-id", record.workflow_id])
+        way_out = WayOut(sentence=f"wait for {record.workflow_id}, or stop it", commands=[cancel])
+        findings.refuse(NAME, evidence, way_out)
 
 
 def _is_own_unused_record(state: PreflightState, record: Record) -> bool:
@@ -148,9 +134,8 @@ def is_half_done(state: PreflightState) -> bool:
 
 def only_the_flag_differs(state: PreflightState, pod: Object) -> bool:
     """Whether the pod differs from the template only in initial-cluster flags, which a member with data ignores."""
-    template, spec = state.stateful_set["spec"]["template"]["spec"], pod["spec"]
-    mine = spec["containers"][container_index(spec, state.container)]
-    theirs = template["containers"][container_index(template, state.container)]
+    mine = container_in(pod["spec"], state.container)
+    theirs = container_in(state.stateful_set["spec"]["template"]["spec"], state.container)
     flag = original_flag(state)
     return all(
         _without_state(mine.get(field), flag) == _without_state(theirs.get(field), flag)

@@ -40,7 +40,9 @@ async def check_survivors(state: PreflightState) -> None:
     alarms = state.observed.majority.alarms if state.observed else None
     check_statuses(state)
     check_alarms(state, await etcd.alarms_by(state, first) if alarms is None else alarms)
-    check_etcd_version(state.statuses.values(), state.findings)
+    if not warn_of_etcd_version(state.statuses.values(), state.findings):
+        versions = sorted({status.version for status in state.statuses.values()})
+        state.findings.ok("version", f"etcd {', '.join(versions)}")
     if await may_administer(state, etcd, first):
         await check_hashes(state, etcd)
     check_snapshot(state)
@@ -170,12 +172,6 @@ def check_snapshot(state: PreflightState) -> None:
     problem, _, way_out = worker_side(settings, size).rpartition(": ")
     evidence = problem or f"a snapshot of {size / 2**20:.1f} MiB fits into {settings.snapshot_dir}"
     findings.judge("snapshot", not problem, evidence, f"{way_out}, then start again")
-
-
-def check_etcd_version(statuses: Collection[MemberStatus], findings: Findings) -> None:
-    """Report the members' releases, as a warning if any deserves care."""
-    if not warn_of_etcd_version(statuses, findings):
-        findings.ok("version", f"etcd {', '.join(sorted({status.version for status in statuses}))}")
 
 
 def warn_of_etcd_version(statuses: Collection[MemberStatus], findings: Findings) -> bool:

@@ -35,6 +35,10 @@ from replace_etcd.preflight.pods.placement import other_fitting_nodes
 from replace_etcd.preflight.state import PreflightState, refuse_unless_removed, report_check_error
 from replace_etcd.runtime.gather import gather
 
+IF_TEMPLATE_CHANGES = (
+    "if the pod template has to change, set updateStrategy to OnDelete in the same patch, so that no survivor"
+    " restarts"
+)
 DEFAULT_SCHEDULER = "default-scheduler"
 READY_SECONDS = 15.0
 """How long to wait for a survivor whose readiness probe failed during the election that the member's failure caused."""
@@ -159,10 +163,7 @@ async def _check_admission(state: PreflightState, pod: Object) -> None:
     name = "admission of the new pod"
     answer = await try_admission(state.tools.cluster, pod, [state.pods[state.replica]])
     if answer.refused:
-        way_out = (
-            "create the missing object, or change the policy or the quota; if the pod template has to change, set"
-            " updateStrategy to OnDelete in the same patch, so that no survivor restarts"
-        )
+        way_out = f"create the missing object, or change the policy or the quota; {IF_TEMPLATE_CHANGES}"
         refuse_unless_removed(
             state, name, f"{state.replica} would not be created again: {answer.refused}", way_out
         )
@@ -191,11 +192,8 @@ def _check_scheduler(state: PreflightState, pod: Object) -> None:
         gates = ", ".join(gate["name"] for gate in spec["schedulingGates"])
         problems["schedulingGates"] = f"the scheduling gate {gates}, which no etcd pod has passed"
     if problems:
-        way_out = WayOut(
-            sentence="remove these fields from the pod template",
-            commands=[kubectl_commands.edit_pod_spec(found, **dict.fromkeys(problems))],
-            afterwards=kubectl_commands.afterwards(found),
-        )
+        command = kubectl_commands.edit_pod_spec(found, **dict.fromkeys(problems))
+        way_out = state.way_to_edit("remove these fields from the pod template", command)
         refuse_unless_removed(state, name, f"the pod template has {'; '.join(problems.values())}", way_out)
 
 
@@ -230,10 +228,7 @@ def _way_onto(node: str, found: list[Obstacle]) -> WayOut:
             sentence=f"if {node} may run etcd again, change its taints or labels so that the pod fits there",
             commands=commands,
         )
-    sentence = (
-        f"fix the reported scheduling problem on {node}; if the pod template has to change, set updateStrategy to"
-        " OnDelete in the same patch, so that no survivor restarts"
-    )
+    sentence = f"fix the reported scheduling problem on {node}; {IF_TEMPLATE_CHANGES}"
     return WayOut(sentence=sentence, commands=commands)
 
 

@@ -157,11 +157,8 @@ async def _check_restores(state: PreflightState) -> None:
 
 def _set(state: PreflightState, variable: str, value: str, sentence: str) -> WayOut:
     entry = {"name": variable, "value": value, "valueFrom": None}
-    return WayOut(
-        sentence=sentence,
-        commands=[kubectl_commands.edit_container(state.stateful_set, state.container, env=[entry])],
-        afterwards=kubectl_commands.afterwards(state.stateful_set),
-    )
+    command = kubectl_commands.edit_container(state.stateful_set, state.container, env=[entry])
+    return state.way_to_edit(sentence, command)
 
 
 async def check_pre_stop_hooks(state: PreflightState) -> None:

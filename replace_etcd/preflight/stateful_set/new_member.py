@@ -5,8 +5,7 @@ from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.edits.headless_service import is_ours_to_restore, publishes_all_pods
-from replace_etcd.kubernetes.shapes.hosted_etcd import is_of_runbook
-from replace_etcd.kubernetes.shapes.pod_template import container_index, is_ready, option
+from replace_etcd.kubernetes.shapes.pod_template import container_in, is_ready, option
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.state import PreflightState, run_check
@@ -116,7 +115,7 @@ def _probes(state: PreflightState) -> None:
     For the runbook's etcd (kubeception) this is only a warning, as in earlier releases.
     """
     spec, name = state.stateful_set["spec"]["template"]["spec"], "probes of new pods"
-    container = spec["containers"][container_index(spec, state.container)]
+    container = container_in(spec, state.container)
     probe = fatal_probe(container)
     size = ClusterHealth(state.statuses).database_size
     needed = START_SECONDS + size / SLOWEST_BYTES_PER_SECOND
@@ -125,15 +124,9 @@ def _probes(state: PreflightState) -> None:
         return
     what = f"the snapshot of {size / 2**20:.0f} MiB" if state.statuses else "the start of a new member"
     evidence = f"{describe_probe(container, probe)}; {what} may take {needed:.0f} s"
-    way_out = WayOut(
-        sentence="remove the probe until the replacement has finished",
-        commands=[kubectl_commands.edit_container(state.stateful_set, state.container, **{probe: None})],
-        afterwards=kubectl_commands.afterwards(state.stateful_set),
-    )
-    if is_of_runbook(state.stateful_set, state.tools.settings.stateful_set):
-        state.findings.warn(name, evidence, way_out)
-    else:
-        state.findings.refuse(name, evidence, way_out)
+    command = kubectl_commands.edit_container(state.stateful_set, state.container, **{probe: None})
+    way_out = state.way_to_edit("remove the probe until the replacement has finished", command)
+    (state.findings.warn if state.is_vendors else state.findings.refuse)(name, evidence, way_out)
 
 
 def fatal_probe(container: Object) -> str | None:
@@ -141,10 +134,7 @@ def fatal_probe(container: Object) -> str | None:
 
     The startup probe is checked first, because the liveness probe runs only after the startup probe has succeeded.
     """
-    for name in ("startupProbe", "livenessProbe"):
-        if needs_sync(container.get(name)):
-            return name
-    return None
+    return next((name for name in ("startupProbe", "livenessProbe") if needs_sync(container.get(name))), None)
 
 
 def needs_sync(probe: Object | None) -> bool:

@@ -71,7 +71,9 @@ def _judge_rollout(state: PreflightState, behind: list[str], evidence: str) -> N
         findings.refuse(NAME, evidence, way_out)
     elif waiting and not _is_stuck_at_failed_pod(state, waiting):
         evidence += f"; the rollout still moves, and restarts {', '.join(waiting)} while a member is down"
-        findings.refuse(NAME, evidence, _stop_rollout(state))
+        sentence = "stop the rollout now, which restarts no pod, then start again"
+        stop = kubectl_commands.stop_rollouts(state.stateful_set)
+        findings.refuse(NAME, evidence, state.way_to_edit(sentence, stop))
     elif not proof:
         doubt = "no pod has started from the template, which the new member needs"
         if state.replica not in behind:
@@ -142,14 +144,6 @@ def _is_template_of_record(state: PreflightState) -> bool:
     return state.begun is not None and state.begun.template_digest == digest
 
 
-def _stop_rollout(state: PreflightState) -> WayOut:
-    return WayOut(
-        sentence="stop the rollout now, which restarts no pod, then start again",
-        commands=[kubectl_commands.stop_rollouts(state.stateful_set)],
-        afterwards=kubectl_commands.afterwards(state.stateful_set),
-    )
-
-
 def _way_back(state: PreflightState) -> WayOut:
     """Return the remedy that reverts to a survivor's template. Only the failed pod is restarted, and only if needed."""
     name, survivor = next(iter(state.surviving.items()))
@@ -160,11 +154,8 @@ def _way_back(state: PreflightState) -> WayOut:
     )
     if revision_of(state.pods[state.replica]) != revision_of(survivor) and may_delete:
         commands.append(kubectl_commands.delete_pod(state.namespace, state.replica))
-    return WayOut(
-        sentence=f"go back to the template of {name}, and see whether {state.replica} still fails",
-        commands=commands,
-        afterwards=kubectl_commands.afterwards(state.stateful_set),
-    )
+    sentence = f"go back to the template of {name}, and see whether {state.replica} still fails"
+    return state.way_to_edit(sentence, *commands)
 
 
 def _same_for_a_running_member(pod: Object, template: Object) -> bool:

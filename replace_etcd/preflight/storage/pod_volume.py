@@ -33,8 +33,7 @@ WITH_ON_DELETE = "set updateStrategy to OnDelete in the same patch, so that no p
 
 async def check_pod_volume(state: PreflightState) -> None:
     """Check that the pod can be re-created on its node after the removal, and that no other data is deleted."""
-    volume = state.pod_volume
-    if volume is None:
+    if (volume := state.pod_volume) is None:
         return
     # Only a pod without a member may start on another node.
     state.volume_can_move = not state.node_ready and state.is_removed and not state.joins_only
