@@ -17,23 +17,22 @@ from replace_etcd.models.discovery import HostedEtcd
 from replace_etcd.models.doctor import DoctorRequest, DoctorResult
 from replace_etcd.models.plan import Check, Findings, Verdict
 from replace_etcd.observation.lookup import find_stateful_set
+from replace_etcd.observation.namespace import find_budget
 from replace_etcd.observation.observe import observe, read_objects
+from replace_etcd.observation.permissions import missing_rights
 from replace_etcd.preflight.credentials.rights import (
     GRANT,
     GRANT_LIST,
     common_rights,
     evidence_of,
     janitor_rights,
-    missing_rights,
     rights,
     with_names,
 )
 from replace_etcd.preflight.members.cause import warn_of_unread_logs
 from replace_etcd.preflight.members.survivors import warn_of_etcd_version
-from replace_etcd.preflight.node_holders import report_all_node_holders
-from replace_etcd.preflight.objects import check_manifest
+from replace_etcd.preflight.stages import check_budget, check_manifest, report_all_node_holders
 from replace_etcd.preflight.state import PreflightState
-from replace_etcd.preflight.stateful_set.budget import check_budget, find_budget
 from replace_etcd.preflight.template import judge, manifest_state
 from replace_etcd.runtime.gather import gather
 from replace_etcd.settings import PUBLIC_UTILITY_IMAGE, Settings

@@ -41,7 +41,7 @@ from replace_etcd.models.steps import (
     StepResult,
 )
 from replace_etcd.models.target import ReplacementTarget
-from replace_etcd.preflight.stateful_set.budget import must_keep_quorum
+from replace_etcd.preflight.recheck import must_keep_quorum
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.step import BEFORE_OTHERS, FIRST, step
 

@@ -15,18 +15,21 @@ from replace_etcd.models.plan import Findings
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.steps import PreflightResult
 from replace_etcd.models.target import ReplacementTarget
-from replace_etcd.preflight.credentials.rights import check_rights
+from replace_etcd.observation.reading import read_once
 from replace_etcd.preflight.credentials.root_identity import choose_client_endpoint
 from replace_etcd.preflight.etcd import check_etcd
 from replace_etcd.preflight.members.cause import check_silence
 from replace_etcd.preflight.members.survivors import check_survivors
-from replace_etcd.preflight.node import check_node
-from replace_etcd.preflight.objects import check_admin_cluster, check_objects
 from replace_etcd.preflight.plan import TRIES, plan_of, run_checks, target_of
-from replace_etcd.preflight.pods.admission import admit_pods
-from replace_etcd.preflight.read_once import read_once
+from replace_etcd.preflight.pods.trials import admit_pods
+from replace_etcd.preflight.stages import (
+    check_admin_cluster,
+    check_new_member,
+    check_node,
+    check_objects,
+    check_rights,
+)
 from replace_etcd.preflight.state import PreflightState
-from replace_etcd.preflight.stateful_set.new_member import check_new_member
 from replace_etcd.preflight.stateful_set.rollout import check_rollout
 from replace_etcd.preflight.trial import (
     delete_left_over_trial,

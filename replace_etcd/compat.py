@@ -367,6 +367,7 @@ RENAMED = {
         "changes_for_good": "permanent_changes",
         "is_known": "is_planned_new_member",
     },
+    "replace_etcd.preflight.recheck_new_pod": {"NewPodObjects": "PlannedObjects"},
     "replace_etcd.preflight.state": {"Looks": "PreflightState"},
     "replace_etcd.preflight.survey": {
         "is_asked_for": "matches_filters",

@@ -1,8 +1,10 @@
 """Reads files in etcd's running pods: its certificates, and the scripts of its image. Private keys are never read."""
 
-from collections.abc import Iterable, Sequence
+import posixpath
+import re
+from collections.abc import Awaitable, Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 from replace_etcd.cluster import NETWORK_POLICY, AdminCluster, Object
 from replace_etcd.errors import ClusterError, NotSent, NotStarted, OutcomeUnknown, ReplacementError
@@ -10,12 +12,13 @@ from replace_etcd.kubernetes.pods.new_pod import all_containers
 from replace_etcd.kubernetes.pods.wipe import TOOLS
 from replace_etcd.kubernetes.shapes.config_maps import in_template
 from replace_etcd.kubernetes.shapes.hosted_etcd import is_of_runbook
-from replace_etcd.kubernetes.shapes.known_shapes import ENTRYPOINT
-from replace_etcd.kubernetes.shapes.pod_template import expand, option
+from replace_etcd.kubernetes.shapes.known_shapes import ENTRYPOINT, RECOVERY_MARKER, expects_entrypoint, is_on
+from replace_etcd.kubernetes.shapes.pod_template import expand, option, without_comments
 from replace_etcd.models.advice_text import printable
 from replace_etcd.models.target import EtcdctlAccess
+from replace_etcd.observation.reading import or_unread
 from replace_etcd.observation.replica import now_of
-from replace_etcd.observation.value import CertificateFile, CertificatesInPods, Observation
+from replace_etcd.observation.value import CertificateFile, CertificatesInPods, FailedRead, Observation
 from replace_etcd.runtime.certificates import Certificate, parse_certificates
 from replace_etcd.runtime.gather import gather
 from replace_etcd.toolbox import Toolbox
@@ -46,6 +49,9 @@ _FURTHER_TOOLS = (
 _HAS_TOOLS = (
     'for tool; do command -v "$tool" || exit; done; command -v etcdutl || etcdctl version | grep " 3.[45]."'
 )
+_SCRIPT = re.compile(r"(?<![\w./$-])/(?!(?:usr/)?s?bin/)[\w./-]*(?:\.sh\b|(?i:pre-?stop)[\w.-]*)")
+_SHELLS = ("sh", "bash", "ash", "dash")
+Text = str | FailedRead
 
 
 class NotRead(Exception):
@@ -84,6 +90,66 @@ async def read_entrypoint(cluster: AdminCluster, observed: Observation, pods: It
         return await read_files(cluster, observed, observed.container, ENTRYPOINT, pods)
     except NoReader:  # the scripts need a shell
         return ""
+
+
+@dataclass(frozen=True)
+class Scripts:
+    """The scripts that may change the membership."""
+
+    entrypoint: Text | None
+    """None if the template does not suggest that the image has start scripts."""
+    recovery_marker: Text
+    """Only read if the start scripts would act on this file."""
+    hooks: dict[str, Text]
+    """By the JSON pointer of its `lifecycle`, what each preStop hook runs, with each script's text for its path."""
+
+
+async def observe_scripts(tools: Toolbox, observed: Observation, pods: Collection[str]) -> Scripts:
+    """Read the scripts in the first of the pods that runs their image."""
+    cluster, etcd = tools.cluster, observed.container
+
+    async def text(read: Awaitable[str]) -> Text:
+        return await or_unread("the scripts", read, NotRead, ReplacementError)
+
+    async def hook_of(container: Object) -> str:
+        runs = _without_shell(container["lifecycle"]["preStop"].get("exec", {}).get("command") or [])
+        for path in dict.fromkeys(_SCRIPT.findall(runs)):
+            try:
+                script = await read_files(cluster, observed, container, [path], pods)
+            except NotRead as error:
+                raise NotRead(f"{path} was not read ({error})") from error
+            runs = runs.replace(path, f"\n{without_comments(script)}\n") if script else runs
+        return runs
+
+    is_expected = expects_entrypoint(observed.stateful_set, etcd)
+    entrypoint = await text(read_entrypoint(cluster, observed, pods)) if is_expected else None
+    may_restore = entrypoint and is_on(etcd, "disaster-recovery")
+    marker = await text(read_files(cluster, observed, etcd, [RECOVERY_MARKER], pods)) if may_restore else ""
+    hooks = {path: await text(hook_of(each)) for path, each in containers_with_hook(observed.stateful_set)}
+    return Scripts(entrypoint, marker, hooks)
+
+
+async def has_known_scripts(tools: Toolbox, observed: Observation, pods: Iterable[str]) -> bool:
+    """Whether the image has the known scripts, and so has bash and takes all of etcd's options from variables."""
+    with suppress(NotRead):
+        is_expected = expects_entrypoint(observed.stateful_set, observed.container)
+        return is_expected and bool(await read_entrypoint(tools.cluster, observed, pods))
+    return False
+
+
+def containers_with_hook(stateful_set: Object) -> Iterator[tuple[str, Object]]:
+    """Yield the JSON pointer of each `lifecycle` with a preStop hook, and its container; sidecars are included."""
+    for field in ("containers", "initContainers"):
+        for index, container in enumerate(stateful_set["spec"]["template"]["spec"].get(field) or []):
+            if (container.get("lifecycle") or {}).get("preStop"):
+                yield f"/spec/template/spec/{field}/{index}/lifecycle", container
+
+
+def _without_shell(words: list[str]) -> str:
+    """Return what a command runs, without a leading `sh -c`."""
+    if words and posixpath.basename(words[0]) in _SHELLS:
+        words = [word for word in words[1:] if not word.startswith("-")]
+    return " ".join(without_comments(word) for word in words)
 
 
 async def read_pod_needs(tools: Toolbox, observed: Observation) -> tuple[list[Object], bool]:

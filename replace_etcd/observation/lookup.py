@@ -7,16 +7,17 @@ settings; the only StatefulSet in the namespace that runs etcd.
 from dataclasses import dataclass, field
 
 from replace_etcd.cluster import STATEFUL_SET, Object
-from replace_etcd.errors import Forbidden
 from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
 from replace_etcd.models.invalid import did_you_mean
+from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.observation.reading import if_permitted
 from replace_etcd.toolbox import Toolbox
 
 CHECK_NAMESPACE = "check that user_cluster is the namespace of the user cluster in the admin cluster"
 NAME_ONE = "name the StatefulSet to use: --stateful-set NAME, or stateful_set in the request"
 
 
-@dataclass
+@dataclass(frozen=True)
 class FoundEtcd:
     """The result of the lookup: the StatefulSet, or the reason why none was found and the remedy."""
 
@@ -25,6 +26,8 @@ class FoundEtcd:
     way_out: str = CHECK_NAMESPACE
     several: list[Object] = field(default_factory=list)
     """The etcd StatefulSets of the namespace, if there are several and the request names none."""
+    begun_exists: bool | None = None
+    """If another StatefulSet has an unfinished replacement, whether that StatefulSet still exists."""
 
 
 async def find_stateful_set(
@@ -36,10 +39,7 @@ async def find_stateful_set(
     name = named or tools.settings.stateful_set
     if found := await tools.cluster.get(STATEFUL_SET, name, namespace):
         return FoundEtcd(found)
-    try:
-        listed = await tools.cluster.find(STATEFUL_SET, namespace)
-    except Forbidden:
-        listed = []  # the permission to list StatefulSets is optional
+    listed = await if_permitted(tools.cluster.find(STATEFUL_SET, namespace)) or []
     etcds = [(etcd, one) for one in listed if (etcd := read_etcd(one))]
     if len(etcds) == 1 and named is None:
         return FoundEtcd(etcds[0][1])
@@ -53,18 +53,19 @@ async def find_stateful_set(
     if etcds:
         near = did_you_mean(name, [one.name for one, _ in etcds])
         return FoundEtcd(None, f"{evidence}, but etcd runs in {names}{near}", NAME_ONE)
-    return FoundEtcd(
-        None, evidence + did_you_mean(namespace, await _namespaces_with_etcd(tools) - {namespace})
-    )
+    everywhere = await if_permitted(tools.cluster.find(STATEFUL_SET)) or []
+    others = {one["metadata"]["namespace"] for one in everywhere if read_etcd(one)} - {namespace}
+    return FoundEtcd(None, evidence + did_you_mean(namespace, others))
 
 
-async def _namespaces_with_etcd(tools: Toolbox) -> set[str]:
-    try:
-        return {
-            one["metadata"]["namespace"] for one in await tools.cluster.find(STATEFUL_SET) if read_etcd(one)
-        }
-    except Forbidden:
-        return set()
+async def find_requested(tools: Toolbox, request: ReplacementRequest, begun: str | None) -> FoundEtcd:
+    """Find the request's StatefulSet, unless another one has the unfinished replacement `begun`."""
+    namespace, replica = request.user_cluster, request.failed_replica
+    named = request.stateful_set or (None if replica else begun)
+    found = await find_stateful_set(tools, namespace, named=named, replica=replica)
+    if begun and (found.stateful_set["metadata"]["name"] != begun if found.stateful_set else named == begun):
+        return FoundEtcd(None, begun_exists=bool(await tools.cluster.get(STATEFUL_SET, begun, namespace)))
+    return found
 
 
 async def _of_replica(tools: Toolbox, namespace: str, replica: str) -> Object | None:
@@ -72,8 +73,5 @@ async def _of_replica(tools: Toolbox, namespace: str, replica: str) -> Object | 
     name = replica.rpartition("-")[0]
     if name == tools.settings.stateful_set:
         return None
-    try:
-        found = await tools.cluster.get(STATEFUL_SET, name, namespace)
-    except Forbidden:
-        return None
+    found = await if_permitted(tools.cluster.get(STATEFUL_SET, name, namespace))
     return found if found and read_etcd(found) else None

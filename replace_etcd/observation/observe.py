@@ -20,13 +20,12 @@ from replace_etcd.etcd.etcdctl import ALARM_LIST, MEMBER_LIST, HashKv
 from replace_etcd.etcd.health import prefetch_with_hashes, read_statuses
 from replace_etcd.etcd.keyspace import difference_of, read_hashes
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
-from replace_etcd.kubernetes.ordinals import first_pod
-from replace_etcd.kubernetes.shapes.config_maps import read_config_maps
 from replace_etcd.kubernetes.shapes.etcdctl_access import accesses
 from replace_etcd.kubernetes.shapes.hosted_etcd import container_name
 from replace_etcd.observation import replica
 from replace_etcd.observation.access import ReachedBy, try_other_accesses
 from replace_etcd.observation.files import read_certificates
+from replace_etcd.observation.namespace import read_options
 from replace_etcd.observation.value import MajorityView, MemberEvidence, Observation, of_objects
 from replace_etcd.runtime.gather import gather
 from replace_etcd.toolbox import Toolbox
@@ -64,12 +63,8 @@ async def read_objects(
     tools: Toolbox, stateful_set: Object, pods: Iterable[Object] | None = None
 ) -> Observation:
     """Return what Kubernetes has of an etcd, before any member is asked. The pods are listed unless they are given."""
-    namespace = stateful_set["metadata"]["namespace"]
     name = container_name(stateful_set, tools.settings.container)
-    specs = [stateful_set["spec"]["template"]["spec"]]
-    config_maps = await read_config_maps(
-        tools.cluster, namespace, specs, name, first_pod=first_pod(stateful_set)
-    )
+    config_maps = await read_options(tools, stateful_set, name)
     if pods is None:
         pods = await pods_of(tools, stateful_set)
     return of_objects(stateful_set, name, config_maps, {pod["metadata"]["name"]: pod for pod in pods})

@@ -20,6 +20,7 @@ from replace_etcd.kubernetes.placement.scheduling import volume_fits
 from replace_etcd.kubernetes.placement.storage import claims_of
 from replace_etcd.kubernetes.pods.member_pods import claim_names
 from replace_etcd.kubernetes.shapes.pod_template import option
+from replace_etcd.observation.reading import if_permitted
 from replace_etcd.observation.value import Logs, MemberEvidence, NodeEvidence, Observation, Unread
 from replace_etcd.runtime.gather import gather
 
@@ -89,10 +90,7 @@ async def with_storage(
 
 async def visible_nodes(cluster: AdminCluster) -> list[Object] | None:
     """Return all nodes; None for an identity that may not list them, such as the admin of one namespace."""
-    try:
-        return await cluster.find(NODE)
-    except Forbidden:
-        return None
+    return await if_permitted(cluster.find(NODE))
 
 
 async def with_node(

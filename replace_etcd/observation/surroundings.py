@@ -1,13 +1,20 @@
 """Observes the objects around one replica, which decide whether its pod can be deleted and can start again."""
 
 from dataclasses import dataclass, field, replace
+from datetime import datetime
 
-from replace_etcd.cluster import CLAIM, LEASE, POD, Object
+from replace_etcd.cluster import CLAIM, LEASE, NODE, POD, STORAGE_CLASS, VOLUME, Object
 from replace_etcd.errors import Forbidden, ReplacementError
 from replace_etcd.kubernetes.edits.drain import pods_on
-from replace_etcd.kubernetes.placement.nodes import NODE_LEASES
+from replace_etcd.kubernetes.placement.binding import Binding, class_of, matching_volumes, predict_binding
+from replace_etcd.kubernetes.placement.nodes import NODE_LEASES, node_is_ready
+from replace_etcd.kubernetes.placement.scheduling import volume_fits
 from replace_etcd.kubernetes.placement.storage import claims_of
 from replace_etcd.kubernetes.shapes.hosted_etcd import is_etcd_pod
+from replace_etcd.models.free_volumes import VolumeDemand
+from replace_etcd.models.phase import PAST_THE_REMOVAL
+from replace_etcd.observation.namespace import record_in
+from replace_etcd.observation.reading import if_permitted, or_unread
 from replace_etcd.observation.replica import STORAGE, VOLUMES, node_name_of, visible_nodes
 from replace_etcd.observation.value import MemberEvidence, Unread
 from replace_etcd.runtime.gather import gather
@@ -26,13 +33,15 @@ class Surroundings:
     volumes: dict[str, Object] = field(default_factory=dict)
     """By name, the PersistentVolumes of the pod's claims."""
     node_name: str = ""
-    lease: Object | None = None
+    lease: Object | Unread | None = None
     on_node: list[Object] | Unread = field(default_factory=list)
     """The pods of all namespaces on the node."""
     neighbours: dict[str, list[Object]] = field(default_factory=dict)
     """By namespace, all etcd pods of each other namespace that has an etcd pod on the node."""
     sees_nodes: bool = True
     sees_volumes: bool = True
+    now: datetime | None = None
+    """According to the API server."""
 
 
 async def observe_surroundings(
@@ -47,18 +56,17 @@ async def observe_surroundings(
     for name in set(claims_of(stateful_set["spec"]["template"])) - set(claims):
         claims |= {name: claim} if (claim := await cluster.get(CLAIM, name, namespace)) else {}
     volumes = {volume["metadata"]["name"]: volume for volume in member.volumes.values()}
-    node, sees_volumes = (
-        node_name_of(member, nodes or [], last_node),
-        all(f.what != VOLUMES for f in member.unread),
-    )
-    seen = Surroundings(
-        nodes or [], pods, claims, volumes, node, sees_nodes=nodes is not None, sees_volumes=sees_volumes
-    )
+    node = node_name_of(member, nodes or [], last_node)
+    seen = Surroundings(nodes or [], pods, claims, volumes, node, sees_nodes=nodes is not None)
+    seen = replace(seen, sees_volumes=all(fact.what != VOLUMES for fact in member.unread), now=cluster.now())
     if nodes is None or not node:
         return replace(
             seen, on_node=[] if nodes else Unread(f"the pods on {node}", "nodes may not be listed")
         )
-    lease, on_node = await gather(_lease_of(tools, node), _pods_on(tools, node))
+    lease, on_node = await gather(
+        or_unread(f"the Lease of {node}", cluster.get(LEASE, node, NODE_LEASES), Forbidden),
+        or_unread(f"the pods on {node}", pods_on(tools, node), Forbidden),
+    )
     etcds = [] if isinstance(on_node, Unread) else _etcd_pods(tools, on_node)
     others = sorted({pod["metadata"]["namespace"] for pod in etcds} - {namespace})
     listed = await gather(*(cluster.find(POD, each) for each in others))
@@ -66,20 +74,62 @@ async def observe_surroundings(
     return replace(seen, lease=lease, on_node=on_node, neighbours=neighbours)
 
 
-async def _lease_of(tools: Toolbox, node: str) -> Object | None:
-    """Only a node that is not Ready needs its Lease, and `check_readiness` then asks for the permission."""
-    try:
-        return await tools.cluster.get(LEASE, node, NODE_LEASES)
-    except Forbidden:
-        return None
-
-
-async def _pods_on(tools: Toolbox, node: str) -> list[Object] | Unread:
-    try:
-        return await pods_on(tools, node)
-    except Forbidden as error:
-        return Unread(f"the pods on {node}", str(error))
-
-
 def _etcd_pods(tools: Toolbox, pods: list[Object]) -> list[Object]:
     return [pod for pod in pods if is_etcd_pod(pod, tools.settings.stateful_set)]
+
+
+async def read_nodes(tools: Toolbox) -> list[Object]:
+    """Return all nodes, for a caller that cannot do without them."""
+    return await tools.cluster.find(NODE)
+
+
+@dataclass(frozen=True)
+class NewStorage:
+    """The storage that a replica's next claim could get."""
+
+    binding: Binding
+    storage_class: Object | None
+    assumed_class: str | None
+    """The old claim's class, if the next claim names none: it then gets the default class, as the old claim did."""
+    earlier: dict[str, VolumeDemand]
+    """By namespace, the demands of other replacements that have precedence."""
+
+
+async def observe_storage(
+    tools: Toolbox, claim: Object, old: Object, places: list[Object], nodes: list[Object], *, may_wait: bool
+) -> NewStorage:
+    """Return the storage for the claim on one of the `places`. Unless it `may_wait`, no other replacement counts."""
+    assumed = class_of(old) if class_of(claim) is None else None
+    claim = claim if assumed is None else {**claim, "spec": {**claim["spec"], "storageClassName": assumed}}
+    storage_class = await tools.cluster.get(STORAGE_CLASS, name) if (name := class_of(claim)) else None
+    volumes = await tools.cluster.find(VOLUME)
+    binding, own = predict_binding(claim, storage_class, volumes, places), claim["metadata"]["namespace"]
+    earlier = await _earlier_demands(tools, own, volumes, nodes) if binding.volumes and may_wait else {}
+    return NewStorage(binding, storage_class, assumed, earlier)
+
+
+async def _earlier_demands(
+    tools: Toolbox, own_namespace: str, volumes: list[Object], nodes: list[Object]
+) -> dict[str, VolumeDemand]:
+    """Return the demands of other replacements that are about to leave a volume, and have precedence over this one.
+
+    A replacement has precedence if it has removed its member, or began earlier.
+    """
+    ready, demands = [node for node in nodes if node_is_ready(node)], {}
+    own = await record_in(tools, own_namespace)
+    for volume in volumes:
+        user = volume["spec"].get("claimRef") or {}
+        namespace = user.get("namespace", own_namespace)
+        is_bound = (volume.get("status") or {}).get("phase") == "Bound"
+        if namespace == own_namespace or not is_bound or any(volume_fits(volume, node) for node in ready):
+            continue
+        record = await if_permitted(record_in(tools, namespace))  # else this worker replaces nothing there
+        if not (record and record.target and record.target.volume_to_leave == volume["metadata"]["name"]):
+            continue
+        has_precedence = (
+            own is None or record.furthest in PAST_THE_REMOVAL or record.started_at < own.started_at
+        )
+        if has_precedence and (claim := await tools.cluster.get(CLAIM, user["name"], namespace)):
+            names = [each["metadata"]["name"] for each in matching_volumes(claim, volumes)]
+            demands[namespace] = VolumeDemand(volumes=names)
+    return demands

@@ -8,7 +8,7 @@ from collections import defaultdict
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
-from typing import Self
+from typing import Self, TypeVar
 
 from replace_etcd.cluster import Object
 from replace_etcd.errors import ReplacementError
@@ -27,6 +27,7 @@ from replace_etcd.models.way_out import WayOut
 from replace_etcd.runtime.certificates import Certificate
 
 STATUS = "the status of a member"
+T = TypeVar("T")
 
 
 @dataclass(frozen=True)
@@ -35,6 +36,20 @@ class Unread:
 
     what: str
     why: str
+
+
+@dataclass(frozen=True)
+class FailedRead(Unread):
+    """An unread fact that keeps its error, whose class decides between a refusal and a retry."""
+
+    error: Exception
+
+
+def known(fact: T | FailedRead) -> T:
+    """Return the fact, or raise the error of its read in the check that needs the fact."""
+    if isinstance(fact, FailedRead):
+        raise fact.error
+    return fact
 
 
 @dataclass(frozen=True)

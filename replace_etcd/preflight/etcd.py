@@ -6,13 +6,14 @@ from functools import partial
 
 from replace_etcd.cluster import POD
 from replace_etcd.diagnosis.judge import NO_LEADER, diagnose
-from replace_etcd.diagnosis.membership import after_pods_left
+from replace_etcd.diagnosis.membership import after_pods_left, pods_that_left, recovery_adds_members
 from replace_etcd.diagnosis.remedies import REMEDIES, way_to_ask, way_to_create
 from replace_etcd.errors import CommandFailed, NotYet
 from replace_etcd.etcd.command_results import CommandOutcome, denial_in
 from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis
 from replace_etcd.models.way_out import WayOut
+from replace_etcd.observation.files import has_known_scripts
 from replace_etcd.observation.observe import WaitLimits, observe
 from replace_etcd.observation.value import MemberEvidence, Observation
 from replace_etcd.preflight.credentials.certificates import check_certificates
@@ -21,7 +22,7 @@ from replace_etcd.preflight.members.failed_member import describe_members, find_
 from replace_etcd.preflight.members.joining import check_member_names
 from replace_etcd.preflight.members.membership import check_initial_cluster
 from replace_etcd.preflight.members.survivors import check_starts
-from replace_etcd.preflight.members_left import refuse_if_members_left
+from replace_etcd.preflight.members_left import refuse_members_left
 from replace_etcd.preflight.state import PreflightState
 from replace_etcd.preflight.trial_client import start_trial_client
 from replace_etcd.runtime.gather import gather
@@ -53,8 +54,18 @@ async def check_members(state: PreflightState, observed: Observation) -> None:
     check_certificates(state, observed)
     if not state.findings.may_go_on and diagnosis.cure is not Cure.RESTORE:  # nobody can ask as root
         return
-    if _refuse_locked_database(state, observed) or await refuse_if_members_left(state, observed):
+    if _refuse_locked_database(state, observed):
         return
+    if left := pods_that_left(observed, state.statuses):
+        voters = [pod for pod in state.statuses if pod not in left]
+        is_by_hand = not recovery_adds_members(state.stateful_set, state.etcd_container)
+        is_known = is_by_hand and await has_known_scripts(state.tools, state.objects, voters)
+        refuse_members_left(state, left, has_known_scripts=is_known)
+    else:
+        _check_majority(state, observed, diagnosis)
+
+
+def _check_majority(state: PreflightState, observed: Observation, diagnosis: EtcdDiagnosis) -> None:
     if len(state.statuses) < observed.quorum:
         state.findings.refuse(*_why_no_majority(state, observed, diagnosis), fatal=True)
         return
@@ -83,6 +94,7 @@ async def check_members(state: PreflightState, observed: Observation) -> None:
 
 
 async def _wait_for_pod(state: PreflightState, name: str) -> None:
+    """A trial: whether the StatefulSet creates the missing pod."""
     report_progress(f"waiting until the StatefulSet has created pod {name}")
     with suppress(NotYet):
         cluster = state.tools.cluster

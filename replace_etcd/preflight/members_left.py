@@ -7,14 +7,12 @@ single member until the voter has started. So one pod starts etcd without the sc
 
 import shlex
 
-from replace_etcd.diagnosis.membership import WHICH_DATA, pods_that_left, recovery_adds_members
+from replace_etcd.diagnosis.membership import WHICH_DATA, recovery_adds_members
 from replace_etcd.etcd.etcdctl import belongs_to
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
-from replace_etcd.kubernetes.shapes.known_shapes import REMOVAL_MARKER, expects_entrypoint, usual_start
+from replace_etcd.kubernetes.shapes.known_shapes import REMOVAL_MARKER, usual_start
 from replace_etcd.models.way_out import WayOut
-from replace_etcd.observation.files import NotRead, read_entrypoint
-from replace_etcd.observation.value import Observation
 from replace_etcd.preflight.members.membership import (
     command_for_people,
     initial_cluster_then,
@@ -30,10 +28,8 @@ BY_HAND = (
 PROMOTION_TRIES = 150
 
 
-async def refuse_if_members_left(state: PreflightState, observed: Observation) -> bool:
-    """Refuse if the voters that are left are no majority of the pods, and return whether that is so."""
-    if not (left := pods_that_left(observed, state.statuses)):
-        return False
+def refuse_members_left(state: PreflightState, left: list[str], *, has_known_scripts: bool) -> None:
+    """Refuse because, without the pods `left`, the voters are no majority of the pods."""
     state.statuses = {pod: status for pod, status in state.statuses.items() if pod not in left}
     begun = [pod for pod in left if any(belongs_to(member, pod) for member in state.members)]
     state.replica = (begun or left)[0]
@@ -41,23 +37,12 @@ async def refuse_if_members_left(state: PreflightState, observed: Observation) -
     way_out: WayOut | str = BY_HAND
     if recovery_adds_members(state.stateful_set, state.etcd_container):
         way_out = state.advice
-    elif await _knows_how(state):
+    elif has_known_scripts and state.failed_member.peer_urls:
         way_out = _add_as_learner(state, is_listed=bool(begun))
     evidence = (
         f"{', '.join(left)} have no voting member; the voters in {', '.join(state.statuses)} have a quorum"
     )
     state.findings.refuse(NAME, evidence, way_out, fatal=True)
-    return True
-
-
-async def _knows_how(state: PreflightState) -> bool:
-    """Whether the image has the known scripts, and so has bash and takes all of etcd's options from variables."""
-    if not state.failed_member.peer_urls or not expects_entrypoint(state.stateful_set, state.etcd_container):
-        return False
-    try:
-        return bool(await read_entrypoint(state.tools.cluster, state.objects, state.statuses))
-    except NotRead:
-        return False
 
 
 def _add_as_learner(state: PreflightState, *, is_listed: bool) -> WayOut:

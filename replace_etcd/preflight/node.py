@@ -1,6 +1,5 @@
-"""Preflight: checks the failed pod's volume and node, then runs the checks of eviction, drain and new pod."""
+"""Preflight: checks the failed pod's volume and node, and the name of the utility Pod."""
 
-from replace_etcd.errors import ReplacementError
 from replace_etcd.kubernetes.edits.cordon import cordon_holders
 from replace_etcd.kubernetes.kubectl_commands import delete_pod, kubectl
 from replace_etcd.kubernetes.placement.nodes import deleted_node, node_is_ready
@@ -11,74 +10,14 @@ from replace_etcd.kubernetes.pods.utility_pod import RUN_LABEL
 from replace_etcd.kubernetes.shapes.data_directory import locate_data, must_be_of_one_replica
 from replace_etcd.kubernetes.shapes.pod_template import NotFound, uses_claim
 from replace_etcd.models.data_volume import Claim
-from replace_etcd.models.phase import Phase
 from replace_etcd.models.target import UNSEEN
 from replace_etcd.models.way_out import WayOut
-from replace_etcd.observation.surroundings import observe_surroundings
-from replace_etcd.preflight.members.joining import check_joining
 from replace_etcd.preflight.members.resume import is_half_done
-from replace_etcd.preflight.node_holders import check_node_holders
-from replace_etcd.preflight.objects import find_certificates
-from replace_etcd.preflight.pods.drain import check_drain, check_eviction, check_neighbours
-from replace_etcd.preflight.pods.new_pod import check_new_pod
-from replace_etcd.preflight.pods.placement import check_readiness, check_unseen_node, look_elsewhere
-from replace_etcd.preflight.state import PreflightState, run_check
-from replace_etcd.preflight.stateful_set.image_scripts import check_image_scripts
-from replace_etcd.preflight.storage.claims import check_claims, way_to_new_claim
-from replace_etcd.preflight.storage.pod_volume import (
-    check_failed_node,
-    check_pod_adds_itself,
-    check_pod_volume,
-)
+from replace_etcd.preflight.state import PreflightState
+from replace_etcd.preflight.storage.claims import way_to_new_claim
 
 
-async def check_node(state: PreflightState) -> None:
-    """Check the failed pod's volume and node, its eviction, the drain, and everything that the new pod needs."""
-    await run_check(state, _surroundings, fatal=True)
-    if not state.findings.may_go_on:
-        return
-    await run_check(state, _volume, find_certificates, find_node)
-    if state.node:
-        await run_check(
-            state,
-            *((check_readiness, check_node_holders) if state.around.sees_nodes else (check_unseen_node,)),
-        )
-    if state.node and state.pod_volume:
-        others = (
-            ()
-            if state.joins_only
-            else (_utility_pod,)
-            if state.in_place
-            else (_utility_pod, check_neighbours)
-        )
-        await run_check(state, check_pod_volume, *others)
-    elif state.node and state.in_place:
-        await run_check(
-            state,
-            *(() if state.joins_only else (_utility_pod,)),
-            *(() if state.node_ready else (look_elsewhere,)),
-        )
-    elif state.node and not state.joins_only:
-        await run_check(state, _utility_pod, look_elsewhere, check_eviction, check_neighbours, check_drain)
-    elif state.node and not state.node_ready and state.replica not in state.statuses:
-        await run_check(state, look_elsewhere)
-    if state.findings.may_go_on and not (state.resume and state.resume.step is Phase.RESTORING):
-        await run_check(state, check_joining, check_image_scripts, check_new_pod, check_claims)
-    if state.node and state.replica not in state.statuses:
-        await run_check(state, check_failed_node)
-    if state.node and state.findings.may_go_on:
-        await run_check(state, check_pod_adds_itself)
-
-
-async def _surroundings(state: PreflightState) -> None:
-    member = (state.observed or state.objects).member(state.replica)
-    last_node = state.record.node if state.record and state.record.replica == state.replica else ""
-    state.around = await observe_surroundings(state.tools, state.stateful_set, member, last_node)
-    if not (state.in_place or (state.around.sees_nodes and state.around.sees_volumes)):
-        raise ReplacementError("the runbook's procedure has to read nodes and PersistentVolumes")
-
-
-def _volume(state: PreflightState) -> None:
+def check_volume(state: PreflightState) -> None:
     """Find the volume that holds etcd's data and write-ahead log; refuse if a member cannot be replaced on it."""
     try:
         location = locate_data(state.as_started(state.replica), state.container)
@@ -161,7 +100,7 @@ def _utility_name(state: PreflightState) -> str:
     return f"{state.tools.settings.utility_name_prefix}-{state.replica.rpartition('-')[2]}"
 
 
-def _utility_pod(state: PreflightState) -> None:
+def check_utility_pod(state: PreflightState) -> None:
     """Refuse if a pod with the utility Pod's name exists, unless an unfinished replacement has left it behind."""
     name = _utility_name(state)
     pod = next((each for each in state.around.pods if each["metadata"]["name"] == name), None)

@@ -1,6 +1,6 @@
 """Reports which replacements hold a node: for the failed pod's node in the plan, and for every node in `doctor`."""
 
-from replace_etcd.cluster import NODE, Object
+from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.edits.cordon import (
     EXCLUSIVE,
     HOLDER_PREFIX,
@@ -14,8 +14,7 @@ from replace_etcd.kubernetes.placement.nodes import node_is_ready
 from replace_etcd.models.plan import Findings
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.state import PreflightState
-from replace_etcd.record.node_holders import Holder, HolderState, examine_holder, holder_names
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.record.node_holders import Holder, HolderState
 
 NAME = "node lock"
 REMEDIES = {
@@ -26,25 +25,19 @@ REMEDIES = {
 }
 
 
-async def check_node_holders(state: PreflightState) -> None:
+def check_node_holders(state: PreflightState, held: list[tuple[Object, Holder]]) -> None:
     """Report the other replacements that hold the node. Refuse if a cordon stays that the new pod would wait for."""
-    node = state.node
-    for user_cluster in holder_names(node):
-        if user_cluster == state.namespace:
-            continue
-        holder = await examine_holder(state.tools, node, user_cluster)
+    for node, holder in held:
         blocks = holder.state is HolderState.UNFINISHED and node_is_ready(node) and not state.is_removed
         report = state.findings.refuse if blocks else state.findings.warn
         report(NAME, _evidence(node, holder), _remedy(node, holder))
 
 
-async def report_all_node_holders(tools: Toolbox, findings: Findings) -> None:
+def report_holders(findings: Findings, held: list[tuple[Object, Holder]]) -> None:
     """Report every holder of every node."""
-    held = [(node, name) for node in await tools.cluster.find(NODE) for name in holder_names(node)]
     if not held:
         findings.ok(NAME, "every node is free for a replacement")
-    for node, user_cluster in held:
-        holder = await examine_holder(tools, node, user_cluster)
+    for node, holder in held:
         if holder.state is HolderState.ACTIVE:
             findings.ok(NAME, _evidence(node, holder))
         else:

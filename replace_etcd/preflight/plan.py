@@ -15,7 +15,7 @@ from replace_etcd.preflight.credentials.certificates import required_validity
 from replace_etcd.preflight.etcd import check_etcd
 from replace_etcd.preflight.members.resume import original_flag
 from replace_etcd.preflight.members.survivors import check_survivors
-from replace_etcd.preflight.objects import check_objects
+from replace_etcd.preflight.stages import check_objects
 from replace_etcd.preflight.state import PreflightCheck, PreflightState, run_check
 from replace_etcd.step import report_progress
 

@@ -2,9 +2,7 @@
 
 from contextlib import suppress
 
-from replace_etcd.cluster import SERVICE, Object
-from replace_etcd.errors import Forbidden
-from replace_etcd.kubernetes.edits.headless_service import publishes_all_pods
+from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.edits.held_pod import has_finalizer
 from replace_etcd.kubernetes.placement.node_fit import obstacles_in_cluster, obstacles_on
 from replace_etcd.kubernetes.pods.new_pod import new_pod
@@ -14,35 +12,58 @@ from replace_etcd.kubernetes.shapes.known_shapes import accepts_learners
 from replace_etcd.kubernetes.shapes.pod_template import NotFound
 from replace_etcd.models.data_volume import HostPath
 from replace_etcd.models.request import Procedure
-from replace_etcd.observation.replica import visible_nodes
-from replace_etcd.preflight.credentials.rights import missing_rights, pod_volume_rights
+from replace_etcd.observation.permissions import InPlaceLimits
 from replace_etcd.preflight.state import PreflightState
 
 NAME = "procedure"
 EDITS_NOTHING = "it changes no node, StatefulSet, ConfigMap or PodDisruptionBudget"
 
 
-async def choose_procedure(state: PreflightState) -> None:
-    """Choose the procedure. A workflow of release 0.3.0 or older names none, and knows only the runbook."""
+def choose_by_manifest(state: PreflightState) -> bool:
+    """Choose the procedure, or return False if that depends on the `InPlaceLimits`.
+
+    A workflow of release 0.3.0 or older names none, and knows only the runbook. A survey reads no pods, and no limits.
+    """
     wanted, findings = state.request.procedure, state.findings
     is_begun = state.begun.in_place if state.begun else any(map(has_finalizer, state.pods.values()))
     if is_begun and wanted is None:
         evidence = "the unfinished replacement is in place, which this workflow's release cannot continue"
         findings.refuse(NAME, evidence, "upgrade the workers, then start again", fatal=True)
     elif wanted is None:
-        return
+        return True
     elif is_begun or state.begun:
         _choose(state, "the unfinished replacement has begun so", in_place=is_begun)
     elif wanted is Procedure.RUNBOOK:
         _choose(state, "requested with --procedure runbook, --drain node or --pdb delete", in_place=False)
     elif wanted is Procedure.AUTO and state.is_vendors:
         _choose(state, "the default for GKE on-prem; --procedure in-place edits nothing", in_place=False)
-    elif not (obstacle := await _obstacle(state)):
-        _choose(state, EDITS_NOTHING, in_place=True)
-    elif wanted is Procedure.AUTO:
-        _choose(state, f"in place is not possible, because {obstacle}", in_place=False)
+    elif (why := why_not_in_place(state.stateful_set, state.container, state.config_maps)) or not state.pods:
+        _choose_unless(state, why)
     else:
-        findings.refuse(NAME, f"in place is not possible, because {obstacle}", "omit --procedure", fatal=True)
+        return False
+    return True
+
+
+def choose_by_limits(state: PreflightState, limits: InPlaceLimits) -> None:
+    """Choose the procedure in place, unless the permissions, the Service or the nodes rule it out."""
+    why = ""
+    if limits.missing:
+        why = f"this identity may not {limits.missing[0]}"
+    elif limits.closed_service:
+        why = f"Service {limits.closed_service} publishes only Ready pods, and this identity may not patch it"
+    elif (volume := host_path_of(state)) and not _pods_return(state, limits.nodes):
+        why = f"the data is in {volume}, and the next pod may start on another node"
+    _choose_unless(state, why)
+
+
+def _choose_unless(state: PreflightState, obstacle: str) -> None:
+    why = f"in place is not possible, because {obstacle}"
+    if not obstacle:
+        _choose(state, EDITS_NOTHING, in_place=True)
+    elif state.request.procedure is Procedure.AUTO:
+        _choose(state, why, in_place=False)
+    else:
+        state.findings.refuse(NAME, why, "omit --procedure", fatal=True)
 
 
 def _choose(state: PreflightState, why: str, *, in_place: bool) -> None:
@@ -52,24 +73,12 @@ def _choose(state: PreflightState, why: str, *, in_place: bool) -> None:
         state.joins_by_itself = False
 
 
-async def _obstacle(state: PreflightState) -> str:
-    """Without pods only the manifest is judged, as for a survey."""
-    if (why := why_not_in_place(state.stateful_set, state.container, state.config_maps)) or not state.pods:
-        return why
-    if missing := await missing_rights(state.tools, pod_volume_rights(state.namespace)):
-        return f"this identity may not {missing[0]}"
-    cluster, name = state.tools.cluster, state.stateful_set["spec"].get("serviceName")
-    if name and not await cluster.permitted("patch", "", SERVICE.plural, state.namespace, name=name):
-        with suppress(Forbidden):  # `check_new_member` warns
-            if (service := await cluster.get(SERVICE, name, state.namespace)) and not publishes_all_pods(
-                service
-            ):
-                return f"Service {name} publishes only Ready pods, and this identity may not patch it"
-    with suppress(NotFound):  # `check_node` refuses
+def host_path_of(state: PreflightState) -> HostPath | None:
+    """Return the volume with the data, if it is a hostPath."""
+    with suppress(NotFound):  # `check_volume` refuses
         volume = locate_data(state.as_started(next(iter(state.pods))), state.container).volume
-        if isinstance(volume, HostPath) and not _pods_return(state, await visible_nodes(cluster)):
-            return f"the data is in {volume}, and the next pod may start on another node"
-    return ""
+        return volume if isinstance(volume, HostPath) else None
+    return None
 
 
 def _pods_return(state: PreflightState, nodes: list[Object] | None) -> bool:

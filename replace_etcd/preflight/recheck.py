@@ -5,13 +5,11 @@ raise `PreconditionFailed` with every reason, and the run rolls back. Deviations
 node that is unreachable for some seconds) raise `NotYet`, and the recheck is retried.
 """
 
-from collections.abc import Coroutine
+from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import Any
 
-from replace_etcd.cluster import CLAIM, NODE, POD, VOLUME, Object
+from replace_etcd.cluster import Object
 from replace_etcd.errors import Forbidden, Invalid, NotYet, PreconditionFailed, ReplacementError
 from replace_etcd.etcd.command_results import CommandOutcome, OutcomeKind
 from replace_etcd.etcd.etcdctl import Alarm, MemberStatus, same_member
@@ -22,7 +20,6 @@ from replace_etcd.kubernetes.edits.cordon import must_be_cordoned, must_be_unsch
 from replace_etcd.kubernetes.edits.headless_service import must_publish_all_pods
 from replace_etcd.kubernetes.edits.held_pod import is_held
 from replace_etcd.kubernetes.edits.stateful_set import must_be_edited, read_stateful_set
-from replace_etcd.kubernetes.fleet_stop import stop_reason
 from replace_etcd.kubernetes.placement.node_fit import obstacles_on
 from replace_etcd.kubernetes.placement.nodes import is_planned_node, node_is_ready
 from replace_etcd.kubernetes.placement.storage import claim_problem, volume_problem
@@ -31,9 +28,15 @@ from replace_etcd.kubernetes.pods.new_pod import lasting_finalizers, new_pod, tr
 from replace_etcd.kubernetes.pods.utility_pod import uses_data, utility_pod_name
 from replace_etcd.models.plan import Member
 from replace_etcd.models.target import UNSEEN, ReplacementTarget
-from replace_etcd.preflight.stateful_set.budget import must_keep_quorum
+from replace_etcd.observation.planned import PlannedObjects, observe_planned, read_kept_budget
+from replace_etcd.observation.reading import or_unread
+from replace_etcd.observation.value import FailedRead, known
+from replace_etcd.preflight.stateful_set.budget import check_kept_budget
 from replace_etcd.runtime.gather import gather
 from replace_etcd.toolbox import Toolbox
+
+LASTING = (PreconditionFailed, Forbidden, Invalid)
+"""Any other failed request is temporary."""
 
 
 class Moment(StrEnum):
@@ -51,12 +54,16 @@ async def recheck_before_change(
     Raises `PreconditionFailed` with all permanent deviations, or else `NotYet` with all that may be temporary.
     """
     pods = pods_of_survivors(target)
-    objects = _ObjectRecheck(tools, target, moment)
-    health, _ = await gather(read_health(survivors, target, pods, listed_by=pods), objects.check())
-    permanent = [*objects.changed, *permanent_changes(health, target)]
+    health, errors = await gather(
+        read_health(survivors, target, pods, listed_by=pods), _recheck_objects(tools, target, moment)
+    )
+    permanent = [
+        *(str(each) for each in errors if isinstance(each, LASTING)),
+        *permanent_changes(health, target),
+    ]
     if permanent:
         raise PreconditionFailed(f"before the {moment.value}: {'; '.join(permanent)}")
-    temporary = [*objects.not_yet, *temporary_changes(health, target, moment)]
+    temporary = [*map(str, errors), *temporary_changes(health, target, moment)]
     if temporary:
         raise NotYet(f"before the {moment.value}: {'; '.join(temporary)}")
     return health.alarms or []
@@ -140,110 +147,89 @@ def _without_status(pod: str, answer: CommandOutcome[MemberStatus]) -> str:
     return f"survivor {pod} {'does not answer' if asked else 'could not be asked'}: {answer.words}"
 
 
-class _ObjectRecheck:
-    """Compares the Kubernetes objects with the plan, and collects permanent and temporary deviations."""
+async def must_keep_quorum(tools: Toolbox, target: ReplacementTarget) -> None:
+    """Raise `NotYet` if the PDB cannot be edited and does not protect the quorum, unless the member is removed."""
+    check_kept_budget(target, await read_kept_budget(tools, target))
 
-    def __init__(self, tools: Toolbox, target: ReplacementTarget, moment: Moment) -> None:
-        self._tools = tools
-        self._target = target
-        self._moment = moment
-        self.changed: list[str] = []
-        self.not_yet: list[str] = []
-        self._read = NewPodObjects()
 
-    async def check(self) -> None:
-        """Check all objects concurrently; if all match the plan, check that the new pod can still start."""
-        parts = (
-            *(must_be_edited(self._tools, self._target), must_publish_all_pods(self._tools, self._target)),
-            *(must_keep_quorum(self._tools, self._target), self._no_stop()),
-            *(self._claim(), self._node(), self._pods()),
-        )
-        await gather(*(self._run_check(part) for part in parts))
-        if not (self.changed or self.not_yet):
-            is_evicted = _is_evicted(self._target, self._moment)
-            await self._run_check(
-                recheck_new_pod(self._tools, self._target, self._read, is_evicted=is_evicted)
-            )
-
-    async def _run_check(self, part: Coroutine[Any, Any, None]) -> None:
-        """Run one check and record its error. A failed request is temporary, unless it is forbidden or invalid."""
+async def _recheck_objects(tools: Toolbox, target: ReplacementTarget, moment: Moment) -> list[Exception]:
+    """Return the objects' deviations from the plan; if there are none, why the new pod could not start."""
+    seen, *edits = await gather(
+        observe_planned(tools, target, with_volume=moment is Moment.REMOVAL),
+        or_unread("our edit of the StatefulSet", must_be_edited(tools, target)),
+        or_unread("our edit of the Service", must_publish_all_pods(tools, target)),
+    )
+    utility = utility_pod_name(target, tools.settings)
+    errors = [each.error for each in edits if isinstance(each, FailedRead)]
+    checks: list[Callable[[], None]] = [
+        lambda: check_kept_budget(target, known(seen.budget)),
+        lambda: _check_stop(known(seen.stop)),
+        lambda: _check_claim(target, seen),
+        lambda: _check_node(target, known(seen.node), moment),
+        lambda: _check_pods(target, known(seen.pods), utility, moment),
+    ]
+    for check in checks:
         try:
-            await part
-        except (PreconditionFailed, Forbidden, Invalid) as error:
-            self.changed.append(str(error))
+            check()
         except ReplacementError as error:
-            self.not_yet.append(str(error))
+            errors.append(error)
+    # After the removal, continuing is always better than stopping. With `--new-volume`, the replacement is planned
+    # again on the next node.
+    if errors or target.is_removed or target.volume_to_leave:
+        return errors
+    failed = await or_unread("the new pod", _try_new_pod(tools, target, seen, moment))
+    return [failed.error] if failed else []
 
-    async def _no_stop(self) -> None:
-        """Check that no fleet stop is set. A replacement whose member is already removed continues despite a stop."""
-        if not self._target.is_removed and (reason := await stop_reason(self._tools)):
-            raise PreconditionFailed(reason)
 
-    async def _claim(self) -> None:
-        """Check that the claim has the planned UID, and is not being deleted."""
-        target = self._target
-        if not target.claim:
-            return
-        claim = await self._tools.cluster.get(CLAIM, target.claim, target.user_cluster)
-        if claim is None or claim["metadata"]["uid"] != target.claim_uid:
-            raise PreconditionFailed(f"claim {target.claim} was deleted or re-created since the plan")
-        if claim["metadata"].get("deletionTimestamp"):
-            raise PreconditionFailed(f"claim {target.claim} is being deleted")
-        self._read.claim = claim
-        volume = (claim.get("spec") or {}).get("volumeName")
-        if volume and self._moment is Moment.REMOVAL:
-            with suppress(*([Forbidden] if target.in_place else [])):
-                self._read.volume = await self._tools.cluster.get(VOLUME, volume)
-                self._read.volume_problem = volume_problem(volume, self._read.volume)
+def _check_stop(reason: str | None) -> None:
+    if reason:
+        raise PreconditionFailed(reason)
 
-    async def _node(self) -> None:
-        """Check that the node has the planned UID, is still Ready if it was, and is cordoned before the removal."""
-        target = self._target
-        if target.node_uid == UNSEEN:
-            return
-        node = await self._tools.cluster.get(NODE, target.node)
-        if not is_planned_node(node, target):
-            raise PreconditionFailed(f"node {target.node} was deleted or re-created since the plan")
-        if node is None:
-            return
-        self._read.node = node
-        if self._moment is Moment.REMOVAL and not target.in_place:
-            must_be_cordoned(node, target)
-        if target.in_place and target.node_ready and node["spec"].get("unschedulable"):
-            raise NotYet(f"somebody has cordoned {target.node}, where the new member has to start")
-        if target.node_ready and not node_is_ready(node):
-            raise NotYet(f"node {target.node} is not Ready any more")
 
-    async def _pods(self) -> None:
-        """Check that no survivor was recreated or is being deleted, and that no other pod uses the data.
+def _check_claim(target: ReplacementTarget, seen: PlannedObjects) -> None:
+    """Check that the claim has the planned UID, and is not being deleted. In place, its volume need not be visible."""
+    claim = known(seen.claim)
+    if target.claim and (claim is None or claim["metadata"]["uid"] != target.claim_uid):
+        raise PreconditionFailed(f"claim {target.claim} was deleted or re-created since the plan")
+    if claim and claim["metadata"].get("deletionTimestamp"):
+        raise PreconditionFailed(f"claim {target.claim} is being deleted")
+    with suppress(*([Forbidden] if target.in_place else [])):
+        known(seen.volume)
 
-        Before the removal, also check that the pod that replaces the evicted pod is not scheduled, or that a pod
-        without a claim is still the pod of the plan.
-        """
-        target = self._target
-        pods = self._read.pods = await self._tools.cluster.find(POD, target.user_cluster)
-        pod = next((each for each in pods if each["metadata"]["name"] == target.replica), None)
-        if _is_evicted(target, self._moment) and target.in_place and not target.volume_to_leave:
-            if not is_held(pod):
-                raise PreconditionFailed(f"somebody has let pod {target.replica} start again")
-        elif _is_evicted(target, self._moment):
-            must_be_unscheduled(pod, target)
-        elif not target.data_volume.follows_replica and (
-            pod is None or pod["metadata"]["uid"] != target.pod_uid
-        ):
-            raise PreconditionFailed(f"pod {target.replica} was deleted or re-created since the plan")
-        if wrong := [*_changed_survivors(pods, target), *self._other_users_of_data(pods)]:
-            raise PreconditionFailed("; ".join(wrong))
 
-    def _other_users_of_data(self, pods: list[Object]) -> list[str]:
-        target = self._target
-        known = (
-            target.replica,
-            learner_pod_name(target.replica),
-            f"{self._tools.settings.utility_name_prefix}-{target.ordinal}",
-        )
-        names = [pod["metadata"]["name"] for pod in pods if uses_data(pod, target)]
-        return [f"pod {name} uses {target.data_volume}" for name in names if name not in known]
+def _check_node(target: ReplacementTarget, node: Object | None, moment: Moment) -> None:
+    """Check that the node has the planned UID, is still Ready if it was, and is cordoned before the removal."""
+    if target.node_uid != UNSEEN and not is_planned_node(node, target):
+        raise PreconditionFailed(f"node {target.node} was deleted or re-created since the plan")
+    if node is None:
+        return
+    if moment is Moment.REMOVAL and not target.in_place:
+        must_be_cordoned(node, target)
+    if target.in_place and target.node_ready and node["spec"].get("unschedulable"):
+        raise NotYet(f"somebody has cordoned {target.node}, where the new member has to start")
+    if target.node_ready and not node_is_ready(node):
+        raise NotYet(f"node {target.node} is not Ready any more")
+
+
+def _check_pods(target: ReplacementTarget, pods: list[Object], utility: str, moment: Moment) -> None:
+    """Check that no survivor was recreated or is being deleted, and that no other pod uses the data.
+
+    Before the removal, also check that the pod that replaces the evicted pod is not scheduled, or that a pod without a
+    claim is still the pod of the plan.
+    """
+    pod = next((each for each in pods if each["metadata"]["name"] == target.replica), None)
+    if _is_evicted(target, moment) and target.in_place and not target.volume_to_leave:
+        if not is_held(pod):
+            raise PreconditionFailed(f"somebody has let pod {target.replica} start again")
+    elif _is_evicted(target, moment):
+        must_be_unscheduled(pod, target)
+    elif not target.data_volume.follows_replica and (pod is None or pod["metadata"]["uid"] != target.pod_uid):
+        raise PreconditionFailed(f"pod {target.replica} was deleted or re-created since the plan")
+    ours = (target.replica, learner_pod_name(target.replica), utility)
+    users = [each["metadata"]["name"] for each in pods if uses_data(each, target)]
+    others = [f"pod {name} uses {target.data_volume}" for name in users if name not in ours]
+    if wrong := [*_changed_survivors(pods, target), *others]:
+        raise PreconditionFailed("; ".join(wrong))
 
 
 def _changed_survivors(pods: list[Object], target: ReplacementTarget) -> list[str]:
@@ -258,51 +244,36 @@ def _changed_survivors(pods: list[Object], target: ReplacementTarget) -> list[st
     return wrong
 
 
-@dataclass
-class NewPodObjects:
-    """The objects that the recheck has already read. `volume` is read only before the removal."""
-
-    claim: Object = field(default_factory=dict)
-    volume: Object | None = None
-    volume_problem: str = ""
-    node: Object = field(default_factory=dict)
-    pods: list[Object] = field(default_factory=list)
-
-
-async def recheck_new_pod(
-    tools: Toolbox, target: ReplacementTarget, read: NewPodObjects, *, is_evicted: bool
+async def _try_new_pod(
+    tools: Toolbox, target: ReplacementTarget, seen: PlannedObjects, moment: Moment
 ) -> None:
-    """Raise `PreconditionFailed` with every reason why the old pod would not terminate or the new pod would not start.
-
-    After the eviction, the new pod is Pending because of the cordon, and is checked instead of the template.
-
-    Nothing is checked if the member is already removed, because continuing is then always better than stopping. Nothing
-    is checked with `--new-volume` either, because the replacement is planned again on the next node.
-    """
-    if target.is_removed or target.volume_to_leave:
-        return
-    pods = {pod["metadata"]["name"]: pod for pod in read.pods}
-    pod = pods.pop(target.replica, None)
-    utility = pods.pop(utility_pod_name(target, tools.settings), None)
-    problems = [claim_problem(read.claim)] if read.claim else []
-    if not is_evicted:
-        survivors = [pods[survivor.pod] for survivor in target.survivors]
-        if pod is not None and (finalizers := lasting_finalizers(pod, survivors)):
-            problems.append(
-                f"pod {target.replica} would not terminate: it has the finalizer {', '.join(finalizers)}"
-            )
+    """A trial: a dry run of the new pod. After an eviction, that pod is Pending, and is checked instead."""
+    pods = {pod["metadata"]["name"]: pod for pod in known(seen.pods)}
+    pod, utility = pods.pop(target.replica, None), pods.pop(utility_pod_name(target, tools.settings), None)
+    is_evicted, claim = _is_evicted(target, moment), known(seen.claim)
+    problems = [claim_problem(claim)] if claim else []
+    survivors = [pods[survivor.pod] for survivor in target.survivors]
+    if not is_evicted and pod and (finalizers := ", ".join(lasting_finalizers(pod, survivors))):
+        problems.append(f"pod {target.replica} would not terminate: it has the finalizer {finalizers}")
     if is_evicted or not target.data_volume.follows_replica:  # the last moment before the removal
-        problems.append(read.volume_problem)
+        refused = ""
         if pod is None or not is_evicted or target.in_place:
             ending = [each for each in (pod, utility) if each]
             pod = new_pod(await read_stateful_set(tools, target), target.replica)
-            if refused := (await try_admission(tools.cluster, pod, ending)).refused:
-                problems.append(f"the new pod is not admitted: {refused}")
-        if node_is_ready(read.node):
-            others = list(pods.values())
-            found = obstacles_on(read.node, pod, others=others, nodes=[read.node], volume=read.volume)
-            problems += [f"the new pod cannot be scheduled: {each.reason}" for each in found]
+            refused = (await try_admission(tools.cluster, pod, ending)).refused
+        problems += _problems_of_new_pod(seen, pod, [*pods.values()], refused)
     if any(problems):
         raise PreconditionFailed("; ".join(filter(None, problems)))
     if is_evicted and pod is not None and (gates := pod["spec"].get("schedulingGates")):
         raise NotYet(f"the new pod still has the scheduling gate {', '.join(gate['name'] for gate in gates)}")
+
+
+def _problems_of_new_pod(seen: PlannedObjects, pod: Object, others: list[Object], refused: str) -> list[str]:
+    node, volume = known(seen.node), None if isinstance(seen.volume, FailedRead) else seen.volume
+    is_read = seen.volume_name and not isinstance(seen.volume, FailedRead)
+    problems = [volume_problem(seen.volume_name, volume)] if is_read else []
+    problems += [f"the new pod is not admitted: {refused}"] if refused else []
+    if node and node_is_ready(node):
+        found = obstacles_on(node, pod, others=others, nodes=[node], volume=volume)
+        problems += [f"the new pod cannot be scheduled: {each.reason}" for each in found]
+    return problems

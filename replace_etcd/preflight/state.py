@@ -1,7 +1,7 @@
 """The plan of a replacement while it is being made: what was observed, the verdicts, and the target so far."""
 
-from collections.abc import Awaitable, Callable
-from contextlib import AsyncExitStack
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import AsyncExitStack, contextmanager
 from dataclasses import dataclass, field, replace
 from typing import Any
 
@@ -289,7 +289,7 @@ class PreflightState:
 
 
 PreflightCheck = Callable[[PreflightState], Awaitable[None] | None]
-"""A check only judges what was observed, unless it is a coroutine: then it makes a trial, or reads one more object."""
+"""A check only judges what was observed, unless it is a coroutine: then it is a trial, or one of the `stages`."""
 
 
 def is_transient(state: PreflightState, error: ReplacementError) -> bool:
@@ -325,8 +325,13 @@ def refuse_unless_removed(state: PreflightState, name: str, evidence: str, way_o
     (state.findings.warn if state.is_removed else state.findings.refuse)(name, evidence, way_out)
 
 
-def report_check_error(state: PreflightState, name: str, error: ReplacementError) -> None:
-    """Report a check that failed with an error; raise a transient error instead, so that the preflight is retried."""
-    if is_transient(state, error):
-        raise error
-    refuse_unless_removed(state, name, f"could not be checked: {error}", "fix this error, then start again")
+@contextmanager
+def reporting_errors(state: PreflightState, name: str) -> Iterator[None]:
+    """Report a check that fails with an error; raise a transient error instead, so that the preflight is retried."""
+    try:
+        yield
+    except ReplacementError as error:
+        if is_transient(state, error):
+            raise
+        way_out = "fix this error, then start again"
+        refuse_unless_removed(state, name, f"could not be checked: {error}", way_out)

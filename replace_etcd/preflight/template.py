@@ -12,7 +12,6 @@ from replace_etcd.cluster import Object
 from replace_etcd.errors import Forbidden
 from replace_etcd.kubernetes.ordinals import first_pod
 from replace_etcd.kubernetes.pods.new_pod import new_pod
-from replace_etcd.kubernetes.shapes.config_maps import read_config_maps
 from replace_etcd.kubernetes.shapes.data_directory import locate_data
 from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
 from replace_etcd.kubernetes.shapes.known_shapes import expects_entrypoint, is_on
@@ -21,11 +20,11 @@ from replace_etcd.models.data_volume import Claim
 from replace_etcd.models.discovery import HostedEtcd
 from replace_etcd.models.plan import Findings, Verdict
 from replace_etcd.models.request import Procedure, ReplacementRequest
+from replace_etcd.observation.namespace import read_options
 from replace_etcd.preflight.members.joining import check_joining
-from replace_etcd.preflight.objects import check_manifest
 from replace_etcd.preflight.pods.new_pod import check_template_of_new_pod
+from replace_etcd.preflight.stages import check_manifest, check_new_member
 from replace_etcd.preflight.state import PreflightState, run_check
-from replace_etcd.preflight.stateful_set.new_member import check_new_member
 from replace_etcd.preflight.storage.pod_volume import check_pod_volume_of_template
 from replace_etcd.toolbox import Toolbox
 
@@ -52,13 +51,7 @@ async def judge(tools: Toolbox, stateful_set: Object, *, with_remedy: bool = Fal
     """
     if (etcd := read_etcd(stateful_set)) is None:
         return None
-    config_maps = await read_config_maps(
-        tools.cluster,
-        etcd.namespace,
-        [stateful_set["spec"]["template"]["spec"]],
-        etcd.container,
-        first_pod=first_pod(stateful_set),
-    )
+    config_maps = await read_options(tools, stateful_set, etcd.container)
     etcd = (read_etcd(stateful_set, config_maps) if config_maps.found or config_maps.unread else None) or etcd
     state = replace(manifest_state(tools, stateful_set), container=etcd.container, config_maps=config_maps)
     conditions = await _check(state, with_pods=False) if with_remedy or not etcd.why_not else []

@@ -26,9 +26,9 @@ from replace_etcd.kubernetes.shapes.data_directory import data_directory_in_cont
 from replace_etcd.kubernetes.shapes.pod_template import NotFound
 from replace_etcd.models.plan import Findings
 from replace_etcd.models.target import ReplacementTarget
-from replace_etcd.preflight.node import check_node
 from replace_etcd.preflight.plan import run_checks, target_of
-from replace_etcd.preflight.pods.admission import admit_pods
+from replace_etcd.preflight.pods.trials import admit_pods
+from replace_etcd.preflight.stages import check_node
 from replace_etcd.preflight.state import PreflightState
 from replace_etcd.preflight.storage.volume import (
     ANOTHER_IMAGE,

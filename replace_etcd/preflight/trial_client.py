@@ -26,8 +26,8 @@ from replace_etcd.models.plan import Findings, Verdict
 from replace_etcd.models.target import ReplacementTarget, Survivor
 from replace_etcd.observation.value import Observation
 from replace_etcd.preflight.credentials.root_identity import PROBE_SECONDS, choose_client_secret
-from replace_etcd.preflight.objects import find_certificates
-from replace_etcd.preflight.pods.admission import admit_pods
+from replace_etcd.preflight.pods.trials import admit_pods
+from replace_etcd.preflight.stages import find_certificates
 from replace_etcd.preflight.state import PreflightState, is_transient
 from replace_etcd.step import report_progress
 

@@ -8,10 +8,10 @@ for a reason such as an upgrade, and a generation that the controller has not ob
 
 import re
 
-from replace_etcd.cluster import USER_CLUSTER, Object
-from replace_etcd.errors import Forbidden
+from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
 from replace_etcd.kubernetes.shapes.known_shapes import KUBECEPTION
+from replace_etcd.observation.value import Unread
 from replace_etcd.preflight.credentials.rights import GRANT
 from replace_etcd.preflight.state import PreflightState
 
@@ -26,16 +26,10 @@ WORK = re.compile(
 UNDER_WAY = re.compile(rf"{WORK.pattern}\w*ing$|in_?progress$", re.IGNORECASE)
 
 
-async def check_user_cluster(state: PreflightState) -> None:
+def check_user_cluster(state: PreflightState, owner: Object | Unread | None) -> None:
     """Refuse a user cluster without kubeception, or one that is being upgraded."""
-    namespace = state.namespace + state.tools.settings.management_namespace_suffix
-    try:
-        owner = await state.tools.cluster.get(USER_CLUSTER, state.namespace, namespace)
-    except Forbidden as error:
-        state.owner_not_read = str(error)
-        return
-    if owner is None:
-        state.owner_is_missing = True
+    if owner is None or isinstance(owner, Unread):
+        state.owner_not_read, state.owner_is_missing = owner.why if owner else "", owner is None
         return
     release = str(owner["spec"].get("gkeOnPremVersion") or "")
     if (parse_version(release) or NEWEST_RELEASE) > NEWEST_RELEASE:

@@ -22,7 +22,8 @@ from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import LONG_AGO, StepInput
 from replace_etcd.preflight.credentials.rights import lock_rights
-from replace_etcd.preflight.node_holders import NAME, check_node_holders
+from replace_etcd.preflight.node_holders import NAME
+from replace_etcd.preflight.stages import check_node_holders
 from replace_etcd.preflight.state import PreflightState
 from replace_etcd.record.node_holders import (
     HolderState,

@@ -7,7 +7,7 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Findings
 from replace_etcd.models.record import Record
 from replace_etcd.models.request import ReplacementRequest
-from replace_etcd.preflight.members.resume import check_record
+from replace_etcd.preflight.stages import check_record
 from replace_etcd.preflight.state import PreflightState
 from tests.support.activity_harness import SETTINGS, ActivityHarness
 

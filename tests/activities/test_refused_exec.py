@@ -19,8 +19,8 @@ from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.client.admin_cluster import connect
 from replace_etcd.models.plan import Check, Findings
 from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.observation.permissions import Right
 from replace_etcd.observation.value import MemberEvidence, Observation
-from replace_etcd.preflight.credentials.rights import Right
 from replace_etcd.preflight.etcd import check_members
 from replace_etcd.preflight.state import PreflightState
 from replace_etcd.toolbox import Toolbox

@@ -12,7 +12,6 @@ from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.plan import Check, Findings, Verdict
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.preflight.credentials.rights import (
-    check_rights,
     copy_rights,
     event_rights,
     lock_rights,
@@ -22,6 +21,7 @@ from replace_etcd.preflight.credentials.rights import (
     rights,
     template_rights,
 )
+from replace_etcd.preflight.stages import check_rights
 from replace_etcd.preflight.state import PreflightState
 from replace_etcd.toolbox import Toolbox
 from tests.support.activity_harness import IDENTITY, SETTINGS, ActivityHarness

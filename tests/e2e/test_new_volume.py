@@ -15,7 +15,8 @@ from replace_etcd.cli.commands.lab import ROOM_ELSEWHERE
 from replace_etcd.cluster import CLAIM, POD, STATEFUL_SET, VOLUME
 from replace_etcd.kubernetes.placement.storage import KEPT_FOR
 from replace_etcd.models.result import ReplacementResult
-from replace_etcd.preflight.credentials.rights import Right, new_volume_rights
+from replace_etcd.observation.permissions import Right
+from replace_etcd.preflight.credentials.rights import new_volume_rights
 from tests.support.deleted_node import delete_node
 from tests.support.janitor import restore
 from tests.support.meddling import asked

@@ -15,8 +15,8 @@ import yaml
 
 from lab.pki import AdminPki
 from replace_etcd.api.settings import ApiSettings
+from replace_etcd.observation.permissions import Right
 from replace_etcd.preflight.credentials.rights import (
-    Right,
     copy_rights,
     event_rights,
     lock_rights,

@@ -12,7 +12,7 @@ from lab.kubeconfig import write_kubeconfig
 from lab.pki import AdminPki
 from replace_etcd.cluster import AdminCluster
 from replace_etcd.kubernetes.client.admin_cluster import connect
-from replace_etcd.preflight.credentials.rights import Right
+from replace_etcd.observation.permissions import Right
 from tests.support.lab.scratch_namespace import ScratchNamespace
 
 RBAC = "rbac.authorization.k8s.io"

@@ -9,7 +9,7 @@ from typing import Any
 
 import yaml
 
-from replace_etcd.preflight.credentials.rights import Right
+from replace_etcd.observation.permissions import Right
 
 Json = dict[str, Any]
 

@@ -66,7 +66,7 @@ def required_validity(request: ReplacementRequest) -> timedelta:
 
 
 async def check_in_utility_pod(tools: Toolbox, target: ReplacementTarget, pod: str) -> str:
-    """Read in the utility Pod the certificates that could not be read in etcd's own image.
+    """A trial: read in the utility Pod the certificates that could not be read in etcd's own image.
 
     Returns a text about unreadable files to append to the step's note, or "". Raises `PreconditionFailed` if a
     certificate expires too soon.

@@ -4,56 +4,16 @@ A missing permission would otherwise fail a step midway, perhaps after the membe
 with what `deploy/` grants.
 """
 
-import asyncio
-from collections import Counter
 from collections.abc import Iterable
-from dataclasses import dataclass
 
-from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.edits.disruption_budget import usual_budget_name
 from replace_etcd.kubernetes.placement.nodes import NODE_LEASES
 from replace_etcd.kubernetes.shapes.flag_in_config_map import copy_name
+from replace_etcd.observation.permissions import Right
 from replace_etcd.preflight.state import PreflightState
-from replace_etcd.runtime.gather import gather
 from replace_etcd.settings import Settings
-from replace_etcd.toolbox import Toolbox
 
-
-@dataclass(frozen=True)
-class Right:
-    """An RBAC permission: one verb on one resource.
-
-    Without a `namespace` the permission is cluster-wide; without a `name` it covers all objects of the resource.
-    """
-
-    verb: str
-    group: str
-    resource: str
-    subresource: str = ""
-    namespace: str | None = None
-    name: str = ""
-
-    def __str__(self) -> str:
-        what = f"{self.resource}/{self.subresource}" if self.subresource else self.resource
-        where = f"namespace {self.namespace}" if self.namespace else "cluster-wide"
-        return f"{self.verb} {what}{' ' + self.name if self.name else ''} ({where})"
-
-    def is_granted_by(self, rule: Object) -> bool:
-        """Whether an RBAC rule grants this permission, given that the rule applies in the permission's namespace."""
-        names = rule.get("resourceNames") or []
-        whole = f"{self.resource}/{self.subresource}" if self.subresource else self.resource
-        every = f"*/{self.subresource}" if self.subresource else "*"
-        return (
-            not {self.verb, "*"}.isdisjoint(rule.get("verbs") or [])
-            and not {self.group, "*"}.isdisjoint(rule.get("apiGroups") or [])
-            and not {whole, every, "*"}.isdisjoint(rule.get("resources") or [])
-            and (not names or self.name in names)
-        )
-
-
-EVERYWHERE = "every.namespace"
-"""An invalid namespace name. No RoleBinding can exist there, so its rules come only from ClusterRoleBindings."""
-CONNECTIONS = 4  # an access review takes less time than the TLS handshake of another connection
+REQUIRED = "permissions"
 GRANT = "grant the missing permissions to the worker's identity: deploy/kubernetes/rbac.yaml lists them all"
 GRANT_READING = f"without these permissions, some checks of the new member can only warn: {GRANT}"
 WITHOUT_EVENTS = (
@@ -72,8 +32,8 @@ WITHOUT_NAMESPACES = (
 GRANT_LIST = "grant list on configmaps cluster-wide, or set REPLACE_ETCD_NAMESPACES to the user clusters"
 
 
-async def check_rights(state: PreflightState) -> None:
-    """Refuse if the worker lacks a required permission, warn if it lacks an optional one, and list them all."""
+def needed_rights(state: PreflightState) -> dict[str, tuple[list[Right], str]]:
+    """Return, by the name of its check, each group of permissions that this replacement uses, and the remedy."""
     settings = with_names(state.tools.settings, state.stateful_set_name, state.pdb_name)
     is_vendors = state.is_vendors
     wanted = rights(settings, state.namespace, whole_node=state.drains_node, is_vendors=is_vendors)
@@ -84,20 +44,24 @@ async def check_rights(state: PreflightState) -> None:
     wanted += new_volume_rights(state.namespace) if state.request.new_volume else []
     if copy_name(settings) in (state.flag.original, state.flag.existing):
         wanted += copy_rights(settings, state.namespace)
-    optional = (
-        ("permissions, for people", event_rights(state.namespace), WITHOUT_EVENTS),
-        ("permissions, for the diagnosis", log_rights(state.namespace), WITHOUT_LOGS),
-        ("permissions, for node locks", [] if state.in_place else lock_rights(), WITHOUT_NAMESPACES),
-        ("not visible", unseen, ""),
-        ("permissions, for checks", template_rights(state.namespace), GRANT_READING),
-        *([] if is_vendors else [("permissions, for names", name_rights(state.namespace), GRANT_NAMES)]),
-    )
-    asked = [*wanted, *(right for _, rights, _ in optional for right in rights)]
-    lacks = await missing_rights(state.tools, asked)
-    missing = [str(right) for right in wanted if str(right) in lacks]
-    state.findings.judge("permissions", not missing, evidence_of(missing, len(wanted)), GRANT)
-    for name, wanted, remedy in optional:
-        if missing := [str(right) for right in wanted if str(right) in lacks]:
+    return {
+        REQUIRED: (wanted, GRANT),
+        "permissions, for people": (event_rights(state.namespace), WITHOUT_EVENTS),
+        "permissions, for the diagnosis": (log_rights(state.namespace), WITHOUT_LOGS),
+        "permissions, for node locks": ([] if state.in_place else lock_rights(), WITHOUT_NAMESPACES),
+        "not visible": (unseen, ""),
+        "permissions, for checks": (template_rights(state.namespace), GRANT_READING),
+        "permissions, for names": ([] if is_vendors else name_rights(state.namespace), GRANT_NAMES),
+    }
+
+
+def check_rights(state: PreflightState, lacks: list[str]) -> None:
+    """Refuse if the worker lacks a required permission, warn if it lacks an optional one, and list them all."""
+    for name, (wanted, remedy) in needed_rights(state).items():
+        missing = [str(right) for right in wanted if str(right) in lacks]
+        if name == REQUIRED:
+            state.findings.judge(name, not missing, evidence_of(missing, len(wanted)), remedy)
+        elif missing:
             state.findings.warn(name, evidence_of(missing, len(wanted)), remedy)
 
 
@@ -105,40 +69,6 @@ def with_names(settings: Settings, stateful_set: str, pdb: str = "") -> Settings
     """Return the settings with the names of one user cluster's StatefulSet and PDB, to which RBAC may be restricted."""
     pdb = pdb or usual_budget_name(stateful_set, settings)
     return settings.model_copy(update={"stateful_set": stateful_set, "pdb": pdb})
-
-
-async def missing_rights(tools: Toolbox, wanted: list[Right]) -> list[str]:
-    """Return a description of each wanted permission that the worker's identity lacks.
-
-    One SelfSubjectRulesReview returns the cluster-wide rules, and one more returns the rules of a namespace. Each
-    permission that those rules do not grant is checked with a SelfSubjectAccessReview.
-    """
-    rules = {EVERYWHERE: await tools.cluster.rules(EVERYWHERE)}
-
-    def is_known(right: Right) -> bool:
-        known = [*rules[EVERYWHERE], *rules.get(right.namespace or EVERYWHERE, ())]
-        return any(right.is_granted_by(rule) for rule in known)
-
-    for name, number in Counter(right.namespace for right in wanted if not is_known(right)).items():
-        if name is not None and number > 1:
-            rules[name] = await tools.cluster.rules(name)
-    connections = asyncio.Semaphore(CONNECTIONS)
-
-    async def is_granted(right: Right) -> bool:
-        if is_known(right):
-            return True
-        async with connections:
-            return await tools.cluster.permitted(
-                right.verb,
-                right.group,
-                right.resource,
-                right.namespace,
-                subresource=right.subresource,
-                name=right.name,
-            )
-
-    answers = await gather(*(is_granted(right) for right in wanted))
-    return [str(right) for right, allowed in zip(wanted, answers, strict=True) if not allowed]
 
 
 def evidence_of(missing: list[str], asked: int) -> str:

@@ -60,7 +60,7 @@ def plan_client_pod(state: PreflightState) -> str:
 
 
 async def choose_client_endpoint(state: PreflightState) -> None:
-    """If the members advertise several client URLs, choose the first at which one survivor reaches another."""
+    """A trial: if the members advertise several client URLs, choose the first at which one survivor reaches another."""
     patterns = _client_url_patterns(state.survivors)
     if not state.client_secret or state.trial_client or len(patterns) < 2:
         return

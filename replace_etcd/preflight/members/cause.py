@@ -31,7 +31,7 @@ GRANT_LOGS = (
 
 
 async def check_silence(state: PreflightState) -> None:
-    """Confirm from a survivor that the failed member does not answer, then check the cause of its failure."""
+    """A trial: confirm from a survivor that the failed member does not answer, then check the cause of its failure."""
     has_answered = state.observed is not None and state.replica in state.observed.statuses
     if not state.is_removed and not has_answered:
         await _ask_from_a_survivor(state)

@@ -12,7 +12,7 @@ flag, update strategy and PodDisruptionBudget. The run begins with the phase
 import re
 import shlex
 
-from replace_etcd.cluster import CONFIG_MAP, Object
+from replace_etcd.cluster import Object
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.edits.held_pod import has_finalizer, is_held
 from replace_etcd.kubernetes.shapes.flag_in_config_map import copied_from, is_in_config_map
@@ -38,20 +38,17 @@ BY_HAND = (
 )
 
 
-async def check_record(state: PreflightState) -> None:
+def check_record(state: PreflightState, found: tuple[Record, Chain] | None) -> None:
     """Check whether the record of another replacement exists, and whether this run may take it over."""
-    name = state.tools.settings.record
-    config_map = await state.tools.cluster.get(CONFIG_MAP, name, state.namespace)
-    findings = state.findings
-    if config_map is None:
+    name, findings = state.tools.settings.record, state.findings
+    if found is None:
         findings.ok(NAME, "no replacement has a record in this namespace")
         return
-    record = Record.from_data(config_map["data"])
+    record, chain = found
     status = record.outcome.value if record.outcome else "under way"
     evidence = f"{record.workflow_id}: {record.phase.value}, {status}"
     if record.held_by:
         evidence += f", by {record.held_by} in local mode"
-    chain = await _chain(state, record)
     if record.taken_by_hand:
         evidence = f"{record.taken_by_hand} has taken over {record.workflow_id} and continues by hand"
         give = kubectl_commands.patch(
@@ -93,19 +90,6 @@ def _is_own_unused_record(state: PreflightState, record: Record) -> bool:
     """
     begun_here = state.run_id == record.run_id == record.first_run_id and not record.previous_run_ids
     return begun_here and record.furthest in BEFORE_THE_EDIT
-
-
-async def _chain(state: PreflightState, record: Record) -> Chain:
-    """Return whether the workflow run that owns the record is still open.
-
-    Temporal allows only one open run per workflow ID, so a record with this workflow's ID belongs to this run or to a
-    closed run. A record with an outcome always belongs to a closed run.
-    """
-    ours = state.tools.temporal
-    here = (record.temporal_cluster_id, record.temporal_namespace) == (ours.cluster_id, ours.namespace)
-    if record.outcome is not None or (here and record.workflow_id == state.workflow_id):
-        return Chain.CLOSED
-    return await state.tools.runs.state_of(record)
 
 
 def original_flag(state: PreflightState) -> FlagPlace:

@@ -35,7 +35,7 @@ LAST_START = "survivors' last start"
 
 
 async def check_survivors(state: PreflightState) -> None:
-    """Run the checks of this module."""
+    """Run the checks of this module. As a trial, the survivors are asked what the observation has not settled."""
     first, etcd = state.survivors[0].pod, EtcdClient(state.tools)
     alarms = state.observed.majority.alarms if state.observed else None
     check_statuses(state)
@@ -120,7 +120,7 @@ def _is_of_failed_member(state: PreflightState, alarm: Alarm) -> bool:
 
 
 async def may_administer(state: PreflightState, survivors: EtcdClient, pod: str) -> bool:
-    """Return whether the preflight's etcdctl may administer etcd; if not, plan a client Pod or refuse.
+    """A trial: return whether the preflight's etcdctl may administer etcd; if not, plan a client Pod or refuse.
 
     With authentication on, only root can remove, add and hash members. `user list` is the test on 3.4 to 3.7: it needs
     the same permission, and changes nothing. (`auth status` is newer, and only root may call it.)

@@ -21,7 +21,7 @@ ASK_AGAIN_SECONDS = 0.3
 
 
 async def check_eviction(state: PreflightState) -> None:
-    """Check whether the failed pod can be evicted under its PodDisruptionBudget, or else may be deleted."""
+    """A trial: whether the failed pod can be evicted under its PodDisruptionBudget, or else may be deleted."""
     if not state.edit_policy.evicts_pod:
         evidence = (
             f"{state.replica} is deleted by UID: the PDB stays, and refuses evictions while a member is down"
@@ -78,7 +78,7 @@ def check_neighbours(state: PreflightState) -> None:
 
 
 async def check_drain(state: PreflightState) -> None:
-    """Check which pods the drain would evict, with a dry run of each eviction."""
+    """A trial: which pods the drain would evict, with a dry run of each eviction."""
     if not state.drains_node or state.is_removed:
         return
     request, on_node = state.request, state.around.on_node

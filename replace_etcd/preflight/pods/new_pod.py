@@ -1,9 +1,6 @@
 """Preflight: checks that the old pod will terminate, and that the new pod will be created, scheduled and started."""
 
-from functools import partial
-
-from replace_etcd.cluster import CONFIG_MAP, POD, SECRET, Object
-from replace_etcd.errors import Forbidden, NotYet, ReplacementError
+from replace_etcd.cluster import SECRET, Object
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.edits.held_pod import is_held
 from replace_etcd.kubernetes.edits.stateful_set import has_other_revision
@@ -17,67 +14,38 @@ from replace_etcd.kubernetes.placement.node_fit import (
 )
 from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
 from replace_etcd.kubernetes.pods.new_pod import (
-    as_admitted,
+    Admission,
     lasting_finalizers,
-    new_pod,
     overdue_seconds,
     required_keys,
-    try_admission,
-    with_existing,
 )
 from replace_etcd.kubernetes.shapes.certificate_volumes import secrets_of
-from replace_etcd.kubernetes.shapes.flag_in_config_map import copy_name
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.way_out import WayOut
+from replace_etcd.observation.namespace import References
 from replace_etcd.observation.value import Unread
-from replace_etcd.preflight.pods.image_trial import check_images
-from replace_etcd.preflight.pods.placement import other_fitting_nodes
-from replace_etcd.preflight.state import PreflightState, refuse_unless_removed, report_check_error
-from replace_etcd.runtime.gather import gather
+from replace_etcd.preflight.state import PreflightState, refuse_unless_removed
 
 IF_TEMPLATE_CHANGES = (
     "if the pod template has to change, set updateStrategy to OnDelete in the same patch, so that no survivor"
     " restarts"
 )
 DEFAULT_SCHEDULER = "default-scheduler"
-READY_SECONDS = 15.0
-"""How long to wait for a survivor whose readiness probe failed during the election that the member's failure caused."""
 OVERDUE_SECONDS = 60.0
 
 
-async def check_new_pod(state: PreflightState) -> None:
-    """Check each stage from the termination of the old pod to the start of the new pod."""
-    try:
-        if not state.joins_only:
-            _check_old_pod(state)
-        await _check_creation(state)
-        planned = new_pod(state.stateful_set, state.replica)
-        planned = planned if state.in_place else with_existing(planned, state.flag)
-        pod, _ = await gather(as_admitted(state.tools.cluster, planned), _check_admission(state, planned))
-        _check_scheduler(state, planned)
-        if state.node_ready and state.around.sees_nodes:
-            _check_scheduling(state, pod)
-        unread = await _check_references(state, planned)
-        if (state.claim or state.pod_volume) and not state.is_removed:
-            # With a new volume the scheduler chooses the node, so the first candidate represents all of them.
-            node = other_fitting_nodes(state)[0] if state.volume_to_leave else state.node
-            await check_images(state, planned, pod, node, unread)
-    except ReplacementError as error:
-        report_check_error(state, "new pod", error)
+def check_template_of_new_pod(state: PreflightState) -> None:
+    """Run the checks that need no node and no trial, for a state whose replica is the first pod."""
+    check_old_pod(state)
+    check_creation(state, [])
+    check_scheduler(state, state.pods[state.replica])
 
 
-async def check_template_of_new_pod(state: PreflightState) -> None:
-    """Run the checks that need no node and no dry run, for a state whose replica is the first pod."""
-    _check_old_pod(state)
-    await _check_creation(state)
-    _check_scheduler(state, state.pods[state.replica])
-
-
-def _check_old_pod(state: PreflightState) -> None:
+def check_old_pod(state: PreflightState) -> None:
     """Check that the old pod will terminate. The eviction's grace period already limits its preStop hook."""
     name, pod, found = "end of the old pod", state.pods[state.replica], state.stateful_set
     of_template = (found["spec"]["template"].get("metadata") or {}).get("finalizers") or []
-    is_overdue = not is_held(pod) and overdue_seconds(pod, state.tools.cluster.now()) > OVERDUE_SECONDS
+    is_overdue = not is_held(pod) and overdue_seconds(pod, state.around.now) > OVERDUE_SECONDS
     # No controller is expected to remove a finalizer that the template sets, or that is still on an overdue pod.
     lasting = lasting_finalizers(pod, [] if of_template or is_overdue else [*state.surviving.values()])
     if finalizers := list(dict.fromkeys([*lasting, *of_template])):
@@ -113,8 +81,20 @@ def _check_old_pod(state: PreflightState) -> None:
         state.findings.ok(name, f"{state.replica} can terminate as soon as it is evicted")
 
 
-async def _check_creation(state: PreflightState) -> None:
-    """Check that the StatefulSet will create the new pod. With `OrderedReady`, all lower ordinals must be Ready."""
+def pods_to_await(state: PreflightState) -> list[str]:
+    """Return the pods that keep the new pod from being created: with `OrderedReady`, lower ordinals must be Ready."""
+    is_ordered = state.stateful_set["spec"].get("podManagementPolicy") != "Parallel"
+    lower = [each for each in state.pods if is_ordered and ordinal_of(each) < ordinal_of(state.replica)]
+    return [each for each in lower if not is_ready(state.pods[each])]
+
+
+def has_own_alarm(state: PreflightState) -> bool:
+    """Whether the failed member has raised an alarm, which keeps the survivors from being Ready."""
+    return any(check.name == "alarm of the failed member" for check in state.findings.checks)
+
+
+def check_creation(state: PreflightState, unready: list[str]) -> None:
+    """Check that the StatefulSet will create the new pod."""
     name, found = "creation of the new pod", state.stateful_set
     if since := found["metadata"].get("deletionTimestamp"):
         evidence = (
@@ -124,13 +104,6 @@ async def _check_creation(state: PreflightState) -> None:
             state, name, evidence, "create the StatefulSet again once it is gone, then start again"
         )
         return
-    is_ordered = found["spec"].get("podManagementPolicy") != "Parallel"
-    lower = [each for each in state.pods if is_ordered and ordinal_of(each) < ordinal_of(state.replica)]
-    unready = [each for each in lower if not is_ready(state.pods[each])]
-    has_alarm = any(check.name == "alarm of the failed member" for check in state.findings.checks)
-    if not has_alarm:
-        ready = await gather(*map(partial(_becomes_ready, state), unready))
-        unready = [each for each, has_become in zip(unready, ready, strict=True) if not has_become]
     if not unready:
         state.findings.ok(
             name, f"the StatefulSet creates {state.replica} as soon as the old pod has terminated"
@@ -141,7 +114,7 @@ async def _check_creation(state: PreflightState) -> None:
         f"{listed} is not Ready, and with OrderedReady the StatefulSet creates {state.replica} only when all pods with"
         " lower ordinals are Ready"
     )
-    if has_alarm:
+    if has_own_alarm(state):
         cause = "the cause is the failed member's alarm, which is disarmed before the new pod is needed"
         state.findings.warn(name, f"{evidence}; {cause}")
     else:
@@ -151,17 +124,9 @@ async def _check_creation(state: PreflightState) -> None:
         refuse_unless_removed(state, name, evidence, way_out)
 
 
-async def _becomes_ready(state: PreflightState, pod: str) -> bool:
-    try:
-        await state.tools.cluster.wait_for(POD, pod, state.namespace, is_ready, seconds=READY_SECONDS)
-    except NotYet:
-        return False
-    return True
-
-
-async def _check_admission(state: PreflightState, pod: Object) -> None:
+def check_admission(state: PreflightState, answer: Admission) -> None:
+    """Check the API server's answer to a dry run of the new pod."""
     name = "admission of the new pod"
-    answer = await try_admission(state.tools.cluster, pod, [state.pods[state.replica]])
     if answer.refused:
         way_out = f"create the missing object, or change the policy or the quota; {IF_TEMPLATE_CHANGES}"
         refuse_unless_removed(
@@ -173,7 +138,7 @@ async def _check_admission(state: PreflightState, pod: Object) -> None:
         state.findings.ok(name, "admitted in a dry run")
 
 
-def _check_scheduler(state: PreflightState, pod: Object) -> None:
+def check_scheduler(state: PreflightState, pod: Object) -> None:
     """Check that a scheduler will handle the new pod.
 
     A custom scheduler or a scheduling gate is accepted only if an etcd pod has already been scheduled with it.
@@ -197,7 +162,8 @@ def _check_scheduler(state: PreflightState, pod: Object) -> None:
         refuse_unless_removed(state, name, f"the pod template has {'; '.join(problems.values())}", way_out)
 
 
-def _check_scheduling(state: PreflightState, pod: Object) -> None:
+def check_scheduling(state: PreflightState, pod: Object) -> None:
+    """Check that the pod, as admission has changed it, fits on the failed pod's node."""
     name, node = "scheduling of the new pod", state.node["metadata"]["name"]
     nodes, on_node = state.around.nodes, state.around.on_node  # `check_neighbours` warns if they are unread
     known = [*state.around.pods, *([] if isinstance(on_node, Unread) else on_node)]
@@ -232,35 +198,21 @@ def _way_onto(node: str, found: list[Obstacle]) -> WayOut:
     return WayOut(sentence=sentence, commands=commands)
 
 
-async def _check_references(state: PreflightState, pod: Object) -> list[str]:
+def check_references(state: PreflightState, pod: Object, seen: References) -> list[str]:
     """Check that the pod's Secrets and ConfigMaps exist; return those that cannot be verified before the removal."""
-    name, cluster, needed = "Secrets and ConfigMaps of the new pod", state.tools.cluster, required_keys(pod)
-    needed.pop((CONFIG_MAP.kind, copy_name(state.tools.settings)), None)  # a step creates it again
-    wants_secrets = any(kind == SECRET.kind for kind, _ in needed)
-    # Check the permission first, so that no forbidden request for a Secret appears in the API server's audit log.
-    may_read_secrets = wants_secrets and await cluster.permitted("get", "", SECRET.plural, state.namespace)
+    name, needed, missing, unread = "Secrets and ConfigMaps of the new pod", required_keys(pod), [], []
     of_utility_pod = {*secrets_of(state.certificate_volumes), state.certificates_secret}
-    missing, unread = [], []
-    for (kind, each), keys in needed.items():
-        if kind == SECRET.kind and not may_read_secrets:
-            unread += [] if each in of_utility_pod else [f"{kind} {each}"]
-            continue
-        try:
-            known = state.config_maps.found.get(each) if kind == CONFIG_MAP.kind else None
-            found = known or await cluster.get(
-                SECRET if kind == SECRET.kind else CONFIG_MAP, each, state.namespace
-            )
-        except Forbidden:
-            unread.append(f"{kind} {each}")
-            continue
-        if found is None:
+    for (kind, each), found in seen.items():
+        if isinstance(found, Unread):
+            unread += [] if kind == SECRET.kind and each in of_utility_pod else [found.what]
+        elif found is None:
             missing.append(f"{kind} {each} does not exist")
-        elif lacking := sorted(keys - {*(found.get("data") or {}), *(found.get("binaryData") or {})}):
-            missing.append(f"{kind} {each} has no key {', '.join(lacking)}")
+        elif lacking := needed[kind, each].difference(found.get("data") or {}, found.get("binaryData") or {}):
+            missing.append(f"{kind} {each} has no key {', '.join(sorted(lacking))}")
     if missing:
         way_out = "restore the missing object or key; until then no etcd pod can start, so do not restart any"
         refuse_unless_removed(state, name, "; ".join(missing), way_out)
-    elif needed and not unread:
+    elif seen and not unread:
         mounted = "or is mounted by the utility Pod before the removal"
         state.findings.ok(name, f"every required Secret and ConfigMap exists, {mounted}")
     return unread

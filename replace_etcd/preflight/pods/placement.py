@@ -8,7 +8,7 @@ deleted, unless the utility Pod keeps the volume on its node.
 import re
 from datetime import UTC, datetime
 
-from replace_etcd.cluster import LEASE, Object
+from replace_etcd.cluster import Object
 from replace_etcd.errors import ReplacementError
 from replace_etcd.kubernetes.edits.cordon import cordon_holders
 from replace_etcd.kubernetes.edits.stateful_set import has_other_revision
@@ -23,13 +23,13 @@ from replace_etcd.kubernetes.placement.scheduling import (
 )
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.models.way_out import WayOut
+from replace_etcd.observation.value import Unread
 from replace_etcd.preflight.state import PreflightState
-from replace_etcd.preflight.storage.new_volume import check_new_volume
 
 NODES_SHOWN = 5
 
 
-async def check_readiness(state: PreflightState) -> None:
+def check_readiness(state: PreflightState) -> None:
     """Report whether the node is Ready, its taints, and when its kubelet last renewed the Lease."""
     node = state.node
     name = node["metadata"]["name"]
@@ -44,7 +44,7 @@ async def check_readiness(state: PreflightState) -> None:
     conditions = node.get("status", {}).get("conditions") or []
     ready: Object = next((c for c in conditions if c["type"] == "Ready"), {})
     state.node_ready = node_is_ready(node)
-    lease = state.around.lease
+    lease = None if isinstance(state.around.lease, Unread) else state.around.lease
     taints = ", ".join(f"{t['key']}:{t['effect']}" for t in node["spec"].get("taints") or [])
     since = ready.get("lastTransitionTime", "an unknown time")
     evidence = (
@@ -54,9 +54,7 @@ async def check_readiness(state: PreflightState) -> None:
     if state.node_ready:
         state.findings.ok("node", evidence)
         return
-    if lease is None and not await state.tools.cluster.permitted(
-        "get", LEASE.group, LEASE.plural, NODE_LEASES
-    ):
+    if isinstance(state.around.lease, Unread):
         evidence += f"; without its Lease in {NODE_LEASES}, nothing shows whether the machine is off"
         state.findings.refuse(
             "node", evidence, "bring the node back, or let somebody who may read Leases start"
@@ -90,8 +88,8 @@ def describe_lease(lease: Object | None) -> str:
     return f"lease renewed {age.total_seconds():.0f} s ago"
 
 
-async def look_elsewhere(state: PreflightState) -> None:
-    """Check which other nodes the new pod could start on after the eviction."""
+def check_other_nodes(state: PreflightState) -> bool:
+    """Check which other nodes the new pod could start on; return whether its volume keeps it on a failed node."""
     pod, own = _next_pod(state), state.node["metadata"]["name"]
     nodes, others = state.around.nodes, _others(state)
     if not state.around.sees_volumes:
@@ -106,8 +104,7 @@ async def look_elsewhere(state: PreflightState) -> None:
         node["metadata"]["name"]: obstacles(pod, node, volume, repelling) for node in elsewhere
     }
     _report(state, obstacles_by_node, soft=soft_anti_affinity(pod))
-    if volume is not None and not state.volume_can_move and not state.node_ready:
-        await check_new_volume(state, other_fitting_nodes(state))
+    return not state.volume_can_move and not state.node_ready
 
 
 def other_fitting_nodes(state: PreflightState) -> list[Object]:

@@ -1,60 +1,29 @@
-"""Preflight: finds the PodDisruptionBudget (PDB) of the etcd pods, by name or else by its selector.
+"""Preflight: checks the PodDisruptionBudget (PDB) of the etcd pods.
 
 If a controller reverts every change of the PDB, the PDB is not edited, and must protect the survivors as it is.
 """
 
-from replace_etcd.cluster import PDB, POD, Object
-from replace_etcd.errors import Forbidden, NotYet
+from replace_etcd.cluster import Object
+from replace_etcd.errors import NotYet
 from replace_etcd.etcd.quorum import quorum
-from replace_etcd.kubernetes.edits.disruption_budget import controller_of, limit_of, usual_budget_name
-from replace_etcd.kubernetes.placement.scheduling import labels_of, matches_labels
+from replace_etcd.kubernetes.edits.disruption_budget import controller_of, limit_of
 from replace_etcd.models.phase import PAST_THE_REMOVAL
 from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.observation.planned import relies_on_budget
 from replace_etcd.preflight.state import PreflightState
-from replace_etcd.runtime.gather import gather
-from replace_etcd.toolbox import Toolbox
 
 NAME = "PodDisruptionBudget"
 
 
-async def check_budget(state: PreflightState) -> None:
-    """Find the PodDisruptionBudget and report its limit. If none exists, the replacement creates a temporary PDB."""
-    begun = state.begun
-    state.pdb_name = begun.pdb if begun else usual_budget_name(state.stateful_set_name, state.tools.settings)
-    state.pdb = await state.tools.cluster.get(PDB, state.pdb_name, state.namespace)
-    # Do not search during an unfinished replacement, which may have deleted the PDB that its record names.
-    if state.pdb is None and begun is None:
-        state.pdb = await find_budget(state.tools, state.stateful_set)
-    if state.pdb is not None:
-        state.pdb_name = state.pdb["metadata"]["name"]
+def check_budget(state: PreflightState, budget: Object | None) -> None:
+    """Report the limit of the PodDisruptionBudget. If none exists, the replacement creates a temporary PDB."""
+    state.pdb, state.pdb_name = budget, budget["metadata"]["name"] if budget else state.pdb_name
     if state.in_place:
         _report_untouched_budget(state)
     elif state.edit_policy.allows_edits:
         _report_editable_budget(state)
     else:
         _check_reconciled_budget(state)
-
-
-async def find_budget(tools: Toolbox, stateful_set: Object) -> Object | None:
-    """Return the PDB that selects the StatefulSet's pods and no others; None unless exactly one PDB does."""
-    namespace = stateful_set["metadata"]["namespace"]
-    try:
-        budgets, pods = await gather(tools.cluster.find(PDB, namespace), tools.cluster.find(POD, namespace))
-    except Forbidden:
-        return None  # the permission to list PDBs is optional
-    labels = stateful_set["spec"]["template"]["metadata"].get("labels") or {}
-    uid = stateful_set["metadata"]["uid"]
-    others = [
-        pod
-        for pod in pods
-        if all(owner["uid"] != uid for owner in pod["metadata"].get("ownerReferences") or [])
-    ]
-    found = [
-        budget
-        for budget in budgets
-        if _selects(budget, labels) and not any(_selects(budget, labels_of(pod)) for pod in others)
-    ]
-    return found[0] if len(found) == 1 else None
 
 
 def _keeps_quorum(budget: Object | None, voters: int) -> bool:
@@ -86,20 +55,12 @@ def _check_reconciled_budget(state: PreflightState) -> None:
     state.findings.refuse(NAME, f"{evidence}, and it does not protect the other members", way_out)
 
 
-async def must_keep_quorum(tools: Toolbox, target: ReplacementTarget) -> None:
-    """Raise `NotYet` if the PDB cannot be edited and does not protect the quorum, unless the member is removed."""
-    if target.edit_policy.allows_edits or target.in_place or target.is_removed:
-        return
-    budget = await tools.cluster.get(PDB, target.pdb, target.user_cluster)
-    if not _keeps_quorum(budget, target.voters):
+def check_kept_budget(target: ReplacementTarget, budget: Object | None) -> None:
+    """Raise `NotYet` if the target relies on its PDB as it is, and the PDB does not protect the quorum."""
+    if relies_on_budget(target) and not _keeps_quorum(budget, target.voters):
         raise NotYet(
             f"PodDisruptionBudget {target.pdb} does not keep {quorum(target.voters)} pods of etcd Ready"
         )
-
-
-def _selects(budget: Object, labels: dict[str, str]) -> bool:
-    selector = budget["spec"].get("selector")
-    return selector is not None and matches_labels(selector, labels)
 
 
 def _report_editable_budget(state: PreflightState) -> None:

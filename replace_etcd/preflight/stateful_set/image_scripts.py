@@ -1,4 +1,4 @@
-"""Preflight: reads the scripts that may change the membership: an image's start scripts, and preStop hooks.
+"""Preflight: checks the scripts that may change the membership: an image's start scripts, and preStop hooks.
 
 The template shows the generation of the chart (`known_shapes`), but not which build of the scripts the image has, or
 whether it has any. So the scripts are read in a survivor. With ETCD_INITIAL_CLUSTER_STATE=existing every build adds a
@@ -8,10 +8,8 @@ member only if the image has no scripts, or scripts that accept a listed member.
 
 import posixpath
 import re
-from collections.abc import Iterator
 
 from replace_etcd.cluster import Object
-from replace_etcd.errors import ReplacementError
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.shapes.flag_in_config_map import copy_name, find_flag_anywhere
 from replace_etcd.kubernetes.shapes.known_shapes import (
@@ -21,42 +19,47 @@ from replace_etcd.kubernetes.shapes.known_shapes import (
     REMOVAL_MARKER,
     SCRIPTS,
     data_directory,
-    expects_entrypoint,
     is_on,
     why_not_adding,
 )
-from replace_etcd.kubernetes.shapes.pod_template import VARIABLE, NotFound, flag_text_in, without_comments
+from replace_etcd.kubernetes.shapes.pod_template import VARIABLE, NotFound, flag_text_in
 from replace_etcd.models.data_volume import EmptyDir
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.way_out import WayOut
-from replace_etcd.observation.files import NotRead, read_entrypoint, read_files
+from replace_etcd.observation.files import (
+    NotRead,
+    Scripts,
+    Text,
+    containers_with_hook,
+)
+from replace_etcd.observation.value import known
 from replace_etcd.preflight.members.resume import original_flag
-from replace_etcd.preflight.state import PreflightState, refuse_unless_removed, report_check_error
+from replace_etcd.preflight.state import (
+    PreflightState,
+    refuse_unless_removed,
+    reporting_errors,
+)
 from replace_etcd.preflight.stateful_set import controllers as who_replaces
 
 NAME = "scripts of the image"
 HOOK = "preStop hook"
 REMOVES = "runs `member remove`"
 _REMOVAL = re.compile(r"\bmember\s+remove\b")
-_SCRIPT = re.compile(r"(?<![\w./$-])/(?!(?:usr/)?s?bin/)[\w./-]*(?:\.sh\b|(?i:pre-?stop)[\w.-]*)")
 _IDLE = re.compile(r"(?:(?:/usr)?/bin/)?(?:sleep|echo|true|exit|set|:)(?:\s[^$`<>]*)?")
-_SHELLS = ("sh", "bash", "ash", "dash")
 
 
-async def check_image_scripts(state: PreflightState) -> None:
+def check_image_scripts(state: PreflightState, seen: Scripts) -> None:
     """Check that exactly one party adds the new member, and that no hook removes it again."""
-    try:
-        if expects_entrypoint(state.stateful_set, state.etcd_container):
-            await _check_entrypoint(state)
-        await check_pre_stop_hooks(state)
-    except ReplacementError as error:
-        report_check_error(state, NAME, error)
+    with reporting_errors(state, NAME):
+        if seen.entrypoint is not None:
+            _check_entrypoint(state, seen.entrypoint, seen.recovery_marker)
+        _check_pre_stop_hooks(state, seen)
 
 
-async def _check_entrypoint(state: PreflightState) -> None:
+def _check_entrypoint(state: PreflightState, entrypoint: Text, recovery_marker: Text) -> None:
     scripts, unread = "", ""
     try:
-        scripts = await read_entrypoint(state.tools.cluster, state.objects, state.surviving)
+        scripts = known(entrypoint)
     except NotRead as error:
         unread = f"the start scripts were not read: {error}"
     if state.in_place:
@@ -77,7 +80,7 @@ async def _check_entrypoint(state: PreflightState) -> None:
     if MEMBER_ID_FILE in scripts and (directory := data_directory(state.etcd_container)):
         state.member_id_file = directory + MEMBER_ID_FILE
     if scripts or unread:
-        await _check_restores(state)
+        _check_restores(state, recovery_marker)
 
 
 def _choose_who_adds_after_the_edit(state: PreflightState, scripts: str, unread: str) -> None:
@@ -133,20 +136,15 @@ def _plan_to_delete_marker(state: PreflightState) -> None:
         state.removal_marker = posixpath.join(posixpath.dirname(state.data_path), REMOVAL_MARKER)
 
 
-async def _check_restores(state: PreflightState) -> None:
+def _check_restores(state: PreflightState, recovery_marker: Text) -> None:
     """Refuse the options with which the scripts would restore a snapshot in the new pod, instead of joining."""
-    container = state.etcd_container
-    if is_on(container, "start-from-snapshot"):
+    if is_on(state.etcd_container, "start-from-snapshot"):
         evidence = (
             "with ETCD_START_FROM_SNAPSHOT, a pod without data restores that snapshot instead of joining"
         )
         state.findings.refuse(NAME, evidence, _set(state, "ETCD_START_FROM_SNAPSHOT", "no", "turn it off"))
-    if not is_on(container, "disaster-recovery"):
-        return
     try:
-        if not await read_files(
-            state.tools.cluster, state.objects, container, [RECOVERY_MARKER], state.surviving
-        ):
+        if not known(recovery_marker):
             return
         found = f"{RECOVERY_MARKER} exists"
     except NotRead as error:
@@ -161,14 +159,14 @@ def _set(state: PreflightState, variable: str, value: str, sentence: str) -> Way
     return state.way_to_edit(sentence, command)
 
 
-async def check_pre_stop_hooks(state: PreflightState) -> None:
+def _check_pre_stop_hooks(state: PreflightState, seen: Scripts) -> None:
     """Warn of each hook that may remove the member, and suspend it if the replacement restarts the new pod.
 
     A hook is harmless only if all that it runs was read, and only waits or prints.
     """
     flag = original_flag(state)
-    for pointer, container in _containers_with_hook(state.stateful_set):
-        does = await _what_it_does(state, container)
+    for pointer, container in containers_with_hook(state.stateful_set):
+        does = _what_it_does(container["lifecycle"]["preStop"], seen.hooks[pointer])
         if not does:
             continue
         evidence = f"the hook of container {container['name']} {does}"
@@ -194,14 +192,6 @@ async def check_pre_stop_hooks(state: PreflightState) -> None:
         state.findings.warn(HOOK, f"{evidence}; {consequence}")
 
 
-def _containers_with_hook(stateful_set: Object) -> Iterator[tuple[str, Object]]:
-    """Yield the JSON pointer of each `lifecycle` with a preStop hook, and its container; sidecars are included."""
-    for field in ("containers", "initContainers"):
-        for index, container in enumerate(stateful_set["spec"]["template"]["spec"].get(field) or []):
-            if (container.get("lifecycle") or {}).get("preStop"):
-                yield f"/spec/template/spec/{field}/{index}/lifecycle", container
-
-
 def _new_pod_has_hook(state: PreflightState, container: Object) -> bool:
     """Whether the new member runs already, in a pod that somebody let start with `existing` and with the hook."""
     pod = state.pods[state.replica]
@@ -209,27 +199,16 @@ def _new_pod_has_hook(state: PreflightState, container: Object) -> bool:
     return state.joins_only and has_hook and flag_text_in(pod, state.container) == state.flag.existing
 
 
-async def _what_it_does(state: PreflightState, container: Object) -> str:
-    """Say why the container's hook may remove the member; empty if the hook is harmless."""
-    hook = container["lifecycle"]["preStop"]
+def _what_it_does(hook: Object, runs: Text) -> str:
+    """Say why the hook may remove the member; empty if the hook is harmless."""
     if "exec" not in hook:
         return "" if "sleep" in hook else "sends a request, which may remove the member"
-    text = _without_shell(hook["exec"].get("command") or [])
-    for path in dict.fromkeys(_SCRIPT.findall(text)):
-        try:
-            script = await read_files(state.tools.cluster, state.objects, container, [path], state.surviving)
-        except NotRead as error:
-            return f"may remove the member: {path} was not read ({error})"
-        text = text.replace(path, f"\n{without_comments(script)}\n") if script else text
+    try:
+        text = known(runs)
+    except NotRead as error:
+        return f"may remove the member: {error}"
     if _REMOVAL.search(text):
         return REMOVES
     commands = filter(None, (each.strip() for each in re.split(r"[\n;&|]", text)))
     unknown = next((command for command in commands if not _IDLE.fullmatch(command)), "")
     return f"may remove the member: it is not known what `{unknown.split()[0]}` does" if unknown else ""
-
-
-def _without_shell(words: list[str]) -> str:
-    """Return what a command runs, without a leading `sh -c`."""
-    if words and posixpath.basename(words[0]) in _SHELLS:
-        words = [word for word in words[1:] if not word.startswith("-")]
-    return " ".join(without_comments(word) for word in words)

@@ -1,54 +1,48 @@
 """Preflight: checks that the survivors can resolve the new member's name, and that no probe restarts it too early."""
 
-from replace_etcd.cluster import SERVICE, Object
+from replace_etcd.cluster import Object
 from replace_etcd.etcd.health import ClusterHealth
-from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes import kubectl_commands
-from replace_etcd.kubernetes.edits.headless_service import is_ours_to_restore, publishes_all_pods
-from replace_etcd.kubernetes.shapes.pod_template import container_in, is_ready, option
-from replace_etcd.models.phase import Phase
+from replace_etcd.kubernetes.shapes.pod_template import container_in, option
 from replace_etcd.models.way_out import WayOut
-from replace_etcd.preflight.state import PreflightState, run_check
+from replace_etcd.observation.permissions import HeadlessService
+from replace_etcd.preflight.state import PreflightState
 
-DNS_SECONDS = 2
 START_SECONDS = 30
 SLOWEST_BYTES_PER_SECOND = 20 * 2**20
 WHEN_IN_SYNC = ("/health", "/readyz")
 LOCAL = "serializable=true"
 
 
-async def check_new_member(state: PreflightState) -> None:
-    """Check the Service that gives the new member its DNS name, and its probes; skipped once the member is a voter."""
-    if state.resume is not None and state.resume.step is Phase.RESTORING and not state.in_place:
-        return
-    await run_check(state, _service, _probes)
+def needed_service(state: PreflightState) -> str | None:
+    """Return the Service that has to publish the new pod before it is Ready; None if the pod is Ready at once."""
+    containers = state.stateful_set["spec"]["template"]["spec"]["containers"]
+    is_late = state.runs_learner or any(map(_may_stay_unready, containers))
+    service = service_of(state.replica, state.failed_member.peer_urls)
+    return service if is_late or _verifies_peers(state.etcd_container) else None
 
 
-async def _service(state: PreflightState) -> None:
+def check_service(state: PreflightState, seen: HeadlessService | None) -> None:
     """Check that the Service publishes pods that are not Ready, or that the worker may change it to do so.
 
     The new member does not become Ready until the survivors can resolve its name.
     """
-    name, service = "names of new pods", service_of(state.replica, state.failed_member.peer_urls)
-    containers = state.stateful_set["spec"]["template"]["spec"]["containers"]
-    if service is None or not (
-        state.runs_learner or any(map(_may_stay_unready, containers)) or _verifies_peers(state.etcd_container)
-    ):
+    name = "names of new pods"
+    if seen is None:
         state.findings.ok(name, "a new pod is Ready, and has a DNS name, as soon as it runs")
         return
-    why = "the new member cannot become Ready until the survivors can resolve its name"
+    service, why = seen.name, "the new member cannot become Ready until the survivors can resolve its name"
     way_out = _name_all_pods(state.namespace, service)
-    publishes_unready = await _publishes_unready_pods(state, service)
-    if publishes_unready:
+    if seen.publishes_unready:
         state.findings.ok(name, f"Service {service} also publishes pods that are not Ready")
-    elif publishes_unready is False and await _may_patch_service(state, service):
+    elif seen.may_patch:
         state.service_to_widen = service
         evidence = (
             f"Service {service} publishes only Ready pods, and {why}: during the replacement the Service will publish"
             " all pods, also to its other clients"
         )
         state.findings.ok(name, evidence)
-    elif publishes_unready is None:
+    elif seen.publishes_unready is None:
         evidence = f"it is not known whether Service {service} has publishNotReadyAddresses; {why}"
         state.findings.warn(name, evidence, way_out)
     else:
@@ -78,28 +72,6 @@ def _verifies_peers(container: Object) -> bool:
     return bool(option(container, "peer-trusted-ca-file"))
 
 
-async def _may_patch_service(state: PreflightState, service: str) -> bool:
-    """Whether the worker may get and patch the Service. Products other than GKE on-prem need that change."""
-    rights = [
-        await state.tools.cluster.permitted(verb, "", SERVICE.plural, state.namespace, name=service)
-        for verb in ("get", "patch")
-    ]
-    return all(rights)
-
-
-async def _publishes_unready_pods(state: PreflightState, service: str) -> bool | None:
-    """Whether the Service publishes pods that are not Ready; None if neither the Service nor a DNS lookup shows it."""
-    cluster = state.tools.cluster
-    if await cluster.permitted("get", "", SERVICE.plural, state.namespace, name=service):
-        found = await cluster.get(SERVICE, service, state.namespace)
-        return found is None or (publishes_all_pods(found) and not is_ours_to_restore(found))
-    pod, urls = state.pods[state.replica], state.failed_member.client_urls
-    if is_ready(pod) or not pod["status"].get("podIP") or not urls:
-        return None
-    answer = await Survivors(state.tools).probe(state, state.survivors[0].pod, urls[0], seconds=DNS_SECONDS)
-    return "no such host" not in answer.stderr
-
-
 def service_of(pod: str, peer_urls: list[str]) -> str | None:
     """Return the Service name in a peer URL: `https://POD.SERVICE:2380`, or `https://SERVICE:2380` if it is per pod."""
     for url in peer_urls:
@@ -109,7 +81,7 @@ def service_of(pod: str, peer_urls: list[str]) -> str | None:
     return None
 
 
-def _probes(state: PreflightState) -> None:
+def check_probes(state: PreflightState) -> None:
     """Refuse if a probe would restart the new member while it receives its snapshot, which restarts the transfer.
 
     For the runbook's etcd (kubeception) this is only a warning, as in earlier releases.

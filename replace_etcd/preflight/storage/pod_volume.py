@@ -16,7 +16,7 @@ from replace_etcd.kubernetes.shapes.pod_template import NotFound, flag_text_in
 from replace_etcd.models.data_volume import EmptyDir, HostPath, PodVolume
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.value import Unread
-from replace_etcd.preflight.credentials.rights import GRANT, missing_rights, pod_volume_rights
+from replace_etcd.preflight.credentials.rights import GRANT
 from replace_etcd.preflight.members.membership import command_for_people
 from replace_etcd.preflight.members.resume import original_flag
 from replace_etcd.preflight.state import PreflightState, refuse_unless_removed
@@ -31,14 +31,14 @@ LATER_START = "later start without data"
 WITH_ON_DELETE = "set updateStrategy to OnDelete in the same patch, so that no pod is re-created"
 
 
-async def check_pod_volume(state: PreflightState) -> None:
+def check_pod_volume(state: PreflightState, missing: list[str]) -> None:
     """Check that the pod can be re-created on its node after the removal, and that no other data is deleted."""
     if (volume := state.pod_volume) is None:
         return
     # Only a pod without a member may start on another node.
     state.volume_can_move = not state.node_ready and state.is_removed and not state.joins_only
     if not state.in_place:
-        await _check_same_node(state, volume)
+        _check_same_node(state, volume, missing)
         _warn_of_later_start(state, volume)
     if state.joins_only:
         return
@@ -115,7 +115,7 @@ def check_failed_node(state: PreflightState) -> None:
     state.findings.refuse(DEAD_NODE, evidence, way_out)
 
 
-async def _check_same_node(state: PreflightState, volume: PodVolume) -> None:
+def _check_same_node(state: PreflightState, volume: PodVolume, missing: list[str]) -> None:
     """Check what `node_pin` and the last relabelling need. Without that, even a resumed run could not finish."""
     node, template = state.node["metadata"]["name"], state.stateful_set["spec"]["template"]
     hostname = labels_of(state.node).get(HOSTNAME)
@@ -124,7 +124,7 @@ async def _check_same_node(state: PreflightState, volume: PodVolume) -> None:
         _refuse_undone_pin(state, why)
     elif state.node_ready and not hostname:
         state.findings.refuse(SAME_NODE, f"{why}, but the node has no label {HOSTNAME}", "restore that label")
-    elif missing := await missing_rights(state.tools, pod_volume_rights(state.namespace)):
+    elif missing:
         evidence = (
             f"{why}; without the permission {', '.join(missing)}, a rollout would then restart that pod"
         )

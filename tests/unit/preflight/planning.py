@@ -67,7 +67,7 @@ def planning(**container):
     state.claim = {"metadata": {"name": "disk-kube-etcd-1", "uid": "claim"}, "spec": {"volumeName": "pv"}}
     cluster.objects[VOLUME.plural, "pv"] = {"metadata": {"name": "pv"}, "spec": {}}
     state.around = Surroundings(
-        pods=[*state.pods.values()], volumes={"pv": cluster.objects[VOLUME.plural, "pv"]}
+        pods=[*state.pods.values()], volumes={"pv": cluster.objects[VOLUME.plural, "pv"]}, now=cluster.now()
     )
     return state, cluster
 

@@ -11,8 +11,9 @@ from replace_etcd.cluster import PDB, Kind, Object
 from replace_etcd.errors import Forbidden, NotYet
 from replace_etcd.models.plan import Findings, Verdict
 from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.preflight.recheck import must_keep_quorum
+from replace_etcd.preflight.stages import check_budget
 from replace_etcd.preflight.state import PreflightState
-from replace_etcd.preflight.stateful_set.budget import check_budget, must_keep_quorum
 from replace_etcd.settings import Settings
 from tests.support import stateful_sets
 from tests.support.recheck import TARGET, still
@@ -27,7 +28,13 @@ def budget(name: str, selector: Object | None) -> Object:
 async def preflight_result(made: Object, *budgets: Object, may_list: bool = True) -> PreflightState:
     """Run the check in a namespace with one pod of the StatefulSet and one unrelated pod."""
     made = made | {"metadata": made["metadata"] | {"uid": "sts"}}
-    member = {"metadata": {"labels": made["metadata"]["labels"], "ownerReferences": [{"uid": "sts"}]}}
+    member = {
+        "metadata": {
+            "name": "etcd-0",
+            "labels": made["metadata"]["labels"],
+            "ownerReferences": [{"uid": "sts"}],
+        }
+    }
 
     async def get(_: Kind, name: str, __: str) -> Object | None:
         return next((one for one in budgets if one["metadata"]["name"] == name), None)

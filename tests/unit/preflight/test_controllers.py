@@ -12,7 +12,7 @@ from replace_etcd.errors import Forbidden
 from replace_etcd.models.plan import Check, Findings, Verdict
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.observation.lookup import find_stateful_set
-from replace_etcd.preflight.objects import check_objects
+from replace_etcd.preflight.stages import check_objects
 from replace_etcd.preflight.state import PreflightState
 from replace_etcd.preflight.stateful_set.controllers import refuse_if_others_replace
 from replace_etcd.settings import Settings

@@ -17,8 +17,8 @@ from replace_etcd.models.plan import Member, Verdict
 from replace_etcd.models.variants import AddedByImage, AddedByImageAfterEdit, AddedByWorkflow
 from replace_etcd.observation.files import NO_PROGRAM
 from replace_etcd.preflight.members.resume import original_flag, resume_with_silent_member
+from replace_etcd.preflight.stages import check_image_scripts
 from replace_etcd.preflight.stateful_set.controllers import refuse_if_others_replace
-from replace_etcd.preflight.stateful_set.image_scripts import check_image_scripts
 from replace_etcd.record.by_hand import instructions
 from replace_etcd.record.template_guard import _restoring_patch
 from replace_etcd.settings import Settings

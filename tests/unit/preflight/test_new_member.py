@@ -9,13 +9,9 @@ from replace_etcd.cluster import AdminCluster, CommandResult, Kind, Object
 from replace_etcd.models.plan import Check, Findings, Member, Verdict
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.target import Survivor
+from replace_etcd.preflight.stages import check_new_member
 from replace_etcd.preflight.state import PreflightState
-from replace_etcd.preflight.stateful_set.new_member import (
-    check_new_member,
-    fatal_probe,
-    probe_deadline_seconds,
-    service_of,
-)
+from replace_etcd.preflight.stateful_set.new_member import fatal_probe, probe_deadline_seconds, service_of
 from tests.support.scripted_etcd import NAMES, ScriptedEtcd, status_of
 
 OK, WARN, REFUSE = Verdict.OK, Verdict.WARN, Verdict.REFUSE

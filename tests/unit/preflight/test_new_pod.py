@@ -12,10 +12,9 @@ from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
 from replace_etcd.models.discovery import JoinMethod
 from replace_etcd.models.plan import Verdict
 from replace_etcd.preflight.members.joining import check_joining
-from replace_etcd.preflight.pods.new_pod import check_new_pod
+from replace_etcd.preflight.stages import check_image_scripts, check_new_pod
 from replace_etcd.preflight.state import run_check
 from replace_etcd.preflight.stateful_set.controllers import refuse_if_others_replace
-from replace_etcd.preflight.stateful_set.image_scripts import check_image_scripts
 from replace_etcd.preflight.storage.claims import check_claims
 from tests.support import stateful_sets
 from tests.support.records import record
@@ -158,7 +157,8 @@ def test_the_trial_has_no_data_no_label_and_no_command_of_the_template():
     state, _ = planning()
     template_of(state)["initContainers"] = [{"name": "init", "image": "init", "args": ["member", "add"]}]
     pod = new_pod(state.stateful_set, state.replica)
-    trial = image_trial(pod, name="trial", etcd="etcd", node="node-1", owner={})
+    target = TARGET.model_copy(update={"container": "etcd"})
+    trial = image_trial(pod, target, state.tools.settings, node="node-1", owner={})
     assert (trial["spec"]["volumes"], list(trial["metadata"]["labels"])) == ([], ["replace-etcd/trial"])
     commands = [[*each["command"], *each.get("args", [])] for each in trial["spec"]["containers"]]
     assert commands == [[NO_PROGRAM], ["etcd", "--version"]]

@@ -12,8 +12,9 @@ from replace_etcd.models.free_volumes import VolumeDemand, has_room
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Findings, Resume, Verdict
 from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.preflight.stages import check_new_volume
 from replace_etcd.preflight.state import PreflightState
-from replace_etcd.preflight.storage.new_volume import check_new_volume, claim_being_left
+from replace_etcd.preflight.storage.new_volume import claim_being_left
 from tests.support.records import NOW, record
 from tests.support.script import TARGET
 from tests.support.scripted_etcd import ScriptedEtcd

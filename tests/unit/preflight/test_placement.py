@@ -9,8 +9,9 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Check, Findings, Verdict
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.observation.value import MemberEvidence, Observation
-from replace_etcd.preflight.node import _surroundings, find_node
-from replace_etcd.preflight.pods.placement import check_readiness, look_elsewhere
+from replace_etcd.preflight.node import find_node
+from replace_etcd.preflight.pods.placement import check_readiness
+from replace_etcd.preflight.stages import _surroundings, look_elsewhere
 from replace_etcd.preflight.state import PreflightState
 from tests.support.records import record
 from tests.support.script import TARGET

@@ -14,12 +14,9 @@ from replace_etcd.models.plan import Findings, Resume, Verdict
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.observation.surroundings import Surroundings
 from replace_etcd.observation.value import Unread
+from replace_etcd.preflight.stages import check_pod_volume
 from replace_etcd.preflight.state import PreflightState
-from replace_etcd.preflight.storage.pod_volume import (
-    check_failed_node,
-    check_pod_adds_itself,
-    check_pod_volume,
-)
+from replace_etcd.preflight.storage.pod_volume import check_failed_node, check_pod_adds_itself
 from replace_etcd.preflight.storage.volume import check_files
 from replace_etcd.record.by_hand import instructions
 from replace_etcd.settings import Settings

@@ -2,8 +2,8 @@
 
 import pytest
 
+from replace_etcd.observation.permissions import Right
 from replace_etcd.preflight.credentials.rights import (
-    Right,
     copy_rights,
     event_rights,
     lock_rights,

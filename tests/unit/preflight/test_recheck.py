@@ -272,6 +272,6 @@ async def test_missing_permission_fails_the_precondition(monkeypatch: pytest.Mon
     async def forbidden(*_: Any) -> Object:
         raise Forbidden(403, "Forbidden", "configmaps is forbidden")
 
-    monkeypatch.setattr("replace_etcd.preflight.recheck.stop_reason", forbidden)
+    monkeypatch.setattr("replace_etcd.observation.planned.stop_reason", forbidden)
     with pytest.raises(PreconditionFailed, match="configmaps is forbidden"):
         await recheck(etcd)

@@ -4,7 +4,7 @@ import asyncio
 from types import SimpleNamespace
 from typing import Any
 
-from replace_etcd.preflight.credentials.rights import CONNECTIONS, EVERYWHERE, Right, missing_rights
+from replace_etcd.observation.permissions import CONNECTIONS, EVERYWHERE, Right, missing_rights
 
 
 async def test_access_reviews_share_a_few_connections() -> None:

@@ -196,7 +196,8 @@ def test_a_controller_that_applies_is_refused_and_a_person_is_not(manager: str, 
     entry = {"manager": manager, "operation": "Apply", "fieldsV1": fields}
     state.stateful_set["metadata"]["managedFields"] = [entry]
     check_managers(state)
-    (check,) = state.findings.checks
+    *appliers, check = state.findings.checks
+    assert [each.name for each in appliers] == (["Argo CD"] if manager == "argocd-controller" else [])
     assert check.verdict is verdict
     assert verdict is Verdict.OK or manager in check.evidence
 

@@ -7,7 +7,7 @@ import pytest
 from replace_etcd.cluster import USER_CLUSTER
 from replace_etcd.models.plan import Findings, Verdict
 from replace_etcd.models.request import ReplacementRequest
-from replace_etcd.preflight.objects import check_admin_cluster
+from replace_etcd.preflight.stages import check_admin_cluster
 from replace_etcd.preflight.state import PreflightState
 from tests.support.scripted_etcd import ScriptedEtcd
 

@@ -25,7 +25,7 @@ from replace_etcd.models.plan import Check, Findings, Verdict
 from replace_etcd.models.recovery import Action
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.survey import Replacement, SurveyedEtcd, SurveyRequest
-from replace_etcd.preflight.objects import check_admin_cluster, check_objects
+from replace_etcd.preflight.stages import check_admin_cluster, check_objects
 from replace_etcd.preflight.state import PreflightState
 from replace_etcd.preflight.template import describe
 from replace_etcd.survey import direct

@@ -1,13 +1,33 @@
-"""Caches reads of the admin cluster during one preflight, because several checks read the same objects."""
+"""How the observations read: an error becomes a value, and a preflight requests each list only once."""
 
+from collections.abc import Awaitable
 from typing import Any, cast
 
 from replace_etcd.cluster import NODE, AdminCluster, Kind, Object
+from replace_etcd.errors import Forbidden, ReplacementError
+from replace_etcd.observation.value import FailedRead, T
 from replace_etcd.runtime.node_list import NodeList
 
 
+async def or_unread(what: str, read: Awaitable[T], *errors: type[Exception]) -> T | FailedRead:
+    """Return the result of the read, or its error if that is one of `errors`; by default, any `ReplacementError`."""
+    errors = errors or (ReplacementError,)
+    try:
+        return await read
+    except errors as error:
+        return FailedRead(what, str(error), error)
+
+
+async def if_permitted(read: Awaitable[T]) -> T | None:
+    """Return the result of a read whose permission is optional; None without that permission."""
+    try:
+        return await read
+    except Forbidden:
+        return None
+
+
 def read_once(cluster: AdminCluster, nodes: NodeList) -> AdminCluster:
-    """Wrap the cluster client so that it reads each list only once."""
+    """Wrap the cluster client for one preflight, in which several observations need the same pods and nodes."""
     return cast(AdminCluster, _ReadOnce(cluster, nodes))
 
 

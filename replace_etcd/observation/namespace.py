@@ -1,0 +1,148 @@
+"""Observes the objects that a replacement depends on, apart from the members: owner, record, budget and options."""
+
+from collections.abc import Iterable
+
+from replace_etcd.cluster import CONFIG_MAP, PDB, POD, SECRET, USER_CLUSTER, Object
+from replace_etcd.errors import Forbidden
+from replace_etcd.kubernetes.edits.flag_copy import copy_of
+from replace_etcd.kubernetes.edits.stateful_set import owned_pods
+from replace_etcd.kubernetes.ordinals import first_pod
+from replace_etcd.kubernetes.placement.scheduling import labels_of, matches_labels
+from replace_etcd.kubernetes.pods.new_pod import required_keys
+from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps, read_config_maps
+from replace_etcd.kubernetes.shapes.flag_in_config_map import copy_name, is_in_config_map, needs_copy
+from replace_etcd.models.flag import FlagPlace
+from replace_etcd.models.record import Record
+from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.observation.reading import if_permitted, or_unread
+from replace_etcd.observation.value import Unread
+from replace_etcd.runtime.gather import gather
+from replace_etcd.temporal.runs import Chain
+from replace_etcd.toolbox import Toolbox
+
+References = dict[tuple[str, str], Object | Unread | None]
+"""By kind and name, the Secrets and ConfigMaps that a pod requires; None for an object that does not exist."""
+
+
+async def read_version(tools: Toolbox) -> str:
+    """Return the admin cluster's version of Kubernetes."""
+    return await tools.cluster.version()
+
+
+async def read_owner(tools: Toolbox, name: str) -> Object | Unread | None:
+    """Return the OnPremUserCluster, which only GKE on-prem has."""
+    read = tools.cluster.get(USER_CLUSTER, name, name + tools.settings.management_namespace_suffix)
+    return await or_unread("the user cluster", read, Forbidden)
+
+
+async def record_in(tools: Toolbox, namespace: str) -> Record | None:
+    """Return the record of the namespace's replacement."""
+    found = await tools.cluster.get(CONFIG_MAP, tools.settings.record, namespace)
+    return Record.from_data(found["data"]) if found else None
+
+
+async def observe_record(tools: Toolbox, namespace: str, workflow_id: str) -> tuple[Record, Chain] | None:
+    """Return the record, and whether the workflow run that owns the record is still open.
+
+    Temporal allows only one open run per workflow ID, so a record with the caller's `workflow_id` belongs to the
+    caller's run or to a closed run. A record with an outcome always belongs to a closed run.
+    """
+    if (record := await record_in(tools, namespace)) is None:
+        return None
+    ours = tools.temporal
+    here = (record.temporal_cluster_id, record.temporal_namespace) == (ours.cluster_id, ours.namespace)
+    is_closed = record.outcome is not None or (here and record.workflow_id == workflow_id)
+    return record, Chain.CLOSED if is_closed else await tools.runs.state_of(record)
+
+
+async def read_pods(tools: Toolbox, stateful_set: Object) -> dict[str, Object]:
+    """Return the StatefulSet's pods by name, from the list of the whole namespace, which later observations need."""
+    pods = await tools.cluster.find(POD, stateful_set["metadata"]["namespace"])
+    return {pod["metadata"]["name"]: pod for pod in owned_pods(pods, stateful_set)}
+
+
+async def read_options(
+    tools: Toolbox,
+    stateful_set: Object,
+    container: str,
+    pods: Iterable[Object] = (),
+    *,
+    known: ConfigMaps | None = None,
+    begun: ReplacementTarget | None = None,
+) -> ConfigMaps:
+    """Read the ConfigMaps of the template and of the pods, which differ while the replacement `begun` is unfinished.
+
+    If somebody has deleted the edited copy, the next step re-creates it; here it is derived from the original.
+    """
+    namespace, first = stateful_set["metadata"]["namespace"], first_pod(stateful_set)
+    specs = [each["spec"] for each in (stateful_set["spec"]["template"], *pods)]
+    read = await read_config_maps(tools.cluster, namespace, specs, container, first_pod=first, known=known)
+    if (
+        begun
+        and needs_copy(begun)
+        and begun.flag.existing in read.unread
+        and begun.flag.original in read.found
+    ):
+        del read.unread[begun.flag.existing]
+        read.found[begun.flag.existing] = copy_of(read.found[begun.flag.original], begun)
+    return read
+
+
+async def read_copy(tools: Toolbox, namespace: str, flag: FlagPlace) -> Object | None:
+    """Return the ConfigMap that has the name of the flag's edited copy, if the flag needs a copy."""
+    is_needed = is_in_config_map(flag) and flag.original != flag.existing
+    return await tools.cluster.get(CONFIG_MAP, flag.existing, namespace) if is_needed else None
+
+
+async def read_budget(tools: Toolbox, stateful_set: Object, name: str, *, may_search: bool) -> Object | None:
+    """Return the PodDisruptionBudget (PDB) by its name, or else by its selector."""
+    found = await tools.cluster.get(PDB, name, stateful_set["metadata"]["namespace"])
+    return found or (await find_budget(tools, stateful_set) if may_search else None)
+
+
+async def find_budget(tools: Toolbox, stateful_set: Object) -> Object | None:
+    """Return the PDB that selects the StatefulSet's pods and no others; None unless exactly one PDB does."""
+    namespace = stateful_set["metadata"]["namespace"]
+    both = gather(tools.cluster.find(PDB, namespace), tools.cluster.find(POD, namespace))
+    budgets, pods = await if_permitted(both) or ([], [])
+    labels = labels_of(stateful_set["spec"]["template"])
+    others = [pod for pod in pods if not owned_pods([pod], stateful_set)]
+    found = [
+        budget
+        for budget in budgets
+        if _selects(budget, labels) and not any(_selects(budget, labels_of(pod)) for pod in others)
+    ]
+    return found[0] if len(found) == 1 else None
+
+
+def _selects(budget: Object, labels: dict[str, str]) -> bool:
+    selector = budget["spec"].get("selector")
+    return selector is not None and matches_labels(selector, labels)
+
+
+async def secrets_with_prefix(tools: Toolbox, namespace: str, pod: Object, prefix: str) -> list[str] | None:
+    """Return the names of such Secrets that the pod mounts, or else of all; None if Secrets may not be listed."""
+    mounted = [each["secret"]["secretName"] for each in pod["spec"].get("volumes") or [] if "secret" in each]
+    if names := [name for name in mounted if name.startswith(prefix)]:
+        return names
+    if (secrets := await if_permitted(tools.cluster.find(SECRET, namespace))) is None:
+        return None
+    return [name for each in secrets if (name := each["metadata"]["name"]).startswith(prefix)]
+
+
+async def observe_references(tools: Toolbox, namespace: str, pod: Object, known: ConfigMaps) -> References:
+    """Return the Secrets and ConfigMaps that the pod requires, without the flag's copy: a step creates that again."""
+    cluster, found = tools.cluster, References()
+    needed = [each for each in required_keys(pod) if each != (CONFIG_MAP.kind, copy_name(tools.settings))]
+    wants_secrets = any(kind == SECRET.kind for kind, _ in needed)
+    # Check the permission first, so that no forbidden request for a Secret appears in the API server's audit log.
+    may_read_secrets = wants_secrets and await cluster.permitted("get", "", SECRET.plural, namespace)
+    for kind, name in needed:
+        if kind == CONFIG_MAP.kind and name in known.found:
+            found[kind, name] = known.found[name]
+        elif kind == CONFIG_MAP.kind or may_read_secrets:
+            read = cluster.get(SECRET if kind == SECRET.kind else CONFIG_MAP, name, namespace)
+            found[kind, name] = await or_unread(f"{kind} {name}", read, Forbidden)
+        else:
+            found[kind, name] = Unread(f"{kind} {name}", "Secrets may not be read")
+    return found

@@ -1,0 +1,65 @@
+"""Observes again, just before a change, the objects that a plan names. All reads run concurrently."""
+
+from dataclasses import dataclass, field
+
+from replace_etcd.cluster import CLAIM, NODE, PDB, POD, VOLUME, Kind, Object
+from replace_etcd.kubernetes.fleet_stop import stop_reason
+from replace_etcd.models.target import UNSEEN, ReplacementTarget
+from replace_etcd.observation.reading import or_unread
+from replace_etcd.observation.value import FailedRead
+from replace_etcd.runtime.gather import gather
+from replace_etcd.toolbox import Toolbox
+
+Fact = Object | FailedRead | None
+"""None if the object does not exist, or if the target does not depend on the object."""
+
+
+@dataclass(frozen=True)
+class PlannedObjects:
+    """The objects of a target, as they are now."""
+
+    claim: Fact = None
+    node: Fact = None
+    budget: Fact = None
+    pods: list[Object] | FailedRead = field(default_factory=list)
+    stop: str | FailedRead | None = None
+    """The reason of the fleet-wide stop, which a replacement whose member is already removed does not obey."""
+    volume: Fact = None
+    volume_name: str = ""
+
+
+def relies_on_budget(target: ReplacementTarget) -> bool:
+    """Whether the PDB cannot be edited and has to protect the quorum as it is, as the member is not yet removed."""
+    return not (target.edit_policy.allows_edits or target.in_place or target.is_removed)
+
+
+async def read_kept_budget(tools: Toolbox, target: ReplacementTarget) -> Object | None:
+    """Return the PDB, if the target relies on it."""
+    return await tools.cluster.get(PDB, target.pdb, target.user_cluster) if relies_on_budget(target) else None
+
+
+async def observe_planned(tools: Toolbox, target: ReplacementTarget, *, with_volume: bool) -> PlannedObjects:
+    """Return the target's objects."""
+
+    async def get(kind: Kind, name: str, namespace: str | None = None) -> Fact:
+        return await or_unread(name, tools.cluster.get(kind, name, namespace)) if name else None
+
+    async def storage() -> tuple[Fact, Fact, str]:
+        claim = await get(CLAIM, target.claim, target.user_cluster)
+        name = (
+            (claim.get("spec") or {}).get("volumeName", "") if with_volume and isinstance(claim, dict) else ""
+        )
+        return claim, await get(VOLUME, name), name
+
+    async def stop() -> str | FailedRead | None:
+        return None if target.is_removed else await or_unread("the stop", stop_reason(tools))
+
+    ((claim, volume, name), node, budget), (pods, reason) = await gather(
+        gather(
+            storage(),
+            get(NODE, "" if target.node_uid == UNSEEN else target.node),
+            or_unread(target.pdb, read_kept_budget(tools, target)),
+        ),
+        gather(or_unread("the pods", tools.cluster.find(POD, target.user_cluster)), stop()),
+    )
+    return PlannedObjects(claim, node, budget, pods, reason, volume, name)
