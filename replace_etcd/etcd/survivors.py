@@ -84,8 +84,10 @@ class Survivors(EtcdClient):
         A drain may evict a survivor as soon as the new member is Ready. The replacement cannot bring that pod back.
         """
         names = pods_of_survivors(target)
-        pods = await gather(*(self._cluster.get(POD, name, target.user_cluster) for name in names))
-        placed = [name for name, pod in zip(names, pods, strict=True) if not pod or pod["spec"].get("nodeName")]
+        pods = await gather(*(self.tools.cluster.get(POD, name, target.user_cluster) for name in names))
+        placed = [
+            name for name, pod in zip(names, pods, strict=True) if not pod or pod["spec"].get("nodeName")
+        ]
         return placed if len(placed) >= max(1, target.voters // 2) else names
 
     async def health_now(self, target: ReplacementTarget) -> EtcdNow:
