@@ -10,7 +10,7 @@ JOBS ?= 4
 unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: setup demo test tests test-all explore screenshots lint lock clean programs optional-programs lock-programs
-.PHONY: bench bench-replacement bench-fleet bench-node bench-history bench-requests bench-startup bench-diagnose bench-local bench-recovery bench-report
+.PHONY: bench bench-replacement bench-fleet bench-node bench-history bench-requests bench-startup bench-diagnose bench-local bench-recovery bench-in-place bench-report
 
 # Programs from conda-forge go into the user's cache. Set-up goes on without one that cannot be fetched, and does not
 # ask an unreachable channel again for an hour; `make programs` asks at once, and fails unless it gets them all.
@@ -88,7 +88,7 @@ DATABASE ?= 0
 FLEET ?= 1 10 10real $(if $(filter 1 2 3 4,$(RUNS)),50,100 500)
 BENCH := $(BIN)/python -m benchmarks
 
-bench: bench-startup bench-diagnose bench-local bench-recovery bench-history bench-requests bench-replacement bench-fleet bench-node bench-report
+bench: bench-startup bench-diagnose bench-local bench-recovery bench-in-place bench-history bench-requests bench-replacement bench-fleet bench-node bench-report
 
 bench-replacement: setup
 	$(BENCH) replacement --runs $(RUNS) --database-size $(DATABASE) \
@@ -109,6 +109,9 @@ bench-history: setup
 
 bench-diagnose: setup
 	$(BENCH) diagnose --runs $(RUNS)
+
+bench-in-place: setup
+	$(BENCH) in-place --runs $(RUNS)
 
 bench-recovery: setup
 	$(BENCH) recovery --runs $(RUNS)

@@ -57,6 +57,9 @@ def arguments() -> argparse.Namespace:
     )
     recovery.add_argument("--runs", type=int, default=3)
     recovery.add_argument("--database-size", default="1GB")
+    in_place = parts.add_parser("in-place", help="a replacement in place, and a script without any check")
+    in_place.add_argument("--runs", type=int, default=3)
+    in_place.add_argument("--database-sizes", nargs="+", default=["0", "1GB"])
     parts.add_parser("report", help="generate the tables and the picture from the stored results")
     return parser.parse_args()
 
@@ -131,6 +134,10 @@ def main() -> int:
             asked.runs,
             LabOptions.model_validate({"database_size": asked.database_size, "pod_management": "Parallel"}),
         )
+    elif asked.part == "in-place":
+        from benchmarks import in_place  # noqa: PLC0415
+
+        in_place.run(asked.runs, asked.database_sizes)
     elif asked.part == "report":
         from benchmarks import report  # noqa: PLC0415
 

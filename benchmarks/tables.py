@@ -9,6 +9,7 @@ from pathlib import Path
 from benchmarks.diagnose import Diagnoses
 from benchmarks.fleet import REAL, Fleets
 from benchmarks.history import Histories
+from benchmarks.in_place import InPlace
 from benchmarks.local import LocalMode
 from benchmarks.models import RESULTS, Machine, Measurement, Replacements, Span, Spread, spread
 from benchmarks.node import DeadNode
@@ -285,6 +286,16 @@ def recoveries(result: Recoveries, known: Machine) -> str:
     return "\n\n".join([table(heading, rows), memory, _place(result.machine, known)])
 
 
+def in_place(result: InPlace, known: Machine) -> str:
+    """Return the table of the seconds that a replacement in place takes."""
+    rows = [
+        [size, shown(each.script), shown(each.command), f"{each.command.median / each.script.median:.2f}"]
+        for size, each in result.by_size.items()
+    ]
+    heading = ["database", "the script, s", "`start --yes`, s", "ratio"]
+    return "\n\n".join([table(heading, rows), _place(result.machine, known)])
+
+
 def _place(found: Machine, known: Machine | None = None) -> str:
     """Describe when and where a result was measured. The hardware is omitted if it equals that of `known`."""
     commit = f", commit `{found.commit}`" if found.commit else ""
@@ -325,6 +336,8 @@ def blocks() -> dict[str, str]:
                 found[file.stem] = steps(Requests.model_validate_json(text), main.walks)
             case "recovery":
                 found[file.stem] = recoveries(Recoveries.model_validate_json(text), main.machine)
+            case "in-place":
+                found[file.stem] = in_place(InPlace.model_validate_json(text), main.machine)
             case "history":
                 found[file.stem] = history(Histories.model_validate_json(text))
             case "diagnose":

@@ -250,17 +250,14 @@ rules:
   - apiGroups: [""]
     resources: [services, configmaps]
     verbs: [get]
-  # Not needed for GKE on-prem: you can delete these four rules. They let the worker find a StatefulSet and a PDB whose
-  # names are not configured, label its Pods as NetworkPolicies require, and make a headless Service publish the new
-  # member before it is Ready. You can restrict the rule for the Service with resourceNames.
+  # Not needed for GKE on-prem: you can delete these three rules. They let the worker find a StatefulSet and a PDB whose
+  # names are not configured, and make a headless Service publish the new member before it is Ready. You can restrict
+  # the rule for the Service with resourceNames.
   - apiGroups: [apps]
     resources: [statefulsets]
     verbs: [list]
   - apiGroups: [policy]
     resources: [poddisruptionbudgets]
-    verbs: [list]
-  - apiGroups: [networking.k8s.io]
-    resources: [networkpolicies]
     verbs: [list]
   - apiGroups: [""]
     resources: [services]

@@ -88,6 +88,11 @@ class MemberPart(Message):
     """Whether a controller reverts edits of StatefulSet and PodDisruptionBudget. Code uses `edit_policy` instead."""
     survivors: list[Survivor]
 
+    @property
+    def edit_policy(self) -> EditPolicy:
+        """Whether the StatefulSet and the PodDisruptionBudget may be edited, and what follows from that."""
+        return edit_policy_for(is_reconciled=self.is_reconciled)
+
 
 class StatefulSetPart(Message):
     """The StatefulSet as it was before the replacement, and the failed replica's pod and volume."""
@@ -294,7 +299,7 @@ class ReplacementTarget(
 
     @property
     def edit_policy(self) -> EditPolicy:
-        """Whether the StatefulSet and the PodDisruptionBudget may be edited, and what follows from that."""
+        """In place nothing is edited either."""
         return edit_policy_for(is_reconciled=self.is_reconciled or self.in_place)
 
     @property

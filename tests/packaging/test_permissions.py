@@ -44,7 +44,7 @@ def switches(namespace: str) -> dict[str, set[Right]]:
         "readLogs": set(needed.log_rights(namespace)),
         "events": set(needed.event_rights(namespace)),
         "readTemplate": set(needed.template_rights(namespace)),
-        "findNames": set(lists),
+        "findNames": {*lists, Right("list", "networking.k8s.io", "networkpolicies", namespace=namespace)},
         "patchServices": {patch},
         "copyConfigMaps": set(needed.copy_rights(Settings(), namespace)),
         "patchPods": set(needed.pod_volume_rights(namespace)),
@@ -151,6 +151,16 @@ def test_the_switches_apply_to_gke_on_prem(off: list[str]) -> None:
     assert granted(objects_of(helm(values))) == set(needed.rights(Settings(), "123", whole_node=False)).union(
         *kept
     )
+
+
+@HELM
+def test_a_tenant_installs_with_roles_alone() -> None:
+    objects = objects_of(helm({"namespaces": [ETCD], "clusterWide": False}))
+    assert not [one["kind"] for one in objects if one["kind"].startswith(("Cluster", "Namespace"))]
+    assert '"REPLACE_ETCD_STOP_CONFIG_MAP": "replace-etcd/replace-etcd-stop"' in json.dumps(objects)
+    rights = {right for one in objects if one["kind"] == "Role" for right in rights_of(one)}
+    assert Right("get", "", "configmaps", namespace="replace-etcd", name="replace-etcd-stop") in rights
+    assert SWITCHES["patchPods"] <= rights
 
 
 def test_each_switch_is_a_value_and_a_component_and_is_documented() -> None:

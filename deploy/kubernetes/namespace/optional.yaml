@@ -60,7 +60,7 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: replace-etcd-me
 subjects:
   - {kind: ServiceAccount, name: replace-etcd, namespace: replace-etcd}
 ---
-# Find a StatefulSet and a PodDisruptionBudget whose names are not configured.
+# Find a StatefulSet and a PodDisruptionBudget whose names are not configured, and the NetworkPolicies that select etcd.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:

@@ -137,11 +137,10 @@ def template_rights(user_cluster: str) -> list[Right]:
 
 
 def name_rights(user_cluster: str) -> list[Right]:
-    """Return the permissions to list StatefulSets, PDBs and NetworkPolicies, and to patch Services."""
+    """Return the permissions to list StatefulSets and PDBs, and to patch Services."""
     return [
         Right("list", "apps", "statefulsets", namespace=user_cluster),
         Right("list", "policy", "poddisruptionbudgets", namespace=user_cluster),
-        Right("list", "networking.k8s.io", "networkpolicies", namespace=user_cluster),
         Right("patch", "", "services", namespace=user_cluster),
     ]
 

@@ -1,0 +1,81 @@
+"""The learner Pod is the member's pod with `existing`, and the other Pods of a run have etcd's labels."""
+
+import subprocess
+
+import pytest
+
+from replace_etcd.kubernetes.pods.learner_pod import learner_pod
+from replace_etcd.kubernetes.pods.new_pod import new_pod
+from replace_etcd.kubernetes.pods.utility_image import pod_labels
+from replace_etcd.settings import Settings
+from tests.support.script import TARGET, VOTERS
+from tests.support.stateful_sets import stateful_set
+
+LISTED = ",".join(f"{each.name}={each.peer_urls[0]}" for each in VOTERS)
+HELD = {"metadata": {"name": "kube-etcd-1", "uid": "held"}, "spec": {"nodeName": "node-2"}}
+STATE = "ETCD_INITIAL_CLUSTER_STATE"
+
+
+def learner(settings=None, **container):
+    made = stateful_set(**container)
+    made["metadata"]["uid"], made["status"] = "uid", {"updateRevision": "first"}
+    target = TARGET.model_copy(update={"container": "etcd"})
+    return learner_pod(new_pod(made, "kube-etcd-1"), HELD, target, settings or Settings(), members=VOTERS)
+
+
+@pytest.mark.parametrize(
+    "script",
+    [
+        "etcd --initial-cluster-state=new --initial-cluster=a=b",
+        "etcd --initial-cluster-state new --initial-cluster 'a=b'",
+        'S=new; etcd --initial-cluster-state="$S" --initial-cluster "$(echo a=$(echo b))"',
+        "etcd --initial-cluster-state=`echo new` \\\n  --initial-cluster=a=b --initial-cluster-token=t",
+        f"export {STATE}=new ETCD_INITIAL_CLUSTER=a=b; etcd",
+        "etcd",
+    ],
+)
+def test_etcd_gets_the_state_and_the_members_once_however_a_script_sets_them(tmp_path, script):
+    (tmp_path / "etcd").write_text(f'#!/bin/sh\necho "$@" ${STATE} $ETCD_INITIAL_CLUSTER\n')
+    (tmp_path / "etcd").chmod(0o755)
+    (etcd,) = learner(command=["/bin/sh", "-c", script])["spec"]["containers"]
+    environment = {each["name"]: each.get("value", "") for each in etcd["env"]} | {"PATH": str(tmp_path)}
+    said = subprocess.check_output(etcd["command"], env=environment, text=True, timeout=60)
+    assert (said.count("existing"), said.count(LISTED), "new" in said, "a=b" in said) == (1, 1, False, False)
+
+
+def test_a_state_from_a_secret_is_replaced():
+    secret = {"name": STATE, "valueFrom": {"secretKeyRef": {"name": "etcd", "key": "state"}}}
+    (etcd,) = learner(command=["etcd"], env=[secret])["spec"]["containers"]
+    assert [each for each in etcd["env"] if each["name"] == STATE] == [{"name": STATE, "value": "existing"}]
+
+
+def test_the_pod_has_the_members_name_and_is_never_ready_or_killed():
+    hooks = {"lifecycle": {"preStop": {}}, "livenessProbe": {}, "readinessProbe": {}, "startupProbe": {}}
+    pod = learner(Settings(pod_labels="team=shop", pod_annotations="a/b=c=d"), **hooks)
+    metadata, spec = pod["metadata"], pod["spec"]
+    assert (metadata["name"], spec["hostname"], spec["nodeName"]) == (
+        "kube-etcd-1-learner",
+        "kube-etcd-1",
+        "node-2",
+    )
+    assert not hooks.keys() & spec["containers"][0].keys()
+    assert spec["readinessGates"]
+    (name,) = (each for each in spec["containers"][0]["env"] if each["name"] == "POD")
+    label = name["valueFrom"]["fieldRef"]["fieldPath"].split("'")[1]
+    assert metadata["labels"][label] == "kube-etcd-1"
+    assert (metadata["labels"]["team"], metadata["annotations"]["a/b"]) == ("shop", "c=d")
+    assert metadata["annotations"]["cluster-autoscaler.kubernetes.io/safe-to-evict"] == "false"
+    assert [owner["uid"] for owner in metadata["ownerReferences"]] == ["held"]
+
+
+def test_labels_without_a_value_are_refused():
+    with pytest.raises(ValueError, match="KEY=VALUE"):
+        Settings(pod_labels="team")
+
+
+def test_a_selecting_label_keeps_its_value_only_for_a_network_policy():
+    made = stateful_set()
+    made["spec"]["template"]["metadata"] = {"labels": {"app": "kube-etcd", "team": "shop"}}
+    policy = {"spec": {"ingress": [{"from": [{"podSelector": {"matchLabels": {"app": "kube-etcd"}}}]}]}}
+    assert pod_labels(made, []) == {"app": "replace-etcd", "team": "shop"}
+    assert pod_labels(made, [policy]) == {"app": "kube-etcd", "team": "shop"}

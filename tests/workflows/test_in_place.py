@@ -1,0 +1,51 @@
+"""The order of the steps in place, their rollback, and a hold."""
+
+import pytest
+
+from replace_etcd.models.result import EtcdNow, Outcome
+from replace_etcd.models.steps import PreflightResult, StepResult
+from tests.support.holds import asked
+from tests.support.script import PLAN, TARGET
+
+STEPS = [
+    *("preflight", "claim_replacement_record", "hold_failed_pod", "create_utility_pod", "take_snapshot"),
+    *("remove_member", "clean_data_directory", "delete_utility_pod", "add_member", "run_learner"),
+    *("hand_over_member", "wait_for_voter", "verify_replacement", "delete_replacement_record"),
+]
+
+
+@pytest.fixture
+def in_place(scripted):
+    plan = PLAN.model_copy(update={"target": TARGET.model_copy(update={"in_place": True})})
+    scripted.script.answers["preflight"] = PreflightResult(plan=plan)
+    return scripted
+
+
+async def test_the_pod_is_held_from_before_the_removal_until_the_member_is_a_voter(in_place):
+    assert (await in_place.run()).outcome is Outcome.REPLACED
+    assert in_place.script.calls == STEPS
+
+
+async def test_a_rollback_releases_the_pod_and_does_not_hide_a_lost_quorum(in_place):
+    in_place.script.fail("take_snapshot")
+    in_place.script.answers["delete_replacement_record"] = StepResult(etcd=EtcdNow(voters=3, healthy=1))
+    _, result = await in_place.failure(await in_place.start())
+    assert in_place.script.calls[5:] == [
+        "delete_utility_pod",
+        "release_failed_pod",
+        "delete_replacement_record",
+    ]
+    assert (result.outcome, str(result.etcd)) == (
+        Outcome.ROLLED_BACK,
+        "etcd has no quorum: 1 of 3 voters is healthy",
+    )
+    assert "everything is restored" not in result.reason
+
+
+async def test_a_run_that_is_left_after_the_removal_keeps_the_pod_held(in_place):
+    in_place.script.fail("run_learner")
+    handle = await in_place.start()
+    await asked(handle)
+    await handle.execute_update("resolve", {"choice": "abandon", "by": "ann"})
+    assert (await in_place.failure(handle))[1].outcome is Outcome.LEFT_INCOMPLETE
+    assert not {"release_failed_pod", "hand_over_member"} & set(in_place.script.calls)
