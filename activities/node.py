@@ -241,7 +241,7 @@ class NodeActivities(Activities):
     async def _check_before_eviction(self, input: EvictionInput, began: float) -> None:
         target, seen, now = input.target, input.seen_to_fail_at, datetime.now(UTC)
         if seen_just_now(seen, now, activity.info().attempt):
-            await gather(  # concurrently, to shorten the time without a PodDisruptionBudget
+            await gather(
                 self._survivors.must_not_have_recovered(target, seconds=last_probe(seen, now)),
                 recheck_before_change(self._tools, self._survivors, target, moment=Moment.EVICTION),
             )

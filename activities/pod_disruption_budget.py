@@ -1,8 +1,8 @@
-"""Steps 1, 2 and 11 of the runbook: back up the PodDisruptionBudget (PDB), delete it, and restore it.
+"""Steps 1, 2 and 11 of the runbook: back up the PodDisruptionBudget (PDB), make it strict, and restore it.
 
 The runbook leaves the survivors without a PDB from step 2 to the end. Here a strict PDB (`maxUnavailable: 0`) exists
 from the eviction until everything is verified. The original PDB is not enough: it counts a Ready learner as healthy,
-and so would allow the eviction of a survivor.
+and so would allow the eviction of a survivor. Only runs of release 0.3.0 or older delete the PDB.
 """
 
 from collections.abc import Callable

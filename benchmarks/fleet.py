@@ -212,8 +212,9 @@ class HistoryTiming:
 
     @property
     def without_budget(self) -> float:
-        """Seconds from the deletion of the PDB until the strict PDB is in place."""
-        return float(self._ended["protect_survivors"] - self._ended["delete_pod_disruption_budget"])
+        """Seconds from the deletion of the PDB until the strict PDB is in place; 0 without a deletion."""
+        protected = self._ended["protect_survivors"]
+        return float(protected - self._ended.get("delete_pod_disruption_budget", protected))
 
     @property
     def _ended(self) -> dict[str, float]:

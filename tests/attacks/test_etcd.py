@@ -261,7 +261,7 @@ async def test_member_that_recovers_during_the_last_probe_is_not_evicted(tmp_pat
         await product.destroy(fault="hang")
         before = await product.cluster_state()
         handle = await product.start()
-        await product.reach(handle, "watch_failed_member")
+        await product.reach(handle, "evict_failed_pod")
         await product.lab.signal_member(FAILED, "cont")
         result = await product.result(handle)
         assert result.outcome is Outcome.ROLLED_BACK, result.reason
@@ -330,7 +330,7 @@ async def test_a_second_member_that_dies_before_the_removal_stops_it(tmp_path: P
         await product.destroy()
         before = await product.cluster_state()
         handle = await product.start()
-        await product.reach(handle, "watch_failed_member")
+        await product.reach(handle, "evict_failed_pod")
         await product.lab.signal_member(FOLLOWER, "stop")
         await product.until_retry(handle)
         pod = await product.cluster.get(POD, FAILED, NAMESPACE)

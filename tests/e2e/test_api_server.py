@@ -36,8 +36,8 @@ pytestmark = [pytest.mark.tier("all"), pytest.mark.timeout(900), pytest.mark.nee
 
 STEPS = (
     *("preflight", "claim_replacement_record", "take_node", "back_up_pod_disruption_budget"),
-    *("join_existing_on_delete", "cordon_node", "create_utility_pod", "watch_failed_member"),
-    *("delete_pod_disruption_budget", "evict_failed_pod", "protect_survivors"),
+    *("join_existing_on_delete", "cordon_node", "create_utility_pod"),
+    *("protect_survivors", "evict_failed_pod"),
     *("drain_node", "wait_until_failed_pod_is_gone"),
     *("remove_member", "clean_data_directory", "delete_utility_pod", "add_member", "uncordon_node"),
     *("wait_for_voter", "promote_member", "restore_initial_cluster_state", "restart_replaced_pod"),

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.product import product_in_lab, replaced
-from tests.support.variants import KEEP, WITHOUT_LEARNERS, Variant, parameters
+from tests.support.variants import WITHOUT_LEARNERS, Variant, parameters
 from tests.support.waiting import WITHOUT_A_QUORUM
 
 pytestmark = pytest.mark.timeout(600)
@@ -17,7 +17,6 @@ pytestmark = pytest.mark.timeout(600)
 @pytest.mark.parametrize("variant", parameters())
 async def test_a_failed_replica_is_replaced(tmp_path: Path, variant: Variant) -> None:
     async with product_in_lab(variant.lab, tmp_path, REPLACE_ETCD_SNAPSHOT_DIR=str(tmp_path)) as product:
-        without_budget = 0.0
         for fault, request in variant.replacements.items():
             failed = await product.destroy(variant.replica, fault)
             run = await product.start(failed_replica=failed, require_snapshot=True, **request)
@@ -27,9 +26,7 @@ async def test_a_failed_replica_is_replaced(tmp_path: Path, variant: Variant) ->
             replaced(result, report)
             assert (result.replica, report.etcd.startswith(variant.release)) == (failed, True)
             assert report.traffic.longest_gap_seconds < WITHOUT_A_QUORUM
-            if KEEP.items() <= request.items():
-                assert report.judgement.seconds_without_pdb == without_budget
-            without_budget = report.judgement.seconds_without_pdb
+            assert report.judgement.seconds_without_pdb == 0 or report.before.pdb_spec is None
 
             notes = {step.name: step.note for step in result.steps}
             assert list(notes).index("take_snapshot") < list(notes).index("remove_member")

@@ -14,7 +14,7 @@ def holds(report: dict[str, Any]) -> None:
     assert (report["lost_writes"], report["survivor_restarts"]) == (0, 0)
     assert report["acknowledged_writes"] > 100
     assert report["pdb_restored"] is True
-    assert report["seconds_without_pdb"] > 0
+    assert report["seconds_without_pdb"] == 0
     assert (report["initial_cluster_state"], report["update_strategy"]) == ("new", "RollingUpdate")
     assert report["node_schedulable"] is True
     assert [(member["started"], member["learner"]) for member in report["members"]] == [(True, False)] * 3

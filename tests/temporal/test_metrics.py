@@ -31,6 +31,7 @@ from replace_etcd.temporal.service import register_search_attributes
 from tests.support.monitoring import named_metrics
 from tests.support.script import VOTERS, Script
 from tests.support.scripted_worker import running_script
+from workflows.engine import versions
 
 pytestmark = pytest.mark.tier("ci")
 
@@ -90,6 +91,13 @@ async def process(server: TemporalServer, namespace: str, task_queue: str) -> As
         yield Process(address, client)
 
 
+@pytest.fixture
+def as_in_release_0_3(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Only the runs of that release delete the PodDisruptionBudget."""
+    monkeypatch.setattr(versions, "budget_is_never_deleted", lambda: False)
+
+
+@pytest.mark.usefixtures("as_in_release_0_3")
 async def test_all_workers_report_the_same_metrics_also_after_a_restart(
     server: TemporalServer, namespaces: Iterator[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -147,6 +155,7 @@ async def until_nonzero(client: Client, script: Script, gauge: Gauge, value: str
             await asyncio.sleep(0.1)
 
 
+@pytest.mark.usefixtures("as_in_release_0_3")
 async def test_durations_of_running_and_held_replacements_count_up_to_now(
     server: TemporalServer, namespaces: Iterator[str]
 ) -> None:

@@ -35,7 +35,7 @@ UNDONE_AFTER = {
     "cordon_node": [BUDGET, FLAG, POD, UNCORDON, RECORD],
 }
 INTERRUPTED = (
-    *("take_node", "create_utility_pod", "watch_failed_member"),
+    *("take_node", "create_utility_pod"),
     *("evict_failed_pod", "drain_node", "take_snapshot"),
 )
 

@@ -7,7 +7,7 @@ import pytest
 from temporalio.api.enums.v1 import EventType
 
 from replace_etcd.models.result import Outcome
-from replace_etcd.models.steps import BudgetDeleted, PreflightResult
+from replace_etcd.models.steps import PreflightResult
 from replace_etcd.temporal.task_queues import waits_of
 from tests.support.declared import COMPENSATIONS, WAITS
 from tests.support.order_of_steps import JOIN, MAKE_ROOM, RESTORE
@@ -49,12 +49,11 @@ async def test_phase_is_upserted_only_when_it_changes_or_a_step_ends(
     assert len(told) <= changes + ends
 
 
-async def test_a_budget_that_is_kept_is_not_deleted(scripted: ScriptedWorker) -> None:
+async def test_with_keep_the_pod_is_evicted_under_the_original_budget(scripted: ScriptedWorker) -> None:
     await scripted.run(pod_disruption_budget="keep")
-    expected = MAKE_ROOM + JOIN + RESTORE
-    expected.remove("watch_failed_member")  # it is watched in the eviction's own step then
-    expected.remove("delete_pod_disruption_budget")
-    assert scripted.script.calls == expected
+    calls = scripted.script.calls
+    assert calls.index("evict_failed_pod") + 1 == calls.index("protect_survivors")
+    assert not scripted.script.inputs["evict_failed_pod"].get("is_budget_strict")
 
 
 async def test_a_budget_that_its_controller_keeps_is_not_deleted_and_the_node_is_reserved_all_the_same(
@@ -65,21 +64,7 @@ async def test_a_budget_that_its_controller_keeps_is_not_deleted_and_the_node_is
     scripted.script.answers["preflight"] = PreflightResult(plan=PLAN.model_copy(update={"target": target}))
     await scripted.run(drain="replica")
     assert "take_node" in scripted.script.calls
-    assert "delete_pod_disruption_budget" not in scripted.script.calls
-
-
-async def test_the_eviction_knows_until_when_the_member_was_seen_to_fail(scripted: ScriptedWorker) -> None:
-    result = await scripted.run()
-    (seen,) = (step.finished_at for step in result.steps if step.name == "watch_failed_member")
-    told = scripted.script.inputs["evict_failed_pod"]["seen_to_fail_at"]
-    assert datetime.fromisoformat(told) == seen
-    assert scripted.script.inputs["delete_pod_disruption_budget"]["seen_to_fail_at"] == told
-    later = seen + timedelta(minutes=1)  # the deletion's turn came late, and it has looked once more
-    scripted.script.answers["delete_pod_disruption_budget"] = BudgetDeleted(seen_to_fail_at=later)
-    await scripted.run()
-    assert datetime.fromisoformat(scripted.script.inputs["evict_failed_pod"]["seen_to_fail_at"]) == later
-    await scripted.run(pod_disruption_budget="keep")
-    assert scripted.script.inputs["evict_failed_pod"]["seen_to_fail_at"] is None
+    assert not scripted.script.inputs["evict_failed_pod"].get("is_budget_strict")
 
 
 @pytest.mark.parametrize("budget", ["delete", "keep"])
@@ -90,8 +75,7 @@ async def test_steps_get_the_time_since_which_the_preflight_saw_the_member_fail(
     scripted.script.answers["preflight"] = PreflightResult(plan=preflight_result)
     handle = await scripted.start(pod_disruption_budget=budget)
     await handle.result()
-    watches = "watch_failed_member" if budget == "delete" else "evict_failed_pod"
-    since = datetime.fromisoformat(scripted.script.inputs[watches]["silent_since"])
+    since = datetime.fromisoformat(scripted.script.inputs["evict_failed_pod"]["silent_since"])
     ended = [
         event.event_time.ToDatetime(UTC)
         async for event in handle.fetch_history_events()
@@ -171,7 +155,5 @@ async def test_steps_without_a_budget_have_priority_and_waiting_steps_have_their
     turns = {input.activity_type.name: input.priority.priority_key for input in scheduled}
     first = {"evict_failed_pod", "protect_survivors"}
     assert {turns[name] for name in first | set(COMPENSATIONS) & set(turns)} == {1}
-    assert {turns[name] for name in ("delete_pod_disruption_budget", "add_member", "verify_replacement")} == {
-        2
-    }
-    assert {turns[name] for name in ("preflight", "claim_replacement_record", "watch_failed_member")} == {3}
+    assert {turns[name] for name in ("add_member", "verify_replacement")} == {2}
+    assert {turns[name] for name in ("preflight", "claim_replacement_record")} == {3}

@@ -70,7 +70,7 @@ async def _wait_for_usable_node(run: Run) -> None:
 
 
 def _needs_node_lock(run: Run) -> bool:
-    """Only one replacement at a time may drain a node, or leave pods on that node without a PodDisruptionBudget.
+    """Only one replacement at a time may drain a node, or delete a pod of that node in spite of its budget.
 
     Replicas that have moved to a new volume do neither on their new node.
     """

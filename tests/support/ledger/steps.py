@@ -15,6 +15,8 @@ CHANGE_NOTHING = REPORTING | {
     *("recall_what_was_begun", "settle_removal", "observe_members"),
 }
 """The steps that change nothing in a cluster. Every other step is required, and so is a new step."""
+OF_RELEASE_0_3 = {"delete_pod_disruption_budget"}
+"""Only runs of that release have this step. tests/activities runs it on the real control plane."""
 GUARDS = ("stand_guard", "let_survivors_start")
 IN_A_ROLLBACK = " in a rollback"
 WITHIN = 30.0
@@ -23,7 +25,9 @@ WITHIN = 30.0
 def required():
     """Return every step that changes something, and every compensation once more as part of a rollback."""
     compensations = {name for options in DECLARED.values() for name in options.undo} | set(IN_ORDER)
-    return (set(DECLARED) - CHANGE_NOTHING) | {name + IN_A_ROLLBACK for name in compensations}
+    return (set(DECLARED) - CHANGE_NOTHING - OF_RELEASE_0_3) | {
+        name + IN_A_ROLLBACK for name in compensations
+    }
 
 
 def completed_in(events):
