@@ -149,7 +149,7 @@ class NodeActivities(Activities):
         holds, because the pod may have moved since the earlier run.
         """
         async with fenced(self._tools, input, defer=True) as attempt:
-            if attempt.furthest in MISSING_A_VOTER and not attempt.namespace_is_gone:
+            if not attempt.namespace_is_gone and attempt.furthest in MISSING_A_VOTER:
                 async with guarded_edit(self._tools, attempt, input.target):
                     await delete_pod_without_existing(self._tools, attempt, input.target)
             change = partial(uncordon, keep_exclusive=input.keeps_it)
@@ -158,7 +158,7 @@ class NodeActivities(Activities):
                 note += await self._release_others(attempt, input.target)
         return StepResult(note=note)
 
-    @step("let survivors start on {target.node}", attempt=MONTH, waits=True)
+    @step("let survivors start on {target.node}", attempt=MONTH, total=MONTH, waits=True)
     async def let_survivors_start(self, input: NodeGuardInput) -> StepResult:
         """Until the step is cancelled, lift this replacement's cordon whenever a survivor's pod waits for a node.
 

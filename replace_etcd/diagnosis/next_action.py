@@ -151,6 +151,7 @@ def are_replaced_together(observed: Observation, diagnosis: EtcdDiagnosis, leavi
     failed = diagnosis.failed
     return (
         len(failed) > 1
+        and bool(leaving)  # `recover` adds members that have all left
         and all(each.cause.cure is Cure.REPLACE and each.cause is not Cause.NODE_DOWN for each in failed)
         and all(each.pod not in observed.statuses for each in failed)
         and all(any(belongs_to(member, each.pod) for each in failed) for member in leaving)

@@ -147,7 +147,8 @@ def test_a_switch_removes_its_own_permissions(tool: str, switch: str, tmp_path: 
 @pytest.mark.parametrize("off", [[*SWITCHES], ["readLogs"]])
 def test_the_switches_apply_to_gke_on_prem(off: list[str]) -> None:
     values = {"userClusters": ["123"]} | dict.fromkeys(SINCE_0_2_0, True) | dict.fromkeys(off, False)
-    kept = [rights for name, rights in switches("123").items() if name not in off]
+    unused = {Right("list", "networking.k8s.io", "networkpolicies", namespace="123")}
+    kept = [rights - unused for name, rights in switches("123").items() if name not in off]
     assert granted(objects_of(helm(values))) == set(needed.rights(Settings(), "123", whole_node=False)).union(
         *kept
     )

@@ -40,3 +40,4 @@ BUDGET, FLAG, POD = (
 )
 UTILITY, UNCORDON, RECORD = "delete_utility_pod", "uncordon_node", "delete_replacement_record"
 RESTED = [BUDGET, UTILITY, UNCORDON, "note_hold", "stand_guard", "close_replacement_record"]
+ROLL_BACK_ORDER = (BUDGET, FLAG, POD, UTILITY, UNCORDON, RECORD)

@@ -17,8 +17,9 @@ from tests.support.scripted_recovery import PODS, asked, in_time, script_recover
 
 EXAMINE = ["plan_recovery", "claim_recovery_record", "examine_departed_data"]
 JOIN = ["add_learner", "start_learner", "promote_learner"]
+HAND_OVER = ["hand_over_added_member", "hand_over_added_member", "verify_added_members"]
 END = ["delete_recovery_pods", "release_departed_pods", "delete_recovery_record"]
-ALL = [*EXAMINE, "stop_departed_pods", "confirm_departed_data", *JOIN, *JOIN, "verify_added_members", *END]
+ALL = [*EXAMINE, "stop_departed_pods", "confirm_departed_data", *JOIN, *JOIN, *HAND_OVER, *END]
 ADDITION = Addition(cluster_id="c", voters=PODS[:1], departed=PODS[1:], update_strategy={}, revision="r")
 
 

@@ -18,13 +18,13 @@ from tests.support.order_of_steps import (
     RECORD,
     RESTED,
     RESTORE,
+    ROLL_BACK_ORDER,
     UNCORDON,
     UTILITY,
 )
 from tests.support.script import REFUSING, TARGET, Script
 from tests.support.scripted_worker import ScriptedWorker
 from tests.support.tiers import some_of
-from workflows.engine.compensations import IN_ORDER as ROLL_BACK_ORDER
 
 RECALL = "recall_what_was_begun"
 UNDONE_AFTER = {

@@ -24,13 +24,13 @@ from tests.support.order_of_steps import (
     POD,
     RESTED,
     RESTORE,
+    ROLL_BACK_ORDER,
     UNCORDON,
     UTILITY,
 )
 from tests.support.script import BACKUP, PLAN, REFUSING, TARGET
 from tests.support.scripted_worker import ScriptedWorker
 from tests.support.tiers import some_of
-from workflows.engine.compensations import IN_ORDER as ROLL_BACK_ORDER
 
 JOINED = [
     "claim_replacement_record",

@@ -13,10 +13,10 @@ from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import RemovalSettled
 from replace_etcd.temporal.search_attributes import FAILED_REPLICA, OUTCOME, REQUESTED_BY, USER_CLUSTER
 from tests.support.interrupted import FIND, ONE, TAKE, found, records, restored
+from tests.support.order_of_steps import ROLL_BACK_ORDER
 from tests.support.script import BACKUP
 from tests.support.scripted_worker import ScriptedWorker
 from tests.support.tiers import some_of
-from workflows.engine.compensations import IN_ORDER as ROLL_BACK_ORDER
 
 REST = ["restore_pod_disruption_budget", "delete_utility_pod", "uncordon_node", "close_replacement_record"]
 

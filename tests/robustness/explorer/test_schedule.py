@@ -8,7 +8,7 @@ from replace_etcd.models.request import ReplacementRequest
 from tests.robustness.explorer.actors import actors
 from tests.support.declared import FORWARD_STEPS
 from tests.support.faults.run_context import LIMITS
-from tests.support.faults.schedule import CRASHES, KINDS, STEPS, schedule_of
+from tests.support.faults.schedule import CRASHES, IN_PLACE, KINDS, STEPS, schedule_of
 
 SEEDS = range(400)
 HURTS = ("survivor-kill", "survivor-pause", "survivor-cut")
@@ -36,9 +36,11 @@ def test_every_step_of_the_product_is_a_moment() -> None:
     conditional = {"disarm_alarm_of_removed_member", "note_hold", "stand_guard", "delete_pod_of_dead_node"}
     conditional |= {"release_volume_claim", "delete_old_data", "taint_dead_node", "wait_for_moved_pod"}
     conditional |= {"stop_rollouts", "recreate_failed_pod", "adopt_replaced_pod"}  # only without a claim
-    assert FORWARD_STEPS - conditional <= set(STEPS)
+    conditional |= {"watch_failed_member", "delete_pod_disruption_budget", "let_survivors_start"}
+    conditional |= {"remove_other_members", "restore_service", "release_failed_pod"}
+    assert FORWARD_STEPS - conditional <= {*STEPS, *IN_PLACE}
     occurred = {moment.step for seed in SEEDS for moment, _ in schedule_of(seed).faults}
-    assert set(STEPS) <= occurred
+    assert {*STEPS, *IN_PLACE} <= occurred
 
 
 def test_several_faults_to_a_run_and_all_of_them_end() -> None:

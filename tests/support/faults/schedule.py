@@ -1,7 +1,7 @@
 """Derives a schedule from a seed: the replacement to run, and the faults to inject. The same seed replays it.
 
-An odd seed replaces in place. A seed determines the failed replica,
- its damage, the options, and two to five faults with their moments, but not how
+An odd seed replaces in place.
+A seed determines the failed replica, its damage, the options, and two to five faults with their moments, but not how
 processes interleave. A schedule contains only what the product is expected to survive. One survivor at a time is
 disturbed, and only temporarily, because no procedure can handle a lost quorum. No survivor is killed on etcd 3.5.1,
 which is known to corrupt data then. No change is delayed for more than 15 s, the timeout of a request. Manual kubectl

@@ -25,10 +25,11 @@ FATES = st.one_of(
 )
 
 
-def refusals_of_start(observed):
+def refusals_of_start(observed, in_place):
     """Run the preflight's checks of the members."""
     request = ReplacementRequest(user_cluster="tenant")
     state = PreflightState(TOOLS, request, Findings(), observed.stateful_set, container="etcd")
+    state.in_place = in_place
 
     async def check():
         await check_members(state, observed)
@@ -43,9 +44,10 @@ def refusals_of_start(observed):
     return [each for each in state.findings.checks if each.verdict is Verdict.REFUSE]
 
 
-def refusals_of_recover(observed, fates):
+def refusals_of_recover(observed, fates, in_place):
     """Run the recovery's checks. A volume has what its member's fate says; that of a member that hangs, nothing."""
-    findings, request, diagnosis = Findings(), RecoveryRequest(user_cluster="tenant"), assess(observed)
+    findings, request = Findings(), RecoveryRequest(user_cluster="tenant")
+    diagnosis = assess(observed, in_place=in_place)
     check_next_action(findings, request, observed, diagnosis)
     if not findings.refused and diagnosis.next.kind is not ActionKind.ADD_MEMBERS:
         candidates = [
@@ -80,14 +82,20 @@ def runs_in(commands):
     alarm=st.none()
     | st.none()
     | st.tuples(st.sampled_from(["a0", "a1", "f"]), st.sampled_from(["NOSPACE", "CORRUPT"])),
+    in_place=st.booleans(),
 )
-@example(fates=["healthy", "differs", "damaged"], beyond=None, alarm=None)
-@example(fates=["healthy", "damaged", "healthy", "damaged", "healthy"], beyond=None, alarm=None)
-@example(fates=["healthy", "damaged", "healthy"], beyond=None, alarm=("f", "NOSPACE"))
-def test_the_advised_command_never_refuses_with_other_advice(fates, beyond, alarm):
+@example(fates=["healthy", "differs", "damaged"], beyond=None, alarm=None, in_place=True)
+@example(
+    fates=["healthy", "damaged", "healthy", "damaged", "healthy"], beyond=None, alarm=None, in_place=False
+)
+@example(
+    fates=["healthy", "damaged", "healthy", "damaged", "healthy"], beyond=None, alarm=None, in_place=True
+)
+@example(fates=["healthy", "damaged", "healthy"], beyond=None, alarm=("f", "NOSPACE"), in_place=True)
+def test_the_advised_command_never_refuses_with_other_advice(fates, beyond, alarm, in_place):
     observed = observation(fates, beyond, alarm)
-    action = assess(observed).next
-    start, recover = refusals_of_start(observed), refusals_of_recover(observed, fates)
+    action = assess(observed, in_place=in_place).next
+    start, recover = refusals_of_start(observed, in_place), refusals_of_recover(observed, fates, in_place)
     if action.kind is ActionKind.REPLACE:
         assert (start, runs_in(action.way_out.commands)) == ([], {"start"})
     if action.kind in (ActionKind.RESTORE, ActionKind.ADD_MEMBERS):
@@ -123,8 +131,13 @@ def test_the_advised_command_never_refuses_with_other_advice(fates, beyond, alar
     ],
 )
 def test_each_kind_of_action(fates, beyond, kind, words):
-    action = assess(observation(fates.split(), beyond)).next
+    action = assess(observation(fates.split(), beyond), in_place=False).next
     assert (action.kind, words in str(action.way_out)) == (kind, True), action
+
+
+def test_in_place_two_of_five_are_replaced_together():
+    action = assess(observation(["healthy", "damaged", "healthy", "damaged", "healthy"])).next
+    assert (action.kind, action.way_out.sentence) == ("replace", "replace etcd-1 and etcd-3")
 
 
 def test_a_slow_survivor_is_named_beside_the_failed_member():

@@ -19,10 +19,11 @@ TAKEN = {
     "priorityClassName": "high",
     "runtimeClassName": "kata",
     "hostUsers": False,
+    "hostNetwork": True,
 }
 OF_TEMPLATE = TARGET.model_copy(
     update={
-        "pod_fields": pod_fields({**TAKEN, "hostNetwork": True, "subdomain": "etcd"}),
+        "pod_fields": pod_fields({**TAKEN, "subdomain": "etcd"}),
         "security_contexts": {"pod": {"runAsNonRoot": True}, "container": {"readOnlyRootFilesystem": True}},
         "image_user": 1001,
         "resources": {"requests": {"cpu": "0"}},
@@ -43,7 +44,7 @@ OF_TEMPLATE = TARGET.model_copy(
 def test_every_pod_has_the_fields_of_the_template(manifest):
     spec = manifest["spec"]
     assert TAKEN.items() <= spec.items()
-    assert not {"hostNetwork", "subdomain"} & set(spec)
+    assert "subdomain" not in spec
     assert (spec["securityContext"], spec["automountServiceAccountToken"]) == ({"runAsNonRoot": True}, False)
     assert spec["containers"][0]["securityContext"] == {"readOnlyRootFilesystem": True, "runAsUser": 1001}
     assert spec["containers"][0]["resources"] == {"requests": {"cpu": "0"}}

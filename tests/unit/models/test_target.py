@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from replace_etcd.models.failed_replicas import digest
-from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.models.target import ProcedurePart, ReplacementTarget
 
 REQUIRED: dict[str, Any] = {
     "user_cluster": "user-cluster-1",
@@ -95,6 +95,5 @@ def test_workers_of_every_release_compute_the_same_digest(fields: dict[str, Any]
 
 
 def test_the_example_with_every_field_is_complete() -> None:
-    assert {*EVERY_FIELD, "removal_marker", "member_id_file", "pod_volume"} == set(
-        ReplacementTarget.model_fields
-    )
+    later = {"removal_marker", "member_id_file", "pod_volume", "pod_labels", *ProcedurePart.model_fields}
+    assert {*EVERY_FIELD, *later} == set(ReplacementTarget.model_fields)

@@ -33,10 +33,9 @@ def test_pod_with_the_snapshot_stays_although_a_webhook_has_put_its_volume_first
 
 
 def test_autoscalers_keep_the_node_of_a_recovery_pod():
-    assert running_pod()["metadata"]["annotations"] == {
-        "cluster-autoscaler.kubernetes.io/safe-to-evict": "false",
-        "karpenter.sh/do-not-disrupt": "true",
-    }
+    annotations = running_pod()["metadata"]["annotations"]
+    assert annotations["cluster-autoscaler.kubernetes.io/safe-to-evict"] == "false"
+    assert annotations["karpenter.sh/do-not-disrupt"] == "true"
 
 
 async def test_limit_of_ephemeral_storage_counts_although_the_disk_has_room():

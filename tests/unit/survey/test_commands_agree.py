@@ -89,11 +89,13 @@ FOR_ALL: dict[str, Callable[[Object], None]] = {
 }
 FOR_FLAGS: dict[str, Callable[[Object], None]] = {
     "does not start with both": with_variable("ETCD_DATA_DIR", "/data"),
+    "has it in args/0": lambda made: container_of(made).update(args=['"--force-new-cluster"']),
+}
+FOR_THE_RUNBOOK: dict[str, Callable[[Object], None]] = {
     "neither in args or command": lambda made: container_of(made).update(
         command=["etcd", "--data-dir=/data"]
     ),
     "an-operator applies": applied_by_a_controller,
-    "has it in args/0": lambda made: container_of(made).update(args=['"--force-new-cluster"']),
 }
 
 
@@ -164,7 +166,7 @@ async def answers_of(cluster: AdminCluster) -> Answers:
         (await run(SurveyActivities(tools).survey_etcd, SurveyRequest(user_cluster=where))).etcds[0]
         for where in (None, "tenant")
     ]
-    state = PreflightState(tools, ReplacementRequest(user_cluster="tenant"), Findings())
+    state = PreflightState(tools, ReplacementRequest(user_cluster="tenant", procedure="auto"), Findings())
     await check_admin_cluster(state)
     await check_objects(state)
     return Answers(etcd, surveys, await cluster.doctor(), state.findings.checks)
@@ -184,10 +186,8 @@ async def test_all_commands_accept(product: str) -> None:
     found = await answers_of(AdminCluster(ACCEPTED[product]))
     assert found.discover.why_not == ""
     assert [each.replacement for each in found.surveys] == [Replacement.POSSIBLE] * 2
-    # This fake has no PDB, which matters only if none can be created. `discover` and `survey` read no PDBs.
-    expected = ["PodDisruptionBudget"] * found.discover.is_reconciled
     for checks in (found.doctor, found.plan):
-        assert [check.name for check in checks if check.verdict is Verdict.REFUSE] == expected
+        assert [check.name for check in checks if check.verdict is Verdict.REFUSE] == []
     assert bool(OF_GKE.search(repr(found))) is (product == "kubeception"), OF_GKE.findall(repr(found))
 
 
@@ -196,12 +196,13 @@ async def test_all_commands_accept(product: str) -> None:
     [
         *((product, reason) for product in ACCEPTED for reason in FOR_ALL),
         *((product, reason) for product in ("kubeception", "Kamaji", "quoted flags") for reason in FOR_FLAGS),
+        *(("kubeception", reason) for reason in FOR_THE_RUNBOOK),
         *((product, product) for product in OF_OPERATORS),
     ],
 )
 async def test_all_commands_refuse_for_the_same_reason(product: str, reason: str) -> None:
     made = copy.deepcopy((ACCEPTED | OF_OPERATORS)[product])
-    (FOR_ALL | FOR_FLAGS).get(reason, lambda _: None)(made)
+    (FOR_ALL | FOR_FLAGS | FOR_THE_RUNBOOK).get(reason, lambda _: None)(made)
     found = await answers_of(AdminCluster(made))
     assert reason in found.discover.why_not
     assert reason in evidence(found.doctor, Verdict.REFUSE)
@@ -213,6 +214,14 @@ async def test_all_commands_refuse_for_the_same_reason(product: str, reason: str
         )
         assert (": replace-etcd recover --user-cluster " in survey.why) is not has_quorum
     assert product == "kubeception" or not OF_GKE.findall(repr(found))
+
+
+@pytest.mark.parametrize("reason", FOR_THE_RUNBOOK)
+async def test_in_place_nothing_is_refused_for_the_sake_of_an_edit(reason: str) -> None:
+    made = copy.deepcopy(sets.KAMAJI)
+    FOR_THE_RUNBOOK[reason](made)
+    found = await answers_of(AdminCluster(made))
+    assert (found.discover.why_not, evidence(found.doctor + found.plan, Verdict.REFUSE)) == ("", "")
 
 
 @pytest.mark.parametrize(
@@ -296,8 +305,8 @@ WITH_FINALIZER["spec"]["template"]["metadata"]["finalizers"] = ["example.com/kee
 OF_THE_TEMPLATE = {
     "depend for good on the temporary copy": changed(ACCEPTED["options in a ConfigMap"], EMPTY_DIR),
     "its controller would undo that": changed(sets.KUBERMATIC, EMPTY_DIR),
-    "despite the cordon": changed(sets.KAMAJI, HOST_PATH, tolerations=[{"operator": "Exists"}]),
-    "nodeName node-1": changed(sets.KAMAJI, nodeName="node-1"),
+    "despite the cordon": changed(sets.KUBECEPTION, HOST_PATH, tolerations=[{"operator": "Exists"}]),
+    "nodeName node-1": changed(sets.KUBECEPTION, nodeName="node-1"),
     "has scheduled none": changed(sets.KAMAJI, schedulerName="absent"),
     "the finalizer example.com/keep": WITH_FINALIZER,
     "joins no existing cluster": sets.stateful_set("db", args=["--discovery=https://example.com/1"]),
@@ -324,9 +333,8 @@ def of_bitnami(name: str, value: str) -> Object:
 
 
 CONDITIONS = {
-    "the image has the start scripts": sets.BITNAMI,
+    "the image has the start scripts": changed(sets.BITNAMI, EMPTY_DIR),
     "no start script that restores": of_bitnami("ETCD_START_FROM_SNAPSHOT", "yes"),
-    "its PodDisruptionBudget keeps": sets.KUBERMATIC,
     "you first remove the failed member": changed(sets.K0SMOTRON, EMPTY_DIR),
     "no other pod on the node": changed(sets.KAMAJI, HOST_PATH),
 }
