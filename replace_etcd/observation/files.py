@@ -179,7 +179,7 @@ async def read_pod_needs(tools: Toolbox, observed: Observation) -> tuple[list[Ob
 
 
 def _runs_image(pod: Object, container: Object) -> bool:
-    images = [(each["name"], each["image"]) for each in all_containers(pod["spec"])]
+    images = [(each["name"], each.get("image")) for each in all_containers(pod["spec"])]
     return (container["name"], container["image"]) in images
 
 

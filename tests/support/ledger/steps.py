@@ -17,7 +17,7 @@ CHANGE_NOTHING = REPORTING | {
 """The steps that change nothing in a cluster. Every other step is required, and so is a new step."""
 OF_RELEASE_0_3 = {"delete_pod_disruption_budget"}
 """Only runs of that release have this step. tests/activities runs it on the real control plane."""
-GUARDS = ("stand_guard", "let_survivors_start")
+GUARD, UNTIL_THE_END = "stand_guard", "let_survivors_start"
 IN_A_ROLLBACK = " in a rollback"
 WITHIN = 30.0
 
@@ -31,7 +31,7 @@ def required():
 
 
 def completed_in(events):
-    """Return the steps that a history has completed. A guard runs until the workflow cancels it."""
+    """Return the steps that a history has completed. A guard runs until the workflow cancels it, or ends."""
     scheduled, started, completed = {}, set(), set()
     for event in events:
         if event.HasField("activity_task_scheduled_event_attributes"):
@@ -39,9 +39,9 @@ def completed_in(events):
         started.add(event.activity_task_started_event_attributes.scheduled_event_id)
         completed.add(event.activity_task_completed_event_attributes.scheduled_event_id)
         cancelled = event.activity_task_canceled_event_attributes.scheduled_event_id
-        if cancelled in started & set(scheduled) and scheduled[cancelled].activity_type.name in GUARDS:
+        if cancelled in started & set(scheduled) and scheduled[cancelled].activity_type.name == GUARD:
             completed.add(cancelled)
-    found = set()
+    found = {UNTIL_THE_END} & {step.activity_type.name for step in scheduled.values()}
     for step in (scheduled[number] for number in completed & set(scheduled)):
         found.add(step.activity_type.name)
         if any(b'"phase":"rolling_back"' in payload.data for payload in step.input.payloads):

@@ -124,6 +124,8 @@ class AdminCluster(ScriptedEtcd):
     async def execute(
         self, namespace: str, pod: str, container: str, command: list[str], *, seconds: float
     ) -> CommandResult:
+        if command[0] == "/bin/sh":
+            return CommandResult("", "the image has no shell", 127)
         self.commands.append(command)
         command = command[command.index("etcdctl") :] if command[0] == "env" else command
         return await super().execute(namespace, NAMES[int(pod[-1])], container, command, seconds=seconds)
