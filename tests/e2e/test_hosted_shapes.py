@@ -83,10 +83,10 @@ async def test_a_member_is_replaced(tmp_path_factory: pytest.TempPathFactory, la
     assert FOREIGN.findall(result.model_dump_json(indent=1)) == []
     steps = "\n".join(result.plan.actions)
     assert re.search(r"take a snapshot.*\nremove member", steps)
-    assert set(re.findall(r"StatefulSet (\S+):", steps)) <= {f"{NAMESPACE}/{facts.stateful_set}"}
-    budgets = {name.partition("/")[2] for name in before if name.startswith("poddisruptionbudgets/")}
-    named = re.findall(rf"PodDisruptionBudget (?:{NAMESPACE}/)?(?!with)([\w-]+)", steps)
-    assert set(named) == budgets - {"kube-apiserver-pdb"}
+    assert (result.plan.target.in_place, re.findall(r"(?:StatefulSet|PodDisruptionBudget) \S+:", steps)) == (
+        True,
+        [],
+    )
 
 
 def root_password(found: dict[str, Any]) -> str:

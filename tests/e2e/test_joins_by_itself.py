@@ -22,8 +22,12 @@ pytestmark = pytest.mark.timeout(600)
 
 
 @pytest.mark.tier("all")
-@pytest.mark.parametrize("shape", ["bitnami", "k0smotron"])
-async def test_member_that_the_image_added_but_never_started_is_replaced(tmp_path: Path, shape: str) -> None:
+@pytest.mark.parametrize(
+    ("shape", "procedure"), [("bitnami", "runbook"), ("bitnami", "in-place"), ("k0smotron", "in-place")]
+)
+async def test_member_that_the_image_added_but_never_started_is_replaced(
+    tmp_path: Path, shape: str, procedure: str
+) -> None:
     """The pod hangs after that; the added member is never started, and the image adds another one in the end."""
     options = LabOptions.model_validate({"shape": shape, "kubernetes": "simulated"})
     first, failed, _ = fixture.facts_of(options).replicas(options.members)
@@ -45,7 +49,7 @@ async def test_member_that_the_image_added_but_never_started_is_replaced(tmp_pat
         await product.destroy(failed, "hang")
         await typed("remove", old.id)
         await typed("add", failed, f"--peer-urls={hosted()[shape].peer_url.format(pod=failed)}")
-        result = await product.result(await product.start())
+        result = await product.result(await product.start(procedure=procedure))
         report = await product.judgement()
     assert (result.outcome, result.left) == ("replaced", []), result.reason
     nothing_lost(report)
@@ -86,7 +90,7 @@ async def test_a_stop_before_the_removal_leaves_the_member_that_failed(tmp_path:
     async with product_in_lab(KUBERMATIC, tmp_path) as product:
         before = await product.cluster.get(POD, "etcd-1", NAMESPACE)
         await product.destroy("etcd-1")
-        handle = await product.start()
+        handle = await product.start(procedure="runbook")
         await until_begun(product, handle, "protect_survivors")
         await handle.cancel()
         with pytest.raises(WorkflowFailureError):

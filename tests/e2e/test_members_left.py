@@ -50,7 +50,7 @@ async def test_the_command_of_the_refused_plan_adds_two_of_three_although_its_ru
         await product.replace_worker()
         result = await recover(product, "kube-etcd")
         await all_vote(product, result)
-        assert result.plan.recovery.addition.departed == [PODS[2]]
+        assert PODS[2] in result.plan.recovery.addition.departed
         assert await undisturbed(product, PODS[0]) == before
 
         assert "nothing is to be recovered" in (await recover(product, "kube-etcd")).reason

@@ -1,6 +1,7 @@
 """Each remedy is pasted into a shell while a member is down: no survivor restarts, and the plan gets further."""
 
 import json
+from unittest import mock
 
 import pytest
 
@@ -8,9 +9,12 @@ from lab import fixture
 from lab.fixture.names import claim_of, node_of
 from lab.options import LabOptions
 from replace_etcd.kubernetes.edits.headless_service import way_to_restore, widen_by_kubectl
+from replace_etcd.kubernetes.edits.patches import added
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Verdict
+from replace_etcd.models.recovery import Addition, RecoveryTarget
 from replace_etcd.models.result import Outcome, ReplacementResult
+from replace_etcd.recovery.departed import undo_edits_of_release_0_3
 from replace_etcd.settings import Settings
 from tests.support.activity_harness import activities_in_lab
 from tests.support.admission import admit_again, deny
@@ -21,7 +25,7 @@ from tests.support.product import NAMESPACE, nothing_lost, product_in_lab, repla
 from tests.support.records import record
 from tests.support.script import TARGET
 from tests.support.waiting import until
-from tests.support.way_out import carries_out, carry_out, check_of, paste
+from tests.support.way_out import carries_out, carry_out, check_of, command_lines, paste
 from tests.support.way_out_table import HELD_BACK, ON_DELETE, Row, RowContext, judged_context, run_rows
 
 pytestmark = [pytest.mark.tier("ci"), pytest.mark.needs("kubectl", "namespaces"), pytest.mark.timeout(600)]
@@ -493,3 +497,41 @@ async def test_another_replacement_is_stopped_or_finished(tmp_path):
             f"replace-etcd.{NAMESPACE}", result_type=ReplacementResult
         )
         replaced(await product.result(handle), await product.judgement())
+
+
+@pytest.mark.tier("ci")
+@carries_out("recovery.departed.undo_edits_of_release_0_3")
+async def test_the_edits_of_an_addition_of_release_0_3_are_undone(tmp_path):
+    """Somebody has changed the template meanwhile, so the update strategy is left to a person."""
+    async with activities_in_lab(LabOptions(kubernetes="simulated")) as harness:
+        place = ("statefulsets", "kube-etcd")
+        before, etcd = await harness.kube.get(*place, NAMESPACE), "/spec/template/spec/containers/0"
+        edits = {
+            "/spec/updateStrategy": ON_DELETE,
+            f"{etcd}/command": ["sh", "-c", "test -e member/replace-etcd-learner"],
+            f"{etcd}/workingDir": "/",
+        }
+        await harness.kube.patch(*place, [added(*each) for each in edits.items()], NAMESPACE)
+        addition = Addition.model_construct(
+            update_strategy={"type": "RollingUpdate"},
+            revision=before["status"]["updateRevision"],
+            command=["etcd"],
+        )
+        target = RecoveryTarget.model_construct(
+            user_cluster=NAMESPACE,
+            stateful_set="kube-etcd",
+            stateful_set_uid=before["metadata"]["uid"],
+            container="kube-etcd",
+            addition=addition,
+        )
+        permit = mock.Mock(check_before_change=mock.AsyncMock())
+        (left,) = await undo_edits_of_release_0_3(harness.tools, permit, target)
+        spec = (await harness.kube.get(*place, NAMESPACE))["spec"]
+        assert (spec["updateStrategy"], spec["template"]["spec"]["containers"][0]["command"]) == (
+            ON_DELETE,
+            ["etcd"],
+        )
+        await paste(command_lines(left), harness.lab.kubeconfig, tmp_path)
+        assert (await harness.kube.get(*place, NAMESPACE))["spec"]["updateStrategy"][
+            "type"
+        ] == "RollingUpdate"

@@ -9,7 +9,6 @@ from tests.nodes.chart import PODS, Chart, exclusive
 from tests.support.backends.real_nodes import ON_REAL_NODES, probe, reset
 from tests.support.members_left import all_vote, leave, undisturbed
 from tests.support.recovery import recover
-from tests.support.way_out import carries_out, command_lines, paste
 
 pytestmark = [*ON_REAL_NODES, pytest.mark.tier("all")]
 
@@ -57,10 +56,8 @@ async def test_a_learner_that_cannot_start_is_rolled_back_and_the_next_run_adds_
     assert await chart.spec() == chart.before
 
 
-@carries_out("activities.recovery_departed._restore_strategy")
-async def test_a_rollout_that_stands_does_not_restart_the_last_member(product):
-    """The rollout waits for the last pod, and would go on as soon as that pod is Ready. The claims are exclusive."""
-
+async def test_a_rollout_that_stands_continues_only_after_the_members_are_back(product):
+    """The rollout waits for the last pod, and goes on as soon as that pod is Ready. The claims are exclusive."""
     chart = await left_by_the_hook(product, edit=exclusive)
     readiness = {"exec": {"command": ["etcdctl", "get", "key"]}, "periodSeconds": 1, "timeoutSeconds": 5}
     change = [{"op": "add", "path": "/spec/template/spec/containers/0/readinessProbe", "value": readiness}]
@@ -69,7 +66,5 @@ async def test_a_rollout_that_stands_does_not_restart_the_last_member(product):
 
     result = await recover(product, "vault", "vault")
     assert result.outcome == "recovered", result.reason
-    await are_back(chart)
-    (stays,) = [each for each in result.left if "a rollout would restart vault-0;" in each]
-    await paste(command_lines(stays), product.lab.kubeconfig, product.directory)
+    assert "kept" in await chart.etcdctl(PODS[2], "get", "key")
     assert await chart.spec() == before
