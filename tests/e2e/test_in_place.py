@@ -8,12 +8,14 @@ import yaml
 
 from lab.fixture import facts_of
 from lab.options import LabOptions
-from replace_etcd.cluster import NODE, POD
+from replace_etcd.cluster import NODE, POD, STATEFUL_SET
 from replace_etcd.kubernetes.edits.held_pod import has_finalizer
+from replace_etcd.kubernetes.edits.patches import added
 from tests.support.faults.proxy import Held, Rule, answers, on
 from tests.support.lab.kubectl import Kubectl
 from tests.support.local_mode import person
-from tests.support.product import FAILED, NAMESPACE, nothing_lost, product_behind_proxy, until
+from tests.support.meddling import asked
+from tests.support.product import FAILED, NAMESPACE, nothing_lost, product_behind_proxy, replaced, until
 
 pytestmark = [pytest.mark.tier("ci"), pytest.mark.needs("kubectl"), pytest.mark.timeout(900)]
 TENANT = "system:serviceaccount:default:tenant"
@@ -127,3 +129,40 @@ async def test_the_runbook_lets_a_survivor_start_on_the_cordoned_node(tmp_path, 
     assert (result.outcome, report.judgement.lost_writes) == ("replaced", 0), result.reason
     assert report.judgement.seconds_without_pdb == 0
     assert [each.healthy and not each.learner for each in report.members] == [True] * 3
+
+
+@pytest.mark.tier("all")
+@pytest.mark.parametrize("has_started", [False, True])
+async def test_the_runbook_ends_although_a_pod_was_created_with_new_for_the_wiped_volume(
+    tmp_path, has_started
+):
+    """While no worker runs, somebody reverts the edit and deletes the pod that waits for the cordoned node."""
+    options = LabOptions(kubernetes="simulated", pod_management="Parallel", shapes=("on-delete",))
+    async with product_behind_proxy(tmp_path, options) as product:
+        template = (await product.stateful_set())["spec"]["template"]
+        await product.destroy()
+        addition = Held()
+        product.set_proxy_rules(Rule(on(path="command=member&command=add"), addition))
+        handle = await product.start()
+        await asyncio.wait_for(addition.arrived.wait(), 240)
+        await product.worker.kill()
+        addition.lose()
+        await product.cluster.patch(STATEFUL_SET, "kube-etcd", NAMESPACE, [added("/spec/template", template)])
+
+        async def has_the_wrong_flag():
+            pod = await product.cluster.get(POD, FAILED, NAMESPACE)
+            if pod and "--initial-cluster-state=new" in pod["spec"]["containers"][0]["args"]:
+                return True
+            if pod:
+                await product.cluster.delete(POD, FAILED, NAMESPACE, uid=pod["metadata"]["uid"])
+            return False
+
+        await until(has_the_wrong_flag)
+        if has_started:
+            await product.cluster.patch(NODE, "node-2", None, [added("/spec/unschedulable", False)])
+            await until(lambda: _all_fail(product, [FAILED]))
+        await product.worker.start()
+        if has_started:
+            await asked(product, handle)
+            await handle.execute_update("resolve", {"choice": "retry", "by": "ann"})
+        replaced(await product.result(handle), await product.judgement())

@@ -34,4 +34,6 @@ async def test_a_failed_replica_is_replaced(tmp_path: Path, variant: Variant) ->
             if report.etcd == WITHOUT_LEARNERS:
                 assert notes["add_member"].endswith(", voter")
             else:
-                assert notes["promote_member"].endswith("is a voter")
+                assert notes["run_learner" if result.plan.target.in_place else "promote_member"].endswith(
+                    "is a voter"
+                )

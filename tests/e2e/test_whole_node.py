@@ -99,12 +99,15 @@ async def test_the_replica_of_a_dead_node_serves_again_elsewhere_after_one_confi
 
 
 @pytest.mark.tier("all")
-async def test_an_approval_holds_if_the_node_is_deleted_after_the_plan_was_made(tmp_path: Path) -> None:
+@pytest.mark.parametrize("procedure", ["runbook", "in-place"])
+async def test_an_approval_holds_if_the_node_is_deleted_after_the_plan_was_made(
+    tmp_path: Path, procedure: str
+) -> None:
     """The replica, whose disk was on that node, starts elsewhere on a new volume."""
     async with product_in_lab(WITH_A_SPARE_DISK, tmp_path) as product:
         await product.lab.start_traffic()
         await lose(product, NODE)
-        run = await start(product, node=NODE, new_volume=True)
+        run = await start(product, node=NODE, new_volume=True, procedure=procedure)
         await waiting(run)
         await delete_node(product.cluster, NODE)
         await run.execute_update("confirm_node_down", {"by": "ann", "reason": "the machine is gone"})

@@ -188,6 +188,22 @@ async def test_terminated_run_is_resumed_when_the_new_member_has_its_data_in_mem
 
 
 @IN_ALL
+async def test_host_path_is_replaced_in_place_if_the_pod_fits_only_on_its_node(product):
+    await cluster_on(
+        product,
+        HOST_PATH,
+        {"op": "remove", "path": f"{POD}/affinity"},
+        setting(f"{POD}/nodeSelector", {"kubernetes.io/hostname": NODES[0]}),
+        setting(f"{CONTAINER}/volumeMounts/0/subPathExpr", "$(POD_NAME)"),
+    )
+    old, generation = await damage(product), (await product.stateful_set())["metadata"]["generation"]
+    result = await finished(product, await product.start(procedure="in-place", limits=LIMITS))
+    replaced(result, await judgement(product))
+    await stays_where_it_was(product, old, HOST_PATH)
+    assert (await product.stateful_set())["metadata"]["generation"] == generation
+
+
+@IN_ALL
 async def test_terminated_run_is_resumed_where_members_share_a_node_and_a_host_path(product):
     await cluster_on(
         product,
