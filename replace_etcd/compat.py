@@ -240,9 +240,7 @@ MOVED |= {
 RENAMED = {
     "activities.recovery_pods": {"RecoveryPodActivities": "RecoveryWorkloadActivities"},
     "activities.verification": {"what_is_not_healthy": "health_problems"},
-    "replace_etcd.api.alert_repetitions": {
-        "Repetitions": "AlertResultCache",
-    },
+    "replace_etcd.api.alert_repetitions": {"Repetitions": "AlertResultCache"},
     "replace_etcd.api.alertmanager": {"AlertsActed": "AlertResults", "Incident": "UserClusterAlerts"},
     "replace_etcd.api.alerts": {"Acted": "AlertResult"},
     "replace_etcd.api.answer_routes": {

@@ -243,10 +243,6 @@ async def _record_request(
         replica=request.failed_replica,
         incident=request.incident,
         admin_cluster=services.admin_cluster,
-        data={
-            "by": caller.name,
-            "key": key.text if key else None,
-            "request": replacements.payload(request),
-        },
+        data={"by": caller.name, "key": key.text if key else None, "request": replacements.payload(request)},
     )
     await services.try_to_store("a request is not in the audit", lambda store: store.append([event]))

@@ -145,10 +145,7 @@ START_RESPONSES: dict[int | str, dict[str, Any]] = {
 
 
 @router.post(
-    "",
-    status_code=202,
-    summary="Start a replacement, or make a plan (dry_run)",
-    responses=START_RESPONSES,
+    "", status_code=202, summary="Start a replacement, or make a plan (dry_run)", responses=START_RESPONSES
 )
 async def start(
     services: InjectedServices,

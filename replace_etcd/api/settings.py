@@ -88,8 +88,7 @@ class ApiSettings(BaseSettings):
     alert_user_cluster_label: str = "user_cluster"
     alert_replica_label: str = "pod"
     pagerduty_secrets_file: Path | None = Field(
-        default=None,
-        description="file with the signing secrets of the webhook subscription, one per line",
+        default=None, description="file with the signing secrets of the webhook subscription, one per line"
     )
     pagerduty_title: str = Field(
         default=r"(?P<replica>[a-z0-9-]+-[0-9]+) of (?P<user_cluster>[a-z0-9-]+)",
@@ -97,9 +96,7 @@ class ApiSettings(BaseSettings):
         " admin_cluster where there are several",
     )
     pagerduty_replay_seconds: float = Field(
-        default=3600.0,
-        gt=0,
-        description="an older event is ignored; PagerDuty retries for 20 minutes",
+        default=3600.0, gt=0, description="an older event is ignored; PagerDuty retries for 20 minutes"
     )
 
     @field_validator("listen")

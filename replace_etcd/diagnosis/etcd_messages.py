@@ -343,11 +343,7 @@ PEER_REJECTIONS = ("rejected connection on peer endpoint",)
 """Early releases log only "rejected connection", which is not listed because it may be about a client."""
 
 RUNNING = (
-    *_etcd(
-        Trouble.DATA_LOCKED,
-        "db file is flocked by another process",
-        "another etcd process is using",
-    ),
+    *_etcd(Trouble.DATA_LOCKED, "db file is flocked by another process", "another etcd process is using"),
     *_etcd(
         Trouble.VERSION,
         "request sent was ignored by remote peer due to server version incompatibility",

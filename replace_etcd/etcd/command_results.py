@@ -19,7 +19,7 @@ LONGEST = 500
 _DESCRIPTION = re.compile(r".*\bdesc = ", re.DOTALL)
 _NOT_REACHED = re.compile(
     r"deadline exceeded|timed out|i/o timeout|connection refused|connection reset|no route to host"
-    r"|network is unreachable|broken pipe|\bEOF\b|code = Unavailable|no leader",
+    r"|network is unreachable|broken pipe|\bEOF\b|code = Unavailable|no leader"
 )
 _NOT_ASKED = re.compile(r"x509|tls:|handshake|certificate|no such host|server misbehaving")
 _DENIED = re.compile(

@@ -78,10 +78,7 @@ def _event(target: Target, kind: str, reason: str, message: str) -> Object:
     return {
         "apiVersion": EVENT.api_version,
         "kind": EVENT.kind,
-        "metadata": {
-            "name": f"{name}.{uuid4().hex[:16]}",
-            "namespace": target.user_cluster,
-        },
+        "metadata": {"name": f"{name}.{uuid4().hex[:16]}", "namespace": target.user_cluster},
         "involvedObject": {
             "apiVersion": "apps/v1",
             "kind": "StatefulSet",

@@ -88,8 +88,7 @@ class _FromWorkflow(worker.WorkflowOutboundInterceptor):
         return super().start_activity(replace(input, summary=summary))
 
     async def start_child_workflow(
-        self,
-        input: worker.StartChildWorkflowInput,
+        self, input: worker.StartChildWorkflowInput
     ) -> workflow.ChildWorkflowHandle[Any, Any]:
         return await super().start_child_workflow(_shortened(input, self._reserved))
 

@@ -80,11 +80,7 @@ def _page_of(scope: Scope, problem: Problem) -> str:
 
 
 def _page(
-    scope: Scope,
-    settings: ApiSettings,
-    template: str,
-    status: int,
-    variables: Mapping[str, Any],
+    scope: Scope, settings: ApiSettings, template: str, status: int, variables: Mapping[str, Any]
 ) -> Response:
     common = {
         "frame": "site.html",

@@ -63,10 +63,7 @@ async def drain_verdicts(
         if metadata["uid"] in skip:
             continue
         evict, reason, objection = verdict(
-            pod,
-            delete_emptydir_data=delete_emptydir_data,
-            force=force,
-            etcd_name=tools.settings.stateful_set,
+            pod, delete_emptydir_data=delete_emptydir_data, force=force, etcd_name=tools.settings.stateful_set
         )
         if metadata["uid"] in workers and (evict or objection) and not has_ended(pod):
             evict, reason, objection = False, WORKER, ""

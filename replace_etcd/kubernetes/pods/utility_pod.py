@@ -231,10 +231,7 @@ def certificate_sources(target: Target) -> list[Object]:
     documented = [{"name": "certificates", "secret": secret}] if target.certificates_secret else []
     own = [{"name": name, **volume["source"]} for name, volume in _certificates(target).items()]
     of_root = [{"name": CLIENT_VOLUME, "secret": {"secretName": target.client_secret, "defaultMode": 420}}]
-    return [
-        *(own or documented),
-        *(of_root if target.client_secret else []),
-    ]
+    return [*(own or documented), *(of_root if target.client_secret else [])]
 
 
 def _certificates(target: Target) -> dict[str, Object]:

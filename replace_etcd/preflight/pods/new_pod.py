@@ -13,12 +13,7 @@ from replace_etcd.kubernetes.placement.node_fit import (
     obstacles_on,
 )
 from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
-from replace_etcd.kubernetes.pods.new_pod import (
-    Admission,
-    lasting_finalizers,
-    overdue_seconds,
-    required_keys,
-)
+from replace_etcd.kubernetes.pods.new_pod import Admission, lasting_finalizers, overdue_seconds, required_keys
 from replace_etcd.kubernetes.shapes.certificate_volumes import secrets_of
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.way_out import WayOut

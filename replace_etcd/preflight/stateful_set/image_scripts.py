@@ -26,19 +26,10 @@ from replace_etcd.kubernetes.shapes.pod_template import VARIABLE, NotFound, flag
 from replace_etcd.models.data_volume import EmptyDir
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.way_out import WayOut
-from replace_etcd.observation.files import (
-    NotRead,
-    Scripts,
-    Text,
-    containers_with_hook,
-)
+from replace_etcd.observation.files import NotRead, Scripts, Text, containers_with_hook
 from replace_etcd.observation.value import known
 from replace_etcd.preflight.members.resume import original_flag
-from replace_etcd.preflight.state import (
-    PreflightState,
-    refuse_unless_removed,
-    reporting_errors,
-)
+from replace_etcd.preflight.state import PreflightState, refuse_unless_removed, reporting_errors
 from replace_etcd.preflight.stateful_set import controllers as who_replaces
 
 NAME = "scripts of the image"

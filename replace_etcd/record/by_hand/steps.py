@@ -203,10 +203,7 @@ class Steps:
         return [
             Step("Check the result.", commands, explanation=explanation),
             *self.delete_copy(),
-            Step(
-                "Delete the record. This ends the replacement; a new one may be started.",
-                [delete],
-            ),
+            Step("Delete the record. This ends the replacement; a new one may be started.", [delete]),
         ]
 
     def patch_template(self, operations: list[Object]) -> str:

@@ -102,8 +102,7 @@ async def _destroy(replica: str, fault: FaultName, system: DemoSystem, narrator:
     await system.lab.start_traffic()
     narrator.say("writing to etcd without a pause")
     name, _ = await asyncio.gather(
-        system.lab.destroy(replica, fault),
-        system.while_worker_lives(system.until_worker_polls()),
+        system.lab.destroy(replica, fault), system.while_worker_lives(system.until_worker_polls())
     )
     leader = " (the leader)" if replica == LEADER else ""
     narrator.say(f"{name}{leader} is destroyed: {fault}")
