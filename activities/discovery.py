@@ -23,8 +23,5 @@ class DiscoveryActivities(Activities):
         cluster = await identify(self._tools.cluster, self._tools.settings.admin_cluster)
         compared = found[:MOST_TO_COMPARE]
         uids = {f"{etcd.namespace}/{etcd.name}": one["metadata"]["uid"] for etcd, one in compared}
-        return DiscoveryResult(
-            etcds=[etcd for etcd, _ in found[:MOST]],
-            not_seen=not_seen,
-            cluster=cluster.model_copy(update={"stateful_sets": uids}),
-        )
+        cluster = cluster.model_copy(update={"stateful_sets": uids})
+        return DiscoveryResult(etcds=[etcd for etcd, _ in found[:MOST]], not_seen=not_seen, cluster=cluster)

@@ -108,9 +108,8 @@ class RecoveryPlanActivities:
         if target and request.action is not Action.RESTORE:
             _check_mountable(findings, target)
         if target and request.source and request.source not in [member.pod for member in target.members]:
-            findings.refuse(
-                "source", f"{target.stateful_set} has no pod {request.source}", "name one of its pods"
-            )
+            evidence = f"{target.stateful_set} has no pod {request.source}"
+            findings.refuse("source", evidence, "name one of its pods")
         return _plan(diagnosis=diagnosis, recovery=None if findings.refused else target)
 
     async def _size_of(self, stateful_set: Object) -> int:
@@ -141,25 +140,18 @@ class RecoveryPlanActivities:
                 name, f"{evidence}; its Temporal cannot be asked", "if that run is gone, add --take-over WHY"
             )
         elif chain not in (Chain.CLOSED, Chain.UNKNOWN):
-            findings.refuse(
-                name,
-                evidence,
-                WayOut(sentence="follow it", commands=[f"replace-etcd watch {record.workflow_id}"]),
-            )
+            follow = WayOut(sentence="follow it", commands=[f"replace-etcd watch {record.workflow_id}"])
+            findings.refuse(name, evidence, follow)
         elif _undoes_a_finished_switch(record, request):
-            findings.warn(
-                name, f"{evidence}, and has ended after its switch; this run returns to the old data"
-            )
+            ended = f"{evidence}, and has ended after its switch; this run returns to the old data"
+            findings.warn(name, ended)
             findings.warn("lost writes", UNDO_LOSES)
             resume = Resume(step=Phase.SWITCHING, why=record.reason, previous_run_ids=runs)
             undo = record.recovery.without_lost_nodes().model_copy(update={"action": Action.UNDO})
             return _plan(recovery=undo, resume=resume)
         elif record.furthest in IRREVERSIBLE and differs_from(record.recovery, request):
-            option = (
-                "--undo"
-                if record.recovery.action is Action.UNDO
-                else "no option for the action or the source"
-            )
+            is_undo = record.recovery.action is Action.UNDO
+            option = "--undo" if is_undo else "no option for the action or the source"
             findings.refuse(
                 name,
                 f"{evidence}, and has begun to switch the volumes to other data than this request asks for",
@@ -185,9 +177,8 @@ class RecoveryPlanActivities:
             findings.warn(name, evidence, "do not continue that replacement before the recovery has ended")
         else:
             stop = f"temporal workflow terminate --workflow-id {record.workflow_id}"
-            findings.refuse(
-                name, evidence, WayOut(sentence="wait until it holds, or end it", commands=[stop])
-            )
+            way_out = WayOut(sentence="wait until it holds, or end it", commands=[stop])
+            findings.refuse(name, evidence, way_out)
         return True
 
     async def _check_settings(self, findings: Findings, *, restores: bool) -> None:
@@ -225,11 +216,8 @@ class RecoveryMemberActivities(RecoveryActivities):
         """Find the members without their node or volume; after the switch, also those that do not serve."""
         target = input.target.model_copy(update={"stateful_set_uid": await self._uid_of_etcd(input.target)})
         nodes = await visible_nodes(self._tools.cluster)
-        ready = (
-            None
-            if nodes is None
-            else {each["metadata"]["name"]: each for each in nodes if node_is_ready(each)}
-        )
+        by_name = {each["metadata"]["name"]: each for each in nodes or [] if node_is_ready(each)}
+        ready = None if nodes is None else by_name
         changed = await gather(*(self._changed(target, each, ready) for each in target.members))
         found = MembersObserved(stateful_set_uid=target.stateful_set_uid, members=[*filter(None, changed)])
         if target.action is Action.RESTORE and input.fence.phase is not Phase.SWITCHING:
@@ -244,9 +232,8 @@ class RecoveryMemberActivities(RecoveryActivities):
             raise PreconditionFailed(f"somebody has deleted StatefulSet {name}: create it again")
         for member in target.members:
             spec = new_pod(found, member.pod)["spec"]
-            claims = [
-                each.get("persistentVolumeClaim", {}).get("claimName") for each in spec.get("volumes") or []
-            ]
+            volumes = spec.get("volumes") or []
+            claims = [each.get("persistentVolumeClaim", {}).get("claimName") for each in volumes]
             has_claim = not isinstance(member.volume, Claim) or member.volume.name in claims
             if not has_claim or all(each["name"] != target.container for each in spec["containers"]):
                 raise PreconditionFailed(
@@ -263,10 +250,8 @@ class RecoveryMemberActivities(RecoveryActivities):
         pod = await cluster.get(POD, member.pod, namespace)
         mounting = await cluster.get(POD, recovery_pod_name(member, self._tools.settings), namespace)
         nodes = [member.node, *(each["spec"].get("nodeName") for each in (pod, mounting) if each)]
-        lost, update = (
-            next((name for name in nodes if name and ready is not None and name not in ready), ""),
-            dict[str, object](),
-        )
+        lost = next((name for name in nodes if name and ready is not None and name not in ready), "")
+        update = dict[str, object]()
         if isinstance(member.volume, Claim):
             lost, update = await self._of_claim(namespace, member, lost, ready)
         elif not member.volume.outlives_pod and (not pod or is_over(pod)):
@@ -304,9 +289,8 @@ class RecoveryMemberActivities(RecoveryActivities):
             )
         if phase is not Phase.VERIFYING:
             return []
-        statuses = await ask_running_members(
-            self._tools, target.without_lost_nodes().with_members(found.members)
-        )
+        now = target.without_lost_nodes().with_members(found.members)
+        statuses = await ask_running_members(self._tools, now)
         restored = {identity.member_id(target, member) for member in target.members}
         serving = with_quorum({pod: each for pod, each in statuses.items() if each.member_id in restored})
         if len(serving) >= needed:
@@ -384,10 +368,8 @@ class RecoveryVerificationActivities(RecoveryActivities):
 def _must_be_the_new_cluster(target: RecoveryTarget, health: ClusterHealth) -> None:
     for member in target.members:
         status = health.statuses[member.pod]
-        if (status.cluster_id, status.member_id) != (
-            identity.cluster_id(target),
-            identity.member_id(target, member),
-        ):
+        restored = identity.cluster_id(target), identity.member_id(target, member)
+        if (status.cluster_id, status.member_id) != restored:
             raise NoProgress(
                 f"{member.pod} is member {status.member_id} of cluster {status.cluster_id}, not the restored member"
             )

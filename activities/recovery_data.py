@@ -85,9 +85,8 @@ class RecoverySourceActivities(RecoveryActivities):
             target = await with_usable_volumes(tools, findings, target, volumes, unreadable)
             target = await self._with_choice(target, input.request, found, is_planning=is_planning)
             check_need(findings, target, input.request, input.unsound, await self._next_action(target))
-            check_v2_keys(
-                findings, [pod for pod, files in found.reader.files.items() if files.log.has_v2_keys]
-            )
+            with_v2_keys = [pod for pod, files in found.reader.files.items() if files.log.has_v2_keys]
+            check_v2_keys(findings, with_v2_keys)
             if target.source and not findings.refused:
                 target = await self._with_snapshots(target, input.request, found, volumes, findings)
             await gather(*map(delete_copies, volumes))
@@ -125,11 +124,8 @@ class RecoverySourceActivities(RecoveryActivities):
             findings.refuse("kept data", evidence, "restore a snapshot with --from-snapshot instead")
         else:
             findings.ok("kept data", f"{size}; the last recovery is {last}")
-        return TargetUpdated(
-            target=target.model_copy(update={"token": last or target.token}),
-            checks=findings.checks,
-            note=size,
-        )
+        target = target.model_copy(update={"token": last or target.token})
+        return TargetUpdated(target=target, checks=findings.checks, note=size)
 
     @step("check that the quorum is still lost", attempt=60, total=300, interruptible=True, only_reads=True)
     async def confirm_lost_quorum(self, input: RecoveryInput) -> StepResult:
@@ -171,9 +167,8 @@ class RecoverySourceActivities(RecoveryActivities):
             await gather(
                 *(_must_not_be_newer(reader, target, known[each.member.pod], each) for each in changed)
             )
-        return SourceConfirmed(
-            fingerprints=logs, note=f"{len(changed)} of {len(volumes)} volumes had changed"
-        )
+        note = f"{len(changed)} of {len(volumes)} volumes had changed"
+        return SourceConfirmed(fingerprints=logs, note=note)
 
     async def _examine(
         self,
@@ -237,10 +232,8 @@ class RecoverySourceActivities(RecoveryActivities):
     ) -> RecoveryTarget:
         """Leave the snapshots of the source and of a running cluster in the Pods, and check that they have room."""
         reader, source = found.reader, target.source.name if target.source else ""
-        copy, staying = (
-            reader.copies[source],
-            [each for each in volumes if not target.member(each.member.pod).needs_volume],
-        )
+        copy = reader.copies[source]
+        staying = [each for each in volumes if not target.member(each.member.pod).needs_volume]
         running = next((pod for pod in reader.snapshots if pod in reader.serving and pod != source), "")
         if running:
             volume = next(each for each in volumes if each.member.pod == running)
@@ -345,9 +338,8 @@ class RecoveryDataActivities(RecoveryActivities):
             report_progress("restoring the snapshot on each volume")
             if unprepared:
                 await self._restore_all(attempt, target, volumes, unprepared)
-        return TargetUpdated(
-            target=target.with_members([each.member for each in volumes]), note=f"token {target.token}"
-        )
+        restored = target.with_members([each.member for each in volumes])
+        return TargetUpdated(target=restored, note=f"token {target.token}")
 
     @step("look for volumes that are switched already", attempt=300, total=600)
     async def find_switched_volumes(self, input: PodsInput) -> SwitchedVolumes:
@@ -360,9 +352,8 @@ class RecoveryDataActivities(RecoveryActivities):
             pods = [each.member.pod for each in volumes if await each.has_begun_to_switch()]
             unprepared = [each.member.pod for each in volumes if not await each.is_prepared()]
             source = input.target.source.name if input.target.source else ""
-            if not pods and not any(
-                each.pod == source and each.needs_volume for each in input.target.members
-            ):
+            is_source_lost = any(each.pod == source and each.needs_volume for each in input.target.members)
+            if not pods and not is_source_lost:
                 await attempt.write_down(phase=Phase.STOPPING, furthest=Phase.STOPPING)
         return SwitchedVolumes(pods=pods, unprepared=unprepared, note=", ".join(pods) or "there is none")
 

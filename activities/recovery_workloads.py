@@ -122,12 +122,11 @@ class RecoveryWorkloadActivities(RecoveryActivities):
             if target.keeps_pods:
                 return LeftInPlace(note=", ".join(each.pod for each in members))
             # In a rollback the annotation decides, also on a StatefulSet that somebody has created again.
-            read = (
-                tools.cluster.get(STATEFUL_SET, *_name(target))
-                if is_rollback
-                else read_stateful_set(tools, target)
-            )
-            if (found := await read) is None:
+            if is_rollback:
+                found = await tools.cluster.get(STATEFUL_SET, *_name(target))
+            else:
+                found = await read_stateful_set(tools, target)
+            if found is None:
                 return LeftInPlace(left=[f"somebody has deleted StatefulSet {target.stateful_set}"])
             stopped = [] if is_rollback and not is_stopped_by_recovery(found) else members
             problems = await gather(*(self._create_pod(attempt, found, member) for member in stopped))
@@ -139,10 +138,8 @@ class RecoveryWorkloadActivities(RecoveryActivities):
             change = partial(self._handed_to, found)
             for member in members:
                 await guarded_patch(tools, attempt, POD, member.pod, target.user_cluster, change=change)
-        return LeftInPlace(
-            note=", ".join(each.pod for each in stopped) or "none was stopped",
-            left=[each for each in problems if each],
-        )
+        note = ", ".join(each.pod for each in stopped) or "none was stopped"
+        return LeftInPlace(note=note, left=[each for each in problems if each])
 
     @step("create new claims, and keep the lost volumes", attempt=240, total=600)
     async def renew_lost_volumes(self, input: RecoveryInput) -> LeftInPlace:
@@ -227,9 +224,8 @@ class RecoveryWorkloadActivities(RecoveryActivities):
         )
         if pod is not None and (is_condemned or "deletionTimestamp" in pod["metadata"]):
             with suppress(Forbidden):  # the wait below then shows it
-                if (node := pod["spec"].get("nodeName")) and not node_is_ready(
-                    await cluster.get(NODE, node) or {}
-                ):
+                node = pod["spec"].get("nodeName")
+                if node and not node_is_ready(await cluster.get(NODE, node) or {}):
                     return f"the former pod {member.pod} cannot terminate, because {node} is not Ready"
             try:
                 await delete_pod(self._tools, attempt, pod, grace=MEMBER_GRACE_SECONDS)

@@ -83,9 +83,8 @@ def _handle_errors(app: FastAPI, services: Services) -> None:
     async def _http_error(request: Request, error: HTTPException) -> Response:
         kinds = {404: "not-found", 405: "method-not-allowed", 400: "bad-request"}
         kind = kinds.get(error.status_code, "http")
-        return await _problem(
-            request, Problem(error.status_code, kind, str(error.detail), headers=error.headers)
-        )
+        problem = Problem(error.status_code, kind, str(error.detail), headers=error.headers)
+        return await _problem(request, problem)
 
     @app.exception_handler(RequestValidationError)
     async def _invalid_input(request: Request, error: RequestValidationError) -> Response:

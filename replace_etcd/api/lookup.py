@@ -57,9 +57,8 @@ async def find_details(services: Services, name: str) -> ReplacementDetails:
 
     def newest_run(store: AuditStore) -> ReplacementDetails | None:
         usual = [replacements.workflow_id_of(wanted, chosen.admin_cluster)]
-        newest = is_user_cluster(wanted) and store.newest_of(
-            wanted, chosen.admin_cluster, usual, recoveries=False
-        )
+        is_name = is_user_cluster(wanted)
+        newest = is_name and store.newest_of(wanted, chosen.admin_cluster, usual, recoveries=False)
         if newest:
             return store.show(newest)
         found = store.show(store.find(wanted) or "")

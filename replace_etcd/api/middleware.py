@@ -115,9 +115,8 @@ class ApiMiddleware:
             await response.send_problem(unavailable(str(error)), scope, receive)
         except Exception:
             logging.getLogger(__name__).exception("a request failed")
-            defect = Problem(
-                500, "defect", "the request failed because of a defect in the API; see the API's log"
-            )
+            detail = "the request failed because of a defect in the API; see the API's log"
+            defect = Problem(500, "defect", detail)
             await response.send_problem(defect, scope, receive)
         finally:
             seconds = time.monotonic() - started

@@ -160,9 +160,8 @@ async def _ignore_stale_event(services: Services, alert: Alert, age: timedelta) 
     details = await services.ask(lambda store: store.show(run.run_id or ""))
     outcome = details.replacement.outcome if details else None
     state = f"has ended: {outcome.value}" if outcome else "has no recorded end"
-    result = alerts.ignored(
-        services, SOURCE, alert.identity, f"{when}; the run that its incident started {state}"
-    )
+    why = f"{when}; the run that its incident started {state}"
+    result = alerts.ignored(services, SOURCE, alert.identity, why)
     return result.model_copy(update={"replacement": run.run_id})
 
 

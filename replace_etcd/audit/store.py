@@ -98,8 +98,5 @@ class AuditStore(queries.Queries, idempotency.Keys):
             schema.read_one_snapshot(connection)
             found = connection.execute(rows)
             heads = connection.execute(select(schema.heads).order_by(schema.heads.c.id)).all()
-            return chain.verify(
-                (chain.Row(**row._mapping) for row in found),
-                [chain.Head(**row._mapping) for row in heads],
-                noted_head=noted_head,
-            )
+            stored = (chain.Row(**row._mapping) for row in found)
+            return chain.verify(stored, [chain.Head(**row._mapping) for row in heads], noted_head=noted_head)

@@ -81,11 +81,8 @@ def sum_up(number: int, runs: Sequence[ReplacementView]) -> Year:
     views = [view for view in runs if not view.action]
     took = [view.took.total_seconds() for view in views if view.outcome is Outcome.REPLACED and view.took]
     outcomes = Counter(view.outcome_in_words or "no end recorded" for view in views)
-    members = Counter(
-        (view.admin_cluster, view.user_cluster, view.replica)
-        for view in views
-        if view.outcome is Outcome.REPLACED
-    )
+    replacements = [view for view in views if view.outcome is Outcome.REPLACED]
+    members = Counter((view.admin_cluster, view.user_cluster, view.replica) for view in replacements)
     return Year(
         year=number,
         total=len(views),

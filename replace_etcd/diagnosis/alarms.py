@@ -90,10 +90,8 @@ def _quota(observed: Observation, members: Statuses) -> tuple[int, str]:
     written = option(observed.container, "quota-backend-bytes") or ""
     if quota := min(reported, default=int(written) if written.isdecimal() else 0):
         return quota, f"a quota of {in_mebibytes(quota)}"
-    return (
-        DEFAULT_QUOTA,
-        f"{in_mebibytes(DEFAULT_QUOTA)}, etcd's default quota, as the pod template shows no other",
-    )
+    words = f"{in_mebibytes(DEFAULT_QUOTA)}, etcd's default quota, as the pod template shows no other"
+    return DEFAULT_QUOTA, words
 
 
 def _is_smaller_than(observed: Observation, pod: str, size: int) -> str:

@@ -174,9 +174,8 @@ def _running_trouble(entries: list[_Entry]) -> LogFinding | None:
         if found := _entries_starting_with(candidates, [message.phrase]):
             return LogFinding(message.trouble, _shorten(found[-1].message), fatal=False)
     certificates = [cause for cause in messages.PEER_CAUSES if cause.trouble is Trouble.CERTIFICATE]
-    if finding := _match(
-        certificates, _entries_starting_with(current, messages.PEER_REJECTIONS), fatal=False
-    ):
+    rejections = _entries_starting_with(current, messages.PEER_REJECTIONS)
+    if finding := _match(certificates, rejections, fatal=False):
         return finding
     if peers:
         return LogFinding(Trouble.PEERS_UNREACHABLE, _shorten(peers[-1].error or peers[-1].text), fatal=False)

@@ -93,10 +93,8 @@ def _where(variable: Variable) -> str:
 
 
 def _list_variables(observed: Observation, sources: list[str]) -> WayOut:
-    return WayOut(
-        sentence="check that no ETCD_INITIAL_CLUSTER_STATE is among them",
-        commands=[kubectl.kubectl(observed.namespace, "describe", *each.lower().split()) for each in sources],
-    )
+    commands = [kubectl.kubectl(observed.namespace, "describe", *each.lower().split()) for each in sources]
+    return WayOut(sentence="check that no ETCD_INITIAL_CLUSTER_STATE is among them", commands=commands)
 
 
 def _set_once(observed: Observation, variables: dict[str, Variable]) -> WayOut:
@@ -105,15 +103,12 @@ def _set_once(observed: Observation, variables: dict[str, Variable]) -> WayOut:
     Entries of `env` are removed from last to first, because each removal shifts the later indexes.
     """
     found, (_, base) = observed.stateful_set, _container(observed)
-    if needed := [
-        name for name, each in variables.items() if each.config_map and _is_relied_on(observed, name)
-    ]:
+    needed = [name for name, each in variables.items() if each.config_map and _is_relied_on(observed, name)]
+    if needed:
         return _remove_flags(observed, needed)
     own = [(each.position, name) for name, each in variables.items() if each.position is not None]
-    operations = [
-        kubectl.removal(f"{base}/env/{position}", "/name", name)
-        for position, name in sorted(own, reverse=True)
-    ]
+    last_first = sorted(own, reverse=True)
+    operations = [kubectl.removal(f"{base}/env/{position}", "/name", name) for position, name in last_first]
     commands = [kubectl.edit_template(found, list(chain(*operations)))] if operations else []
     for each in variables.values():
         if each.config_map:

@@ -63,9 +63,8 @@ def _way_to_renew(observed: Observation, expired: list[CertificateFile]) -> WayO
     spec = observed.stateful_set["spec"]["template"]["spec"]
     paths = dict.fromkeys(path for file in expired for path in _with_key(observed, file))
     sources = [secret_key_of(spec, observed.container, path) for path in paths]
-    needs_restart = any(file.is_authority for file in expired) or any(
-        each and each.by_sub_path for each in sources
-    )
+    has_sub_path = any(each and each.by_sub_path for each in sources)
+    needs_restart = any(file.is_authority for file in expired) or has_sub_path
     afterwards = NOT_REREAD if needs_restart else REREAD
     if not all(sources):
         return WayOut(sentence=f"renew {', '.join(paths)}, which are not all in a Secret")

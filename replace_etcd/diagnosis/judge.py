@@ -118,9 +118,8 @@ def _why_without_answer(member: MemberEvidence, observed: Observation) -> Findin
         each.started and belongs_to(each, member.name) for each in listed
     ):
         # The data may belong to an earlier member of this name, but etcd also logs a proxy's 403 as a removal.
-        return Finding(
-            Cause.UNKNOWN_ERROR, f"{finding.text}, although it is still in the majority's member list"
-        )
+        text = f"{finding.text}, although it is still in the majority's member list"
+        return Finding(Cause.UNKNOWN_ERROR, text)
     return finding
 
 
@@ -231,9 +230,8 @@ def _problem_of_survivors(
         return Problem.DATA_DIFFERS, text, WayOut(sentence=WHOSE_DATA)
     pods = {status.member_id: pod for pod, status in survivors.items()} | {ALL_MEMBERS: "all members"}
     # An alarm outlives its member, even through a restore. A replacement disarms only that of the failed member.
-    none_has_failed = len(survivors) == len(observed.members) and not any(
-        each.learner for each in survivors.values()
-    )
+    has_learner = any(each.learner for each in survivors.values())
+    none_has_failed = len(survivors) == len(observed.members) and not has_learner
     # A member with wrong data explains a CORRUPT alarm, whichever member the alarm names: the leader raises the alarm
     # for every member whose hash differs from its own, even if the leader's data is wrong.
     explains_alarm = bool(wrong) and _have_different_data(observed, observed.following)
@@ -285,12 +283,10 @@ def _why_outside(member: MemberEvidence, status: MemberStatus, majority: Statuse
     revision = max(each.revision for each in majority.values())
     if status.revision > revision:
         # The others may have been wiped, and have formed a new, empty cluster: then this is the only copy of the data.
-        return Finding(
-            Cause.NEWER_DATA, f"{text}, and has more data (revision {status.revision}, not {revision})"
-        )
-    return Finding(
-        Cause.OTHER_CLUSTER, f"{text}; the majority does not have the data that clients wrote to this member"
-    )
+        finding = f"{text}, and has more data (revision {status.revision}, not {revision})"
+        return Finding(Cause.NEWER_DATA, finding)
+    finding = f"{text}; the majority does not have the data that clients wrote to this member"
+    return Finding(Cause.OTHER_CLUSTER, finding)
 
 
 def _members_with_wrong_data(observed: Observation) -> dict[str, Finding]:

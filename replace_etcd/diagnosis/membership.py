@@ -51,9 +51,8 @@ def pods_that_left(observed: Observation, following: Mapping[str, MemberStatus])
 
 def recovery_adds_members(stateful_set: Object, container: Object) -> bool:
     """Whether `recover` can add members: a learner's data must outlive its pod, and nothing else may add that pod."""
-    return bool(stateful_set["spec"].get("volumeClaimTemplates")) and accepts_learners(
-        stateful_set, container
-    )
+    has_claims = bool(stateful_set["spec"].get("volumeClaimTemplates"))
+    return has_claims and accepts_learners(stateful_set, container)
 
 
 def add_by_recovery(stateful_set: Object) -> WayOut:
@@ -72,10 +71,8 @@ def after_members_left(observed: Observation, left: list[str]) -> EtcdDiagnosis:
         f"{', '.join(left)} are no voting members of the cluster. Its only voters run in {rest}, have a quorum, and"
         " accept writes. A replacement needs a majority of the pods, so it does not cure this yet."
     )
-    failed = [
-        MemberDiagnosis(pod=pod, cause=Cause.REMOVED, finding="has no voting member in the cluster")
-        for pod in left
-    ]
+    finding = "has no voting member in the cluster"
+    failed = [MemberDiagnosis(pod=pod, cause=Cause.REMOVED, finding=finding) for pod in left]
     container = observed.container or {"name": observed.members[0].container}
     by_recovery = recovery_adds_members(observed.stateful_set, container)
     return EtcdDiagnosis(
@@ -120,9 +117,8 @@ def way_to_remove(
 ) -> WayOut:
     """Return the remedy that removes members, with `etcdctl` in the pod of a voter that stays."""
     leaving = {member.id for member in members}
-    pod = next(
-        pod for pod, each in observed.following.items() if not (each.learner or each.member_id in leaving)
-    )
+    answers = observed.following.items()
+    pod = next(pod for pod, each in answers if not (each.learner or each.member_id in leaving))
     removals = [["member", "remove", each.id] for each in members] if observed.etcdctl else []
     commands = [in_pod(observed, pod, each, seconds=8) for each in removals]
     return WayOut(sentence=sentence, commands=commands, afterwards=afterwards)

@@ -72,11 +72,8 @@ def way_to_form(observed: Observation, failed: list[MemberDiagnosis]) -> WayOut:
 
 def _fails_probes(member: MemberEvidence, probes: list[str], observed: Observation) -> bool:
     """Whether the pod is not Ready although each probe has had its turn."""
-    turns = [
-        observed.container[name].get("initialDelaySeconds", 0)
-        + observed.container[name].get("periodSeconds", 10)
-        for name in probes
-    ]
+    timings = [observed.container[name] for name in probes]
+    turns = [each.get("initialDelaySeconds", 0) + each.get("periodSeconds", 10) for each in timings]
     has_run = member.is_running and seconds_running(member, observed.now) > sum(turns)
     return bool(probes) and has_run and not is_ready(member.pod)
 
@@ -98,6 +95,5 @@ def _with_restart(sentence: str, edit: list[str], observed: Observation) -> WayO
     """Deleting the pods is safe here, because no member has data or a vote that counts."""
     pods = [member.name for member in observed.members if member.pod]
     restart = kubectl.kubectl(observed.namespace, "delete", "pod", *pods)
-    return WayOut(
-        sentence=sentence, commands=[*edit, restart], afterwards=kubectl.afterwards(observed.stateful_set)
-    )
+    afterwards = kubectl.afterwards(observed.stateful_set)
+    return WayOut(sentence=sentence, commands=[*edit, restart], afterwards=afterwards)

@@ -141,9 +141,8 @@ def _replacement(
 
 def runs_learners(observed: Observation) -> bool:
     """Whether a learner Pod would run the new member, with the present members as its `--initial-cluster`."""
-    return accepts_learners(observed.stateful_set, observed.container) and not has_config_file(
-        observed.container
-    )
+    container = observed.container
+    return accepts_learners(observed.stateful_set, container) and not has_config_file(container)
 
 
 def are_replaced_together(observed: Observation, diagnosis: EtcdDiagnosis, leaving: list[Member]) -> bool:
@@ -184,9 +183,8 @@ def _unsettled(observed: Observation, survivors: ClusterHealth, failed: list[str
     elif survivors.raft_distance > CLOSE_RAFT_INDEXES or not observed.majority.is_agreed:
         why = "the slow survivor has caught up"
     if why:
-        return WAIT, _advise(
-            f"wait until {why}", f"replace-etcd diagnose --user-cluster {observed.namespace}"
-        )
+        again = f"replace-etcd diagnose --user-cluster {observed.namespace}"
+        return WAIT, _advise(f"wait until {why}", again)
     # If a member was removed, the alarm may be that of the removed member.
     is_complete = len(listed) == len(observed.members)
     if is_complete and any(alarm.is_left_behind(listed) for alarm in observed.majority.alarms or []):

@@ -44,9 +44,8 @@ def why_not_started(member: MemberEvidence) -> Finding | None:
     """Return why the etcd container cannot start; None if it is running, or has run and exited."""
     if member.node and not member.node.is_ready:
         state = "was deleted" if member.node.is_deleted else "is not Ready"
-        return Finding(
-            Cause.NODE_DOWN, f"is unavailable because its node is down: {member.node.name} {state}"
-        )
+        text = f"is unavailable because its node is down: {member.node.name} {state}"
+        return Finding(Cause.NODE_DOWN, text)
     if member.pod is None:
         why = (
             f": the StatefulSet cannot create it ({quoted(member.events[-1]['message'])})"
@@ -68,9 +67,8 @@ def _terminating(pod: Object) -> Finding | None:
     if not metadata.get("deletionTimestamp"):
         return None
     finalizers = ", ".join(metadata.get("finalizers") or [])
-    return Finding(
-        Cause.TERMINATING, "is being deleted" + (f" (finalizers: {finalizers})" if finalizers else "")
-    )
+    text = "is being deleted" + (f" (finalizers: {finalizers})" if finalizers else "")
+    return Finding(Cause.TERMINATING, text)
 
 
 def _unscheduled(member: MemberEvidence, pod: Object) -> Finding | None:
@@ -125,9 +123,8 @@ def _waiting(member: MemberEvidence, status: Object) -> Finding | None:
         return None
     if reason in IMAGE_REASONS:
         said = _pull_error(member) or _reason_of(waiting)
-        return Finding(
-            Cause.IMAGE, f"does not start: the image {status.get('image')} cannot be pulled ({said})"
-        )
+        text = f"does not start: the image {status.get('image')} cannot be pulled ({said})"
+        return Finding(Cause.IMAGE, text)
     if reason not in BEING_CREATED:
         text = f"does not start: its container {status['name']} cannot be started ({_reason_of(waiting)})"
         return Finding(Cause.CONTAINER, text)

@@ -71,11 +71,8 @@ def why_without_leader(member: MemberEvidence) -> Finding:
 def failed_probe(member: MemberEvidence) -> str:
     """Return "livenessProbe" or "startupProbe" if the kubelet restarts etcd because that probe fails; otherwise ""."""
     kills = [event["message"] for event in member.events if event.get("reason") == "Killing"]
-    found = [
-        match[1]
-        for message in kills
-        if member.container in message.split() and (match := _FAILED_PROBE.search(message))
-    ]
+    of_etcd = [message for message in kills if member.container in message.split()]
+    found = [match[1] for message in of_etcd if (match := _FAILED_PROBE.search(message))]
     return f"{found[-1]}Probe" if found else ""
 
 
@@ -154,9 +151,8 @@ def _diagnose_crash(member: MemberEvidence, ended: Object, error: str | None) ->
 
 def _diagnose_kill(member: MemberEvidence, ended: Object) -> Finding:
     if ended.get("reason") == "OOMKilled":
-        return Finding(
-            Cause.OUT_OF_MEMORY, f"is killed because it runs out of memory ({quoted('OOMKilled')})"
-        )
+        text = f"is killed because it runs out of memory ({quoted('OOMKilled')})"
+        return Finding(Cause.OUT_OF_MEMORY, text)
     failures = [event["message"] for event in member.events if event.get("reason") == "Unhealthy"]
     probe = failed_probe(member)
     said = [message for message in failures if message.lower().startswith(probe.removesuffix("Probe"))]

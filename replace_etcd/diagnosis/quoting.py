@@ -26,6 +26,5 @@ def without_passwords(line: str) -> str:
 
 def passwords_in(line: str) -> list[str]:
     """Return what `without_passwords` hides."""
-    return [
-        found[2].strip("\"'") for pattern in (_PASSWORD, _PASSWORD_IN_URL) for found in pattern.finditer(line)
-    ]
+    patterns = (_PASSWORD, _PASSWORD_IN_URL)
+    return [found[2].strip("\"'") for pattern in patterns for found in pattern.finditer(line)]

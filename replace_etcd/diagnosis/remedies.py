@@ -135,9 +135,8 @@ def _after_edit(sentence: str, edit: list[str], member: MemberEvidence, stateful
 
 def _restart(member: MemberEvidence, namespace: str) -> list[str]:
     """Return the command that deletes the pod; no command if deleting the pod would also delete its data."""
-    keeps_data = member.claims and not any(
-        claim["metadata"].get("deletionTimestamp") for claim in member.claims
-    )
+    loses_claim = any(claim["metadata"].get("deletionTimestamp") for claim in member.claims)
+    keeps_data = member.claims and not loses_claim
     return [kubectl.delete_pod(namespace, member.name)] if keeps_data else []
 
 
@@ -157,7 +156,5 @@ def way_to_create(namespace: str, pod: str) -> WayOut:
     """
     name = pod.rpartition("-")[0]
     annotate = kubectl.kubectl(namespace, "annotate", "--overwrite", "statefulset", name)
-    return WayOut(
-        sentence="fix the cause, then make the StatefulSet retry at once",
-        commands=[f'{annotate} replace-etcd/try-again="$(date)"'],
-    )
+    retry = f'{annotate} replace-etcd/try-again="$(date)"'
+    return WayOut(sentence="fix the cause, then make the StatefulSet retry at once", commands=[retry])

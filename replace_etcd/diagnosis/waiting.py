@@ -68,11 +68,8 @@ class PodWatch:
         cluster, target = self._tools.cluster, self._target
         member = MemberEvidence(name, target.container, await cluster.get(POD, name, target.user_cluster))
         member = await collect_member(cluster, target.user_cluster, member)
-        node = (
-            None
-            if target.node_uid == UNSEEN
-            else await cluster.get(NODE, _node_of(member.pod) or target.node)
-        )
+        is_unseen = target.node_uid == UNSEEN
+        node = None if is_unseen else await cluster.get(NODE, _node_of(member.pod) or target.node)
         if node is not None and (member.pod is None or _node_of(member.pod) or not target.volume_can_move):
             member = await with_node(cluster, member, [node])
         finding = why_not_started(member) or why_silent(member, now_of(cluster))

@@ -243,11 +243,8 @@ def reachable_urls(member: Member, members: Iterable[Member] = ()) -> list[str]:
     """
     shared = {url for other in members if other.id != member.id for url in other.client_urls}
     hosts = [urlsplit(url).hostname or "" for url in member.peer_urls if not _is_local_only(url)]
-    urls = [
-        url
-        for url in member.client_urls
-        if url not in shared and not _is_local_only(url) and not _is_short_for(url, hosts)
-    ]
+    own = [url for url in member.client_urls if url not in shared]
+    urls = [url for url in own if not _is_local_only(url) and not _is_short_for(url, hosts)]
     if urls or not hosts or not member.client_urls:
         return sorted(urls, key=is_address)
     client = urlsplit(member.client_urls[0])

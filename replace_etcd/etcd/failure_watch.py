@@ -49,11 +49,8 @@ def recorded_seconds(pod: Object | None, target: ReplacementTarget, now: datetim
     if pod is None or now is None or pod["metadata"]["uid"] != target.pod_uid:
         return 0.0
     status = pod.get("status") or {}
-    states = [
-        each.get("state") or {}
-        for each in status.get("containerStatuses") or []
-        if each["name"] == target.container
-    ]
+    containers = status.get("containerStatuses") or []
+    states = [each.get("state") or {} for each in containers if each["name"] == target.container]
     since = [
         datetime.fromisoformat(each["lastTransitionTime"])
         for each in status.get("conditions") or []

@@ -38,11 +38,8 @@ def edit_config_map(stateful_set: Object, name: str, change: Object | Patch | No
     changes.
     """
     namespace, _ = _names(stateful_set)
-    edit = (
-        patch(namespace, "configmap", name, change)
-        if change
-        else kubectl(namespace, "edit", "configmap", name)
-    )
+    by_hand = kubectl(namespace, "edit", "configmap", name)
+    edit = patch(namespace, "configmap", name, change) if change else by_hand
     return [stop_rollouts(stateful_set), edit]
 
 
@@ -99,9 +96,8 @@ def is_without_claims(stateful_set: Object) -> bool:
     """Whether the data can only be on a hostPath or in an emptyDir, so that no advice may delete a member's pod."""
     spec = stateful_set["spec"]
     volumes = spec.get("template", {}).get("spec", {}).get("volumes") or []
-    return not spec.get("volumeClaimTemplates") and any(
-        "hostPath" in one or "emptyDir" in one for one in volumes
-    )
+    has_pod_volume = any("hostPath" in one or "emptyDir" in one for one in volumes)
+    return has_pod_volume and not spec.get("volumeClaimTemplates")
 
 
 def afterwards(stateful_set: Object) -> str:

@@ -258,9 +258,8 @@ def in_words(replicas: Iterable[FailedReplica]) -> str:
 
 def first_reason(replicas: Iterable[FailedReplica], outcome: Outcome) -> str:
     """Return the reason of the first replica with this outcome. The other replicas often have the same reason."""
-    reasons = (
-        f"{each.user_cluster}: {each.reason}" for each in replicas if each.outcome is outcome and each.reason
-    )
+    ended = [each for each in replicas if each.outcome is outcome]
+    reasons = (f"{each.user_cluster}: {each.reason}" for each in ended if each.reason)
     return next(reasons, "")
 
 

@@ -85,11 +85,8 @@ def requirement(found: Mapping[str, Any]) -> str:
     if kind == "string_pattern_mismatch":
         return _pattern_in_words(context["pattern"])
     if kind == "string_too_short":
-        return (
-            f"must be at least {n} characters long"
-            if (n := context["min_length"]) > 1
-            else "must not be empty"
-        )
+        least = context["min_length"]
+        return f"must be at least {least} characters long" if least > 1 else "must not be empty"
     if kind in _LIMITS:
         return _LIMITS[kind].format_map(context)
     if expected := next((words for name, words in _EXPECTED.items() if kind.startswith(f"{name}_")), None):

@@ -22,10 +22,8 @@ from temporalio.worker import ActivityInboundInterceptor, ExecuteActivityInput, 
 @contextmanager
 def sending_traces() -> Iterator[list[Interceptor]]:
     """Yield the worker's tracing interceptor, and flush the remaining spans at the end."""
-    provider = TracerProvider(
-        id_generator=_RunIds(),
-        resource=Resource.create({"service.name": "replace-etcd"}).merge(OTELResourceDetector().detect()),
-    )
+    resource = Resource.create({"service.name": "replace-etcd"}).merge(OTELResourceDetector().detect())
+    provider = TracerProvider(id_generator=_RunIds(), resource=resource)
     provider.add_span_processor(BatchSpanProcessor(OTLPSpanExporter()))
     try:
         yield [StepTraces(provider.get_tracer("replace-etcd"))]

@@ -107,11 +107,8 @@ async def find_budget(tools: Toolbox, stateful_set: Object) -> Object | None:
     budgets, pods = await if_permitted(both) or ([], [])
     labels = labels_of(stateful_set["spec"]["template"])
     others = [pod for pod in pods if not owned_pods([pod], stateful_set)]
-    found = [
-        budget
-        for budget in budgets
-        if _selects(budget, labels) and not any(_selects(budget, labels_of(pod)) for pod in others)
-    ]
+    of_etcd = [budget for budget in budgets if _selects(budget, labels)]
+    found = [budget for budget in of_etcd if not any(_selects(budget, labels_of(pod)) for pod in others)]
     return found[0] if len(found) == 1 else None
 
 

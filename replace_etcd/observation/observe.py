@@ -141,9 +141,8 @@ async def _ask_silent_again(etcd: EtcdClient, asked: Observation, limits: WaitLi
     `member list` does not (observed on 3.5.1 and 3.6.16). A member that denies its status is not blocked.
     """
     place = ReachedBy.of(asked)
-    silent = [
-        each.name for each in asked.members if each.is_running and not (each.status or each.denies_status)
-    ]
+    answered = {each.name for each in asked.members if each.status or each.denies_status}
+    silent = [each.name for each in asked.members if each.is_running and each.name not in answered]
     if not silent or not limits.slow_answer:
         return asked
     listings = (partial(etcd.members_by, place, pod, seconds=limits.answer) for pod in silent)
@@ -155,9 +154,8 @@ async def _ask_silent_again(etcd: EtcdClient, asked: Observation, limits: WaitLi
     asked = asked.with_answers(replace(second, silent={pod: second.silent[pod] for pod in second.denied}))
     listing = {pod for pod, answer in zip(silent, lists, strict=True) if answer.value is not None}
     locked = listing - {*second.statuses, *second.denied}
-    return replace(
-        asked, members=[replace(each, is_database_locked=each.name in locked) for each in asked.members]
-    )
+    members = [replace(each, is_database_locked=each.name in locked) for each in asked.members]
+    return replace(asked, members=members)
 
 
 async def _with_causes(cluster: AdminCluster, asked: Observation) -> Observation:

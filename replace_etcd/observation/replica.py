@@ -190,9 +190,8 @@ async def _logs(cluster: AdminCluster, namespace: str, member: MemberEvidence) -
 def _written_elsewhere(member: MemberEvidence) -> str:
     """Return a message that names etcd's `--log-outputs` if the kubelet does not receive the log; otherwise ""."""
     containers = (member.pod or {})["spec"].get("containers") or []
-    outputs = next(
-        (option(each, "log-outputs") for each in containers if each["name"] == member.container), None
-    )
+    of_etcd = (option(each, "log-outputs") for each in containers if each["name"] == member.container)
+    outputs = next(of_etcd, None)
     is_elsewhere = outputs and TO_KUBELET.isdisjoint(outputs.split(","))
     return f"etcd writes its log to {outputs}" if is_elsewhere else ""
 

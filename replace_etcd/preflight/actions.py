@@ -35,11 +35,8 @@ def actions_of(
 def _changes(request: ReplacementRequest, target: ReplacementTarget, *, has_backup: bool) -> list[str]:
     if target.in_place and not target.volume_to_leave:
         return _in_place(target)
-    objects = (
-        _with_edits(request, target, has_backup=has_backup)
-        if target.edit_policy.allows_edits
-        else _without_edits(target)
-    )
+    may_edit = target.edit_policy.allows_edits
+    objects = _with_edits(request, target, has_backup=has_backup) if may_edit else _without_edits(target)
     if target.volume_to_leave:
         return _with_new_volume(target, objects)
     if not target.data_volume.follows_replica:

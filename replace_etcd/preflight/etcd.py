@@ -163,9 +163,8 @@ def _why_no_majority(
     if diagnosis.cure is Cure.RESTORE and len(health.statuses) >= observed.quorum:
         return "leader", _without_leader(observed), state.advice
     if diagnosis.cure is Cure.RESTORE:
-        down = replace(
-            health, silent={pod: each for pod, each in health.silent.items() if not each.is_denied}
-        )
+        silent = {pod: each for pod, each in health.silent.items() if not each.is_denied}
+        down = replace(health, silent=silent)
         evidence = f"{len(health.statuses) + len(health.denied)} of {observed.voters} members answer"
         evidence += f", so the quorum is lost; no answer from {down.why_silent or 'the missing pods'}"
         return "exactly one failed member", evidence, state.advice

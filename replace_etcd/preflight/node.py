@@ -91,9 +91,8 @@ def find_node(state: PreflightState) -> None:
         commands=[kubectl("", "uncordon", name)],
         afterwards="then start again",
     )
-    state.findings.judge(
-        "no cordon", not cordoned, f"{name} is {'' if cordoned else 'not '}cordoned", way_out
-    )
+    evidence = f"{name} is {'' if cordoned else 'not '}cordoned"
+    state.findings.judge("no cordon", not cordoned, evidence, way_out)
 
 
 def _utility_name(state: PreflightState) -> str:

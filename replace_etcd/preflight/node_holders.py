@@ -65,15 +65,10 @@ def _way_to_release(node: Object, user_cluster: str) -> WayOut:
     name = node["metadata"]["name"]
     keys = [prefix + user_cluster for prefix in (HOLDER_PREFIX, TAINT_PREFIX, RUN_PREFIX)]
     keys += [EXCLUSIVE] if exclusive_holder(node) == user_cluster else []
-    commands = (
-        [kubectl("", "taint", "node", name, f"{KEY}:NoSchedule-")]
-        if taint_removal(node, user_cluster)
-        else []
-    )
+    untaint = kubectl("", "taint", "node", name, f"{KEY}:NoSchedule-")
+    commands = [untaint] if taint_removal(node, user_cluster) else []
     if set(cordon_holders(node)) == {HOLDER_PREFIX + user_cluster}:
         commands.append(kubectl("", "uncordon", name))
     removals = [f"{key}-" for key in keys if key in node["metadata"]["annotations"]]
-    return WayOut(
-        sentence=f"only if no replacement of {user_cluster} is running or unfinished, release the node",
-        commands=[*commands, kubectl("", "annotate", "node", name, *removals)],
-    )
+    sentence = f"only if no replacement of {user_cluster} is running or unfinished, release the node"
+    return WayOut(sentence=sentence, commands=[*commands, kubectl("", "annotate", "node", name, *removals)])

@@ -60,15 +60,13 @@ def check_stateful_set(state: PreflightState, found: FoundEtcd, begun: str | Non
         refuse(evidence, WayOut(sentence="finish that replacement first", commands=[start]))
     else:
         sentence = f"if the StatefulSet is gone for good, check that {node} is not left cordoned, and delete the record"
-        refuse(
-            f"{evidence}, which is gone", _delete_config_map(sentence, namespace, state.tools.settings.record)
-        )
+        way_out = _delete_config_map(sentence, namespace, state.tools.settings.record)
+        refuse(f"{evidence}, which is gone", way_out)
 
 
 def _delete_config_map(sentence: str, namespace: str, name: str) -> WayOut:
-    return WayOut(
-        sentence=sentence, commands=[kubectl_commands.kubectl(namespace, "delete", "configmap", name)]
-    )
+    delete = [kubectl_commands.kubectl(namespace, "delete", "configmap", name)]
+    return WayOut(sentence=sentence, commands=delete)
 
 
 def find_flag(state: PreflightState) -> None:
@@ -127,10 +125,8 @@ def copy_of_config_map(state: PreflightState, found: Object | None) -> None:
 
 def find_certificate_volumes(state: PreflightState) -> bool:
     """Find the volumes with the TLS files for `etcdctl`; return False if a Secret has to be found by its name."""
-    if (
-        "certificates_secret_prefix" not in state.tools.settings.model_fields_set
-        and state.etcdctl is not None
-    ):
+    has_prefix = "certificates_secret_prefix" in state.tools.settings.model_fields_set
+    if not has_prefix and state.etcdctl is not None:
         pod, container = state.pods[state.replica], state.etcd_container
         others = [*state.unread_certificates, password_file(container)]
         found = certificate_volumes(pod, container, state.etcdctl, others)

@@ -176,11 +176,8 @@ async def check_node(state: PreflightState) -> None:
 def _checks_of_old_pod(state: PreflightState) -> list[PreflightCheck]:
     utility = [] if state.joins_only else [node.check_utility_pod]
     if state.pod_volume:
-        return [
-            check_pod_volume,
-            *utility,
-            *([drain.check_neighbours] if utility and not state.in_place else []),
-        ]
+        neighbours = [drain.check_neighbours] if utility and not state.in_place else []
+        return [check_pod_volume, *utility, *neighbours]
     if state.in_place:
         return [*utility, *([] if state.node_ready else [look_elsewhere])]
     if not state.joins_only:

@@ -125,9 +125,8 @@ async def _try_in_pod(state: PreflightState, target: ReplacementTarget) -> None:
                     state.findings.checks += (await try_volume(cluster, target, pod, trial_pod.RUN)).checks
     except ReplacementError as error:
         again = "the utility Pod repeats it before the member is removed"
-        state.findings.warn(
-            IMAGE, f"the trial of {tried} has no result: {error}; {again}", where_to_copy(image)
-        )
+        evidence = f"the trial of {tried} has no result: {error}; {again}"
+        state.findings.warn(IMAGE, evidence, where_to_copy(image))
 
 
 async def _missing_tools(state: PreflightState, pod: Object) -> list[str]:
@@ -205,9 +204,7 @@ def check_image_on_node(state: PreflightState, target: ReplacementTarget) -> Non
     if any(image in (each.get("names") or []) for each in images):
         state.findings.ok(IMAGE, f"{image} is on {node}")
     else:
-        then = (
-            "the replacement tests the image before it changes anything"
-            if state.request.dry_run
-            else "the image is pulled when the utility Pod starts"
-        )
+        then = "the image is pulled when the utility Pod starts"
+        if state.request.dry_run:
+            then = "the replacement tests the image before it changes anything"
         state.findings.warn(IMAGE, f"{node} does not list {image}; {then}", where_to_copy(image))

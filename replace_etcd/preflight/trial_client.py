@@ -64,9 +64,8 @@ async def start_trial_client(state: PreflightState, observed: Observation) -> Tr
         state.trial_client = None
         if is_transient(state, error):
             raise
-        state.findings.refuse(
-            NAME, f"{evidence}; {client} cannot ask either: {error}", REPAIR_POD, fatal=True
-        )
+        both_fail = f"{evidence}; {client} cannot ask either: {error}"
+        state.findings.refuse(NAME, both_fail, REPAIR_POD, fatal=True)
     return state.trial_client
 
 
@@ -115,9 +114,8 @@ async def _partial_target(state: PreflightState, member: str) -> ReplacementTarg
         **unreported.utility_image_fields,
     )
     target = await admit_pods(unreported, target, lambda state, target: [_manifest(member, state, target)])
-    if refusals := [
-        check.evidence for check in unreported.findings.checks if check.verdict is Verdict.REFUSE
-    ]:
+    refusals = [check.evidence for check in unreported.findings.checks if check.verdict is Verdict.REFUSE]
+    if refusals:
         raise NotStarted("; ".join(refusals))
     return target
 

@@ -119,9 +119,6 @@ def _conditions(owner: Object) -> list[Object]:
 
 
 def _text(condition: Object) -> str:
-    parts = [
-        f"{condition['type']} is {condition.get('status')}",
-        condition.get("reason"),
-        condition.get("message"),
-    ]
+    stated = f"{condition['type']} is {condition.get('status')}"
+    parts = [stated, condition.get("reason"), condition.get("message")]
     return ": ".join(part for part in parts if part)[:300]

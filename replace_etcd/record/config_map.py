@@ -30,12 +30,8 @@ def new_record(tools: Toolbox, input: FencedInput) -> Object:
         previous_run_ids=fence.previous_run_ids,
         **target_fields(target),
     )
-    return {
-        "apiVersion": "v1",
-        "kind": "ConfigMap",
-        "metadata": {"name": tools.settings.record, "namespace": target.user_cluster},
-        "data": record_data(tools, record),
-    }
+    metadata = {"name": tools.settings.record, "namespace": target.user_cluster}
+    return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": record_data(tools, record)}
 
 
 def target_fields(target: Target) -> dict[str, Any]:

@@ -55,18 +55,15 @@ async def unfinished_recovery(tools: Toolbox, stateful_set: Object) -> Unfinishe
         run = f"{record.interrupted_workflow_id or record.workflow_id}{holder}"
         when = f"{record.updated_at:%Y-%m-%d %H:%M:%S} UTC"
         how_far = f"{run} has reached the phase {record.furthest.value}, and last wrote its record at {when}"
-        return UnfinishedRecovery(
-            f"a recovery holds {namespace}/{name}: {how_far}; {STATES[record.furthest]}",
-            how_to_continue(namespace, name, record),
-        )
+        evidence = f"a recovery holds {namespace}/{name}: {how_far}; {STATES[record.furthest]}"
+        return UnfinishedRecovery(evidence, how_to_continue(namespace, name, record))
     if not is_stopped_by_recovery(stateful_set):
         return None
     unknown = (
         f"its record (ConfigMap {record_name}) cannot be read, so only some volumes may have been switched"
     )
-    return UnfinishedRecovery(
-        f"a recovery has stopped {namespace}/{name}; {unknown}", how_to_continue(namespace, name, None)
-    )
+    evidence = f"a recovery has stopped {namespace}/{name}; {unknown}"
+    return UnfinishedRecovery(evidence, how_to_continue(namespace, name, None))
 
 
 def how_to_continue(namespace: str, name: str, record: Record | None) -> WayOut:
@@ -76,10 +73,8 @@ def how_to_continue(namespace: str, name: str, record: Record | None) -> WayOut:
     has_ended = record is None or record.outcome is not None
     start = "start the recovery again" if has_ended else "if that run has ended, start the recovery again"
     does = "finish it" if record is None or record.furthest in IRREVERSIBLE else "roll back and plan again"
-    return WayOut(
-        sentence=f"do not scale {name} yourself; {start} to {does}",
-        commands=[f"{command} --undo" if is_undo else command],
-    )
+    sentence = f"do not scale {name} yourself; {start} to {does}"
+    return WayOut(sentence=sentence, commands=[f"{command} --undo" if is_undo else command])
 
 
 async def with_unfinished_replacement(tools: Toolbox, observed: Observation) -> Observation:

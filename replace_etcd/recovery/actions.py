@@ -14,18 +14,12 @@ def actions_of(target: RecoveryTarget) -> list[str]:
     if addition := target.addition:
         return _additions(target, addition)
     clients = ", ".join(map(str, target.clients))
-    stop = (
-        f"stop the clients {clients}, then every member of {name}"
-        if clients
-        else f"stop every member of {name}"
-    )
+    first = f"the clients {clients}, then " if clients else ""
+    stop = f"stop {first}every member of {name}"
     start = f"start the members{', then the clients' if clients else ''}"
     if target.action is Action.UNDO:
-        return [
-            stop,
-            f"return to the data from before the recovery {target.token}, and keep the present data",
-            start,
-        ]
+        undo = f"return to the data from before the recovery {target.token}, and keep the present data"
+        return [stop, undo, start]
     source = target.source.name if target.source else None
     source_first = sorted(target.candidates, key=lambda each: each.name != source)
     return [

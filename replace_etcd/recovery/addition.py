@@ -121,9 +121,8 @@ async def check_learners(
         evidence = f"no pod of {observed.name} runs the member {', '.join(each.id for each in strangers)}"
         findings.refuse("every member has a pod", evidence, way_to_remove(observed, strangers))
     for member in map(target.member, addition.departed):
-        url = member.peer_url or ",".join(
-            peer_urls_of(observed, member.pod, member.name, health.members or [])
-        )
+        listed = health.members or []
+        url = member.peer_url or ",".join(peer_urls_of(observed, member.pod, member.name, listed))
         target = target.with_members([member.model_copy(update={"peer_url": url})])
         if not url or any(map(is_address, url.split(","))):
             evidence = (

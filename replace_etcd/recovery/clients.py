@@ -60,9 +60,8 @@ async def find_clients(cluster: AdminCluster, stateful_set: Object, container: O
 async def _add(cluster: AdminCluster, kind: Kind, workload: Object, found: Clients) -> None:
     namespace, name = workload["metadata"]["namespace"], workload["metadata"]["name"]
     client = Client(kind=kind.kind, namespace=namespace, name=name, replicas=size_of(workload))
-    if kind.kind not in SCALABLE or not await cluster.permitted(
-        "patch", kind.group, kind.plural, namespace, name=name
-    ):
+    is_scalable = kind.kind in SCALABLE
+    if not (is_scalable and await cluster.permitted("patch", kind.group, kind.plural, namespace, name=name)):
         found.others.append(str(client))
     elif client.replicas:
         found.to_stop.append(client)

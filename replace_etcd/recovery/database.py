@@ -111,9 +111,8 @@ class Database:
         if (size := self.meta.pages * self.meta.page_size) > self.file.size:
             raise Damaged(f"it is truncated: it has {self.file.size} of {size} bytes")
         facts = dict(await self._leaf(b"meta"))
-        self.index, self.term = (
-            int.from_bytes(facts.get(key, b"")) for key in (b"consistent_index", b"term")
-        )
+        self.index = int.from_bytes(facts.get(b"consistent_index", b""))
+        self.term = int.from_bytes(facts.get(b"term", b""))
         self.compacted = revision_of(facts.get(b"scheduledCompactRev", b""))
         self.oldest = next(iter(await self._leaf(b"key")), None)
         last = await self._last_rows(leaves)

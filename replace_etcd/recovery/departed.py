@@ -41,14 +41,9 @@ class Voters:
     def member_of(self, pod: str) -> Member | None:
         """Return the listed member that belongs to a pod."""
         own = self.target.member(pod)
-        return next(
-            (
-                each
-                for each in self.members
-                if belongs_to(each, pod) or same_member(each, own.name, own.peer_url.split(","))
-            ),
-            None,
-        )
+        urls = own.peer_url.split(",")
+        found = (each for each in self.members if belongs_to(each, pod) or same_member(each, own.name, urls))
+        return next(found, None)
 
     def votes(self, pod: str) -> bool:
         """Whether the pod's member is a voter that has started, so that nothing may stop it."""
@@ -76,18 +71,15 @@ def is_own(member: Member, pod: str, learners: Learners) -> bool:
 async def ask_voters(tools: Toolbox, target: RecoveryTarget) -> Voters:
     """Ask the leader that the remaining members follow; `NotYet` if there is none."""
     addition, statuses = addition_of(target), await ask_running_members(tools, target)
-    followed = {
-        (statuses[pod].cluster_id, statuses[pod].leader_id) for pod in addition.voters if pod in statuses
-    }
-    leader = next(
-        (pod for pod, each in statuses.items() if (each.cluster_id, each.member_id) in followed), None
-    )
+    of_voters = [statuses[pod] for pod in addition.voters if pod in statuses]
+    followed = {(each.cluster_id, each.leader_id) for each in of_voters}
+    leaders = (pod for pod, each in statuses.items() if (each.cluster_id, each.member_id) in followed)
+    leader = next(leaders, None)
     if (
         leader is None and followed
     ):  # the leader may run in a learner Pod, and a follower forwards its changes
-        leader = next(
-            (pod for pod in addition.voters if pod in statuses and statuses[pod].leader_id != NOBODY), None
-        )
+        following = (pod for pod in addition.voters if pod in statuses and statuses[pod].leader_id != NOBODY)
+        leader = next(following, None)
     if leader is None:
         raise NotYet(f"no member in {', '.join(addition.voters)} follows a leader that answers")
     status = statuses[leader]
@@ -152,9 +144,8 @@ async def undo_edits_of_release_0_3(tools: Toolbox, attempt: Attempt, target: Re
     addition, place = addition_of(target), (STATEFUL_SET, target.stateful_set, target.user_cluster)
 
     def is_edited(pod: Object) -> bool:
-        return "replace-etcd-learner" in " ".join(
-            container_in(pod["spec"], target.container).get("command") or []
-        )
+        command = container_in(pod["spec"], target.container).get("command") or []
+        return "replace-etcd-learner" in " ".join(command)
 
     def with_command(found: Object | None) -> Patch:
         if found is None or not is_edited(template := found["spec"]["template"]):

@@ -139,11 +139,8 @@ class Examination:
 
     def _precedence(self, files: Files) -> tuple[bool, bool, int]:
         own = self.candidates[files.pod]
-        return (
-            files.pod in self.reader.serving,
-            choice.can_be_source(own),
-            max(files.log.last, own.raft_index),
-        )
+        is_serving = files.pod in self.reader.serving
+        return is_serving, choice.can_be_source(own), max(files.log.last, own.raft_index)
 
     async def _combine(self, group: list[Files]) -> None:
         """Find the databases that differ, and give one candidate of each history every entry of the group."""

@@ -42,9 +42,8 @@ def check_next_action(
     if observed.claims_without_replica and not observed.has_majority:
         findings.refuse(NEEDED, *way_to_scale_back(observed))
     elif request.action is Action.DELETE_OLD_DATA:
-        findings.judge(
-            "health", is_healthy, diagnosis.summary, "keep the old data until every member is healthy"
-        )
+        way_out = "keep the old data until every member is healthy"
+        findings.judge("health", is_healthy, diagnosis.summary, way_out)
     elif request.action is Action.UNDO:
         findings.warn("lost writes", UNDO_LOSES)
     elif diagnosis.cure is Cure.UNKNOWN:
@@ -78,10 +77,8 @@ def check_need(
     newest = newest_of(found[0]) if len(found) == 1 else None
     serving = [each.name for each in target.candidates if each.reading is Reading.SERVING]
     sound = sound_members(target.candidates, newest, unsound) if newest else []
-    seen, is_named = (
-        "; ".join(map(describe, target.candidates)),
-        bool(request.source or request.from_snapshot),
-    )
+    seen = "; ".join(map(describe, target.candidates))
+    is_named = bool(request.source or request.from_snapshot)
     differ = len(found) > 1 or (action is not None and action.kind is ActionKind.DECIDE)
     if len(found) > 1 and not is_named:
         _ask_for_history(findings, found, serving)
@@ -97,9 +94,8 @@ def check_need(
         exclusive = [each.pod for each in target.members if each.is_exclusive]
         if moving := [pod for pod in exclusive if target.member(pod).lost_node]:
             way_out = f"once its machine is off, delete pod {moving[0]} by force, so that its volume moves; start again"
-        findings.refuse(
-            "source", f"no data can be restored: {seen}", _stop_members(target, exclusive) or way_out
-        )
+        remedy = _stop_members(target, exclusive) or way_out
+        findings.refuse("source", f"no data can be restored: {seen}", remedy)
     elif len(sound) >= quorum(len(target.members)) and not (serving or is_named):
         evidence = (
             f"the data of {', '.join(sound)} is sound, and these members are a majority: restore nothing"

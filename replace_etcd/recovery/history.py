@@ -118,10 +118,8 @@ def _ends_alike(database: Database, entries: Entries) -> bool | None:
 
 def _has_other_value(database: Database, entries: Entries) -> bool:
     """Whether a put of the database is not in these entries, although an older put is."""
-    if not 0 < database.index <= entries.committed + 1 or database.term not in (
-        0,
-        entries.term_at(database.index),
-    ):
+    is_in_log = 0 < database.index <= entries.committed + 1
+    if not is_in_log or database.term not in (0, entries.term_at(database.index)):
         return False
     first_at = {put: index for index in sorted(entries.puts, reverse=True) for put in entries.puts[index]}
     is_missing, later = False, database.index + 1
@@ -168,19 +166,14 @@ def _end_of(database: Database, stretches: Iterable[Entries]) -> tuple[int, int]
 def entries_beyond(way: Way, files: Files, *, with_unreadable: bool) -> int:
     """Return the most entries that a volume of the same history can have, and that this way does not apply."""
     log, (term, index) = files.log, way.end
-    certain = max(
-        way.database.index if way.database else 0, *(each.entries.committed for each in way.parts), 0
-    )
+    committed = [each.entries.committed for each in way.parts]
+    certain = max(way.database.index if way.database else 0, *committed, 0)
     ends = [each.end for each in log.stretches] + [_end_of(each, log.stretches) for each in files.databases]
     counts = [
         last - (index if own == term else min(index, certain)) for own, last in ends if (own, last) > way.end
     ]
-    return max(
-        0,
-        *counts,
-        log.committed - index,
-        (log.last + log.unreadable - index) if log.unreadable and with_unreadable else 0,
-    )
+    unreadable = (log.last + log.unreadable - index) if log.unreadable and with_unreadable else 0
+    return max(0, *counts, log.committed - index, unreadable)
 
 
 async def have_one_history(one: Files, other: Files) -> bool | None:

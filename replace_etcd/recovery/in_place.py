@@ -95,7 +95,6 @@ def _image_patch(container: str, suffix: str, pod: Object | None) -> Patch:
 def _has_stopped(container: str, pod: Object | None) -> bool:
     """The kubelet alternates between its complaint about the name and its back-off."""
     statuses = ((pod or {}).get("status") or {}).get("containerStatuses") or []
-    reasons = [
-        (each["state"].get("waiting") or {}).get("reason") for each in statuses if each["name"] == container
-    ]
+    states = [each["state"] for each in statuses if each["name"] == container]
+    reasons = [(state.get("waiting") or {}).get("reason") for state in states]
     return bool(reasons and reasons[0] in WAITING and _image_patch(container, "", pod))

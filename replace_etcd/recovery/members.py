@@ -39,10 +39,8 @@ async def describe_members(cluster: AdminCluster, observed: Observation) -> list
     """Return every replica; `NotFound` with the reason if the data of one cannot be restored where it is."""
     nodes = await visible_nodes(cluster)
     ready = None if nodes is None else [node for node in nodes if node_is_ready(node)]
-    members = [
-        await _place(cluster, observed, _from_template(observed, pod), ready)
-        for pod in pod_names(observed.stateful_set)
-    ]
+    pods = pod_names(observed.stateful_set)
+    members = [await _place(cluster, observed, _from_template(observed, pod), ready) for pod in pods]
     await must_have_new_volumes(cluster, observed.stateful_set, members)
     return members
 
@@ -50,9 +48,8 @@ async def describe_members(cluster: AdminCluster, observed: Observation) -> list
 def new_claim(stateful_set: Object, member: RecoveryMember) -> Object:
     """Return the member's claim as the StatefulSet controller would create it."""
     spec, name = stateful_set["spec"], str(member.volume)
-    template = next(
-        each for each in spec["volumeClaimTemplates"] if name == f"{each['metadata']['name']}-{member.pod}"
-    )
+    templates = spec["volumeClaimTemplates"]
+    template = next(each for each in templates if name == f"{each['metadata']['name']}-{member.pod}")
     labels = (template["metadata"].get("labels") or {}) | (spec["selector"].get("matchLabels") or {})
     metadata = {"name": name, "namespace": stateful_set["metadata"]["namespace"], "labels": labels}
     metadata["annotations"] = template["metadata"].get("annotations") or {}
@@ -145,9 +142,8 @@ def _relabels(node: Object, replica: MemberEvidence) -> bool:
     if not (replica.pod and replica.is_running and system.startswith(WITH_SELINUX)):
         return False
     parts = (replica.pod["spec"], container_in(replica.pod["spec"], replica.container))
-    return not any(
-        ((each.get("securityContext") or {}).get("seLinuxOptions") or {}).get("level") for each in parts
-    )
+    contexts = [each.get("securityContext") or {} for each in parts]
+    return not any((each.get("seLinuxOptions") or {}).get("level") for each in contexts)
 
 
 def _in_its_pod(observed: Observation, member: RecoveryMember, volume: EmptyDir) -> RecoveryMember:
@@ -186,11 +182,8 @@ async def must_have_new_volumes(
         admitted = claim = new_claim(stateful_set, member)
         if class_of(claim) is None:  # admission fills in the default class
             trial = claim | {"metadata": claim["metadata"] | {"name": f"{member.volume}-trial"}}
-            admitted = claim | {
-                "spec": (await cluster.create(CLAIM, trial, claim["metadata"]["namespace"], dry_run=True))[
-                    "spec"
-                ]
-            }
+            created = await cluster.create(CLAIM, trial, claim["metadata"]["namespace"], dry_run=True)
+            admitted = claim | {"spec": created["spec"]}
         name = class_of(admitted)
         storage_class = await cluster.get(STORAGE_CLASS, name) if name else None
         volumes = [each for each in await cluster.find(VOLUME) if each["metadata"]["name"] not in taken]

@@ -48,9 +48,8 @@ def volume_source(member: RecoveryMember, settings: Settings) -> Object:
     if not isinstance(member.volume, EmptyDir):
         return member.volume.source
     of_pod = f"{settings.kubelet_directory.rstrip('/')}/pods/{member.pod_uid or 'UID'}"
-    return HostPath(
-        path=f"{of_pod}/volumes/kubernetes.io~empty-dir/{member.volume.name}", type="Directory"
-    ).source
+    path = f"{of_pod}/volumes/kubernetes.io~empty-dir/{member.volume.name}"
+    return HostPath(path=path, type="Directory").source
 
 
 def is_over(pod: Object) -> bool:
@@ -92,10 +91,8 @@ def recovery_pod(
         "volumeMounts": mounts,
         "resources": target.etcd_resources,
     }
-    volumes = [
-        {"name": "data", **(source or volume_source(member, settings))},
-        {"name": "snapshot", "emptyDir": {}},
-    ]
+    data = {"name": "data", **(source or volume_source(member, settings))}
+    volumes = [data, {"name": "snapshot", "emptyDir": {}}]
     spec = {
         "containers": [shell, own_image],
         "volumes": [*volumes, *map(_optional_if_of_root, certificate_sources(target))],
@@ -123,20 +120,17 @@ def member_pod(stateful_set: Object, member: RecoveryMember, record: Object) -> 
 
 def _optional_if_of_root(volume: Object) -> Object:
     """Root's Secret need not exist: whether authentication is on shows only in the data."""
-    return (
-        volume | {"secret": volume["secret"] | {"optional": True}}
-        if volume["name"] == CLIENT_VOLUME
-        else volume
-    )
+    if volume["name"] != CLIENT_VOLUME:
+        return volume
+    return volume | {"secret": volume["secret"] | {"optional": True}}
 
 
 def _host_aliases(target: RecoveryTarget) -> list[Object]:
     """DNS may not list a member that is not Ready. A snapshot needs its name, and so does an older `restore`."""
     aliases = []
     for member in target.members:
-        urls = [
-            url for url in (*member.peer_url.split(","), member.client_url) if url and not is_address(url)
-        ]
+        own = (*member.peer_url.split(","), member.client_url)
+        urls = [url for url in own if url and not is_address(url)]
         if hosts := sorted({urlsplit(url).hostname or "" for url in urls} - {"", "localhost"}):
             aliases.append({"ip": member.pod_ip or "127.0.0.1", "hostnames": hosts})
     return aliases

@@ -64,9 +64,8 @@ async def mount(
         template = (await read_stateful_set(tools, target))["spec"]["template"]["spec"]
         record, _ = await attempt.read()
         await attempt.check_before_change()
-        found = await cluster.create(
-            POD, recovery_pod(target, member, template, tools.settings, record, source=source), namespace
-        )
+        manifest = recovery_pod(target, member, template, tools.settings, record, source=source)
+        found = await cluster.create(POD, manifest, namespace)
         attempt.settled()
     if not has_started(found):
         found = await _until_ready(tools, found, member)

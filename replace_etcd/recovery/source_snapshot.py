@@ -96,9 +96,8 @@ async def with_peer_urls(target: RecoveryTarget, copy: OpenedCopy, listed: Colle
     """If a launcher hides the flags, a URL that is `listed` in the data is the pattern for all members."""
     if all(member.peer_url for member in target.members):
         return target
-    own = next(
-        ((each.pod, url) for url in listed for each in target.members if f"//{each.pod}." in url), None
-    )
+    named = ((each.pod, url) for url in listed for each in target.members if f"//{each.pod}." in url)
+    own = next(named, None)
     if own is None and len(target.members) > 1:
         raise PreconditionFailed("neither the pod template nor the data shows the members' peer URLs")
     pod, url = own or ("", next(iter(listed), "") or await copy.peer_url())
@@ -131,6 +130,5 @@ async def check_room(
         evidence = (
             f"the data has {mebibytes(size)}, but etcd accepts no write above {mebibytes(target.quota)}"
         )
-        findings.refuse(
-            "quota", evidence, "raise --quota-backend-bytes in the pod template, then start again"
-        )
+        way_out = "raise --quota-backend-bytes in the pod template, then start again"
+        findings.refuse("quota", evidence, way_out)

@@ -169,9 +169,8 @@ def _check_start(observed: Observation, findings: Findings, target: RecoveryTarg
         evidence = "with ETCD_DISASTER_RECOVERY, the start scripts would put their own snapshot over the restored data"
         findings.refuse("start scripts", evidence, "let the chart recover itself, or turn that variable off")
     status = found.get("status") or {}
-    if partition_of(found["spec"]["updateStrategy"]) and status.get("currentRevision") != status.get(
-        "updateRevision"
-    ):
+    is_rolled_out = status.get("currentRevision") == status.get("updateRevision")
+    if partition_of(found["spec"]["updateStrategy"]) and not is_rolled_out:
         evidence = "a rollout stands at a partition, but every member would start with the new template"
         findings.refuse("rollout", evidence, "set the partition to 0, or put the old template back")
     if not target.members[0].volume.outlives_pod:
@@ -221,10 +220,8 @@ async def _with_clients(
 ) -> RecoveryTarget:
     port = urlsplit(target.members[0].client_url).port or CLIENT_PORT
     found = await find_clients(tools.cluster, observed.stateful_set, observed.container, port)
-    not_stopped = [
-        *found.others,
-        *(f"any among the {each}, which may not be listed" for each in found.not_searched),
-    ]
+    unlisted = [f"any among the {each}, which may not be listed" for each in found.not_searched]
+    not_stopped = [*found.others, *unlisted]
     if not_stopped:
         findings.warn("clients that are not stopped", "; ".join(not_stopped), "stop them yourself")
     return target.model_copy(update={"clients": found.to_stop})
@@ -253,11 +250,8 @@ async def _admitted(
 ) -> RecoveryTarget:
     """Return the target with the smallest resources that are admitted. The copy keeps etcd's own limits."""
     template, settings = observed.stateful_set["spec"]["template"]["spec"], tools.settings
-    record = {
-        "apiVersion": "v1",
-        "kind": CONFIG_MAP.kind,
-        "metadata": {"name": settings.record, "uid": "dry-run"},
-    }
+    metadata = {"name": settings.record, "uid": "dry-run"}
+    record = {"apiVersion": "v1", "kind": CONFIG_MAP.kind, "metadata": metadata}
     own_limits = resource_choices(template, observed.container)[0].get("limits", {})
 
     def with_resources(resources: Object) -> RecoveryTarget:

@@ -45,9 +45,8 @@ async def with_usable_volumes(
     unreadable: Mapping[str, str],
 ) -> RecoveryTarget:
     """Return the target in which each member with an unusable volume needs a new volume; refuse if it can get none."""
-    problems = {each.pod: each.volume_problem for each in target.members if not each.needs_volume} | {
-        **unreadable
-    }
+    problems = {each.pod: each.volume_problem for each in target.members if not each.needs_volume}
+    problems.update(unreadable)
     mounted = [each for each in volumes if each.has_data and not problems[each.member.pod]]
     for volume, why in zip(
         mounted, await gather(*(each.why_not_writable() for each in mounted)), strict=True
@@ -62,9 +61,8 @@ async def with_usable_volumes(
         if isinstance(member.volume, Claim):
             claim = await tools.cluster.get(CLAIM, member.volume.name, target.user_cluster)
         if claim is None:
-            findings.refuse(
-                "volumes", evidence, f"repair that disk, or turn {member.node} off, then start again"
-            )
+            way_out = f"repair that disk, or turn {member.node} off, then start again"
+            findings.refuse("volumes", evidence, way_out)
             continue
         findings.warn("volumes", evidence, "repair that volume first if you can")
         kept = {"claim_uid": claim["metadata"]["uid"], "volume_to_keep": claim["spec"].get("volumeName", "")}

@@ -21,10 +21,8 @@ class Certificate(Message):
 
 def parse_certificates(pem: str) -> list[Certificate]:
     """Read every certificate of a PEM file; `ValueError` if there is none."""
-    return [
-        Certificate(subject=_subject(found), not_after=found.not_valid_after_utc)
-        for found in x509.load_pem_x509_certificates(pem.encode())
-    ]
+    found = x509.load_pem_x509_certificates(pem.encode())
+    return [Certificate(subject=_subject(each), not_after=each.not_valid_after_utc) for each in found]
 
 
 def time_left(certificate: Certificate, now: datetime) -> str:

@@ -88,12 +88,8 @@ def configure(log_format: str, handler: logging.Handler | None = None) -> None:
         structlog.processors.JSONRenderer() if _is_json(log_format) else structlog.dev.ConsoleRenderer()
     )
     handler = handler or logging.StreamHandler(sys.stderr)
-    handler.setFormatter(
-        structlog.stdlib.ProcessorFormatter(
-            foreign_pre_chain=shared,
-            processors=[structlog.stdlib.ProcessorFormatter.remove_processors_meta, renderer],
-        )
-    )
+    processors = [structlog.stdlib.ProcessorFormatter.remove_processors_meta, renderer]
+    handler.setFormatter(structlog.stdlib.ProcessorFormatter(foreign_pre_chain=shared, processors=processors))
     root = logging.getLogger()
     root.handlers = [handler]
     root.setLevel(logging.INFO)
@@ -174,9 +170,8 @@ class _StepLog(ActivityInboundInterceptor):
         try:
             result = await super().execute_activity(input)
         except BaseException as error:
-            log.warning(
-                "step failed", error=str(error), error_type=getattr(error, "type_name", type(error).__name__)
-            )
+            error_type = getattr(error, "type_name", type(error).__name__)
+            log.warning("step failed", error=str(error), error_type=error_type)
             raise
         log.info("step done", note=getattr(result, "note", ""))
         return result

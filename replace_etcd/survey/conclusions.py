@@ -89,14 +89,8 @@ def unfinished_rollout(stateful_set: Object, pods: dict[str, MemberPod]) -> str:
     """Name the Ready pods whose revision differs from the pod template's, except those below a rollout partition."""
     revision = (stateful_set.get("status") or {}).get("updateRevision")
     strategy = stateful_set["spec"].get("updateStrategy") or {}
-    names = ", ".join(
-        name
-        for name, pod in pods.items()
-        if pod.ready
-        and revision
-        and pod.revision != revision
-        and not is_below_partition(name, stateful_set, strategy)
-    )
+    outdated = [name for name, pod in pods.items() if pod.ready and revision and pod.revision != revision]
+    names = ", ".join(name for name in outdated if not is_below_partition(name, stateful_set, strategy))
     if not names:
         return ""
     return f"a rollout or a replacement is not finished: the template has changed since {names} started"

@@ -55,18 +55,14 @@ async def survey_directly(
 ) -> DirectSurvey:
     """Diagnose the etcd clusters of a namespace, or of all. An error of the API server ends up in `not_seen`."""
     try:
-        cluster = await connect(
-            kubeconfig or default_kubeconfig(),
-            settings.context,
-            TokenBucket(settings.api_qps, settings.api_burst),
-        )
+        bucket = TokenBucket(settings.api_qps, settings.api_burst)
+        cluster = await connect(kubeconfig or default_kubeconfig(), settings.context, bucket)
     except ConfigException as error:
         raise NoKubeconfig(_for_a_person(str(error))) from None
     no_runs = cast(ReplacementRuns, None)  # a survey asks Temporal nothing
     try:
-        return await _survey(
-            Toolbox(cluster, settings, TemporalIdentity("", ""), no_runs), namespace, describe
-        )
+        tools = Toolbox(cluster, settings, TemporalIdentity("", ""), no_runs)
+        return await _survey(tools, namespace, describe)
     except ReplacementError as error:
         not_seen = [_for_a_person(f"the cluster could not be read: {error}")]
         return DirectSurvey(Diagnosed(etcds=[], not_seen=not_seen, made_at=datetime.now(UTC)), [])

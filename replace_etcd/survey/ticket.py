@@ -96,17 +96,10 @@ def _secrets(observed: Observation) -> list[str]:
     template = observed.stateful_set["spec"]["template"]
     pods = [template, *(member.pod for member in observed.members if member.pod)]
     containers = [observed.container]
-    containers += [
-        each
-        for pod in pods
-        for kind in ("containers", "initContainers")
-        for each in pod["spec"].get(kind) or []
-    ]
-    named = [
-        (each["name"], each.get("value") or "")
-        for container in containers
-        for each in container.get("env") or []
-    ]
+    kinds = ("containers", "initContainers")
+    containers += [each for pod in pods for kind in kinds for each in pod["spec"].get(kind) or []]
+    variables = [each for container in containers for each in container.get("env") or []]
+    named = [(each["name"], each.get("value") or "") for each in variables]
     for owner in (observed.stateful_set, *pods):
         named += ((owner.get("metadata") or {}).get("annotations") or {}).items()
     lines = [f"{name}={value}" for name, value in named if not value.startswith("{")]

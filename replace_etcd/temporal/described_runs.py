@@ -127,10 +127,8 @@ class TemporalRuns:
         return Chain.SUCCEEDED_BY if is_followed and not _is_calling_run(newest) else Chain.CLOSED
 
     async def _describe(self, record: Record, run_id: str) -> WorkflowExecutionInfo:
-        request = DescribeWorkflowExecutionRequest(
-            namespace=record.temporal_namespace,
-            execution=WorkflowExecution(workflow_id=record.workflow_id, run_id=run_id),
-        )
+        execution = WorkflowExecution(workflow_id=record.workflow_id, run_id=run_id)
+        request = DescribeWorkflowExecutionRequest(namespace=record.temporal_namespace, execution=execution)
         service = self._client.workflow_service
         answer = await service.describe_workflow_execution(request, timeout=TIMEOUT)
         return answer.workflow_execution_info

@@ -427,9 +427,8 @@ def _with_result(result: ReplacementResult, reason: str) -> Ending:
 def _failed(cause: BaseException | None) -> Ending:
     """Map the error of a failed run to its outcome, as docs/contract.md, Outcomes, defines it."""
     if isinstance(cause, CancelledError):
-        return Ending(
-            Outcome.CANCELLED, "cancelled before the member was removed; all changes are rolled back"
-        )
+        reason = "cancelled before the member was removed; all changes are rolled back"
+        return Ending(Outcome.CANCELLED, reason)
     if isinstance(cause, TerminatedError | TimeoutError):
         return Ending(Outcome.INTERRUPTED, f"ended from outside: {cause.message or 'no reason given'}")
     if not isinstance(cause, ApplicationError):

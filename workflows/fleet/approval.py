@@ -64,9 +64,8 @@ class FleetApproval(Asker):
         found = "; ".join([in_words(self._replicas.state.replicas), *self._replicas.state.not_seen, *lost])
         why = f"{found}; to be replaced, {request.at_once} at once: {named}{more}"
         why += _claims_and_volumes(planned)
-        if not await self._ask(
-            APPROVAL, ["approve", "decline"], request.limits.approval, why, self._is_answered
-        ):
+        answers = ["approve", "decline"]
+        if not await self._ask(APPROVAL, answers, request.limits.approval, why, self._is_answered):
             return f"nobody approved within {request.limits.approval}"
         if self.declined:
             return f"declined by {self.declined.approver}: {self.declined.comment or '-'}"

@@ -76,11 +76,8 @@ async def table(
     """Every replacement that matches the filters, as a CSV file."""
     text = io.StringIO(newline="")
     await lookup.filtered(services, query.filters, lambda store: write_csv(text, store.each(query.filters)))
-    return Response(
-        BYTE_ORDER_MARK + text.getvalue(),
-        media_type="text/csv",
-        headers={"Content-Disposition": 'attachment; filename="replacements.csv"'},
-    )
+    headers = {"Content-Disposition": 'attachment; filename="replacements.csv"'}
+    return Response(BYTE_ORDER_MARK + text.getvalue(), media_type="text/csv", headers=headers)
 
 
 @router.get("/{id}/audit")

@@ -66,9 +66,8 @@ def _narrow(page: Page) -> Table:
     for view in page.items:
         took = f" in {lasted(view.took.total_seconds())}" if view.took else ""
         what, _, who = _summary(view).partition(", ")
-        table.add_row(
-            f"{view.started_at:%Y-%m-%d %H:%M}\n{view.run_id[:SHORT_ID]}", Text(f"{what}{took}\n{who}")
-        )
+        started = f"{view.started_at:%Y-%m-%d %H:%M}\n{view.run_id[:SHORT_ID]}"
+        table.add_row(started, Text(f"{what}{took}\n{who}"))
     return table
 
 

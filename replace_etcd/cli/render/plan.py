@@ -100,17 +100,15 @@ def print_findings(console: Console, checks: Sequence[Check], *, offers_more: bo
             _print_check(console, check)
     for check in findings:
         _print_check(console, check)
-    rows = sum(
-        1 + (len(line) - 1) // console.width for line in Text.from_ansi(captured.get()).split() if line
-    )
+    printed = Text.from_ansi(captured.get()).split()
+    rows = sum(1 + (len(line) - 1) // console.width for line in printed if line)
     for verdict in (Verdict.WARN, Verdict.REFUSE) if rows > ROWS_FOR_FINDINGS else ():
         if names := [check.name for check in findings if check.verdict is verdict]:
             print_prose(console, f"{len(names)} in all, see above: {'; '.join(names)}", label=_label(verdict))
     if passed := len(checks) - len(findings):
         more = "; --verbose shows every check and step" if offers_more else ""
-        print_prose(
-            console, f"{passed} check{'' if passed == 1 else 's'} passed{more}", label=_label(Verdict.OK)
-        )
+        summary = f"{passed} check{'' if passed == 1 else 's'} passed{more}"
+        print_prose(console, summary, label=_label(Verdict.OK))
 
 
 def print_findings_of_replicas(console: Console, findings: Sequence[Check]) -> None:

@@ -93,8 +93,6 @@ def _restored(found: Object | None) -> Patch:
     if not is_ours_to_restore(found):
         return [touch(found)]
     annotation = OURS.replace("/", "~1")
-    paths = [
-        f"/metadata/annotations/{annotation}",
-        *([f"/spec/{ALL_PODS}"] if publishes_all_pods(found) else []),
-    ]
+    of_spec = [f"/spec/{ALL_PODS}"] if publishes_all_pods(found) else []
+    paths = [f"/metadata/annotations/{annotation}", *of_spec]
     return [{"op": "remove", "path": path} for path in paths]

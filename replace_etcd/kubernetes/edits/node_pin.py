@@ -79,9 +79,8 @@ async def unpin_when_created(tools: Toolbox, permit: ChangePermit, target: Repla
 
     until = f"the StatefulSet has created pod {target.replica}"
     try:
-        pod = await wait_for(
-            tools, (POD, target.replica, target.user_cluster), exists, until, CREATED_SECONDS
-        )
+        place = (POD, target.replica, target.user_cluster)
+        pod = await wait_for(tools, place, exists, until, CREATED_SECONDS)
     except NotYet as error:
         node = await tools.cluster.get(NODE, target.node)
         if node is not None and node_is_ready(node):
@@ -107,7 +106,6 @@ async def _edit(
         return pinning(stateful_set, hostname) if hostname else unpinning(stateful_set)
 
     name, namespace = stateful_set_name(target), target.user_cluster
-    edited = must_match_target(
-        await guarded_patch(tools, permit, STATEFUL_SET, name, namespace, change=decide), target
-    )
+    patched = await guarded_patch(tools, permit, STATEFUL_SET, name, namespace, change=decide)
+    edited = must_match_target(patched, target)
     return must_match_target(await until_observed(tools, edited, OBSERVED_SECONDS), target)

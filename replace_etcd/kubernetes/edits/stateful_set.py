@@ -111,9 +111,8 @@ async def must_be_edited(tools: Toolbox, target: ReplacementTarget) -> None:
 async def pods_of(tools: Toolbox, stateful_set: Object) -> list[Object]:
     """Read the pods that the StatefulSet owns, sorted by name."""
     labels = stateful_set["spec"]["selector"].get("matchLabels") or {}
-    pods = await tools.cluster.find(
-        POD, stateful_set["metadata"]["namespace"], labels=",".join(f"{k}={v}" for k, v in labels.items())
-    )
+    selector = ",".join(f"{k}={v}" for k, v in labels.items())
+    pods = await tools.cluster.find(POD, stateful_set["metadata"]["namespace"], labels=selector)
     return owned_pods(pods, stateful_set)
 
 
@@ -136,9 +135,8 @@ def has_other_revision(pod: Object, stateful_set: Object) -> bool:
 
 def would_restart(pod: Object, stateful_set: Object, strategy: Object) -> bool:
     """Whether the StatefulSet controller would restart the pod under this update strategy."""
-    is_reached = strategy != ON_DELETE and not is_below_partition(
-        pod["metadata"]["name"], stateful_set, strategy
-    )
+    name = pod["metadata"]["name"]
+    is_reached = strategy != ON_DELETE and not is_below_partition(name, stateful_set, strategy)
     return is_reached and has_other_revision(pod, stateful_set)
 
 
@@ -160,9 +158,8 @@ def flag_in_pod(pod: Object, target: ReplacementTarget) -> str | None:
         text = flag_in_config_map_of(pod, target.container, target.flag)
     else:
         text = flag_text_in(pod, target.container) or None
-    if text != target.flag.existing and any(
-        each.pod_uid == pod["metadata"].get("uid") for each in target.survivors
-    ):
+    is_survivor = any(each.pod_uid == pod["metadata"].get("uid") for each in target.survivors)
+    if text != target.flag.existing and is_survivor:
         return target.flag.original
     return text
 

@@ -105,9 +105,8 @@ def _satisfies(volume: Object, claim: Object) -> bool:
 def _is_reserved_for(volume: Object, claim: Object) -> bool:
     """Whether the volume waits for a claim of this name. A reference with a UID means an earlier claim."""
     reference = volume["spec"].get("claimRef") or {}
-    return not reference.get("uid") and all(
-        reference.get(key) == claim["metadata"][key] for key in ("namespace", "name")
-    )
+    names_claim = all(reference.get(key) == claim["metadata"][key] for key in ("namespace", "name"))
+    return names_claim and not reference.get("uid")
 
 
 def _may_precede(one: Object, other: Object) -> bool:

@@ -177,11 +177,7 @@ def _anti_affinity(pod: Object, node: Object, others: list[Object], nodes: list[
             for term in required(owner["spec"], "podAntiAffinity") or []:
                 key = term["topologyKey"]
                 if key in there and there[key] == labels_of(node).get(key) and selects(term, owner, selected):
-                    whose = (
-                        "the pod's anti-affinity excludes"
-                        if owner is pod
-                        else "that pod's anti-affinity excludes"
-                    )
+                    whose = f"{'the' if owner is pod else 'that'} pod's anti-affinity excludes"
                     yield f"pod {_full_name(other)} runs in {key}={there[key]}, and {whose} this domain"
 
 

@@ -122,9 +122,8 @@ def _all_match(requirements: list[Object], labels: dict[str, str]) -> bool:
 def matches_labels(selector: Object, labels: dict[str, str]) -> bool:
     """Whether a label selector selects an object with these labels; an empty one selects all."""
     exact = (selector.get("matchLabels") or {}).items()
-    return all(labels.get(key) == value for key, value in exact) and _all_match(
-        selector.get("matchExpressions") or [], labels
-    )
+    expressions = selector.get("matchExpressions") or []
+    return all(labels.get(key) == value for key, value in exact) and _all_match(expressions, labels)
 
 
 def untolerated_taints(pod: Object, node: Object) -> list[Object]:
@@ -133,11 +132,8 @@ def untolerated_taints(pod: Object, node: Object) -> list[Object]:
     cordon = {"key": CORDON, "effect": "NoSchedule"}
     if node["spec"].get("unschedulable") and not any(taint["key"] == cordon["key"] for taint in taints):
         taints.append(cordon)
-    return [
-        taint
-        for taint in taints
-        if not any(_tolerates(toleration, taint) for toleration in pod["spec"].get("tolerations") or [])
-    ]
+    tolerations = pod["spec"].get("tolerations") or []
+    return [taint for taint in taints if not any(_tolerates(each, taint) for each in tolerations)]
 
 
 def _tolerates(toleration: Object, taint: Object) -> bool:

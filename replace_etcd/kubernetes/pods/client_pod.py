@@ -65,12 +65,8 @@ def can_be_used(pod: Object, target: Target) -> bool:
 
     A Pod that is Running but has not started has a container that has exited.
     """
-    secrets = [
-        volume["secret"]["secretName"]
-        for volume in pod["spec"].get("volumes") or []
-        if volume["name"] == CLIENT_VOLUME
-    ]
-    starts = pod["status"].get("phase", "Pending") == "Pending" and not pod["metadata"].get(
-        "deletionTimestamp"
-    )
+    volumes = pod["spec"].get("volumes") or []
+    secrets = [volume["secret"]["secretName"] for volume in volumes if volume["name"] == CLIENT_VOLUME]
+    is_pending = pod["status"].get("phase", "Pending") == "Pending"
+    starts = is_pending and not pod["metadata"].get("deletionTimestamp")
     return secrets == [target.client_secret] and (has_started(pod) or starts)

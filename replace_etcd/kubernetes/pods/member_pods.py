@@ -62,10 +62,8 @@ def pod_names(stateful_set: Object) -> list[str]:
 
 def claim_names(stateful_set: Object, pod: str) -> list[str]:
     """Return the names of the claims that the StatefulSet makes for a pod."""
-    return [
-        f"{template['metadata']['name']}-{pod}"
-        for template in stateful_set["spec"].get("volumeClaimTemplates") or []
-    ]
+    templates = stateful_set["spec"].get("volumeClaimTemplates") or []
+    return [f"{template['metadata']['name']}-{pod}" for template in templates]
 
 
 async def read_member_pods(tools: Toolbox, containers: dict[PodName, str], selectors: set[str]) -> MemberPods:
@@ -170,11 +168,8 @@ def _read_pod(pod: Object, container: str) -> MemberPod:
 
 def _trimmed_pod(pod: Object, ready: Object) -> Object:
     metadata = {key: pod["metadata"].get(key) for key in ("name", "uid")}
-    return {
-        "metadata": metadata,
-        "spec": {"nodeName": pod["spec"].get("nodeName")},
-        "status": {"conditions": [ready]},
-    }
+    spec = {"nodeName": pod["spec"].get("nodeName")}
+    return {"metadata": metadata, "spec": spec, "status": {"conditions": [ready]}}
 
 
 def _why_not_ready(pod: Object, state: Object, conditions: Object) -> str:

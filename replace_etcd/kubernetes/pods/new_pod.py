@@ -142,11 +142,8 @@ def lasting_finalizers(pod: Object, survivors: list[Object]) -> list[str]:
     """
     shared = [set(each["metadata"].get("finalizers") or []) for each in survivors]
     expected = set.intersection(*shared) if shared else set()
-    return [
-        each
-        for each in pod["metadata"].get("finalizers") or []
-        if each not in {*expected, *REMOVED_BY_KUBERNETES, FINALIZER}
-    ]
+    passing = {*expected, *REMOVED_BY_KUBERNETES, FINALIZER}
+    return [each for each in pod["metadata"].get("finalizers") or [] if each not in passing]
 
 
 def overdue_seconds(pod: Object, now: datetime | None) -> float:

@@ -261,11 +261,8 @@ def failures(trial: Object) -> Iterator[str]:
 def _own_containers(trial: Object) -> list[Object]:
     """Return the containers of the trial, without those that a webhook has added."""
     containers = trial["spec"]["containers"]
-    return [
-        each
-        for each in containers
-        if (each.get("command") or [""])[-1] in (NO_PROGRAM, "--version", "version")
-    ]
+    of_a_trial = (NO_PROGRAM, "--version", "version")
+    return [each for each in containers if (each.get("command") or [""])[-1] in of_a_trial]
 
 
 def _result(trial: Object, container: str) -> Object:

@@ -91,11 +91,8 @@ def resource_choices(template: Object, container: Object, refusals: str = "") ->
     limits = {name: amount for name, amount in own["limits"].items() if name in SMALL}
     stated = [name for name in SMALL if name in own["requests"] or name in limits]
     least = dict.fromkeys(SMALL, "0") | minimum
-    small = (
-        SMALL
-        | maximum
-        | {name: low for name, low in minimum.items() if quantity(low) > quantity(SMALL[name])}
-    )
+    raised = {name: low for name, low in minimum.items() if quantity(low) > quantity(SMALL[name])}
+    small = SMALL | maximum | raised
     choices = [
         {"requests": {name: least[name] for name in stated}, "limits": limits},
         {"requests": least, "limits": small},

@@ -135,14 +135,10 @@ def pod_manifest(name: str, target: Target, settings: Settings, spec: Object, **
 
 def has_started(pod: Object | None) -> bool:
     """Whether all containers of a Pod of ours run, and its node reports that."""
-    conditions = {
-        each["type"]: each["status"] for each in (pod or {}).get("status", {}).get("conditions") or []
-    }
-    return (
-        pod is not None
-        and not pod["metadata"].get("deletionTimestamp")
-        and ("True" in (conditions.get("ContainersReady"), conditions.get("Ready")))
-    )
+    status = (pod or {}).get("status", {})
+    conditions = {each["type"]: each["status"] for each in status.get("conditions") or []}
+    is_ready = "True" in (conditions.get("ContainersReady"), conditions.get("Ready"))
+    return pod is not None and not pod["metadata"].get("deletionTimestamp") and is_ready
 
 
 def common_pod_fields(target: Target) -> Object:

@@ -43,9 +43,8 @@ def secrets_of(volumes: list[Object]) -> list[str]:
 
 def projected_secrets_of(volumes: list[Object]) -> list[str]:
     """Return the names of the Secrets that the projected volumes among these volumes combine."""
-    sources = [
-        each for volume in volumes for each in volume["source"].get("projected", {}).get("sources", [])
-    ]
+    projected = [volume["source"].get("projected", {}) for volume in volumes]
+    sources = [source for each in projected for source in each.get("sources", [])]
     return [source["secret"]["name"] for source in sources if "secret" in source]
 
 
@@ -67,11 +66,8 @@ def secret_key_of(pod_spec: Object, container: Object, file: str) -> SecretKey |
     path = posixpath.normpath(
         posixpath.join(mount.get("subPath", ""), posixpath.relpath(file, mount["mountPath"]))
     )
-    secrets = [
-        each["secret"]
-        for each in (source, *source.get("projected", {}).get("sources", []))
-        if "secret" in each
-    ]
+    sources = (source, *source.get("projected", {}).get("sources", []))
+    secrets = [each["secret"] for each in sources if "secret" in each]
     listed = [
         (each, item["key"]) for each in secrets for item in each.get("items") or [] if item["path"] == path
     ]

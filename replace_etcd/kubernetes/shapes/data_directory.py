@@ -106,9 +106,8 @@ def _directories_of_node(pod: Object) -> tuple[list[str], list[str]]:
     A path with an unknown variable is cut off before that variable, so that it covers every possible value.
     """
     spec = pod["spec"]
-    roots = {
-        each["name"]: each["hostPath"]["path"] for each in spec.get("volumes") or [] if "hostPath" in each
-    }
+    of_node = [each for each in spec.get("volumes") or [] if "hostPath" in each]
+    roots = {each["name"]: each["hostPath"]["path"] for each in of_node}
     mounted, of_etcd = [], []
     for container in (*(spec.get("initContainers") or []), *spec["containers"]) if roots else ():
         named = filter(None, (data_directory(container), option(container, "wal-dir")))

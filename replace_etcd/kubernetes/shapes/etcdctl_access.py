@@ -81,19 +81,15 @@ def without_env(access: EtcdctlAccess, container: Object, seen: Collection[str] 
     variables that remain in `clear` cannot be used.
     """
     values = {each["name"]: each.get("value") for each in container.get("env") or []}
-    names = [
-        name.removeprefix(VARIABLE) for name in dict.fromkeys([*values, *seen]) if name.startswith(VARIABLE)
-    ]
+    variables = dict.fromkeys([*values, *seen])
+    names = [name.removeprefix(VARIABLE) for name in variables if name.startswith(VARIABLE)]
     passed = (*TYPED, SKIP_VERIFY) if access.skips_verification else TYPED
     too_long = [name for name in TIMEOUTS if _seconds(values.get(VARIABLE + name)) > LONGEST_TIMEOUT_SECONDS]
     unusable = [name for name in names if name in (*UNUSABLE, *too_long)]
     used = [name for name in names if name in passed and name not in unusable]
-    return access.model_copy(
-        update={
-            "clear": [VARIABLE + name for name in unusable],
-            "already_set": [name.lower().replace("_", "-") for name in used],
-        }
-    )
+    clear = [VARIABLE + name for name in unusable]
+    already_set = [name.lower().replace("_", "-") for name in used]
+    return access.model_copy(update={"clear": clear, "already_set": already_set})
 
 
 def conflicts_in(said: str) -> list[str]:
@@ -161,10 +157,8 @@ def _sources(container: Object) -> Iterator[dict[str, str | None]]:
 
 def _probes(container: Object) -> list[Object]:
     """Return the probes that run `etcdctl`, as containers with a command."""
-    commands = [
-        ((container.get(f"{kind}Probe") or {}).get("exec") or {}).get("command") or []
-        for kind in ("readiness", "liveness", "startup")
-    ]
+    probes = [container.get(f"{kind}Probe") or {} for kind in ("readiness", "liveness", "startup")]
+    commands = [(probe.get("exec") or {}).get("command") or [] for probe in probes]
     return [{"command": command} for command in commands if "etcdctl" in " ".join(command)]
 
 

@@ -95,11 +95,8 @@ def find_flag_anywhere(spec: Object, container: str, config_maps: ConfigMaps, co
 
 def _missing_keys(container: Object, config_maps: ConfigMaps) -> list[str]:
     references = [(entry.get("valueFrom") or {}).get("configMapKeyRef") for entry in container["env"]]
-    return [
-        f"ConfigMap {each['name']} has no key {each['key']}"
-        for each in references
-        if each and config_maps.data(each["name"]) is not None
-    ]
+    existing = [each for each in references if each and config_maps.data(each["name"]) is not None]
+    return [f"ConfigMap {each['name']} has no key {each['key']}" for each in existing]
 
 
 def _place(origin: Origin, config_maps: ConfigMaps, existing: str) -> FlagPlace:

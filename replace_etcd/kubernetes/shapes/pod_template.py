@@ -155,9 +155,8 @@ def _in_variable(container: Object, base: str, name: str) -> list[FlagPlace]:
 
 def _not_searched(container: Object) -> str:
     """Return the part of a message that lists the variables and sources defined outside the pod template."""
-    others = [
-        v["name"] for v in container.get("env") or [] if "configMapKeyRef" in (v.get("valueFrom") or {})
-    ]
+    env = container.get("env") or []
+    others = [each["name"] for each in env if "configMapKeyRef" in (each.get("valueFrom") or {})]
     others += [
         (source.get("configMapRef") or source.get("secretRef") or {}).get("name", "a source")
         for source in container.get("envFrom") or []

@@ -163,22 +163,16 @@ def pod_volume_rights(user_cluster: str) -> list[Right]:
 def copy_rights(settings: Settings, user_cluster: str) -> list[Right]:
     """Return the permissions on the temporary copy of a ConfigMap that contains `--initial-cluster-state`."""
     name = copy_name(settings)
-    return [
-        Right(verb, "", "configmaps", namespace=user_cluster, name=name)
-        for verb in ("get", "update", "delete")
-    ]
+    verbs = ("get", "update", "delete")
+    return [Right(verb, "", "configmaps", namespace=user_cluster, name=name) for verb in verbs]
 
 
 def common_rights(settings: Settings, *, whole_node: bool = True) -> list[Right]:
     """Return the permissions that do not depend on the user cluster."""
     nodes = [Right(verb, "", "nodes") for verb in ("get", "list", "watch", "patch")]
     drain = [Right("list", "", "pods"), Right("watch", "", "pods"), Right("create", "", "pods", "eviction")]
-    return [
-        *_shared_rights(settings),
-        *nodes,
-        Right("get", "", "persistentvolumes"),
-        *(drain if whole_node else ()),
-    ]
+    for_drain = drain if whole_node else ()
+    return [*_shared_rights(settings), *nodes, Right("get", "", "persistentvolumes"), *for_drain]
 
 
 def janitor_rights(settings: Settings) -> list[Right]:
@@ -187,9 +181,8 @@ def janitor_rights(settings: Settings) -> list[Right]:
         return []
     if not settings.namespaces:
         return [Right("list", "", "configmaps")]
-    return [
-        Right("get", "", "configmaps", namespace=each, name=settings.record) for each in settings.namespaces
-    ]
+    name = settings.record
+    return [Right("get", "", "configmaps", namespace=each, name=name) for each in settings.namespaces]
 
 
 def _namespace_rights(settings: Settings, namespace: str) -> Iterable[Right]:

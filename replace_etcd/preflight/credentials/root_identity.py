@@ -36,11 +36,9 @@ def choose_client_secret(state: PreflightState) -> str:
     begun = state.begun.client_secret if state.begun else ""
     secret = state.request.client_secret or begun or default
     if secret not in allowed:
-        return (
-            f"choose the Secret with root's credentials with --client-secret: {', '.join(allowed)}"
-            if allowed
-            else ASK_FOR_SECRET
-        )
+        if not allowed:
+            return ASK_FOR_SECRET
+        return f"choose the Secret with root's credentials with --client-secret: {', '.join(allowed)}"
     state.client_secret, state.client_password_key = secret, allowed[secret]
     return ""
 

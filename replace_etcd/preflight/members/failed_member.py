@@ -136,9 +136,8 @@ def _remove_first(state: PreflightState, failed: list[Member]) -> WayOut:
     if state.record is None or state.observed is None:
         return state.advice
     others = [member for member in failed if not belongs_to(member, state.record.replica)]
-    return way_to_remove(
-        state.observed, others, "etcd adds no member while another is disconnected: remove it"
-    )
+    sentence = "etcd adds no member while another is disconnected: remove it"
+    return way_to_remove(state.observed, others, sentence)
 
 
 def _has_peer_url(state: PreflightState) -> bool:
@@ -165,10 +164,8 @@ def _nothing_to_replace(state: PreflightState) -> WayOut | str:
             )
             return WayOut(sentence=sentence, commands=[take_over])
         if record.outcome is not None:
-            return WayOut(
-                sentence="the member has recovered; roll back the changes of the earlier run with",
-                commands=[take_over],
-            )
+            sentence = "the member has recovered; roll back the changes of the earlier run with"
+            return WayOut(sentence=sentence, commands=[take_over])
         return (
             "the member has recovered; the workflow RestoreInterruptedReplacement rolls back the changes of the"
             " earlier run"
@@ -193,9 +190,8 @@ def _check_member_matches_pod(state: PreflightState) -> None:
     if replica in (member.name, *hosts):
         state.findings.ok("member and pod", evidence)
     else:
-        state.findings.warn(
-            "member and pod", f"{evidence}; paired with {replica} because all other pods answer"
-        )
+        paired = f"{evidence}; paired with {replica} because all other pods answer"
+        state.findings.warn("member and pod", paired)
 
 
 def describe_members(members: list[Member]) -> str:

@@ -102,9 +102,8 @@ def original_flag(state: PreflightState) -> FlagPlace:
     if is_in_config_map(flag):
         name = copied_from(state.config_maps.found.get(flag.original))
         return flag.model_copy(update={"original": name or flag.original})
-    in_pods = {
-        flag_text_in(pod, state.container) for name, pod in state.pods.items() if name in state.statuses
-    }
+    answering = [pod for name, pod in state.pods.items() if name in state.statuses]
+    in_pods = {flag_text_in(pod, state.container) for pod in answering}
     if flag.original == flag.existing and len(in_pods) == 1 and flag.existing not in in_pods:
         return flag.model_copy(update={"original": in_pods.pop()})
     return flag

@@ -79,11 +79,9 @@ def _check_quorum(state: PreflightState) -> None:
     voters, healthy = state.voters, len(state.survivors)
     version = next(iter(state.statuses.values())).version
     spare = tolerance_while_replacing(voters, healthy, learner=state.joins_as_learner(version))
-    margin = (
-        f"{spare} more may fail during the replacement"
-        if spare > 0
-        else "one more failure would lose the quorum"
-    )
+    margin = "one more failure would lose the quorum"
+    if spare > 0:
+        margin = f"{spare} more may fail during the replacement"
     evidence = f"{healthy} of {voters} voters are healthy, and {quorum(voters)} are a quorum; {margin}"
     state.findings.judge("quorum", spare >= 0, evidence, f"{NO_QUORUM}; bring a failed member back first")
 
@@ -100,9 +98,8 @@ def check_alarms(state: PreflightState, alarms: list[Alarm]) -> None:
     way_out: WayOut | str = "fix the cause of the alarm, and disarm the alarm first"
     if state.diagnosis and state.diagnosis.problem:
         way_out = state.advice
-    state.findings.judge(
-        "no alarm", not others, ", ".join(others) or "the survivors have no active alarm", way_out
-    )
+    evidence = ", ".join(others) or "the survivors have no active alarm"
+    state.findings.judge("no alarm", not others, evidence, way_out)
 
 
 def _is_of_failed_member(state: PreflightState, alarm: Alarm) -> bool:

@@ -69,9 +69,8 @@ def check_old_pod(state: PreflightState) -> None:
         refuse_unless_removed(state, name, evidence, why)
     elif shared := lasting_finalizers(pod, []):
         evidence = f"every etcd pod has the finalizer {', '.join(shared)}"
-        state.findings.warn(
-            name, evidence, "if no controller removes the finalizer, the run rolls back before the removal"
-        )
+        otherwise = "if no controller removes the finalizer, the run rolls back before the removal"
+        state.findings.warn(name, evidence, otherwise)
     else:
         state.findings.ok(name, f"{state.replica} can terminate as soon as it is evicted")
 
@@ -124,9 +123,8 @@ def check_admission(state: PreflightState, answer: Admission) -> None:
     name = "admission of the new pod"
     if answer.refused:
         way_out = f"create the missing object, or change the policy or the quota; {IF_TEMPLATE_CHANGES}"
-        refuse_unless_removed(
-            state, name, f"{state.replica} would not be created again: {answer.refused}", way_out
-        )
+        evidence = f"{state.replica} would not be created again: {answer.refused}"
+        refuse_unless_removed(state, name, evidence, way_out)
     elif answer.unknown:
         state.findings.warn(name, f"a dry run is not possible: {answer.unknown}")
     else:
@@ -163,9 +161,8 @@ def check_scheduling(state: PreflightState, pod: Object) -> None:
     nodes, on_node = state.around.nodes, state.around.on_node  # `check_neighbours` warns if they are unread
     known = [*state.around.pods, *([] if isinstance(on_node, Unread) else on_node)]
     leaving = {state.pods[state.replica]["metadata"]["uid"], state.stray_utility_uid}
-    leaving |= {
-        p["metadata"]["uid"] for p in known if p["metadata"]["name"] == learner_pod_name(state.replica)
-    }
+    learner = learner_pod_name(state.replica)
+    leaving |= {each["metadata"]["uid"] for each in known if each["metadata"]["name"] == learner}
     leaving |= {row.uid for row in state.drained if row.evict}
     others = [each for uid, each in {p["metadata"]["uid"]: p for p in known}.items() if uid not in leaving]
     found = obstacles_on(state.node, pod, others=others, nodes=nodes)
@@ -179,16 +176,11 @@ def check_scheduling(state: PreflightState, pod: Object) -> None:
 def _way_onto(node: str, found: list[Obstacle]) -> WayOut:
     taints = [f"{format_taint(each.taint)}-" for each in found if each.taint]
     labels = [f"{key}={value}" for each in found for key, value in each.labels.items()]
-    commands = [
-        kubectl("", verb, "node", node, *words)
-        for verb, words in (("taint", taints), ("label", labels))
-        if words
-    ]
+    changes = {"taint": taints, "label": labels}
+    commands = [kubectl("", verb, "node", node, *words) for verb, words in changes.items() if words]
     if all(each.taint or each.labels for each in found):
-        return WayOut(
-            sentence=f"if {node} may run etcd again, change its taints or labels so that the pod fits there",
-            commands=commands,
-        )
+        sentence = f"if {node} may run etcd again, change its taints or labels so that the pod fits there"
+        return WayOut(sentence=sentence, commands=commands)
     sentence = f"fix the reported scheduling problem on {node}; {IF_TEMPLATE_CHANGES}"
     return WayOut(sentence=sentence, commands=commands)
 

@@ -74,9 +74,8 @@ def check_unseen_node(state: PreflightState) -> None:
     said = state.observed.member(state.replica).logs.unread if state.observed else ""
     if re.search(r"dial tcp|error dialing|has not sent|no route to host|No agent available", said):
         evidence = f"the kubelet of {node} does not answer, and this identity may not read nodes: {said}"
-        state.findings.refuse(
-            "node", evidence, "bring the node back, or let somebody who may read nodes start"
-        )
+        way_out = "bring the node back, or let somebody who may read nodes start"
+        state.findings.refuse("node", evidence, way_out)
 
 
 def describe_lease(lease: Object | None) -> str:
@@ -151,9 +150,8 @@ def _report(state: PreflightState, obstacles_by_node: dict[str, list[str]], *, s
             )
             state.findings.refuse("start elsewhere", evidence, way_out)
         else:
-            state.findings.warn(
-                "start elsewhere", evidence, "if the pod starts on another node, nothing is wiped"
-            )
+            otherwise = "if the pod starts on another node, nothing is wiped"
+            state.findings.warn("start elsewhere", evidence, otherwise)
         return
     reasons = _grouped(obstacles_by_node) or "there is no other node"
     state.findings.ok("start elsewhere", f"the pod can only start on {own} ({reasons}){hint}")

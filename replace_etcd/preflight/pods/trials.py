@@ -101,9 +101,8 @@ async def try_images(
         findings.warn(NAME, f"{doubt}; {later}")
     elif problem := await _run_trial_pod(state, planned, where):
         fix = f"make the image available on {where}, or fix the reported error of the container"
-        findings.refuse(
-            NAME, f"the template does not start on {where}: {problem}", f"{fix}; {IF_TEMPLATE_CHANGES}"
-        )
+        evidence = f"the template does not start on {where}: {problem}"
+        findings.refuse(NAME, evidence, f"{fix}; {IF_TEMPLATE_CHANGES}")
     else:
         findings.ok(NAME, f"a trial Pod has started the template's containers on {where}")
 
@@ -135,9 +134,8 @@ async def _run_trial_pod(state: PreflightState, pod: Object, node: str) -> str:
 async def _last_event(state: PreflightState, trial: Object) -> str:
     """Quote the trial Pod's last Event, because a failed mount or an unfinished image pull shows only in Events."""
     fields = f"involvedObject.uid={trial['metadata']['uid']}"
-    if (
-        events := await if_permitted(state.tools.cluster.find(EVENT, state.namespace, fields=fields))
-    ) is None:
+    events = await if_permitted(state.tools.cluster.find(EVENT, state.namespace, fields=fields))
+    if events is None:
         return ", and the worker may not list the Events that say why"
     last = max(
         events, key=lambda each: (each.get("type") == "Warning", each["metadata"]["name"]), default=None

@@ -77,9 +77,8 @@ def warn_of_unknown_owners(state: PreflightState) -> None:
     ]
     if owners and state.in_place:
         evidence = f"{', '.join(owners)} owns {state.stateful_set_name}, and may restart pods or change etcd's members"
-        state.findings.warn(
-            OWNER, evidence, "if its controller does either, pause it until the replacement has ended"
-        )
+        way_out = "if its controller does either, pause it until the replacement has ended"
+        state.findings.warn(OWNER, evidence, way_out)
     elif owners:
         evidence = (
             f"{', '.join(owners)} owns {state.stateful_set_name}; it is not known whether its controller reverts"
@@ -125,10 +124,8 @@ def _warn_of_appliers(state: PreflightState) -> None:
             owner = {
                 key.rpartition("/")[2]: value for key, value in marks.items() if key.startswith(prefixes)
             }
-            name = (
-                owner.get("name")
-                or (owner.get("tracking-id") or owner.get("instance", "NAME")).partition(":")[0]
-            )
+            tracking_id = owner.get("tracking-id") or owner.get("instance", "NAME")
+            name = owner.get("name") or tracking_id.partition(":")[0]
             command = pause.format(name=name, namespace=owner.get("namespace", "NAMESPACE"))
             evidence = f"{tool} manages {state.stateful_set_name} ({found[0]}); a sync may restart a survivor"
             state.findings.warn(tool, evidence, f"use --procedure in-place, or pause it first: {command}")

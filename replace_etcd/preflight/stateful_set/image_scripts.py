@@ -101,15 +101,13 @@ def _switch_to_adding_by_workflow(state: PreflightState, why: str) -> bool:
         )
     except NotFound:
         way_out = _set(state, VARIABLE, "new", "set the state, so that replace-etcd adds the member")
-        refuse_unless_removed(
-            state, NAME, f"nothing would add the new member: {why}, and {VARIABLE} is not set", way_out
-        )
+        evidence = f"nothing would add the new member: {why}, and {VARIABLE} is not set"
+        refuse_unless_removed(state, NAME, evidence, way_out)
         return False
     state.joins_by_itself = False
     place = f"{state.flag.original!r} at {state.flag.path} ({state.container})"
-    _correct(
-        state, {who_replaces.NAME: f"{who_replaces.ADDS} ({why})", "flag --initial-cluster-state": place}
-    )
+    corrected = {who_replaces.NAME: f"{who_replaces.ADDS} ({why})", "flag --initial-cluster-state": place}
+    _correct(state, corrected)
     return True
 
 

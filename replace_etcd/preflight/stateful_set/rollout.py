@@ -149,9 +149,8 @@ def _way_back(state: PreflightState) -> WayOut:
     name, survivor = next(iter(state.surviving.items()))
     commands = kubectl_commands.return_to_template_of(state.stateful_set, survivor)
     # The deletion of a pod on a dead node would never end.
-    may_delete = state.cause is not Cause.NODE_DOWN and not kubectl_commands.is_without_claims(
-        state.stateful_set
-    )
+    has_claims = not kubectl_commands.is_without_claims(state.stateful_set)
+    may_delete = state.cause is not Cause.NODE_DOWN and has_claims
     if revision_of(state.pods[state.replica]) != revision_of(survivor) and may_delete:
         commands.append(kubectl_commands.delete_pod(state.namespace, state.replica))
     sentence = f"go back to the template of {name}, and see whether {state.replica} still fails"

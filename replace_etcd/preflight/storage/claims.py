@@ -31,13 +31,8 @@ def check_claims(state: PreflightState) -> None:
     volume = state.around.volumes.get(bound)
     of_volume = volume_problem(bound, volume) if bound and state.around.sees_volumes else ""
     evidence = "; ".join(filter(None, [claim_problem(state.claim), of_volume]))
-    if (
-        not evidence
-        and volume is not None
-        and state.node_ready
-        and state.around.sees_nodes
-        and not volume_fits(volume, state.node)
-    ):
+    knows_node = state.node_ready and state.around.sees_nodes
+    if not evidence and volume is not None and knows_node and not volume_fits(volume, state.node):
         node = state.node["metadata"]["name"]
         evidence = f"the node affinity of PersistentVolume {bound} does not match the labels of {node}"
         refuse_unless_removed(state, NAME, evidence, f"restore the labels of {node}")

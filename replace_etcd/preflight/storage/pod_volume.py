@@ -102,11 +102,9 @@ def check_failed_node(state: PreflightState) -> None:
         sentence=f"bring {node} back, or resolve the other refusals and plan again; do not delete the pod"
     )
     if not state.findings.refused:
-        stale = (
-            f"check that no other node has an earlier member's data in {volume}, and "
-            if volume.outlives_pod
-            else ""
-        )
+        stale = ""
+        if volume.outlives_pod:
+            stale = f"check that no other node has an earlier member's data in {volume}, and "
         way_out = WayOut(
             sentence=f"bring {node} back; or, if it is lost, {stale}remove the member before its pod is deleted",
             commands=[command_for_people(state, ["member", "remove", state.failed_member.id])],
@@ -164,9 +162,8 @@ def _check_template(state: PreflightState, volume: PodVolume) -> None:
     cordoned: Object = {"spec": {"unschedulable": True}}
     if volume.outlives_pod and not state.in_place and not untolerated_taints(pod, cordoned):
         evidence = f"the pod template tolerates {CORDON}, so the new pod would start on the old data despite the cordon"
-        state.findings.refuse(
-            "cordon", evidence, f"take that toleration out of the template; {WITH_ON_DELETE}"
-        )
+        way_out = f"take that toleration out of the template; {WITH_ON_DELETE}"
+        state.findings.refuse("cordon", evidence, way_out)
 
 
 def _check_only_copy(state: PreflightState, volume: EmptyDir) -> None:
@@ -248,6 +245,5 @@ def _warn_of_later_start(state: PreflightState, volume: PodVolume) -> None:
             f"the new pod keeps the flag existing, and {volume} is in memory: after a reboot of the node, the member"
             f" {danger}"
         )
-        state.findings.warn(
-            LATER_START, evidence, "delete the pod before its node reboots, and replace the member again"
-        )
+        way_out = "delete the pod before its node reboots, and replace the member again"
+        state.findings.warn(LATER_START, evidence, way_out)

@@ -108,9 +108,8 @@ def _passed_trial(target: ReplacementTarget, contents: VolumeContents) -> Check:
         evidence = f"the data is not in {data_directory(target)}, but in {contents.elsewhere}"
         way_out = "set --data-dir to the directory that etcd uses, or move that data off the volume"
         return Check.of(WIPE, Verdict.REFUSE, evidence, f"{way_out}, then start again")
-    return Check.of(
-        WIPE, Verdict.OK, f"the utility Pod's user can empty the data directory on {target.data_volume}"
-    )
+    evidence = f"the utility Pod's user can empty the data directory on {target.data_volume}"
+    return Check.of(WIPE, Verdict.OK, evidence)
 
 
 def check_files(target: ReplacementTarget, contents: VolumeContents) -> Check:
@@ -125,13 +124,11 @@ def check_files(target: ReplacementTarget, contents: VolumeContents) -> Check:
         return Check.of(FILES, Verdict.OK, "the data directory has only etcd's files")
     if isinstance(target.data_volume, HostPath):
         evidence = f"the wipe would delete these files of {target.node} in {target.data_volume}: {deleted}"
-        return Check.of(
-            FILES, Verdict.REFUSE, evidence, "move them out of the data directory, then start again"
-        )
+        way_out = "move them out of the data directory, then start again"
+        return Check.of(FILES, Verdict.REFUSE, evidence, way_out)
     evidence = f"these files will be deleted with the old data on {target.data_volume}: {deleted}"
-    return Check.of(
-        FILES, Verdict.WARN, evidence, "copy the files that you need before the member is removed"
-    )
+    way_out = "copy the files that you need before the member is removed"
+    return Check.of(FILES, Verdict.WARN, evidence, way_out)
 
 
 def check_room(target: ReplacementTarget, contents: VolumeContents) -> Check:

@@ -145,11 +145,8 @@ def _complete(steps: Completion) -> list[Step]:
     if furthest in REJOINED:
         join = [steps.free_node()]
     else:
-        join = [
-            steps.check_edit(),
-            *steps.until_start(furthest, stopped=_has_stopped(steps.record)),
-            steps.join(),
-        ]
+        stopped = _has_stopped(steps.record)
+        join = [steps.check_edit(), *steps.until_start(furthest, stopped=stopped), steps.join()]
     return [
         *steps.begin(),
         *join,
@@ -166,10 +163,8 @@ def _without_target(record: Record, settings: Settings) -> list[Step]:
     """Return the steps for a record of an earlier release, which lacks the original state: take over and inspect."""
     namespace = _namespace(record)
     kubectl = f"kubectl -n {quote(namespace)}"
-    names = Step(
-        "Define shell functions for the following steps. This changes nothing.",
-        basics(record, namespace, settings),
-    )
+    title = "Define shell functions for the following steps. This changes nothing."
+    names = Step(title, basics(record, namespace, settings))
     inspect = Step(
         "This record is of an earlier release, and lacks what the next steps need. Ask the vendor's support.",
         [f"{kubectl} get pdb,statefulset,pods -o wide", f"kubectl get node {quote(record.node)}"],

@@ -114,12 +114,9 @@ class Completion(Steps):
             return []
         own = f"""alarms=$(etcdctl_in {self.survivor} alarm list) && [ -n "$alarms" ] &&"""
         other = f"""! printf '%s\\n' "$alarms" | grep -qv '^memberID:{number} '"""
+        disarm = f"if {own} {other}; then etcdctl_in {self.survivor} alarm disarm; fi"
         return [
-            Step(
-                "Disarm an alarm of the old member.",
-                [f"if {own} {other}; then etcdctl_in {self.survivor} alarm disarm; fi"],
-                explanation="Usually no alarm is active.",
-            )
+            Step("Disarm an alarm of the old member.", [disarm], explanation="Usually no alarm is active.")
         ]
 
     def wait_for_start(self) -> Step:

@@ -91,10 +91,8 @@ class CompletionWithoutClaim(Completion):
         return f"$(field statefulset {quote(stateful_set_name(self.target))} {jsonpath(f'/spec/template/{pointer}')})"
 
     def _select(self, hostname: str | None) -> str:
-        template = {
-            "metadata": {"annotations": {PINNED: hostname}},
-            "spec": {"nodeSelector": {HOSTNAME: hostname}},
-        }
+        selector = {"nodeSelector": {HOSTNAME: hostname}}
+        template = {"metadata": {"annotations": {PINNED: hostname}}, "spec": selector}
         patch = {"spec": {"updateStrategy": {**ON_DELETE, "rollingUpdate": None}, "template": template}}
         name = quote(stateful_set_name(self.target))
         return f"{self.kubectl} patch statefulset {name} --type=merge -p {as_json(patch)}"

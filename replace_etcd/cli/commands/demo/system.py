@@ -87,9 +87,8 @@ async def running_system(
             worker = worker_process(directory, temporal.address, lab.kubeconfig, task_queue, **settings)
             stack.push_async_callback(worker.stop)
             await worker.start()
-            client = await Client.connect(
-                temporal.address, data_converter=data_converter(Encryption(None), encrypts=False)
-            )
+            converter = data_converter(Encryption(None), encrypts=False)
+            client = await Client.connect(temporal.address, data_converter=converter)
             yield DemoSystem(temporal, client, lab, worker, task_queue)
 
 
