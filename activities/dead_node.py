@@ -25,12 +25,7 @@ from replace_etcd.kubernetes.edits.out_of_service import (
     way_to_detach,
 )
 from replace_etcd.kubernetes.edits.patches import guarded_delete, guarded_patch
-from replace_etcd.kubernetes.placement.nodes import (
-    NODE_LEASES,
-    is_planned_node,
-    lease_renewed_at,
-    node_is_ready,
-)
+from replace_etcd.kubernetes.placement import nodes
 from replace_etcd.kubernetes.waits import wait_for
 from replace_etcd.models.steps import LeftInPlace, NodeDownInput, StepInput, StepResult
 from replace_etcd.models.target import ReplacementTarget
@@ -57,7 +52,7 @@ class DeadNodeActivities(Activities):
         reason = f"{input.by} confirmed that the machine is off: {input.reason or '-'}"
 
         def decide(node: Object | None) -> Patch:
-            if node is not None and (node_is_ready(node) or not is_planned_node(node, target)):
+            if node is not None and (nodes.node_is_ready(node) or not nodes.is_planned_node(node, target)):
                 raise _answered(target)
             return taint(node, target.user_cluster, reason) if node else []
 
@@ -144,7 +139,7 @@ class DeadNodeActivities(Activities):
         node = await self._tools.cluster.get(NODE, target.node)
         if node is None:
             return f"; a network volume leaves the deleted node {target.node} after six minutes"
-        if not is_planned_node(node, target) or await self._has_answered(node, target):
+        if not nodes.is_planned_node(node, target) or await self._has_answered(node, target):
             await self._untaint(attempt, target)
             return ""
         return "" if is_out_of_service(node) else f"; {way_to_detach(target.node)}"
@@ -173,14 +168,14 @@ class DeadNodeActivities(Activities):
 
     async def _must_still_be_down(self, target: ReplacementTarget) -> None:
         node = await self._tools.cluster.get(NODE, target.node)
-        if not is_planned_node(node, target):
+        if not nodes.is_planned_node(node, target):
             raise PreconditionFailed(f"node {target.node} was re-created since the plan was made")
         if node is not None and await self._has_answered(node, target):
             raise _answered(target)
 
     async def _has_answered(self, node: Object, target: ReplacementTarget) -> bool:
-        lease = await self._tools.cluster.get(LEASE, target.node, NODE_LEASES)
-        return node_is_ready(node) or lease_renewed_at(lease) != target.node_lease
+        lease = await self._tools.cluster.get(LEASE, target.node, nodes.NODE_LEASES)
+        return nodes.node_is_ready(node) or nodes.lease_renewed_at(lease) != target.node_lease
 
 
 def _pod_of(target: ReplacementTarget) -> tuple[Kind, str, str]:

@@ -14,14 +14,10 @@ from replace_etcd.models.record import Record
 from replace_etcd.models.recovery_steps import FencedInput, ReasonInput, RecoveryInput
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import ClosingInput, StepInput, StepResult
+from replace_etcd.record import ownership
 from replace_etcd.record.config_map import new_record, record_data
 from replace_etcd.record.events import send_event
 from replace_etcd.record.fence import Attempt, fenced
-from replace_etcd.record.ownership import (
-    must_know_earlier_changes,
-    must_not_be_taken_by_hand,
-    wait_for_lease_end,
-)
 from replace_etcd.step import FIRST, step
 from replace_etcd.toolbox import Toolbox
 
@@ -64,7 +60,7 @@ class RecordActivities(Activities):
         If the replacement has made a copy of etcd's ConfigMap, the copy is deleted first: no pod starts with it any
         more.
         """
-        must_know_earlier_changes(input)
+        ownership.must_know_earlier_changes(input)
         is_rollback = input.fence.phase is Phase.ROLLING_BACK
         etcd = await self._survivors.health_now(input.target) if is_rollback else None
         if input.target.user_cluster not in self._tools.records and await _get(self._tools, input) is None:
@@ -127,7 +123,7 @@ async def _close(tools: Toolbox, input: FencedInput, outcome: Outcome, reason: s
 
 async def _find_or_take_over(tools: Toolbox, input: FencedInput, wanted: Record) -> str:
     config_map, record = await _read(tools, input)
-    must_not_be_taken_by_hand(record)
+    ownership.must_not_be_taken_by_hand(record)
     procedure = "recovery" if wanted.recovery else "replacement"
     if record.belongs_to(*wanted.chain):
         return f"the record belongs to this {procedure} already"
@@ -136,7 +132,7 @@ async def _find_or_take_over(tools: Toolbox, input: FencedInput, wanted: Record)
             f"another {procedure} is under way: {record.workflow_id} is in phase {record.phase.value} since "
             f"{record.updated_at:%Y-%m-%d %H:%M:%S} UTC (ConfigMap {tools.settings.record})"
         )
-    await wait_for_lease_end(record)
+    await ownership.wait_for_lease_end(record)
     # The undo of an unfinished restore has its own switch before it.
     is_undo = record.recovery and wanted.recovery and record.recovery.action is not wanted.recovery.action
     kept = {} if is_undo else record.model_dump(include={"furthest", "backup", "new_member_id", "learners"})

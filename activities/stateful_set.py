@@ -11,12 +11,8 @@ from temporalio import activity
 from activities import Activities
 from replace_etcd.cluster import Object, Patch
 from replace_etcd.errors import ClusterError, Forbidden, Invalid, PreconditionFailed, Unreachable
+from replace_etcd.kubernetes.edits import headless_service
 from replace_etcd.kubernetes.edits.flag_copy import ensure_flag_copy
-from replace_etcd.kubernetes.edits.headless_service import (
-    publish_all_pods,
-    restore_headless_service,
-    way_to_restore,
-)
 from replace_etcd.kubernetes.edits.patches import replaced, tested, touch, untouch
 from replace_etcd.kubernetes.edits.stateful_set import (
     flag_of,
@@ -180,7 +176,7 @@ class StatefulSetActivities(Activities):
     async def _widen_service(self, attempt: Attempt, target: ReplacementTarget) -> None:
         """Make the Service publish not-Ready pods. After the removal an error is only reported: the guard retries."""
         try:
-            await publish_all_pods(self._tools, attempt, target)
+            await headless_service.publish_all_pods(self._tools, attempt, target)
         except (ClusterError, Unreachable) as error:
             if not target.is_removed:
                 raise
@@ -189,13 +185,13 @@ class StatefulSetActivities(Activities):
     async def _restore_service(self, attempt: Attempt, target: ReplacementTarget) -> list[str]:
         """Restore the headless Service. If that is impossible, return a message with the remedy instead of failing."""
         try:
-            await restore_headless_service(self._tools, attempt, target)
+            await headless_service.restore_headless_service(self._tools, attempt, target)
         except (ClusterError, Unreachable) as error:
             if not isinstance(error, Forbidden | Invalid) and activity.info().attempt < SERVICE_TRIES:
                 raise
             return [
                 f"Service {target.service_to_widen} still names pods that are not Ready ({error});"
-                f" {way_to_restore(target)}"
+                f" {headless_service.way_to_restore(target)}"
             ]
         return []
 

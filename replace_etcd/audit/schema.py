@@ -8,29 +8,11 @@ from contextlib import contextmanager, suppress
 from importlib import resources
 from pathlib import Path
 
+import sqlalchemy as sa
 from alembic import command
 from alembic.config import Config
 from alembic.runtime.migration import MigrationContext
 from alembic.script import ScriptDirectory
-from sqlalchemy import (
-    BigInteger,
-    Column,
-    ColumnElement,
-    Connection,
-    Engine,
-    Index,
-    Integer,
-    MetaData,
-    String,
-    Table,
-    Text,
-    UniqueConstraint,
-    create_engine,
-    event,
-    inspect,
-    literal_column,
-    text,
-)
 from sqlalchemy.engine import URL, make_url
 from sqlalchemy.exc import ArgumentError, DBAPIError, ProgrammingError, SQLAlchemyError
 
@@ -38,42 +20,44 @@ from replace_etcd.models.audit import ANSWERS, EventKind
 
 TIMEOUT_SECONDS = 5
 APPEND_LOCK = 0x72657463  # "retc" in ASCII; any number that no other program locks in this database
-POSITION = BigInteger().with_variant(Integer, "sqlite")
+POSITION = sa.BigInteger().with_variant(sa.Integer, "sqlite")
 
 APPENDED = ("audit_events", "audit_heads")
 EVERYTHING = (*APPENDED, "idempotency_keys", "alembic_version")
-metadata = MetaData()
-events = Table(
+metadata = sa.MetaData()
+events = sa.Table(
     "audit_events",
     metadata,
-    Column("id", POSITION, primary_key=True, autoincrement=False),
-    Column("run_id", String(64), nullable=False, index=True),
-    Column("number", Integer, nullable=False),
-    Column("key", String(200), nullable=False),
-    Column("kind", String(40), nullable=False),
-    Column("at", String(40), nullable=False),
-    Column("workflow_id", String(1000), nullable=False),
-    Column("user_cluster", String(63), index=True),
-    Column("replica", String(63)),
-    Column("incident", String(1000), index=True),
-    Column("outcome", String(40)),
-    Column("body", Text, nullable=False),
-    Column("previous", String(64), nullable=False),
-    Column("hash", String(64), nullable=False),
-    UniqueConstraint("run_id", "key", name="audit_events_once"),
-    UniqueConstraint("run_id", "number", name="audit_events_in_order"),
+    sa.Column("id", POSITION, primary_key=True, autoincrement=False),
+    sa.Column("run_id", sa.String(64), nullable=False, index=True),
+    sa.Column("number", sa.Integer, nullable=False),
+    sa.Column("key", sa.String(200), nullable=False),
+    sa.Column("kind", sa.String(40), nullable=False),
+    sa.Column("at", sa.String(40), nullable=False),
+    sa.Column("workflow_id", sa.String(1000), nullable=False),
+    sa.Column("user_cluster", sa.String(63), index=True),
+    sa.Column("replica", sa.String(63)),
+    sa.Column("incident", sa.String(1000), index=True),
+    sa.Column("outcome", sa.String(40)),
+    sa.Column("body", sa.Text, nullable=False),
+    sa.Column("previous", sa.String(64), nullable=False),
+    sa.Column("hash", sa.String(64), nullable=False),
+    sa.UniqueConstraint("run_id", "key", name="audit_events_once"),
+    sa.UniqueConstraint("run_id", "number", name="audit_events_in_order"),
 )
 
 # A database uses a partial index only for a query with the same condition, written out instead of as a parameter.
-FIRST: ColumnElement[int] = literal_column("1")
-OF_PEOPLE: list[ColumnElement[str]] = [
-    literal_column(f"'{kind}'")
+FIRST: sa.ColumnElement[int] = sa.literal_column("1")
+OF_PEOPLE: list[sa.ColumnElement[str]] = [
+    sa.literal_column(f"'{kind}'")
     for kind in (EventKind.REQUESTED, EventKind.STARTED, *ANSWERS, EventKind.REJECTED)
 ]
 
 
-def _index(name: str, *columns: Column[str] | Column[int], only: ColumnElement[bool] | None = None) -> Index:
-    return Index(f"audit_events_{name}", *columns, sqlite_where=only, postgresql_where=only)
+def _index(
+    name: str, *columns: sa.Column[str] | sa.Column[int], only: sa.ColumnElement[bool] | None = None
+) -> sa.Index:
+    return sa.Index(f"audit_events_{name}", *columns, sqlite_where=only, postgresql_where=only)
 
 
 INDICES = (
@@ -90,25 +74,25 @@ INDICES = (
 )
 """With these indices, a page of the list takes as long with 100,000 runs as with 100."""
 
-heads = Table(
+heads = sa.Table(
     "audit_heads",
     metadata,
-    Column("id", POSITION, primary_key=True, autoincrement=False),
-    Column("run_id", String(64), nullable=False),
-    Column("number", Integer, nullable=False),
-    Column("event_hash", String(64), nullable=False),
-    Column("previous", String(64), nullable=False),
-    Column("hash", String(64), nullable=False),
+    sa.Column("id", POSITION, primary_key=True, autoincrement=False),
+    sa.Column("run_id", sa.String(64), nullable=False),
+    sa.Column("number", sa.Integer, nullable=False),
+    sa.Column("event_hash", sa.String(64), nullable=False),
+    sa.Column("previous", sa.String(64), nullable=False),
+    sa.Column("hash", sa.String(64), nullable=False),
 )
-keys = Table(
+keys = sa.Table(
     "idempotency_keys",
     metadata,
-    Column("key", String(255), primary_key=True),
-    Column("token_name", String(255), nullable=False),
-    Column("request_digest", String(64), nullable=False),
-    Column("workflow_id", String(1000), nullable=False),
-    Column("run_id", String(64)),
-    Column("claimed_at", String(40), nullable=False),
+    sa.Column("key", sa.String(255), primary_key=True),
+    sa.Column("token_name", sa.String(255), nullable=False),
+    sa.Column("request_digest", sa.String(64), nullable=False),
+    sa.Column("workflow_id", sa.String(1000), nullable=False),
+    sa.Column("run_id", sa.String(64)),
+    sa.Column("claimed_at", sa.String(40), nullable=False),
 )
 
 
@@ -119,7 +103,7 @@ class AuditUnavailable(Exception):
 class Database:
     """The transactions of the audit's database. They raise `AuditUnavailable` if the database cannot be used."""
 
-    def __init__(self, engine: Engine) -> None:
+    def __init__(self, engine: sa.Engine) -> None:
         self._engine = engine
 
     def close(self) -> None:
@@ -127,7 +111,7 @@ class Database:
         self._engine.dispose()
 
     @contextmanager
-    def _write(self) -> Iterator[Connection]:
+    def _write(self) -> Iterator[sa.Connection]:
         with (
             database_errors(self._engine),
             self._engine.connect().execution_options(writes=True) as connection,
@@ -136,12 +120,12 @@ class Database:
             yield connection
 
     @contextmanager
-    def _read(self) -> Iterator[Connection]:
+    def _read(self) -> Iterator[sa.Connection]:
         with database_errors(self._engine), self._engine.connect() as connection:
             yield connection
 
 
-def engine_of(url: str) -> Engine:
+def engine_of(url: str) -> sa.Engine:
     """Create the engine for the URL in `REPLACE_ETCD_AUDIT`, without connecting yet."""
     try:
         parsed = make_url(url)
@@ -157,7 +141,7 @@ def engine_of(url: str) -> Engine:
     raise AuditUnavailable(f"REPLACE_ETCD_AUDIT names {backend}; only sqlite and postgresql are supported")
 
 
-def _sqlite(url: URL) -> Engine:
+def _sqlite(url: URL) -> sa.Engine:
     if url.database and url.database != ":memory:":
         try:
             Path(url.database).parent.mkdir(parents=True, exist_ok=True, mode=0o700)
@@ -165,24 +149,24 @@ def _sqlite(url: URL) -> Engine:
             raise AuditUnavailable(
                 f"cannot create the directory of the audit: {error}; set REPLACE_ETCD_AUDIT to another path"
             ) from None
-    engine = create_engine(url, connect_args={"timeout": TIMEOUT_SECONDS})
+    engine = sa.create_engine(url, connect_args={"timeout": TIMEOUT_SECONDS})
 
     # By itself the driver begins no transaction for reads and DDL (SQLAlchemy, dialects/sqlite).
-    @event.listens_for(engine, "connect")
+    @sa.event.listens_for(engine, "connect")
     def _disable_transactions_of_driver(connection: object, _: object) -> None:
         connection.isolation_level = None  # type: ignore[attr-defined]
 
-    @event.listens_for(engine, "begin")
-    def _begin(connection: Connection) -> None:
+    @sa.event.listens_for(engine, "begin")
+    def _begin(connection: sa.Connection) -> None:
         writes = connection.get_execution_options().get("writes", False)
         connection.exec_driver_sql("BEGIN IMMEDIATE" if writes else "BEGIN")
 
     return engine
 
 
-def _postgresql(url: URL) -> Engine:
+def _postgresql(url: URL) -> sa.Engine:
     options = f"-c statement_timeout={2 * TIMEOUT_SECONDS}s -c lock_timeout={TIMEOUT_SECONDS}s"
-    return create_engine(
+    return sa.create_engine(
         url.set(drivername="postgresql+psycopg"),
         # Without an encoding, a SQL_ASCII database returns bytes.
         connect_args={"connect_timeout": TIMEOUT_SECONDS, "options": options, "client_encoding": "utf8"},
@@ -191,19 +175,19 @@ def _postgresql(url: URL) -> Engine:
     )
 
 
-def lock_appends(connection: Connection) -> None:
+def lock_appends(connection: sa.Connection) -> None:
     """Block appends by other transactions until this one ends; in SQLite, `BEGIN IMMEDIATE` has done so already."""
     if connection.dialect.name == "postgresql":
-        connection.execute(text("SELECT pg_advisory_xact_lock(:number)"), {"number": APPEND_LOCK})
+        connection.execute(sa.text("SELECT pg_advisory_xact_lock(:number)"), {"number": APPEND_LOCK})
 
 
-def read_one_snapshot(connection: Connection) -> None:
+def read_one_snapshot(connection: sa.Connection) -> None:
     """Hide concurrent appends from this transaction; SQLite always does so."""
     if connection.dialect.name == "postgresql":
-        connection.execute(text("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ"))
+        connection.execute(sa.text("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ"))
 
 
-def migrate(engine: Engine) -> None:
+def migrate(engine: sa.Engine) -> None:
     """Update the schema to this release, if it is older."""
     with engine.connect().execution_options(writes=True) as connection, connection.begin():
         lock_appends(connection)
@@ -211,7 +195,7 @@ def migrate(engine: Engine) -> None:
         _create_missing_indices(connection)
 
 
-def grant(engine: Engine, *, worker: str | None, api: str | None, reader: str | None) -> list[str]:
+def grant(engine: sa.Engine, *, worker: str | None, api: str | None, reader: str | None) -> list[str]:
     """Grant each role its rights, and revoke all others on these tables."""
     rights_by_role: dict[str | None, dict[str, tuple[str, ...]]] = {
         worker: {"SELECT": ("alembic_version",), "SELECT, INSERT": APPENDED},
@@ -229,15 +213,15 @@ def grant(engine: Engine, *, worker: str | None, api: str | None, reader: str | 
     try:
         with engine.begin() as connection:
             for role, rights in named.items():
-                connection.execute(text(f"REVOKE ALL ON {', '.join(EVERYTHING)} FROM {quoted(role)}"))
+                connection.execute(sa.text(f"REVOKE ALL ON {', '.join(EVERYTHING)} FROM {quoted(role)}"))
                 for verbs, tables in rights.items():
-                    connection.execute(text(f"GRANT {verbs} ON {', '.join(tables)} TO {quoted(role)}"))
+                    connection.execute(sa.text(f"GRANT {verbs} ON {', '.join(tables)} TO {quoted(role)}"))
     except DBAPIError as error:
         raise AuditUnavailable(f"PostgreSQL refused the grants: {str(error.orig).splitlines()[0]}") from None
     return [f"{role} may append and read" if role != reader else f"{role} may read" for role in named]
 
 
-def _upgrade(connection: Connection) -> None:
+def _upgrade(connection: sa.Connection) -> None:
     configuration = Config()
     folder = resources.files("replace_etcd.audit").joinpath("migrations")
     configuration.set_main_option("script_location", str(folder).replace("%", "%%"))
@@ -253,25 +237,25 @@ def _upgrade(connection: Connection) -> None:
     command.upgrade(configuration, "head")
 
 
-def _create_missing_indices(connection: Connection) -> None:
+def _create_missing_indices(connection: sa.Connection) -> None:
     """Create the indices that the database lacks.
 
     The indices are not a migration, because a new schema version would lock out the previous release during an upgrade.
     In PostgreSQL only the owner of the tables may create them; until then, lists are merely slower.
     """
-    known = {index["name"] for index in inspect(connection).get_indexes("audit_events")}
+    known = {index["name"] for index in sa.inspect(connection).get_indexes("audit_events")}
     missing = [index for index in INDICES if index.name not in known]
     if not missing:
         return
     with suppress(ProgrammingError), connection.begin_nested():
         if connection.dialect.name == "postgresql":
-            connection.execute(text("SET LOCAL statement_timeout = 0"))
+            connection.execute(sa.text("SET LOCAL statement_timeout = 0"))
         for index in missing:
             index.create(connection)
 
 
 @contextmanager
-def database_errors(engine: Engine) -> Iterator[None]:
+def database_errors(engine: sa.Engine) -> Iterator[None]:
     """Turn errors of the database into `AuditUnavailable`, with its URL but without the password."""
     url = engine.url.render_as_string(hide_password=True)
     try:

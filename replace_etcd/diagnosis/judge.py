@@ -8,15 +8,10 @@ from collections import Counter
 from collections.abc import Hashable, Mapping
 
 from replace_etcd.cluster import Object
+from replace_etcd.diagnosis import membership
 from replace_etcd.diagnosis.alarms import Statuses, way_to_end_corrupt_alarm, way_to_free_space
 from replace_etcd.diagnosis.doubts import doubts_about
 from replace_etcd.diagnosis.expiry import expired_certificates
-from replace_etcd.diagnosis.membership import (
-    after_members_left,
-    after_pods_left,
-    pods_that_left,
-    way_to_scale_back,
-)
 from replace_etcd.diagnosis.never_formed import NEVER_FORMED, has_no_history, way_to_form
 from replace_etcd.diagnosis.pod import Finding, why_not_started
 from replace_etcd.diagnosis.process import why_silent, why_without_leader
@@ -59,7 +54,7 @@ def diagnose(observed: Observation) -> EtcdDiagnosis:
     """Return which members of an etcd cluster have failed, why, and whether a replacement cures the cluster."""
     found = _by_members(observed)
     if found.cure is Cure.RESTORE and observed.claims_without_replica:
-        text, way_out = way_to_scale_back(observed)
+        text, way_out = membership.way_to_scale_back(observed)
         summary = f"{found.summary} {text}. That data may be newer, so a restore could lose writes."
         return EtcdDiagnosis(cure=Cure.REPAIR, summary=summary, failed=found.failed, way_out=way_out)
     lost = [member for member in found.failed if member.cause in WITHOUT_DATA]
@@ -74,8 +69,8 @@ def diagnose(observed: Observation) -> EtcdDiagnosis:
 
 
 def _by_members(observed: Observation) -> EtcdDiagnosis:
-    if left := pods_that_left(observed, observed.following):
-        return after_members_left(observed, left)
+    if left := membership.pods_that_left(observed, observed.following):
+        return membership.after_members_left(observed, left)
     if not observed.has_majority:
         return _without_majority(observed)
     wrong = _members_with_wrong_data(observed)
@@ -88,7 +83,7 @@ def _by_members(observed: Observation) -> EtcdDiagnosis:
         kind, text, way_out = problem
         return _repair(kind, [*_sentences(failed), text], way_out, failed)
     if observed.members_without_pod:
-        text, way_out = after_pods_left(observed)
+        text, way_out = membership.after_pods_left(observed)
         return _repair(None, [*_sentences(failed), f"{text[0].upper()}{text[1:]}."], way_out, failed)
     return _with_majority(observed, failed)
 

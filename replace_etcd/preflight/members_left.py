@@ -13,11 +13,7 @@ from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
 from replace_etcd.kubernetes.shapes.known_shapes import REMOVAL_MARKER, usual_start
 from replace_etcd.models.way_out import WayOut
-from replace_etcd.preflight.members.membership import (
-    command_for_people,
-    initial_cluster_then,
-    listed_by_template,
-)
+from replace_etcd.preflight.members import membership
 from replace_etcd.preflight.state import PreflightState
 
 NAME = "members that have left"
@@ -33,7 +29,7 @@ def refuse_members_left(state: PreflightState, left: list[str], *, has_known_scr
     state.statuses = {pod: status for pod, status in state.statuses.items() if pod not in left}
     begun = [pod for pod in left if any(belongs_to(member, pod) for member in state.members)]
     state.replica = (begun or left)[0]
-    state.failed_member = listed_by_template(state)
+    state.failed_member = membership.listed_by_template(state)
     way_out: WayOut | str = BY_HAND
     if recovery_adds_members(state.stateful_set, state.etcd_container):
         way_out = state.advice
@@ -50,7 +46,7 @@ def _add_as_learner(state: PreflightState, *, is_listed: bool) -> WayOut:
     member, found, container = state.failed_member, state.stateful_set, state.etcd_container
     add = ["member", "add", member.name, "--learner", f"--peer-urls={','.join(member.peer_urls)}"]
     commands = [
-        *([] if is_listed else [command_for_people(state, add)]),
+        *([] if is_listed else [membership.command_for_people(state, add)]),
         kubectl_commands.edit_container(found, state.container, command=["bash", "-c", _start_script(state)]),
         kubectl_commands.delete_pod(state.namespace, state.replica),
         _promotion(state),
@@ -74,7 +70,7 @@ def _start_script(state: PreflightState) -> str:
             '[ -e "$old" ] || { mkdir -p "$data"; mv "$data" "$old"; }',
             f'rm -f "${{data%/*}}/{REMOVAL_MARKER}"',
             "unset ETCD_ROOT_PASSWORD",  # etcd logs the variables that it does not know
-            f"export ETCD_INITIAL_CLUSTER_STATE=existing ETCD_INITIAL_CLUSTER={initial_cluster_then(state)}",
+            f"export ETCD_INITIAL_CLUSTER_STATE=existing ETCD_INITIAL_CLUSTER={membership.initial_cluster_then(state)}",
             "exec etcd",
         ]
     )
@@ -82,8 +78,8 @@ def _start_script(state: PreflightState) -> str:
 
 def _promotion(state: PreflightState) -> str:
     """Return the command that retries the promotion, which etcd refuses until the learner is in sync."""
-    in_pod, _, listing = command_for_people(state, ["member", "list"]).partition(" -- ")
-    promote = command_for_people(state, ["member", "promote"]).partition(" -- ")[2]
+    in_pod, _, listing = membership.command_for_people(state, ["member", "list"]).partition(" -- ")
+    promote = membership.command_for_people(state, ["member", "promote"]).partition(" -- ")[2]
     own = shlex.quote(state.failed_member.peer_urls[0])
     script = (
         f'for _ in {{1..{PROMOTION_TRIES}}}; do {promote} "$({listing} | grep -F {own} | cut -d, -f1)" && exit;'

@@ -1,13 +1,7 @@
 """Reports which replacements hold a node: for the failed pod's node in the plan, and for every node in `doctor`."""
 
 from replace_etcd.cluster import Object
-from replace_etcd.kubernetes.edits.cordon import (
-    EXCLUSIVE,
-    HOLDER_PREFIX,
-    RUN_PREFIX,
-    cordon_holders,
-    exclusive_holder,
-)
+from replace_etcd.kubernetes.edits import cordon
 from replace_etcd.kubernetes.edits.out_of_service import KEY, TAINT_PREFIX, taint_holders, taint_removal
 from replace_etcd.kubernetes.kubectl_commands import kubectl
 from replace_etcd.kubernetes.placement.nodes import node_is_ready
@@ -47,8 +41,8 @@ def report_holders(findings: Findings, held: list[tuple[Object, Holder]]) -> Non
 def _evidence(node: Object, holder: Holder) -> str:
     name = holder.user_cluster
     ways = {
-        "locked": exclusive_holder(node) == name,
-        "cordoned": HOLDER_PREFIX + name in cordon_holders(node),
+        "locked": cordon.exclusive_holder(node) == name,
+        "cordoned": cordon.HOLDER_PREFIX + name in cordon.cordon_holders(node),
         "tainted": name in taint_holders(node),
     }
     how = " and ".join(way for way, applies in ways.items() if applies)
@@ -63,11 +57,11 @@ def _remedy(node: Object, holder: Holder) -> WayOut | str:
 
 def _way_to_release(node: Object, user_cluster: str) -> WayOut:
     name = node["metadata"]["name"]
-    keys = [prefix + user_cluster for prefix in (HOLDER_PREFIX, TAINT_PREFIX, RUN_PREFIX)]
-    keys += [EXCLUSIVE] if exclusive_holder(node) == user_cluster else []
+    keys = [prefix + user_cluster for prefix in (cordon.HOLDER_PREFIX, TAINT_PREFIX, cordon.RUN_PREFIX)]
+    keys += [cordon.EXCLUSIVE] if cordon.exclusive_holder(node) == user_cluster else []
     untaint = kubectl("", "taint", "node", name, f"{KEY}:NoSchedule-")
     commands = [untaint] if taint_removal(node, user_cluster) else []
-    if set(cordon_holders(node)) == {HOLDER_PREFIX + user_cluster}:
+    if set(cordon.cordon_holders(node)) == {cordon.HOLDER_PREFIX + user_cluster}:
         commands.append(kubectl("", "uncordon", name))
     removals = [f"{key}-" for key in keys if key in node["metadata"]["annotations"]]
     sentence = f"only if no replacement of {user_cluster} is running or unfinished, release the node"

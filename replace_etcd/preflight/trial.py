@@ -30,15 +30,7 @@ from replace_etcd.preflight.plan import run_checks, target_of
 from replace_etcd.preflight.pods.trials import admit_pods
 from replace_etcd.preflight.stages import check_node
 from replace_etcd.preflight.state import PreflightState
-from replace_etcd.preflight.storage.volume import (
-    ANOTHER_IMAGE,
-    EXEC_SECONDS,
-    FILES,
-    check_files,
-    check_room,
-    read_contents,
-    try_volume,
-)
+from replace_etcd.preflight.storage import volume
 from replace_etcd.settings import PUBLIC_UTILITY_IMAGE
 from replace_etcd.step import report_progress
 
@@ -69,11 +61,11 @@ async def try_image_and_volume(state: PreflightState, target: ReplacementTarget)
     if not target.data_volume.outlives_pod:
         return
     if request.dry_run and (contents := await _contents_in_failed_container(state)):
-        state.findings.checks.append(check_files(target, contents))
+        state.findings.checks.append(volume.check_files(target, contents))
         # A separate log directory was not measured: the container's paths differ from the target's.
         if not target.log_path:
-            state.findings.checks.append(check_room(target, contents))
-    if not target.volume_to_leave and all(check.name != FILES for check in state.findings.checks):
+            state.findings.checks.append(volume.check_room(target, contents))
+    if not target.volume_to_leave and all(check.name != volume.FILES for check in state.findings.checks):
         who = "a start" if request.dry_run else "the utility Pod"
         then = (
             "the wipe deletes them" if target.data_volume.follows_replica else "any such file stops the run"
@@ -82,7 +74,7 @@ async def try_image_and_volume(state: PreflightState, target: ReplacementTarget)
         report = (
             state.findings.warn if request.require_approval and not request.dry_run else state.findings.ok
         )
-        report(FILES, evidence)
+        report(volume.FILES, evidence)
 
 
 def _check_place_of_old_data(state: PreflightState, target: ReplacementTarget) -> None:
@@ -115,14 +107,16 @@ async def _try_in_pod(state: PreflightState, target: ReplacementTarget) -> None:
                 state.findings.refuse("node", evidence, "ask the owner of the cluster about that node")
             elif failure := trial_pod.failure_of(pod):
                 is_not_pulled = failure.get("reason") in trial_pod.NOT_PULLED
-                way_out = where_to_copy(image) if is_not_pulled else ANOTHER_IMAGE
+                way_out = where_to_copy(image) if is_not_pulled else volume.ANOTHER_IMAGE
                 state.findings.refuse(IMAGE, f"{tried}: {trial_pod.why_failed(failure)}", way_out)
             elif missing := await _missing_tools(state, pod):
-                state.findings.refuse(IMAGE, f"{tried}: it has no {', '.join(missing)}", ANOTHER_IMAGE)
+                state.findings.refuse(IMAGE, f"{tried}: it has no {', '.join(missing)}", volume.ANOTHER_IMAGE)
             else:
                 state.findings.ok(IMAGE, f"{tried} starts, and has the tools")
                 if trial_pod.can_mount_volume(target):
-                    state.findings.checks += (await try_volume(cluster, target, pod, trial_pod.RUN)).checks
+                    state.findings.checks += (
+                        await volume.try_volume(cluster, target, pod, trial_pod.RUN)
+                    ).checks
     except ReplacementError as error:
         again = "the utility Pod repeats it before the member is removed"
         evidence = f"the trial of {tried} has no result: {error}; {again}"
@@ -132,7 +126,7 @@ async def _try_in_pod(state: PreflightState, target: ReplacementTarget) -> None:
 async def _missing_tools(state: PreflightState, pod: Object) -> list[str]:
     command = ["/bin/sh", "-c", FIND_TOOLS, "sh", *TOOLS, "etcdctl"]
     answer = await state.tools.cluster.execute(
-        state.namespace, pod["metadata"]["name"], CONTAINER, command, seconds=EXEC_SECONDS
+        state.namespace, pod["metadata"]["name"], CONTAINER, command, seconds=volume.EXEC_SECONDS
     )
     return answer.stdout.split()
 
@@ -146,9 +140,9 @@ async def _contents_in_failed_container(state: PreflightState) -> VolumeContents
         directory = data_directory_in_container(pod, state.container)
         command = contents_command(directory, directory)
         answer = await state.tools.cluster.execute(
-            state.namespace, state.replica, state.container, command, seconds=EXEC_SECONDS
+            state.namespace, state.replica, state.container, command, seconds=volume.EXEC_SECONDS
         )
-        return read_contents(answer, directory)
+        return volume.read_contents(answer, directory)
     except (ReplacementError, NotFound):  # the caller reports that the files are not listed
         return None
 
@@ -158,19 +152,21 @@ async def name_files_of_full_volume(state: PreflightState) -> None:
     try:
         contents = await _contents_of_full_volume(state)
     except ReplacementError as error:
-        state.findings.warn(FILES, f"the files could not be listed: {error}")
+        state.findings.warn(volume.FILES, f"the files could not be listed: {error}")
         return
     if contents is None:
         is_plan = state.request.dry_run
         why = "a plan creates no Pod; a start lists them" if is_plan else "no Pod can mount the volume"
-        state.findings.warn(FILES, f"not listed: {why}")
+        state.findings.warn(volume.FILES, f"not listed: {why}")
     elif others := "; ".join(filter(None, map(str, (contents.deleted, contents.staying)))):
         evidence = (
             f"the volume has {size_in_words(contents.free)} of {size_in_words(contents.size)} free: {others}"
         )
-        state.findings.refuse(FILES, evidence, "move them off the volume, or expand its claim")
+        state.findings.refuse(volume.FILES, evidence, "move them off the volume, or expand its claim")
     else:
-        state.findings.ok(FILES, f"only etcd's files are on the volume of {size_in_words(contents.size)}")
+        state.findings.ok(
+            volume.FILES, f"only etcd's files are on the volume of {size_in_words(contents.size)}"
+        )
 
 
 async def _contents_of_full_volume(state: PreflightState) -> VolumeContents | None:
@@ -191,8 +187,8 @@ async def _contents_of_full_volume(state: PreflightState) -> VolumeContents | No
         trial_pod.must_run(pod)
         command = contents_command(DATA, data_directory(target), log_directory(target))
         name = pod["metadata"]["name"]
-        answer = await cluster.execute(state.namespace, name, CONTAINER, command, seconds=EXEC_SECONDS)
-    return read_contents(answer, DATA)
+        answer = await cluster.execute(state.namespace, name, CONTAINER, command, seconds=volume.EXEC_SECONDS)
+    return volume.read_contents(answer, DATA)
 
 
 def check_image_on_node(state: PreflightState, target: ReplacementTarget) -> None:

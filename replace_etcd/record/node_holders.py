@@ -14,13 +14,7 @@ from pydantic import ValidationError
 
 from replace_etcd.cluster import CONFIG_MAP, NAMESPACE, NODE, POD, Object
 from replace_etcd.errors import Forbidden, Invalid, UnknownRecord
-from replace_etcd.kubernetes.edits.cordon import (
-    HOLDER_PREFIX,
-    RUN_PREFIX,
-    cordon_holders,
-    exclusive_holder,
-    uncordon,
-)
+from replace_etcd.kubernetes.edits import cordon
 from replace_etcd.kubernetes.edits.out_of_service import taint_holders
 from replace_etcd.kubernetes.edits.patches import tested
 from replace_etcd.models import Message
@@ -82,8 +76,8 @@ def locking_run(tools: Toolbox, fence: Fence) -> str:
 
 def holder_names(node: Object) -> list[str]:
     """Return the user clusters whose replacements have locked, cordoned or tainted the node."""
-    cordoning = {key.removeprefix(HOLDER_PREFIX) for key in cordon_holders(node)}
-    return sorted({exclusive_holder(node), *cordoning, *taint_holders(node)} - {""})
+    cordoning = {key.removeprefix(cordon.HOLDER_PREFIX) for key in cordon.cordon_holders(node)}
+    return sorted({cordon.exclusive_holder(node), *cordoning, *taint_holders(node)} - {""})
 
 
 async def read_record(tools: Toolbox, user_cluster: str, name: str = "") -> Record | None:
@@ -116,7 +110,7 @@ async def release_from_gone_holders(tools: Toolbox, node: Object, *, but: str = 
         if holder.state is not HolderState.GONE:
             continue
         guard = tested("/metadata/resourceVersion", node["metadata"]["resourceVersion"])
-        operations, _ = uncordon(node, HOLDER_PREFIX + user_cluster)
+        operations, _ = cordon.uncordon(node, cordon.HOLDER_PREFIX + user_cluster)
         try:
             node = await tools.cluster.patch(NODE, name, None, [guard, *operations])
         except Invalid as error:
@@ -135,7 +129,7 @@ async def _state_of(tools: Toolbox, node: Object, user_cluster: str) -> tuple[Ho
         if await _is_deleted(tools, user_cluster):
             return deleted
         raise
-    has_cordon = HOLDER_PREFIX + user_cluster in cordon_holders(node)
+    has_cordon = cordon.HOLDER_PREFIX + user_cluster in cordon.cordon_holders(node)
     if record is not None:
         return await _state_by_record(tools, record, has_cordon=has_cordon)
     if await _is_deleted(tools, user_cluster):
@@ -147,7 +141,7 @@ async def _state_by_annotation(
     tools: Toolbox, node: Object, user_cluster: str, *, has_cordon: bool
 ) -> tuple[HolderState, str]:
     """A missing record alone proves nothing: a run that has removed its member writes the record again."""
-    annotation = node["metadata"]["annotations"].get(RUN_PREFIX + user_cluster)
+    annotation = node["metadata"]["annotations"].get(cordon.RUN_PREFIX + user_cluster)
     if annotation is None:
         return HolderState.UNKNOWN, "it has no record, and the node does not name its run"
     run = LockingRun.model_validate_json(annotation)

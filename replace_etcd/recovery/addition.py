@@ -2,13 +2,8 @@
 
 from dataclasses import replace
 
+from replace_etcd.diagnosis import membership
 from replace_etcd.diagnosis.etcd_start import check_etcd_start
-from replace_etcd.diagnosis.membership import (
-    peer_urls_of,
-    pods_without_vote,
-    recovery_adds_members,
-    way_to_remove,
-)
 from replace_etcd.errors import PreconditionFailed
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.etcdctl import LEARNERS_SINCE, belongs_to, is_address, joins_as_learner, version_tuple
@@ -48,10 +43,10 @@ async def plan_addition(tools: Toolbox, observed: Observation, request: Recovery
     asks_for_other_data = request.from_snapshot or request.source not in (None, *voters)
     if not voters or request.action is not Action.RESTORE or asks_for_other_data:
         return None
-    if not recovery_adds_members(observed.stateful_set, observed.container):
+    if not membership.recovery_adds_members(observed.stateful_set, observed.container):
         return None
     listed = await EtcdClient(tools).members_by(ReachedBy.of(observed), voters[0])
-    if not (departed := pods_without_vote(observed, following, listed)):
+    if not (departed := membership.pods_without_vote(observed, following, listed)):
         return None
     return Addition(
         cluster_id=following[voters[0]].cluster_id,
@@ -119,10 +114,10 @@ async def check_learners(
     others = [each for each in health.members or [] if each.id not in answering]
     if strangers := [each for each in others if not any(belongs_to(each, pod) for pod in addition.departed)]:
         evidence = f"no pod of {observed.name} runs the member {', '.join(each.id for each in strangers)}"
-        findings.refuse("every member has a pod", evidence, way_to_remove(observed, strangers))
+        findings.refuse("every member has a pod", evidence, membership.way_to_remove(observed, strangers))
     for member in map(target.member, addition.departed):
         listed = health.members or []
-        url = member.peer_url or ",".join(peer_urls_of(observed, member.pod, member.name, listed))
+        url = member.peer_url or ",".join(membership.peer_urls_of(observed, member.pod, member.name, listed))
         target = target.with_members([member.model_copy(update={"peer_url": url})])
         if not url or any(map(is_address, url.split(","))):
             evidence = (

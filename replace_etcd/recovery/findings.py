@@ -19,14 +19,7 @@ from replace_etcd.models.recovery import (
 )
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.value import Observation
-from replace_etcd.recovery.choice import (
-    certain_revision,
-    describe,
-    describe_history,
-    histories,
-    newest_of,
-    sound_members,
-)
+from replace_etcd.recovery import choice
 
 NEEDED = "need for a restore"
 UNDO_LOSES = "everything written since the recovery is set aside, and the quorum is lost again"
@@ -73,11 +66,11 @@ def check_need(
     action: NextAction | None = None,
 ) -> None:
     """Refuse if there is nothing to restore, or if less than a restore helps. `action` is for members that serve."""
-    source, found = target.source, histories(target.candidates)
-    newest = newest_of(found[0]) if len(found) == 1 else None
+    source, found = target.source, choice.histories(target.candidates)
+    newest = choice.newest_of(found[0]) if len(found) == 1 else None
     serving = [each.name for each in target.candidates if each.reading is Reading.SERVING]
-    sound = sound_members(target.candidates, newest, unsound) if newest else []
-    seen = "; ".join(map(describe, target.candidates))
+    sound = choice.sound_members(target.candidates, newest, unsound) if newest else []
+    seen = "; ".join(map(choice.describe, target.candidates))
     is_named = bool(request.source or request.from_snapshot)
     differ = len(found) > 1 or (action is not None and action.kind is ActionKind.DECIDE)
     if len(found) > 1 and not is_named:
@@ -116,12 +109,14 @@ def _replaces_serving(target: RecoveryTarget, *, is_named: bool, differ: bool) -
         return is_named
     if source.reading is Reading.SERVING:
         return is_named and differ
-    return is_named or certain_revision(source) > target.serving_revision
+    return is_named or choice.certain_revision(source) > target.serving_revision
 
 
 def _ask_for_history(findings: Findings, found: list[list[Candidate]], serving: list[str]) -> None:
-    shown = ". ".join(f"{number}: {describe_history(each)}" for number, each in enumerate(found, start=1))
-    pods = [source.name for source in map(newest_of, found) if source]
+    shown = ". ".join(
+        f"{number}: {choice.describe_history(each)}" for number, each in enumerate(found, start=1)
+    )
+    pods = [source.name for source in map(choice.newest_of, found) if source]
     way_out = (
         f"decide whose data is right, and start again with {' or '.join(f'--source {pod}' for pod in pods)}"
     )
@@ -164,9 +159,9 @@ def _stop_members(target: RecoveryTarget, pods: list[str]) -> WayOut | None:
 def _warn_of_losses(findings: Findings, target: RecoveryTarget, serving: list[str]) -> None:
     if loss := target.loss:
         (findings.ok if loss == Loss() else findings.warn)("lost writes", str(loss))
-    for each in histories(target.candidates):
+    for each in choice.histories(target.candidates):
         if loss and each[0].name in loss.set_aside:
-            findings.warn("data that is given up", describe_history(each), "--undo returns to it")
+            findings.warn("data that is given up", choice.describe_history(each), "--undo returns to it")
     if serving:
         evidence = (
             f"{', '.join(serving)} have a quorum, and are stopped; a snapshot of their data is saved first"

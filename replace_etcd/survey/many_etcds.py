@@ -33,13 +33,7 @@ from replace_etcd.record.unfinished_recovery import (
     with_unfinished_replacement,
 )
 from replace_etcd.settings import Settings
-from replace_etcd.survey.conclusions import (
-    as_diagnosed,
-    can_be_asked,
-    forecast_replacement,
-    member_of,
-    unfinished_rollout,
-)
+from replace_etcd.survey import conclusions
 from replace_etcd.toolbox import Toolbox
 
 ASKED_AT_ONCE = 32
@@ -101,17 +95,19 @@ class EtcdSurvey:
         names = pod_names(stateful_set)
         pods = {name: pod for name in names if (pod := self._pods.pods.get((etcd.namespace, name)))}
         members = [SurveyedMember(pod=name, health=Health.UNKNOWN) for name in names]
-        observed, diagnosis, rollout = None, None, unfinished_rollout(stateful_set, pods)
+        observed, diagnosis, rollout = None, None, conclusions.unfinished_rollout(stateful_set, pods)
         if etcd.namespace not in self._pods.forbidden:
             observed = await self._observed(
                 etcd, stateful_set, thoroughly=thoroughly, trusts_ready=trusts_ready
             )
             diagnosis = assess(observed, obstacle=etcd.why_not or rollout, is_alone=is_alone)
             members = [
-                as_diagnosed(member_of(each.name, pods.get(each.name), self._nodes), each, diagnosis)
+                conclusions.as_diagnosed(
+                    conclusions.member_of(each.name, pods.get(each.name), self._nodes), each, diagnosis
+                )
                 for each in observed.members
             ]
-        replacement, why = forecast_replacement(members, etcd, rollout, diagnosis)
+        replacement, why = conclusions.forecast_replacement(members, etcd, rollout, diagnosis)
         # Only the record shows a recovery that has stopped members inside their pods, or has yet to start the clients.
         has_failed, recovery = not all(member.is_healthy for member in members), None
         if thoroughly or has_failed or is_stopped_by_recovery(stateful_set):
@@ -121,7 +117,7 @@ class EtcdSurvey:
             replacement = Replacement.REFUSED if has_quorum else Replacement.RESTORE
             why, spec = f"{recovery.evidence}; {recovery.way_out}", stateful_set["spec"]
             stopped = pod_names(stateful_set | {"spec": spec | {"replicas": size_of(stateful_set)}})
-            members = members or [member_of(name, None, None) for name in stopped]
+            members = members or [conclusions.member_of(name, None, None) for name in stopped]
         in_detail = thoroughly or not trusts_ready
         if observed and diagnosis and (recovery or (in_detail and not diagnosis.is_healthy)):
             way_out = recovery.way_out if recovery else None
@@ -174,7 +170,7 @@ class EtcdSurvey:
     async def _asking(self, listed: Observation, only: list[str] | None = None) -> Observation:
         """Ask the running members that are not Ready, or `only` these. After the deadline, the listing has to do."""
         pods = {each.name: self._pods.pods.get((listed.namespace, each.name)) for each in listed.members}
-        only = only or [name for name, pod in pods.items() if can_be_asked(pod, self._nodes)]
+        only = only or [name for name, pod in pods.items() if conclusions.can_be_asked(pod, self._nodes)]
         try:
             async with asyncio.timeout_at(self._deadline), self._at_once:
                 objects = await read_objects(self._tools, listed.stateful_set, pods=[])

@@ -6,17 +6,7 @@ manual clean-up.
 """
 
 from replace_etcd.cluster import CONFIG_MAP, Object
-from replace_etcd.kubernetes.pods.utility_pod import (
-    CLIENT_VOLUME,
-    access_in_utility_pod,
-    certificate_mounts,
-    certificate_sources,
-    common_container_fields,
-    common_pod_fields,
-    credentials_of_client,
-    has_started,
-    pod_manifest,
-)
+from replace_etcd.kubernetes.pods import utility_pod
 from replace_etcd.kubernetes.shapes.pod_template import owner_reference
 from replace_etcd.models.recovery import Target
 from replace_etcd.models.target import EtcdctlAccess
@@ -32,7 +22,7 @@ def client_pod_name(settings: Settings) -> str:
 
 def access_in_client_pod(target: Target, settings: Settings) -> EtcdctlAccess:
     """Return the `etcdctl` options for the client Pod, which mounts the same files as the utility Pod."""
-    return access_in_utility_pod(target, settings)
+    return utility_pod.access_in_utility_pod(target, settings)
 
 
 def client_pod(target: Target, settings: Settings, record: Object) -> Object:
@@ -41,17 +31,19 @@ def client_pod(target: Target, settings: Settings, record: Object) -> Object:
     owner["controller"] = True  # so that `kubectl drain` evicts it: it is created again when it is needed
     container = {
         "name": CONTAINER,
-        **common_container_fields(target, settings),
-        "env": credentials_of_client(target),
-        "volumeMounts": certificate_mounts(target, settings),
+        **utility_pod.common_container_fields(target, settings),
+        "env": utility_pod.credentials_of_client(target),
+        "volumeMounts": utility_pod.certificate_mounts(target, settings),
     }
     spec = {
         "containers": [container],
-        "volumes": certificate_sources(target),
+        "volumes": utility_pod.certificate_sources(target),
         "tolerations": target.tolerations,
-        **common_pod_fields(target),
+        **utility_pod.common_pod_fields(target),
     }
-    return pod_manifest(client_pod_name(settings), target, settings, spec, ownerReferences=[owner])
+    return utility_pod.pod_manifest(
+        client_pod_name(settings), target, settings, spec, ownerReferences=[owner]
+    )
 
 
 def is_owned_by_record(pod: Object, settings: Settings) -> bool:
@@ -66,7 +58,9 @@ def can_be_used(pod: Object, target: Target) -> bool:
     A Pod that is Running but has not started has a container that has exited.
     """
     volumes = pod["spec"].get("volumes") or []
-    secrets = [volume["secret"]["secretName"] for volume in volumes if volume["name"] == CLIENT_VOLUME]
+    secrets = [
+        volume["secret"]["secretName"] for volume in volumes if volume["name"] == utility_pod.CLIENT_VOLUME
+    ]
     is_pending = pod["status"].get("phase", "Pending") == "Pending"
     starts = is_pending and not pod["metadata"].get("deletionTimestamp")
-    return secrets == [target.client_secret] and (has_started(pod) or starts)
+    return secrets == [target.client_secret] and (utility_pod.has_started(pod) or starts)

@@ -10,12 +10,8 @@ from replace_etcd.kubernetes.ordinals import ordinal_of
 from replace_etcd.models.plan import NOTHING_TO_REPLACE, Member
 from replace_etcd.models.target import OtherMember, Survivor
 from replace_etcd.models.way_out import WayOut
+from replace_etcd.preflight.members import resume
 from replace_etcd.preflight.members.membership import command_for_people, listed_by_template
-from replace_etcd.preflight.members.resume import (
-    resume_from_removed,
-    resume_with_all_answering,
-    resume_with_silent_member,
-)
 from replace_etcd.preflight.state import PreflightState
 
 
@@ -42,8 +38,8 @@ def find_failed_member(state: PreflightState, health: ClusterHealth) -> bool:
     )
     if len(failed) == 1 and len(silent) == 1:
         state.failed_member, state.replica = failed[0], silent[0]
-        resume_with_silent_member(state, failed[0])
-    elif failed or not (resume_from_removed(state, silent) or resume_with_all_answering(state)):
+        resume.resume_with_silent_member(state, failed[0])
+    elif failed or not (resume.resume_from_removed(state, silent) or resume.resume_with_all_answering(state)):
         way_out = _nothing_to_replace(state)
         state.findings.refuse("exactly one failed member", evidence, way_out, fatal=True)
         return False

@@ -6,12 +6,7 @@ from replace_etcd.kubernetes.edits.held_pod import is_held
 from replace_etcd.kubernetes.edits.stateful_set import has_other_revision
 from replace_etcd.kubernetes.kubectl_commands import kubectl, patch
 from replace_etcd.kubernetes.ordinals import ordinal_of
-from replace_etcd.kubernetes.placement.node_fit import (
-    Obstacle,
-    format_taint,
-    obstacles_in_cluster,
-    obstacles_on,
-)
+from replace_etcd.kubernetes.placement import node_fit
 from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
 from replace_etcd.kubernetes.pods.new_pod import Admission, lasting_finalizers, overdue_seconds, required_keys
 from replace_etcd.kubernetes.shapes.certificate_volumes import secrets_of
@@ -165,16 +160,16 @@ def check_scheduling(state: PreflightState, pod: Object) -> None:
     leaving |= {each["metadata"]["uid"] for each in known if each["metadata"]["name"] == learner}
     leaving |= {row.uid for row in state.drained if row.evict}
     others = [each for uid, each in {p["metadata"]["uid"]: p for p in known}.items() if uid not in leaving]
-    found = obstacles_on(state.node, pod, others=others, nodes=nodes)
-    found += obstacles_in_cluster(state.node, pod, others=others, nodes=nodes)
+    found = node_fit.obstacles_on(state.node, pod, others=others, nodes=nodes)
+    found += node_fit.obstacles_in_cluster(state.node, pod, others=others, nodes=nodes)
     if found:
         refuse_unless_removed(state, name, "; ".join(each.reason for each in found), _way_onto(node, found))
     else:
         state.findings.ok(name, f"{node} can run a pod from the current template")
 
 
-def _way_onto(node: str, found: list[Obstacle]) -> WayOut:
-    taints = [f"{format_taint(each.taint)}-" for each in found if each.taint]
+def _way_onto(node: str, found: list[node_fit.Obstacle]) -> WayOut:
+    taints = [f"{node_fit.format_taint(each.taint)}-" for each in found if each.taint]
     labels = [f"{key}={value}" for each in found for key, value in each.labels.items()]
     changes = {"taint": taints, "label": labels}
     commands = [kubectl("", verb, "node", node, *words) for verb, words in changes.items() if words]

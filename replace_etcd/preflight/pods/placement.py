@@ -13,14 +13,9 @@ from replace_etcd.errors import ReplacementError
 from replace_etcd.kubernetes.edits.cordon import cordon_holders
 from replace_etcd.kubernetes.edits.stateful_set import has_other_revision
 from replace_etcd.kubernetes.kubectl_commands import kubectl
+from replace_etcd.kubernetes.placement import scheduling
 from replace_etcd.kubernetes.placement.node_fit import obstacles_in_cluster, obstacles_on
 from replace_etcd.kubernetes.placement.nodes import NODE_LEASES, is_deleted, lease_renewed_at, node_is_ready
-from replace_etcd.kubernetes.placement.scheduling import (
-    excluded_domains,
-    obstacles,
-    soft_anti_affinity,
-    volume_fits,
-)
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.value import Unread
@@ -97,12 +92,12 @@ def check_other_nodes(state: PreflightState) -> bool:
         )
     volume = state.around.volumes.get(state.claim.get("spec", {}).get("volumeName"))
     elsewhere = [node for node in nodes if node["metadata"]["name"] != own]
-    state.volume_can_move = volume is None or any(volume_fits(volume, node) for node in elsewhere)
-    repelling = excluded_domains(pod, others, nodes)
+    state.volume_can_move = volume is None or any(scheduling.volume_fits(volume, node) for node in elsewhere)
+    repelling = scheduling.excluded_domains(pod, others, nodes)
     obstacles_by_node = {
-        node["metadata"]["name"]: obstacles(pod, node, volume, repelling) for node in elsewhere
+        node["metadata"]["name"]: scheduling.obstacles(pod, node, volume, repelling) for node in elsewhere
     }
-    _report(state, obstacles_by_node, soft=soft_anti_affinity(pod))
+    _report(state, obstacles_by_node, soft=scheduling.soft_anti_affinity(pod))
     return not state.volume_can_move and not state.node_ready
 
 

@@ -11,17 +11,8 @@ import re
 
 from replace_etcd.cluster import Object
 from replace_etcd.kubernetes import kubectl_commands
+from replace_etcd.kubernetes.shapes import known_shapes
 from replace_etcd.kubernetes.shapes.flag_in_config_map import copy_name, find_flag_anywhere
-from replace_etcd.kubernetes.shapes.known_shapes import (
-    ACCEPTS_LISTED_MEMBER,
-    MEMBER_ID_FILE,
-    RECOVERY_MARKER,
-    REMOVAL_MARKER,
-    SCRIPTS,
-    data_directory,
-    is_on,
-    why_not_adding,
-)
 from replace_etcd.kubernetes.shapes.pod_template import VARIABLE, NotFound, flag_text_in
 from replace_etcd.models.data_volume import EmptyDir
 from replace_etcd.models.plan import Check, Verdict
@@ -58,18 +49,20 @@ def _check_entrypoint(state: PreflightState, entrypoint: Text, recovery_marker: 
         _correct(state, {who_replaces.NAME: f"{who_replaces.ADDS}, in a Pod that skips the image's scripts"})
     elif not state.joining.workflow_adds_member:
         # Check again now that the ConfigMaps are read: they may set ETCD_INITIAL_CLUSTER_STATE.
-        why = why_not_adding(state.stateful_set, state.etcd_container)
-        why = why or ("" if scripts or unread else f"the image has no scripts in {SCRIPTS}")
+        why = known_shapes.why_not_adding(state.stateful_set, state.etcd_container)
+        why = why or ("" if scripts or unread else f"the image has no scripts in {known_shapes.SCRIPTS}")
         if why and not _switch_to_adding_by_workflow(state, why):
             return
     if state.joining.workflow_adds_member and not state.in_place:
         _choose_who_adds_after_the_edit(state, scripts, unread)
     elif unread and not state.in_place:
         state.findings.warn(NAME, f"{unread}; the template shows that the image adds the new member")
-    if unread or REMOVAL_MARKER in scripts:
+    if unread or known_shapes.REMOVAL_MARKER in scripts:
         _plan_to_delete_marker(state)
-    if MEMBER_ID_FILE in scripts and (directory := data_directory(state.etcd_container)):
-        state.member_id_file = directory + MEMBER_ID_FILE
+    if known_shapes.MEMBER_ID_FILE in scripts and (
+        directory := known_shapes.data_directory(state.etcd_container)
+    ):
+        state.member_id_file = directory + known_shapes.MEMBER_ID_FILE
     if scripts or unread:
         _check_restores(state, recovery_marker)
 
@@ -82,7 +75,7 @@ def _choose_who_adds_after_the_edit(state: PreflightState, scripts: str, unread:
         sentence = "set the variable as an upgrade of the chart does, so that the image adds the member"
         refuse_unless_removed(state, NAME, evidence, _set(state, VARIABLE, "existing", sentence))
         return
-    by_scripts = bool(scripts) and ACCEPTS_LISTED_MEMBER not in scripts
+    by_scripts = bool(scripts) and known_shapes.ACCEPTS_LISTED_MEMBER not in scripts
     if by_scripts or (unread and begun and begun.joins_by_itself):
         state.flag, state.joins_by_itself = original_flag(state), True
         adds = f"the start script of {state.etcd_container['image']} adds the new member"
@@ -122,12 +115,12 @@ def _correct(state: PreflightState, evidence: dict[str, str]) -> None:
 def _plan_to_delete_marker(state: PreflightState) -> None:
     """The marker lies next to the data directory. If it stayed, the new member's next start would delete its data."""
     if state.data_path not in ("", "."):
-        state.removal_marker = posixpath.join(posixpath.dirname(state.data_path), REMOVAL_MARKER)
+        state.removal_marker = posixpath.join(posixpath.dirname(state.data_path), known_shapes.REMOVAL_MARKER)
 
 
 def _check_restores(state: PreflightState, recovery_marker: Text) -> None:
     """Refuse the options with which the scripts would restore a snapshot in the new pod, instead of joining."""
-    if is_on(state.etcd_container, "start-from-snapshot"):
+    if known_shapes.is_on(state.etcd_container, "start-from-snapshot"):
         evidence = (
             "with ETCD_START_FROM_SNAPSHOT, a pod without data restores that snapshot instead of joining"
         )
@@ -135,9 +128,9 @@ def _check_restores(state: PreflightState, recovery_marker: Text) -> None:
     try:
         if not known(recovery_marker):
             return
-        found = f"{RECOVERY_MARKER} exists"
+        found = f"{known_shapes.RECOVERY_MARKER} exists"
     except NotRead as error:
-        found = f"{RECOVERY_MARKER} may exist ({error})"
+        found = f"{known_shapes.RECOVERY_MARKER} may exist ({error})"
     evidence = f"{found}, and with ETCD_DISASTER_RECOVERY a pod then restores a snapshot instead of joining"
     refuse_unless_removed(state, NAME, evidence, _set(state, "ETCD_DISASTER_RECOVERY", "no", "turn it off"))
 

@@ -10,17 +10,9 @@ from replace_etcd.kubernetes.edits.headless_service import ALL_PODS, widen_by_ku
 from replace_etcd.kubernetes.edits.patches import replaced, tested
 from replace_etcd.kubernetes.edits.stateful_set import restore_hooks, suspend_hooks
 from replace_etcd.kubernetes.placement.storage import KEPT_FOR, RETAIN
+from replace_etcd.kubernetes.pods import wipe
 from replace_etcd.kubernetes.pods.trial_pod import trial_pod, trial_pod_name
 from replace_etcd.kubernetes.pods.utility_pod import CONTAINER, data_directory, utility_pod
-from replace_etcd.kubernetes.pods.wipe import (
-    DELETE_OLD_DATA,
-    NOT_FOUND,
-    WIPE,
-    Mode,
-    old_data_directory,
-    old_data_on_volume,
-    wipe_command,
-)
 from replace_etcd.models.in_words import in_words
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.variants import ON_DELETE
@@ -202,29 +194,31 @@ class Completion(Steps):
     def _wipe(self) -> Step:
         """Run the activity's wipe script. The inode is read before the member list, so it cannot be a new member's."""
         target = self.target
-        words = {"UID": '"$uid"', "INODE": '"$inode"', "TOKEN": '"by-hand-$(date +%s)"', WIPE: '"$wipe"'}
+        words = {"UID": '"$uid"', "INODE": '"$inode"', "TOKEN": '"by-hand-$(date +%s)"', wipe.WIPE: '"$wipe"'}
 
-        def in_pod(mode: Mode, inode: str) -> str:
+        def in_pod(mode: wipe.Mode, inode: str) -> str:
             run = self.record.first_run_id
-            command = wipe_command(target, mode, uid="UID", run=run, token="TOKEN", inode=inode)  # noqa: S106
+            command = wipe.wipe_command(target, mode, uid="UID", run=run, token="TOKEN", inode=inode)  # noqa: S106
             line = " ".join(words.get(word) or quote(word) for word in command)
             return f"{self.kubectl} exec {self.utility} -c {CONTAINER} -- {line}"
 
         chain = [
             f"uid=$(field pod {self.utility} '{{.metadata.uid}}')",
-            f"inode=$({in_pod(Mode.TRY, '')})",
+            f"inode=$({in_pod(wipe.Mode.TRY, '')})",
             "absent",
             f"""node=$(field pod {self.replica} '{{.spec.nodeName}}') && [ -z "$node" ]""",
-            in_pod(Mode.WIPE, "INODE"),
+            in_pod(wipe.Mode.WIPE, "INODE"),
         ]
         why = (
             f"the data directory on {target.data_volume} was not emptied: see above, or {target.replica} may be"
             " using it"
         )
-        kept = f" The old data is moved to {old_data_on_volume(target)}." if target.keeps_old_data else ""
+        kept = (
+            f" The old data is moved to {wipe.old_data_on_volume(target)}." if target.keeps_old_data else ""
+        )
         return Step(
             f"Empty the data directory, {data_directory(target)} in the utility Pod.",
-            [f"wipe={quote(WIPE)}", " &&\n  ".join(chain) + f" ||\n  stop {quote(why)}"],
+            [f"wipe={quote(wipe.WIPE)}", " &&\n  ".join(chain) + f" ||\n  stop {quote(why)}"],
             explanation=f"{UNLESS_LISTED} The script refuses if an etcd runs on the directory.{kept}",
             only_if="absent",
         )
@@ -234,22 +228,20 @@ class Completion(Steps):
         target = self.target
         if not target.keeps_old_data or target.volume_to_leave:
             return []
-        stays = (
-            f"echo {quote(f'The old data stays in {old_data_on_volume(target)}, and is no longer needed.')}"
-        )
+        stays = f"echo {quote(f'The old data stays in {wipe.old_data_on_volume(target)}, and is no longer needed.')}"
         if target.claim_is_exclusive:
             return [Step("No second Pod can mount the volume to delete the old data.", [stays])]
         pod = quote(trial_pod_name(self.settings))
         delete_pod = f"{self.kubectl} delete pod {pod} --ignore-not-found"
-        script = command_line(["/bin/sh", "-c", DELETE_OLD_DATA, "sh", old_data_directory(target)])
+        script = command_line(["/bin/sh", "-c", wipe.DELETE_OLD_DATA, "sh", wipe.old_data_directory(target)])
         commands = [
             delete_pod,
             f"{{ {fed(f'{self.kubectl} create', trial_pod(target, self.settings))}\n}} &&",
             f"  {self.kubectl} wait --for=condition=ContainersReady pod/{pod} --timeout=180s &&",
-            f"  {self.kubectl} exec {pod} -- {script} ||\n  [ $? = {NOT_FOUND} ] || {stays}",
+            f"  {self.kubectl} exec {pod} -- {script} ||\n  [ $? = {wipe.NOT_FOUND} ] || {stays}",
             delete_pod,
         ]
-        return [Step(f"Delete the old data, {old_data_on_volume(target)}.", commands, only_if="healthy")]
+        return [Step(f"Delete the old data, {wipe.old_data_on_volume(target)}.", commands, only_if="healthy")]
 
     def add(self) -> Step:
         """Return the step that runs `etcdctl member add`, which the vendor's runbook omits."""
