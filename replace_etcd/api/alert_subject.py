@@ -3,8 +3,6 @@
 The alert rules of etcd-mixin and kube-prometheus-stack have no label for the user cluster, so the namespace is used.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass

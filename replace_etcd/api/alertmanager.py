@@ -4,8 +4,6 @@ Alertmanager drops a notification that gets a 4xx response, and sends it again a
 number of alerts, and the API responds with 503 if it could not handle all of them in time.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import time

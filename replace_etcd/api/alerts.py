@@ -5,8 +5,6 @@ processes they are sent, even after that run has ended. A resolved alert is reco
 else.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Sequence

@@ -4,8 +4,6 @@ The answer is attributed to the name of the token. Temporal keeps no trace of a 
 it.
 """
 
-from __future__ import annotations
-
 import secrets
 from datetime import timedelta
 

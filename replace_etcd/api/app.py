@@ -1,7 +1,5 @@
 """Builds the API: its routes, its middleware, and one format for all errors."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from fastapi import FastAPI, Request

@@ -1,7 +1,5 @@
 """Authenticates the sender of a request by its token, and checks that the token's roles allow the route."""
 
-from __future__ import annotations
-
 import base64
 import binascii
 from collections.abc import Callable

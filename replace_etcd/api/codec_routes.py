@@ -4,8 +4,6 @@ Only a token with the role `decrypt` may use the codec. CORS lets only the Web U
 in `REPLACE_ETCD_API_WEB_UI_ORIGINS`.
 """
 
-from __future__ import annotations
-
 from fastapi import APIRouter
 from pydantic import Base64Bytes, BaseModel
 from starlette.middleware.cors import CORSMiddleware

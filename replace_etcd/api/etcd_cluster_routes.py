@@ -1,7 +1,5 @@
 """`/v1/etcd-clusters`: every etcd of the admin cluster with its members' health, as the worker sees it."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from fastapi import APIRouter, Query

@@ -5,8 +5,6 @@ idempotency key: the key is claimed before the start, and is written into the ru
 or gets no response from Temporal, the next request with that key takes over the claim and finds the run by its memo.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import json

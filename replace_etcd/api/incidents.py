@@ -4,8 +4,6 @@ One failed member triggers several alerts, each after its own delay, and Alertma
 new incident begins when the previous one is over, or with an alert that names another pod or another StatefulSet.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta

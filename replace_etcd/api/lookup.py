@@ -4,8 +4,6 @@ Lists and audit details come from the audit database, which keeps them for years
 Temporal, because only Temporal knows whether it is still running.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import replace

@@ -4,8 +4,6 @@ Labels are routes, statuses and results. A name, an id or a path from a request 
 series would be unbounded.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from prometheus_client import CollectorRegistry, Counter, Histogram, generate_latest

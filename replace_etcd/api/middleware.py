@@ -4,8 +4,6 @@ It is plain ASGI, so that no body is read before its sender is authenticated, an
 limited while it arrives.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

@@ -4,8 +4,6 @@ PagerDuty discards an event that gets a 4xx response, and disables the subscript
 correctly signed event gets a 200, and the body says whether the event was ignored.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import re

@@ -1,7 +1,5 @@
 """`/healthz`, `/readyz`, `/metrics`: for the platform that runs the API, without a token."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Awaitable

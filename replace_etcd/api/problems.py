@@ -1,7 +1,5 @@
 """Error responses in the format of RFC 9457, for errors of the API and of its framework."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from http import HTTPStatus

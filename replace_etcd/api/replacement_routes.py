@@ -1,7 +1,5 @@
 """`/v1/replacements`: start, list, show and answer runs. A recovery is started at `/v1/recoveries`."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from functools import partial
 from typing import Annotated, Any

@@ -1,7 +1,5 @@
 """Runs the API as a server: clients, TLS, the listening socket, and a graceful shutdown."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

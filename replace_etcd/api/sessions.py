@@ -5,8 +5,6 @@ encrypted with a key that is derived from the token's hash. Every process can op
 the token, and deleting the token's line ends all its sessions.
 """
 
-from __future__ import annotations
-
 import base64
 import hmac
 import time

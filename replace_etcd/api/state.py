@@ -1,7 +1,5 @@
 """The state of one run as the API's JSON."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from pydantic import Field

@@ -6,8 +6,6 @@ with wrong tokens use up the processor. The file has one line for each token:
     NAME ROLE[,ROLE...] sha256:HEX
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import os

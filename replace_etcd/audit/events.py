@@ -1,7 +1,5 @@
 """Appends audit events to the database with their hashes, and reads them back."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from datetime import UTC, datetime

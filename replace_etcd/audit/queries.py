@@ -1,7 +1,5 @@
 """Finds and lists replacements in the database."""
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """The audit database. Its methods block; asyncio code uses `AuditKeeper`."""
 
-from __future__ import annotations
-
 import uuid
 from collections.abc import Sequence
 from datetime import UTC, datetime

@@ -4,8 +4,6 @@ A worker is asked while the run is running. Otherwise the audit or the run's res
 that each medium has one layout, and shows what is known while Temporal, the worker or the audit database is down.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Any

@@ -5,8 +5,6 @@ A fixed pause would either delay the fast case, or cause thousands of needless c
 case.
 """
 
-from __future__ import annotations
-
 SHORTEST_SECONDS, LONGEST_SECONDS = 0.2, 5.0
 SHARE = 0.1
 

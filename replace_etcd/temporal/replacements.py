@@ -3,8 +3,6 @@
 The command line and the HTTP API share this module.
 """
 
-from __future__ import annotations
-
 import asyncio
 import builtins
 import json

@@ -1,7 +1,5 @@
 """Runs a read-only workflow on the worker, for a query of the command line or the API."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import secrets

@@ -1,7 +1,5 @@
 """`/replacements`: the audit as pages for a browser, and as a table for a spreadsheet."""
 
-from __future__ import annotations
-
 import io
 from calendar import month_abbr
 from datetime import UTC, datetime

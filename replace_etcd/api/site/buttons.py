@@ -1,7 +1,5 @@
 """The answers that a run's page offers, and how each is sent: through the code of the JSON routes."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Reads a form, and refuses it unless one of the site's own pages has sent it."""
 
-from __future__ import annotations
-
 import hmac
 from typing import Annotated, TypeVar
 from urllib.parse import parse_qsl, urlsplit

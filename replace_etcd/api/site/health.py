@@ -1,7 +1,5 @@
 """`/etcd-clusters`: the health of every etcd as a page; and the recent surveys that the first page shows."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 Temporal, a worker and the audit each supply one part, so that an outage of one of them hides only that part.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Sequence
 from dataclasses import dataclass, field

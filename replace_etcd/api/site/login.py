@@ -1,7 +1,5 @@
 """`/login` and `/logout`: a person signs in with a token of the API, and returns to the link that was followed."""
 
-from __future__ import annotations
-
 import re
 from http import HTTPStatus
 from typing import Any

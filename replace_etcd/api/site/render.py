@@ -1,7 +1,5 @@
 """Renders a page with its navigation and its security headers, and renders an error as a page for a browser."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """`/replacements/ID`: the page of one run, and the forms of that page."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from http import HTTPStatus
 from typing import Annotated

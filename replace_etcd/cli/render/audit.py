@@ -1,7 +1,5 @@
 """The text and tables that the `audit` commands print."""
 
-from __future__ import annotations
-
 from calendar import month_abbr
 
 from rich.table import Column, Table

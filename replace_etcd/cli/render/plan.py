@@ -4,8 +4,6 @@ What needs attention comes last, so that it is next to the prompt. `verbose` add
 pods of the drain.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Sequence
 

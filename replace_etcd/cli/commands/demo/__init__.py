@@ -1,7 +1,5 @@
 """`replace-etcd demo`: a whole replacement on this machine in a minute, with a verdict at the end."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated
 

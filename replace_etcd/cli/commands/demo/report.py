@@ -1,7 +1,5 @@
 """The demo's report and the checks of its result. This module does no I/O, so that tests can cover every failure."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from pydantic import BaseModel, ConfigDict

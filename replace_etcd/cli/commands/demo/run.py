@@ -1,7 +1,5 @@
 """Runs the demo: write to etcd, destroy a member or the quorum, replace or recover, and check the result."""
 
-from __future__ import annotations
-
 import asyncio
 import shlex
 import shutil

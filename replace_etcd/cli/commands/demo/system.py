@@ -1,7 +1,5 @@
 """Starts a Temporal server, a lab and the worker, and stops all of them however the demo ends."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys
