@@ -6,7 +6,7 @@ unlike the Pod in the vendor's runbook, which ignores SIGTERM and takes 32 s.
 """
 
 from activities import Activities
-from replace_etcd.cluster import NODE, POD, Object
+from replace_etcd.cluster import NODE, POD, Object, gone
 from replace_etcd.errors import CommandFailed, NoProgress, NotYet, PreconditionFailed
 from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.command_results import OutcomeKind, kind_of
@@ -186,13 +186,9 @@ class UtilityPodActivities(Activities):
 
     async def _delete(self, attempt: Attempt, pod: Object, *, grace: int = 1) -> None:
         name, namespace, uid = (pod["metadata"][key] for key in ("name", "namespace", "uid"))
-
-        def is_gone(found: Object | None) -> bool:
-            return found is None or found["metadata"]["uid"] != uid
-
         await attempt.check_before_change()
         await self._tools.cluster.delete(POD, name, namespace, uid=uid, grace=grace)
-        await self._tools.cluster.wait_for(POD, name, namespace, is_gone, seconds=GONE_SECONDS, after=pod)
+        await self._tools.cluster.wait_for(POD, name, namespace, gone(uid), seconds=GONE_SECONDS, after=pod)
 
     def _is_left_over(self, pod: Object, input: StepInput) -> bool:
         """Whether the Pod was left by an earlier run that this run resumes, or by a person following the runbook."""

@@ -84,6 +84,11 @@ class CommandResult:
     exit_code: int
 
 
+def gone(uid: str) -> Condition:
+    """Return the condition that the object with this UID is deleted; its name may belong to another object by then."""
+    return lambda found: found is None or found["metadata"]["uid"] != uid
+
+
 class AdminCluster(Protocol):
     """The operations that the activities perform on the admin cluster.
 

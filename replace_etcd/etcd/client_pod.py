@@ -11,7 +11,7 @@ import time
 from contextlib import suppress
 from dataclasses import dataclass
 
-from replace_etcd.cluster import CONFIG_MAP, NODE, POD, CommandResult, Object
+from replace_etcd.cluster import CONFIG_MAP, NODE, POD, CommandResult, Object, gone
 from replace_etcd.errors import Conflict, Forbidden, Invalid, NotSent, NotStarted, NotYet, ReplacementError
 from replace_etcd.kubernetes.placement.nodes import node_is_ready
 from replace_etcd.kubernetes.pods.client_pod import (
@@ -126,10 +126,4 @@ class ClientPod:
         """Force-delete the Pod, whose node may be dead. That is safe because no command in the Pod runs for long."""
         uid, namespace = pod["metadata"]["uid"], pod["metadata"]["namespace"]
         await self._tools.cluster.delete(POD, self._name, namespace, uid=uid, grace=0)
-        await self._tools.cluster.wait_for(
-            POD,
-            self._name,
-            namespace,
-            lambda found: found is None or found["metadata"]["uid"] != uid,
-            seconds=GONE_SECONDS,
-        )
+        await self._tools.cluster.wait_for(POD, self._name, namespace, gone(uid), seconds=GONE_SECONDS)

@@ -1,6 +1,6 @@
 """Waits for a Kubernetes object. Meanwhile the step's heartbeats say what it waits for, and the object's state."""
 
-from replace_etcd.cluster import STATEFUL_SET, Condition, Kind, Object
+from replace_etcd.cluster import STATEFUL_SET, Condition, Kind, Object, gone
 from replace_etcd.step import reporting
 from replace_etcd.toolbox import Toolbox
 
@@ -30,11 +30,7 @@ async def until_gone(
     tools: Toolbox, kind: Kind, name: str, namespace: str, uid: str, *, seconds: float
 ) -> Object | None:
     """Wait until the object with this UID is gone, and return its successor if there is one."""
-
-    def is_gone(found: Object | None) -> bool:
-        return found is None or found["metadata"]["uid"] != uid
-
-    return await wait_for(tools, (kind, name, namespace), is_gone, f"{kind.kind} {name} is gone", seconds)
+    return await wait_for(tools, (kind, name, namespace), gone(uid), f"{kind.kind} {name} is gone", seconds)
 
 
 async def until_observed(tools: Toolbox, changed: Object, seconds: float) -> Object | None:

@@ -8,7 +8,7 @@ Unlike kubectl, the drain never evicts an etcd pod other than the failed pod, no
 import asyncio
 from collections.abc import Awaitable, Callable
 
-from replace_etcd.cluster import POD, Eviction, Object
+from replace_etcd.cluster import POD, Eviction, Object, gone
 from replace_etcd.errors import ClusterError, DrainBlocked, NotYet, OutcomeUnknown
 from replace_etcd.kubernetes.edits.patches import ChangePermit
 from replace_etcd.kubernetes.placement.resources import has_ended
@@ -156,12 +156,7 @@ class Drain:
     async def _gone(self, row: DrainedPod) -> None:
         try:
             await self._tools.cluster.wait_for(
-                POD,
-                row.name,
-                row.namespace,
-                lambda pod: pod is None or pod["metadata"]["uid"] != row.uid,
-                seconds=GONE_SECONDS,
-                after=self._listed[row.uid],
+                POD, row.name, row.namespace, gone(row.uid), seconds=GONE_SECONDS, after=self._listed[row.uid]
             )
         except NotYet as error:
             raise NotYet(

@@ -6,7 +6,7 @@ StatefulSet, and no PodDisruptionBudget counts the pod as healthy.
 
 from contextlib import suppress
 
-from replace_etcd.cluster import POD, Object, Patch
+from replace_etcd.cluster import POD, Object, Patch, gone
 from replace_etcd.errors import Conflict, NotYet
 from replace_etcd.kubernetes.edits.patches import ChangePermit, added, guarded_delete, guarded_patch
 from replace_etcd.kubernetes.waits import wait_for
@@ -19,18 +19,11 @@ STOP_SECONDS = 60.0
 async def hold(tools: Toolbox, permit: ChangePermit, pod: Object) -> None:
     """Stop this pod, and never its successor; `NotYet` if the pod has gone before it could be held."""
     name, namespace, uid = (pod["metadata"][key] for key in ("name", "namespace", "uid"))
-
-    def is_gone(found: Object | None) -> bool:
-        return found is None or found["metadata"]["uid"] != uid
+    is_gone = gone(uid)
 
     def with_finalizer(found: Object | None) -> Patch:
         # Kubernetes refuses a new finalizer once the pod terminates.
-        if (
-            found is None
-            or is_gone(found)
-            or has_finalizer(found)
-            or "deletionTimestamp" in found["metadata"]
-        ):
+        if not found or is_gone(found) or has_finalizer(found) or "deletionTimestamp" in found["metadata"]:
             return []
         return [added("/metadata/finalizers", [*_finalizers(found), FINALIZER])]
 
