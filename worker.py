@@ -119,12 +119,8 @@ async def working(
     """
     settings = tools.settings
     groups = [*(kind(tools) for kind in STEPS), ReplacementRunActivities(client, settings.admin_cluster)]
-    activities = {
-        name: getattr(steps, name)
-        for steps in groups
-        for name in dir(steps)
-        if hasattr(getattr(steps, name), "__temporal_activity_definition")
-    }
+    members = [(name, getattr(steps, name)) for steps in groups for name in dir(steps)]
+    activities = {name: each for name, each in members if hasattr(each, "__temporal_activity_definition")}
     common: dict[str, Any] = {
         "interceptors": [*interceptors, logs.StepLogs()],
         # Cancellation reaches an activity through its heartbeats, which by default are throttled for 8 of 10 seconds.

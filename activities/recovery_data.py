@@ -259,11 +259,8 @@ class RecoverySourceActivities(RecoveryActivities):
 def _must_be_as_approved(approved: RecoveryTarget, now: RecoveryTarget, findings: Findings) -> None:
     """The examination after the stop may find more data than the plan, but nothing that needs another approval."""
     refusals = [check.evidence for check in findings.checks if check.verdict is Verdict.REFUSE]
-    refusals += [
-        f"{each.pod}: {each.volume_problem}"
-        for each in now.members
-        if each.needs_volume != approved.member(each.pod).needs_volume
-    ]
+    changed = [each for each in now.members if each.needs_volume != approved.member(each.pod).needs_volume]
+    refusals += [f"{each.pod}: {each.volume_problem}" for each in changed]
     if now.loss and approved.loss and now.loss.writes > approved.loss.writes:
         refusals.append(str(now.loss))
     if refusals:

@@ -195,11 +195,9 @@ class RecoveryWorkloadActivities(RecoveryActivities):
 
         report_progress(f"waiting until the pods of {client} have ended")
         with suppress(Forbidden):  # the controller stops them without us
-            pods = [
-                pod
-                for pod in await cluster.find(POD, client.namespace)
-                if matches_labels(selector, labels_of(pod)) and pod["spec"].get("nodeName") not in off
-            ]
+            listed = await cluster.find(POD, client.namespace)
+            selected = [pod for pod in listed if matches_labels(selector, labels_of(pod))]
+            pods = [pod for pod in selected if pod["spec"].get("nodeName") not in off]
             await gather(*(stop(pod) for pod in pods if _belongs_to(pod, client)))
         return staying
 

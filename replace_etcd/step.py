@@ -104,11 +104,8 @@ def step(
                     raise _as_defect(error) from error
                 raise
             info = activity.info()
-            times = {
-                "started_at": info.scheduled_time,
-                "finished_at": datetime.now(UTC),
-                "attempts": info.attempt,
-            }
+            now = datetime.now(UTC)
+            times = {"started_at": info.scheduled_time, "finished_at": now, "attempts": info.attempt}
             return result.model_copy(update=times)
 
         takes = [kind for name, kind in typing.get_type_hints(function).items() if name != "return"]

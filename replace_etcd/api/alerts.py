@@ -112,11 +112,8 @@ async def handle_resolved(
     structlog.get_logger().info(
         "alerts are resolved", source=source, user_cluster=user_cluster, number=len(alerts)
     )
-    events = [
-        _resolved_event(alert, run, caller, is_over=is_over)
-        for alert in alerts
-        if (run := runs[alert.identity])
-    ]
+    with_run = [(alert, run) for alert in alerts if (run := runs[alert.identity])]
+    events = [_resolved_event(alert, run, caller, is_over=is_over) for alert, run in with_run]
     if events:
         await services.ask(lambda store: store.append(events))
     return [_counted(services, alert, _noted(alert, runs[alert.identity])) for alert in alerts]

@@ -136,11 +136,8 @@ async def _record_rejected(
 ) -> None:
     said = argument.model_dump(mode="json")
     by = str(said.get("by") or said.get("approver"))
-    run = {
-        "workflow_id": found.workflow_id,
-        "run_id": found.run_id,
-        "admin_cluster": lookup.admin_cluster_of(services, found),
-    }
+    admin_cluster = lookup.admin_cluster_of(services, found)
+    run = {"workflow_id": found.workflow_id, "run_id": found.run_id, "admin_cluster": admin_cluster}
     await services.try_to_store(
         "a rejected answer is not in the audit",
         lambda store: store.record_rejected_update(**run, update=update, by=by, why=why, said=said),

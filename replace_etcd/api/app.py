@@ -94,10 +94,7 @@ def invalid_input(error: RequestValidationError) -> Problem:
     errors = error.errors()
     if any(each["type"] == "json_invalid" for each in errors):
         return Problem(400, "not-json", "the body is not JSON")
-    fields = [
-        {"field": ".".join(str(part) for part in each["loc"]), "message": requirement(each)}
-        for each in errors
-    ]
+    fields = [{"field": ".".join(map(str, each["loc"])), "message": requirement(each)} for each in errors]
     detail = "; ".join(f"{field['field']}: {field['message']}" for field in fields)
     return Problem(422, "invalid-input", detail, errors=fields)
 

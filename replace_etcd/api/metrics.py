@@ -29,11 +29,8 @@ class Metrics:
             "replace_etcd_api_starts", "Starts by result: started, repeated, refused.", ["result"]
         )
         self.alerts = counter("replace_etcd_api_alerts", "Alerts by source and result.", ["source", "result"])
-        self.turned_away = counter(
-            "replace_etcd_api_turned_away",
-            "Requests rejected before their route: too many, unauthenticated, too large, ...",
-            ["why"],
-        )
+        meaning = "Requests rejected before their route: too many, unauthenticated, too large, ..."
+        self.turned_away = counter("replace_etcd_api_turned_away", meaning, ["why"])
 
     def count_request(self, method: str, route: str, status: int, seconds: float) -> None:
         """Count one request; unknown methods share the label `other`."""

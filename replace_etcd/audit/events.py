@@ -27,12 +27,8 @@ def _append_to_run(connection: Connection, run_id: str, batch: Sequence[AuditEve
     new = {event.key: event for event in batch if event.key not in known}
     if not new:
         return 0
-    newest = connection.execute(
-        select(events.c.number, events.c.hash)
-        .where(events.c.run_id == run_id)
-        .order_by(events.c.number.desc())
-        .limit(1)
-    ).one_or_none()
+    of_run = select(events.c.number, events.c.hash).where(events.c.run_id == run_id)
+    newest = connection.execute(of_run.order_by(events.c.number.desc()).limit(1)).one_or_none()
     number, previous = (newest.number, newest.hash) if newest else (0, chain.BEGINNING)
     last_id = connection.execute(select(func.max(events.c.id))).scalar() or 0
     rows = []

@@ -67,12 +67,8 @@ class Queries(Database):
     def unfinished(self, before: datetime) -> Sequence[ReplacementView]:
         """The runs without a recorded end whose last event is older than `before`."""
         without_end = select(first.c.run_id).where(first.c.number == FIRST, _last_outcome().is_(None))
-        query = (
-            select(events.c.run_id)
-            .where(events.c.run_id.in_(without_end))
-            .group_by(events.c.run_id)
-            .having(func.max(events.c.at) < text_of(before))
-        )
+        by_run = select(events.c.run_id).where(events.c.run_id.in_(without_end)).group_by(events.c.run_id)
+        query = by_run.having(func.max(events.c.at) < text_of(before))
         with self._read() as connection:
             return _views(connection, connection.execute(query).scalars().all())
 
@@ -99,11 +95,8 @@ def _views(connection: Connection, run_ids: Sequence[str]) -> list[ReplacementVi
 
 def _newest_first(*conditions: ColumnElement[bool]) -> Select[tuple[str, str]]:
     """The runs that match, each with the time of its first event."""
-    return (
-        select(first.c.run_id, first.c.at)
-        .where(first.c.number == FIRST, *conditions)
-        .order_by(first.c.at.desc(), first.c.run_id.desc())
-    )
+    matching = select(first.c.run_id, first.c.at).where(first.c.number == FIRST, *conditions)
+    return matching.order_by(first.c.at.desc(), first.c.run_id.desc())
 
 
 def _conditions(filters: Filters) -> Iterator[ColumnElement[bool]]:
@@ -152,23 +145,14 @@ def _names(person: str) -> ColumnElement[bool]:
 
 def _user_cluster() -> ScalarSelect[str | None]:
     """A subquery for the user cluster of a run whose first event, such as a rejected answer, does not name it."""
-    return (
-        select(events.c.user_cluster)
-        .where(events.c.run_id == first.c.run_id, events.c.user_cluster.is_not(None))
-        .limit(1)
-        .scalar_subquery()
-    )
+    of_run = select(events.c.user_cluster).where(events.c.run_id == first.c.run_id)
+    return of_run.where(events.c.user_cluster.is_not(None)).limit(1).scalar_subquery()
 
 
 def _last_outcome() -> ScalarSelect[str | None]:
     """A subquery for the run's latest outcome; an interrupted run may have two."""
-    return (
-        select(events.c.outcome)
-        .where(events.c.run_id == first.c.run_id, events.c.outcome.is_not(None))
-        .order_by(events.c.number.desc())
-        .limit(1)
-        .scalar_subquery()
-    )
+    ends = select(events.c.outcome).where(events.c.run_id == first.c.run_id, events.c.outcome.is_not(None))
+    return ends.order_by(events.c.number.desc()).limit(1).scalar_subquery()
 
 
 def _cursor(began: str, run_id: str) -> str:

@@ -26,11 +26,8 @@ class Span:
 
 def without_budget(steps: Sequence[Step], now: datetime) -> list[Span]:
     """The periods from each deletion of the PodDisruptionBudget until a PodDisruptionBudget exists again."""
-    return [
-        _until(_done(steps[number:], PROTECTED), step.started_at, now)
-        for number, step in enumerate(steps)
-        if step.name == DELETED and not step.error
-    ]
+    deletions = [number for number, step in enumerate(steps) if step.name == DELETED and not step.error]
+    return [_until(_done(steps[number:], PROTECTED), steps[number].started_at, now) for number in deletions]
 
 
 def without_fault_tolerance(began: datetime, steps: Sequence[Step], now: datetime) -> Span:

@@ -168,10 +168,9 @@ def check_force_new_cluster(findings: Findings, observed: Observation) -> None:
 def _unforce_config_map(observed: Observation, origin: Origin) -> WayOut:
     """Return the remedy that sets the option to false. Deleting the key would break a `configMapKeyRef` to it."""
     change = None if origin.is_file else {"data": {origin.key: "false"}}
+    edit = kubectl.edit_config_map(observed.stateful_set, origin.config_map, change)
     return WayOut(
-        sentence="set it to false",
-        commands=kubectl.edit_config_map(observed.stateful_set, origin.config_map, change),
-        afterwards=kubectl.afterwards(observed.stateful_set),
+        sentence="set it to false", commands=edit, afterwards=kubectl.afterwards(observed.stateful_set)
     )
 
 

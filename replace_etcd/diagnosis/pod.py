@@ -47,11 +47,9 @@ def why_not_started(member: MemberEvidence) -> Finding | None:
         text = f"is unavailable because its node is down: {member.node.name} {state}"
         return Finding(Cause.NODE_DOWN, text)
     if member.pod is None:
-        why = (
-            f": the StatefulSet cannot create it ({quoted(member.events[-1]['message'])})"
-            if member.events
-            else f"; for the reason, describe statefulset {member.name.rpartition('-')[0]}"
-        )
+        why = f"; for the reason, describe statefulset {member.name.rpartition('-')[0]}"
+        if member.events:
+            why = f": the StatefulSet cannot create it ({quoted(member.events[-1]['message'])})"
         return Finding(Cause.NO_POD, f"has no pod{why}")
     return (
         _terminating(member.pod)

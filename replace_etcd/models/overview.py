@@ -54,11 +54,9 @@ def _leaving_volume(claim: str, volume: str) -> str:
 def _eviction(plan: Plan, target: ReplacementTarget) -> str:
     verb = "evict" if target.edit_policy.evicts_pod and target.data_volume.follows_replica else "delete"
     own = f"{verb} pod {target.user_cluster}/{target.replica}"
-    others = [
-        f"{pod.namespace}/{pod.name}".removeprefix(f"{target.user_cluster}/")
-        for pod in plan.drained
-        if pod.evict and (pod.namespace, pod.name) != (target.user_cluster, target.replica)
-    ]
+    evicted = [f"{pod.namespace}/{pod.name}" for pod in plan.drained if pod.evict]
+    prefix = f"{target.user_cluster}/"
+    others = [name.removeprefix(prefix) for name in evicted if name != prefix + target.replica]
     return f"{own}, and drain {target.node}: {_some_of(others)}" if others else own
 
 

@@ -214,14 +214,11 @@ class Loss(Message):
             "the keys of the v2 API are lost" if self.has_v2_keys else "",
         ]
         nothing = f"nothing that {'could be read' if self.unread else 'any volume has'} is lost"
+        unread, emptied = ", ".join(self.unread), ", ".join(self.emptied)
         unknown = [
             f"the database of {self.damaged} is damaged, so some values are wrong" if self.damaged else "",
-            f"the data of {', '.join(self.unread)} could not be read whole, and may be newer"
-            if self.unread
-            else "",
-            f"the log of {', '.join(self.emptied)} is gone, with any write that only it had"
-            if self.emptied
-            else "",
+            f"the data of {unread} could not be read whole, and may be newer" if self.unread else "",
+            f"the log of {emptied} is gone, with any write that only it had" if self.emptied else "",
         ]
         return "; ".join(filter(None, [*(known if any(known) else [nothing]), *unknown]))
 

@@ -60,8 +60,8 @@ async def observe_surroundings(
     seen = Surroundings(nodes or [], pods, claims, volumes, node, sees_nodes=nodes is not None)
     seen = replace(seen, sees_volumes=all(fact.what != VOLUMES for fact in member.unread), now=cluster.now())
     if nodes is None or not node:
-        on_node = [] if nodes else Unread(f"the pods on {node}", "nodes may not be listed")
-        return replace(seen, on_node=on_node)
+        unread = Unread(f"the pods on {node}", "nodes may not be listed")
+        return replace(seen, on_node=[] if nodes else unread)
     lease, on_node = await gather(
         or_unread(f"the Lease of {node}", cluster.get(LEASE, node, NODE_LEASES), Forbidden),
         or_unread(f"the pods on {node}", pods_on(tools, node), Forbidden),

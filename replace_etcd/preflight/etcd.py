@@ -77,11 +77,8 @@ def _check_majority(state: PreflightState, observed: Observation, diagnosis: Etc
     # A member that is outside the majority, or has different data, counts like a member that does not answer.
     different = {member.pod for member in diagnosis.failed if member.cause is Cause.DIFFERENT_DATA}
     state.statuses = {pod: status for pod, status in state.statuses.items() if pod not in different}
-    wrong = {
-        pod: CommandOutcome(value=each)
-        for pod, each in observed.statuses.items()
-        if pod not in state.statuses
-    }
+    outsiders = {pod: each for pod, each in observed.statuses.items() if pod not in state.statuses}
+    wrong = {pod: CommandOutcome(value=each) for pod, each in outsiders.items()}
     health = ClusterHealth(state.statuses, observed.health.silent | wrong)
     if state.request.new_volume and state.record is not None and len(health.silent) == 1:
         state.volume_is_lost = observed.member(*health.silent).is_volume_lost

@@ -45,14 +45,9 @@ def check_volume(state: PreflightState) -> None:
 
 def _alone(state: PreflightState, claim: str) -> None:
     """Refuse if a pod other than the failed pod, the utility Pod or a trial Pod mounts the claim."""
-    others = [
-        pod["metadata"]["name"]
-        for pod in state.around.pods
-        if uses_claim(pod, claim)
-        and not is_trial(pod)
-        and pod["metadata"]["name"]
-        not in (state.replica, learner_pod_name(state.replica), _utility_name(state))
-    ]
+    own = (state.replica, learner_pod_name(state.replica), _utility_name(state))
+    users = [pod for pod in state.around.pods if uses_claim(pod, claim) and not is_trial(pod)]
+    others = [pod["metadata"]["name"] for pod in users if pod["metadata"]["name"] not in own]
     evidence = f"{', '.join(others)} mount {claim}" if others else f"only {state.replica} mounts {claim}"
     commands = [delete_pod(state.namespace, pod) for pod in others if pod not in state.pods]
     way_out = WayOut(sentence="delete those pods first", commands=commands)
@@ -86,11 +81,9 @@ def find_node(state: PreflightState) -> None:
         )
         state.findings.warn("no cordon", evidence)
         state.cordon_is_ours, cordoned = True, False
-    way_out = WayOut(
-        sentence="uncordon the node so that the new member can start there",
-        commands=[kubectl("", "uncordon", name)],
-        afterwards="then start again",
-    )
+    sentence = "uncordon the node so that the new member can start there"
+    commands = [kubectl("", "uncordon", name)]
+    way_out = WayOut(sentence=sentence, commands=commands, afterwards="then start again")
     evidence = f"{name} is {'' if cordoned else 'not '}cordoned"
     state.findings.judge("no cordon", not cordoned, evidence, way_out)
 

@@ -114,9 +114,8 @@ async def _try_in_pod(state: PreflightState, target: ReplacementTarget) -> None:
             else:
                 state.findings.ok(IMAGE, f"{tried} starts, and has the tools")
                 if trial_pod.can_mount_volume(target):
-                    state.findings.checks += (
-                        await volume.try_volume(cluster, target, pod, trial_pod.RUN)
-                    ).checks
+                    of_volume = await volume.try_volume(cluster, target, pod, trial_pod.RUN)
+                    state.findings.checks += of_volume.checks
     except ReplacementError as error:
         again = "the utility Pod repeats it before the member is removed"
         evidence = f"the trial of {tried} has no result: {error}; {again}"

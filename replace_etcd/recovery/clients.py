@@ -74,11 +74,8 @@ async def _services_of(cluster: AdminCluster, stateful_set: Object) -> list[str]
         services = await cluster.find(SERVICE, metadata["namespace"])
     except Forbidden:
         services = []
-    selecting = [
-        each["metadata"]["name"]
-        for each in services
-        if (selector := each["spec"].get("selector")) and selector.items() <= labels.items()
-    ]
+    selectors = {each["metadata"]["name"]: each["spec"].get("selector") for each in services}
+    selecting = [name for name, wanted in selectors.items() if wanted and wanted.items() <= labels.items()]
     return sorted({*(selecting or [metadata["name"]]), spec.get("serviceName") or metadata["name"]})
 
 

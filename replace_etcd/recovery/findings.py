@@ -113,9 +113,8 @@ def _replaces_serving(target: RecoveryTarget, *, is_named: bool, differ: bool) -
 
 
 def _ask_for_history(findings: Findings, found: list[list[Candidate]], serving: list[str]) -> None:
-    shown = ". ".join(
-        f"{number}: {choice.describe_history(each)}" for number, each in enumerate(found, start=1)
-    )
+    described = map(choice.describe_history, found)
+    shown = ". ".join(f"{number}: {text}" for number, text in enumerate(described, start=1))
     pods = [source.name for source in map(choice.newest_of, found) if source]
     way_out = (
         f"decide whose data is right, and start again with {' or '.join(f'--source {pod}' for pod in pods)}"

@@ -119,11 +119,10 @@ def _credentials(
     pod = new_pod(observed.stateful_set, first.pod)
     allowed, default = ({}, "") if credentials_of(container) else client_secrets(observed, settings)
     secret = secret or default
+    volumes = certificate_volumes(pod, container, access, [password_file(container)]) if access else []
     return {
         "certificates_secret": "",
-        "certificate_volumes": certificate_volumes(pod, container, access, [password_file(container)])
-        if access
-        else [],
+        "certificate_volumes": volumes,
         "client_secret": secret if secret in allowed else "",
         "client_password_key": allowed.get(secret, ""),
         "client_endpoint": first.client_url.replace(first.pod, "{pod}"),

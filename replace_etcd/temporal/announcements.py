@@ -47,11 +47,8 @@ def next_commands(request: ReplacementRequest, result: ReplacementResult) -> lis
 
 def start_command(request: ReplacementRequest, replica: str | None) -> str:
     """The command that starts the replacement of an alert's plan, and shows a new plan before any change."""
-    options = {
-        "--user-cluster": request.user_cluster,
-        "--replica": replica,
-        "--incident": " ".join((request.incident or "").split()),
-    }
+    incident = " ".join((request.incident or "").split())
+    options = {"--user-cluster": request.user_cluster, "--replica": replica, "--incident": incident}
     words = [word for option, value in options.items() if value for word in (option, value)]
     flags = ["--new-volume"] if request.new_volume else []
     return shlex.join(["replace-etcd", "start", *words, *flags, "--require-approval", "--watch"])

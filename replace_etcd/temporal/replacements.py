@@ -262,11 +262,9 @@ async def waits_have_worker(client: Client, task_queue: str) -> bool:
 
 
 async def _is_polled(client: Client, task_queue: str, kind: TaskQueueType.ValueType) -> bool:
-    answer = await client.workflow_service.describe_task_queue(
-        DescribeTaskQueueRequest(
-            namespace=client.namespace, task_queue=TaskQueue(name=task_queue), task_queue_type=kind
-        )
-    )
+    queue = TaskQueue(name=task_queue)
+    request = DescribeTaskQueueRequest(namespace=client.namespace, task_queue=queue, task_queue_type=kind)
+    answer = await client.workflow_service.describe_task_queue(request)
     since = datetime.now(UTC) - LONGEST_POLL
     return any(poller.last_access_time.ToDatetime(UTC) > since for poller in answer.pollers)
 

@@ -56,11 +56,9 @@ async def release_flag_copy(tools: Toolbox, target: ReplacementTarget) -> None:
         return
     if flag_of(stateful_set, target) == target.flag.existing:
         return  # somebody has pointed the template at the copy, so it is still needed
-    users = [
-        owner_reference(POD, pod["metadata"]["name"], pod["metadata"]["uid"])
-        for pod in await pods_of(tools, stateful_set)
-        if flag_in_pod(pod, target) == target.flag.existing
-    ]
+    pods = await pods_of(tools, stateful_set)
+    using = [pod["metadata"] for pod in pods if flag_in_pod(pod, target) == target.flag.existing]
+    users = [owner_reference(POD, each["name"], each["uid"]) for each in using]
     metadata = found["metadata"]
     if users:
         await tools.cluster.replace(CONFIG_MAP, found | {"metadata": metadata | {"ownerReferences": users}})

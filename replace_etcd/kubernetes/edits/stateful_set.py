@@ -158,19 +158,18 @@ def flag_in_pod(pod: Object, target: ReplacementTarget) -> str | None:
         text = flag_in_config_map_of(pod, target.container, target.flag)
     else:
         text = flag_text_in(pod, target.container) or None
-    is_survivor = any(each.pod_uid == pod["metadata"].get("uid") for each in target.survivors)
-    if text != target.flag.existing and is_survivor:
+    if text != target.flag.existing and any(
+        each.pod_uid == pod["metadata"].get("uid") for each in target.survivors
+    ):
         return target.flag.original
     return text
 
 
 def suspend_hooks(flag: FlagPlace, found: Object | None = None) -> Patch:
     """Return the operations that take the hooks out; given the StatefulSet, only those that it has as planned."""
-    return [
-        added(pointer, flag.without_hook(pointer))
-        for pointer, lifecycle in flag.lifecycles.items()
-        if found is None or read_pointer(found, pointer) == lifecycle
-    ]
+    hooks = flag.lifecycles.items()
+    unchanged = [pointer for pointer, hook in hooks if found is None or read_pointer(found, pointer) == hook]
+    return [added(pointer, flag.without_hook(pointer)) for pointer in unchanged]
 
 
 def restore_hooks(flag: FlagPlace, found: Object | None = None) -> Patch:

@@ -189,11 +189,9 @@ def _affinity(pod: Object, node: Object, others: list[Object], nodes: list[Objec
     if any(term.get("namespaceSelector") is not None or term.get("namespaces", own) != own for term in terms):
         return  # the pods of other namespaces are not known
     labels = _labels_by_node(nodes)
-    companions = [
-        labels[other["spec"]["nodeName"]]
-        for other in others
-        if other["spec"].get("nodeName") in labels and all(selects(term, pod, other) for term in terms)
-    ]
+    placed = [other for other in others if other["spec"].get("nodeName") in labels]
+    selected = [other for other in placed if all(selects(term, pod, other) for term in terms)]
+    companions = [labels[other["spec"]["nodeName"]] for other in selected]
     is_the_first = not companions and all(selects(term, pod, pod) for term in terms)
     for term in terms:
         key = term["topologyKey"]
@@ -217,11 +215,9 @@ def _spread(pod: Object, node: Object, others: list[Object], nodes: list[Object]
             for each in nodes
             if each is node or (keys <= labels_of(each).keys() and _is_eligible(constraint, pod, each))
         }
-        pods = Counter(
-            domains.get(other["spec"].get("nodeName"))
-            for other in others
-            if selects(constraint, pod, other) and not other["metadata"].get("deletionTimestamp")
-        )
+        staying = [other for other in others if not other["metadata"].get("deletionTimestamp")]
+        counted = [other for other in staying if selects(constraint, pod, other)]
+        pods = Counter(domains.get(other["spec"].get("nodeName")) for other in counted)
         counts = [pods[domain] for domain in set(domains.values())]
         fewest = min(counts) if len(counts) >= (constraint.get("minDomains") or 1) else 0
         skew = pods[labels_of(node)[key]] + selects(constraint, pod, pod) - fewest

@@ -120,11 +120,8 @@ async def find_lost_nodes(
 
     A lost node is deleted or not Ready; operators often force-delete the pods of such a node.
     """
-    waiting = {
-        name: own
-        for name, own in claims.items()
-        if name[0] not in pods.forbidden and not pods.pods.get(name, MISSING).node
-    }
+    readable = {name: own for name, own in claims.items() if name[0] not in pods.forbidden}
+    waiting = {name: own for name, own in readable.items() if not pods.pods.get(name, MISSING).node}
     if not waiting or not nodes:
         return pods
     found: dict[PodName, str] = {}

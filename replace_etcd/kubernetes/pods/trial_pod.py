@@ -144,16 +144,13 @@ async def started(
     """Create the Pod, yield it once it runs, has failed or `ends` the wait, and delete it; `NotYet` on a timeout."""
     name, namespace = manifest["metadata"]["name"], manifest["metadata"]["namespace"]
     pod = await cluster.create(POD, manifest, namespace)
+
+    def is_decided(found: Object | None) -> bool:
+        return has_started(found) or bool(failure_of(found)) or ends(found)
+
     try:
         try:
-            found = await cluster.wait_for(
-                POD,
-                name,
-                namespace,
-                lambda found: has_started(found) or bool(failure_of(found)) or ends(found),
-                seconds=START_SECONDS,
-                after=pod,
-            )
+            found = await cluster.wait_for(POD, name, namespace, is_decided, seconds=START_SECONDS, after=pod)
         except NotYet as error:
             why = why_not_ready(await cluster.get(POD, name, namespace))
             raise NotYet(f"pod {name} has not started within {START_SECONDS:g} s: {why or error}") from error

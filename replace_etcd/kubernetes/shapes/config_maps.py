@@ -182,11 +182,8 @@ def _with_config_file(
     text = (config_maps.data(found.config_map) or {}).get(found.key) if found else None
     if found is None or text is None:
         return container
-    others = [
-        entry
-        for entry in container["env"]
-        if not entry["name"].startswith("ETCD_") or entry["name"] in ROOT_PASSWORD
-    ]
+    env = container["env"]
+    others = [each for each in env if not each["name"].startswith("ETCD_") or each["name"] in ROOT_PASSWORD]
     options = [
         # Each pod's file is assumed to equal the first pod's, except for the pod's name.
         {

@@ -67,11 +67,8 @@ def accesses(container: Object, settings: Settings, namespace: str) -> list[Etcd
     endpoints = list(dict.fromkeys(_endpoints(container, namespace)))
     if "client_endpoint" in settings.model_fields_set or not endpoints:
         endpoints = [settings.client_endpoint]
-    return [
-        documented.model_copy(update={**update, **each, "endpoint": endpoint})
-        for each in files
-        for endpoint in endpoints
-    ]
+    choices = [{**update, **each, "endpoint": endpoint} for each in files for endpoint in endpoints]
+    return [documented.model_copy(update=choice) for choice in choices]
 
 
 def without_env(access: EtcdctlAccess, container: Object, seen: Collection[str] = ()) -> EtcdctlAccess:

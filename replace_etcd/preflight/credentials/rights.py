@@ -99,17 +99,11 @@ def in_place_rights(
     The role `admin` of the namespace has the first. A worker that `is_shared` also has to read the fleet-wide stop.
     """
     lease, stop = _shared_rights(settings)
-    required = [
-        right
-        for right in (*_namespace_rights(settings, namespace), *pod_volume_rights(namespace))
-        if right.subresource != "eviction" and (right.group == "" or right.verb == "get")
-    ]
-    further = [
-        Right("get", "", "nodes"),
-        Right("list", "", "nodes"),
-        Right("get", "", "persistentvolumes"),
-        lease,
-    ]
+    of_runbook = (*_namespace_rights(settings, namespace), *pod_volume_rights(namespace))
+    without_eviction = [right for right in of_runbook if right.subresource != "eviction"]
+    required = [right for right in without_eviction if right.group == "" or right.verb == "get"]
+    nodes = [Right(verb, "", "nodes") for verb in ("get", "list")]
+    further = [*nodes, Right("get", "", "persistentvolumes"), lease]
     return ([*required, stop], further) if is_shared else (required, [*further, stop])
 
 

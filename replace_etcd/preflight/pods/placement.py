@@ -104,13 +104,9 @@ def check_other_nodes(state: PreflightState) -> bool:
 def other_fitting_nodes(state: PreflightState) -> list[Object]:
     """Return the other nodes on which the new pod fits, including nodes that another replacement has cordoned."""
     pod, nodes, others = _next_pod(state), state.around.nodes, _others(state)
-    candidates = (
-        node
-        for node in nodes
-        if node["metadata"]["name"] != state.node["metadata"]["name"]
-        and node_is_ready(node)
-        and (not node["spec"].get("unschedulable") or cordon_holders(node))
-    )
+    elsewhere = [node for node in nodes if node["metadata"]["name"] != state.node["metadata"]["name"]]
+    ready = filter(node_is_ready, elsewhere)
+    candidates = (node for node in ready if not node["spec"].get("unschedulable") or cordon_holders(node))
     return [
         node
         for node in candidates
@@ -138,11 +134,9 @@ def _report(state: PreflightState, obstacles_by_node: dict[str, list[str]], *, s
         if state.node_ready and not state.is_removed:
             # The pod would start within a second, with `--initial-cluster-state=existing` and while its old member is
             # still listed, and the run would roll back.
-            way_out = WayOut(
-                sentence="cordon those nodes for the duration of the replacement",
-                commands=[kubectl("", "cordon", *free)],
-                afterwards="then start again",
-            )
+            sentence = "cordon those nodes for the duration of the replacement"
+            commands = [kubectl("", "cordon", *free)]
+            way_out = WayOut(sentence=sentence, commands=commands, afterwards="then start again")
             state.findings.refuse("start elsewhere", evidence, way_out)
         else:
             otherwise = "if the pod starts on another node, nothing is wiped"

@@ -189,12 +189,9 @@ def _check_alone(state: PreflightState, volume: HostPath) -> None:
         evidence = f"the worker may not list the pods on {node}, of which another etcd could have its data in {volume}"
         state.findings.refuse(ALONE, evidence, "grant the worker list on pods cluster-wide")
         return
-    others = [
-        f"{pod['metadata']['namespace']}/{pod['metadata']['name']}"
-        for pod in pods
-        if reaches_data(pod, volume, [state.data_path, state.log_path], node=node)
-        and not _is_expected(state, pod)
-    ]
+    sharing = [pod for pod in pods if reaches_data(pod, volume, [state.data_path, state.log_path], node=node)]
+    unexpected = [pod["metadata"] for pod in sharing if not _is_expected(state, pod)]
+    others = [f"{each['namespace']}/{each['name']}" for each in unexpected]
     who = f"{', '.join(others)} also" if others else f"only {state.replica}"
     way_out = (
         "do not delete a pod that runs etcd, and do not empty the directory: it may have another member's data; stop"

@@ -68,11 +68,8 @@ class Completion(Steps):
             f'[ "$(flag_in {self.replica})" = {existing} ] || {delete}',
             *self._widen_service(),
         ]
-        return Step(
-            f"Make sure that updateStrategy is OnDelete, and the flag existing, also in pod {self.target.replica}.",
-            commands,
-            needs_editable_objects=True,
-        )
+        title = f"Make sure that updateStrategy is OnDelete, and the flag existing, also in pod {self.target.replica}."
+        return Step(title, commands, needs_editable_objects=True)
 
     def _set_existing(self) -> list[str]:
         flag = self.target.flag
