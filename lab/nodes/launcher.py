@@ -171,7 +171,7 @@ def _descriptor(stream: Stream, nothing: int) -> int:
 
 async def _started(status: int) -> Process:
     lines = (await _read_to_end(status)).decode().splitlines()
-    process = Process(int(lines[0])) if lines and lines[0].isdigit() else None
+    process = next((Process(int(line)) for line in lines if line.isdigit()), None)  # a failure may come first
     failures = [json.loads(line) for line in lines if line.startswith("{")]
     if process is not None and not failures:
         return process
