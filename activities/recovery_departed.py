@@ -388,7 +388,7 @@ class RecoveryLearnerActivities(RecoveryActivities):
         """Return the name of the pod that runs the new member."""
         tools, target = self._tools, voters.target
         if (new := voters.member_of(pod)) is None:
-            raise NoProgress(f"somebody has removed the learner of {pod}")
+            raise NoProgress(f"the learner of {pod} was removed")
         own = new_pod(await read_stateful_set(tools, target), pod)
         learner = Learner(tools, attempt, target, pod, target.member(pod).name)
         return await learner.start(own, new, voters.members, has_scripts=addition_of(target).skips_scripts)
