@@ -22,8 +22,8 @@ OWN_NAME = '"fieldPath": "metadata.name"'
 MEMBERS_NAME = '''"fieldPath": "metadata.labels['statefulset.kubernetes.io/pod-name']"'''
 WITHOUT_SCRIPTS = (
     f'mkdir -p -m 700 "$ETCD_DATA_DIR"; echo "$1" >"$ETCD_DATA_DIR{MEMBER_ID_FILE}";'
-    f' rm -f "$ETCD_DATA_DIR/new_member_envs"; [ ! -x {RUN_ETCD} ] || exec {RUN_ETCD};'
-    " unset ETCD_ROOT_PASSWORD; exec etcd"
+    ' echo "ETCD_INITIAL_CLUSTER=$ETCD_INITIAL_CLUSTER" >"$ETCD_DATA_DIR/new_member_envs";'  # else run.sh guesses
+    f" [ ! -x {RUN_ETCD} ] || exec {RUN_ETCD}; unset ETCD_ROOT_PASSWORD; exec etcd"
 )
 """Replaces an image's start scripts, which would add, update or restart the member. They need its ID later."""
 _COMPUTED = r"\$\((?:[^()]|\([^()]*\))*\)|`[^`]*`"
