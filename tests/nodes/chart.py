@@ -82,8 +82,8 @@ def exclusive(spec):
 class Chart:
     """The installed chart, in the namespace `vault`."""
 
-    def __init__(self, product):
-        self.product = product
+    def __init__(self, product, procedure="auto"):
+        self.product, self.procedure = product, procedure
         self.before, self.first_pod = {}, {}
 
     async def install(
@@ -151,11 +151,12 @@ class Chart:
 
         await eventually(has_left, f"{pod} to leave")
 
+    async def start(self, **fields):
+        return await self.product.start(user_cluster="vault", procedure=self.procedure, **fields)
+
     async def plan(self, holds):
         async def found():
-            plan = (
-                await self.product.result(await self.product.start(user_cluster="vault", dry_run=True))
-            ).plan
+            plan = (await self.product.result(await self.start(dry_run=True))).plan
             return holds(plan) and plan
 
         return await eventually(found, "the expected plan")
@@ -163,7 +164,7 @@ class Chart:
     async def replace(self):
         """Replace a member, and assert that three voters have the data and that vault-0 was never restarted."""
         await self.plan(lambda plan: not plan.refusals)
-        result = await self.product.result(await self.product.start(user_cluster="vault"))
+        result = await self.product.result(await self.start())
         assert result.outcome == "replaced", (result.reason, result.plan.refusals)
         assert [(each[1], each[-1]) for each in await self.members()] == [("started", "false")] * 3
         for pod in PODS:

@@ -10,15 +10,27 @@ from tests.support.way_out import carries_out, check_of, paste
 pytestmark = [*ON_REAL_NODES, pytest.mark.tier("all")]
 
 
+async def test_in_place_the_scripts_are_skipped_and_start_the_new_member_later(product):
+    chart = await Chart(product).install()
+    await chart.damage("hang")  # the container still runs, so the deletion runs its hook
+    result = await chart.replace()
+    assert result.plan.target.in_place
+    assert result.new_member_id in {each[0] for each in await chart.members()}
+    stored = await chart.kubectl("exec", "vault-1", "--", "cat", "/disk/db/member_id")
+    assert stored == f"{result.new_member_id}\n"
+    stateful_set = await product.kube.get("statefulsets", "vault", "vault")
+    assert (stateful_set["metadata"]["generation"], result.left) == (1, [])
+
+
 async def test_without_scripts_the_workflow_adds_the_member(product):
-    chart = await Chart(product).install(has_scripts=False, state_in_config_map=True)
+    chart = await Chart(product, "runbook").install(has_scripts=False, state_in_config_map=True)
     await chart.damage("corrupt-wal")
     assert not (await chart.replace()).plan.target.joins_by_itself
     assert await chart.spec() == chart.before
 
 
 async def test_the_hook_removes_the_failed_member_and_not_the_new_one(product):
-    chart = await Chart(product).install()
+    chart = await Chart(product, "runbook").install()
     await chart.damage("hang")  # the container still runs, so the eviction runs its hook
     result = await chart.replace()
     assert result.plan.target.joins_by_itself
@@ -28,7 +40,7 @@ async def test_the_hook_removes_the_failed_member_and_not_the_new_one(product):
 
 async def test_on_a_host_path_the_image_adds_the_member(product):
     volume = {"hostPath": {"path": "/mnt/disks/vault", "type": "DirectoryOrCreate"}}
-    chart = await Chart(product).install(volume=volume)
+    chart = await Chart(product, "runbook").install(volume=volume)
     await chart.damage("hang")
     result = await chart.replace()
     assert (await chart.spec(), result.left) == (chart.before, [])
@@ -48,10 +60,10 @@ async def test_in_an_empty_dir_the_second_replacement_needs_the_remedy(product):
 
 
 async def test_a_rollback_puts_the_hook_back(product):
-    chart = await Chart(product).install()
+    chart = await Chart(product, "runbook").install()
     await chart.damage("corrupt-wal")
     await chart.plan(lambda plan: not plan.refusals)
-    handle = await product.start(user_cluster="vault")
+    handle = await chart.start()
     await product.until_step_done(handle, "join_existing_on_delete")
     assert not (await chart.spec())["template"]["spec"]["containers"][0].get("lifecycle")
     await handle.cancel()
