@@ -9,6 +9,7 @@ from replace_etcd.diagnosis.etcd_log import LogFinding, is_etcd_log, last_error,
 from replace_etcd.diagnosis.etcd_messages import Trouble
 from replace_etcd.diagnosis.pod import Finding, describe_exit, last_termination, seconds_running
 from replace_etcd.diagnosis.quoting import quoted
+from replace_etcd.kubernetes.shapes.known_shapes import BEFORE_HIDDEN_START
 from replace_etcd.models.etcd_diagnosis import Cause, Cure
 from replace_etcd.observation.value import Logs, MemberEvidence
 
@@ -99,11 +100,12 @@ def _diagnose_running(member: MemberEvidence, now: datetime) -> Finding:
 
 
 def _hangs_or_starts(member: MemberEvidence, now: datetime) -> Finding:
-    logs = member.logs
+    logs, ended, age = member.logs, last_termination(member.container_status), seconds_running(member, now)
     if (lines := last_lines(logs.current)) and not is_etcd_log(logs.current):
+        if lines[-1].endswith(BEFORE_HIDDEN_START) and age >= STARTUP_SECONDS:
+            return Finding(Cause.UNKNOWN_ERROR, "hangs in a script that hides etcd's log", tuple(lines))
         text = f"runs, but its start script has not started etcd ({quoted(lines[-1])})"
         return Finding(Cause.STARTING, text, tuple(lines))
-    ended, age = last_termination(member.container_status), seconds_running(member, now)
     if SERVING not in logs.current and age < CRASH_LOOP_SECONDS and _was_killed_before_serving(member, ended):
         return _diagnose_kill(member, ended)
     if SERVING not in logs.current and age < STARTUP_SECONDS:

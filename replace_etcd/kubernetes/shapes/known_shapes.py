@@ -46,6 +46,8 @@ FILES_OF_SCRIPTS = ("member_id", "new_member_envs")
 RECOVERY_MARKER = "/snapshots/.disaster_recovery"
 ACCEPTS_LISTED_MEMBER = "Node already in cluster with member_id"
 """A log line of Milvus' build of the bitnami scripts, the only build that starts a member added by somebody else."""
+BEFORE_HIDDEN_START = "==> Cluster is healthy"
+"""After this log line the scripts of 2025 try etcd with its log in a file, and wait for ever if etcd crashes."""
 LONGEST = 80
 
 

@@ -148,6 +148,8 @@ OOM = {"exitCode": 137, "reason": "OOMKilled"}
         (silent(pod(running(3)), logs=Logs(OPENING)), Cause.STARTING, "has just started"),
         (silent(pod(running(3)), logs=Logs(DAMAGED)), Cause.DAMAGED_DATA, "crc mismatch"),
         (silent(pod(running()), logs=Logs("waiting for DNS\n")), Cause.STARTING, "waiting for DNS"),
+        (silent(pod(running(3)), logs=Logs("INFO  ==> Cluster is healthy\n")), Cause.STARTING, "script"),
+        (silent(pod(running()), logs=Logs("INFO  ==> Cluster is healthy\n")), Cause.UNKNOWN_ERROR, "script"),
         (silent(pod(running()), is_database_locked=True), Cause.BUSY, "defragmentation"),
         (
             silent(pod(running()), answer=REFUSED_EXEC, logs=Logs(SERVED)),
