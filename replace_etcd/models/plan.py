@@ -18,6 +18,8 @@ NOTHING_TO_REPLACE = "nothing is to be replaced: every member answers"
 """The remedy of the check that refuses because the cluster is healthy. Code compares this text."""
 REPLICA_RECOMMENDED = "recommended: --drain replica"
 """Appears in the evidence of the drain check if the plan would drain the whole node."""
+PROCEDURE = "procedure"
+"""The name of the check that says which procedure is used, and why. A short plan shows that check, too."""
 TAKE_SNAPSHOT = "take a snapshot of a survivor, and store it on the worker"
 """The action by which the overview of a plan knows that a snapshot is taken."""
 

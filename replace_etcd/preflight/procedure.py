@@ -11,12 +11,10 @@ from replace_etcd.kubernetes.shapes.hosted_etcd import why_not_in_place
 from replace_etcd.kubernetes.shapes.known_shapes import accepts_learners
 from replace_etcd.kubernetes.shapes.pod_template import NotFound
 from replace_etcd.models.data_volume import HostPath
+from replace_etcd.models.plan import PROCEDURE
 from replace_etcd.models.request import Procedure
 from replace_etcd.observation.permissions import InPlaceLimits
 from replace_etcd.preflight.state import PreflightState
-
-NAME = "procedure"
-EDITS_NOTHING = "it changes no node, StatefulSet, ConfigMap or PodDisruptionBudget"
 
 
 def choose_by_manifest(state: PreflightState) -> bool:
@@ -28,7 +26,7 @@ def choose_by_manifest(state: PreflightState) -> bool:
     is_begun = state.begun.in_place if state.begun else any(map(has_finalizer, state.pods.values()))
     if is_begun and wanted is None:
         evidence = "the unfinished replacement is in place, which this workflow's release cannot continue"
-        findings.refuse(NAME, evidence, "upgrade the workers, then start again", fatal=True)
+        findings.refuse(PROCEDURE, evidence, "upgrade the workers, then start again", fatal=True)
     elif wanted is None:
         return True
     elif is_begun or state.begun:
@@ -59,16 +57,17 @@ def choose_by_limits(state: PreflightState, limits: InPlaceLimits) -> None:
 def _choose_unless(state: PreflightState, obstacle: str) -> None:
     why = f"in place is not possible, because {obstacle}"
     if not obstacle:
-        _choose(state, EDITS_NOTHING, in_place=True)
+        is_default = state.request.procedure is Procedure.AUTO
+        _choose(state, "the default" if is_default else "requested with --procedure", in_place=True)
     elif state.request.procedure is Procedure.AUTO:
         _choose(state, why, in_place=False)
     else:
-        state.findings.refuse(NAME, why, "omit --procedure", fatal=True)
+        state.findings.refuse(PROCEDURE, why, "omit --procedure", fatal=True)
 
 
 def _choose(state: PreflightState, why: str, *, in_place: bool) -> None:
     state.in_place = in_place
-    state.findings.ok(NAME, f"{'in place' if in_place else 'the runbook'}: {why}")
+    state.findings.ok(PROCEDURE, f"{'in place' if in_place else 'the runbook'}: {why}")
     if in_place and accepts_learners(state.stateful_set, state.etcd_container):
         state.joins_by_itself = False
 

@@ -18,7 +18,7 @@ from replace_etcd.models.cluster_identity import ClusterIdentity
 from replace_etcd.models.doctor import DoctorReport
 from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
 from replace_etcd.models.overview import changes_of
-from replace_etcd.models.plan import REPLICA_RECOMMENDED, Check, DrainedPod, Plan, Verdict
+from replace_etcd.models.plan import PROCEDURE, REPLICA_RECOMMENDED, Check, DrainedPod, Plan, Verdict
 from replace_etcd.models.recovered import needs_no_replacement
 from replace_etcd.models.result import Overview, Progress
 
@@ -88,10 +88,13 @@ def print_changes(console: Console, changes: Sequence[str]) -> None:
 
 
 def print_findings(console: Console, checks: Sequence[Check], *, offers_more: bool = False) -> None:
-    """Print the warnings, the refusals, and how many checks passed.
+    """Print the procedure, the warnings, the refusals, and how many checks passed.
 
     If the first findings have left the screen by then, all findings are named once more.
     """
+    for check in checks if offers_more else ():
+        if (check.name, check.verdict) == (PROCEDURE, Verdict.OK):
+            print_prose(console, check.evidence, label=Text("how   ", "cyan"))
     findings = _worst_last([check for check in checks if check.verdict is not Verdict.OK])
     with console.capture() as captured:
         for check in findings:
