@@ -441,7 +441,7 @@ async def test_retry_keeps_the_learner_and_its_data(added):
 
 @shared
 async def promoted(added):
-    for name in ("start_learner", "promote_learner", "verify_added_members"):
+    for name in ("start_learner", "promote_learner", "hand_over_added_member", "verify_added_members"):
         await added.run(name)
     return added
 
