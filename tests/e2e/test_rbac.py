@@ -46,6 +46,11 @@ EXEC_FROM_1_35 = Right("create", "", "pods", "exec", NAMESPACE)
 """Kubernetes asks for it beside `get` from 1.35 on, and for an exec that does not come by WebSocket."""
 AFTER_A_WATCH = Right("list", "apps", "statefulsets", "", NAMESPACE, "kube-etcd")
 """Needed only if the API server ends a watch before its time."""
+WITHOUT_A_BUDGET = {
+    Right("create", "policy", "poddisruptionbudgets", "", NAMESPACE),
+    Right("delete", "policy", "poddisruptionbudgets", "", NAMESPACE, "kube-etcd-pdb"),
+}
+"""For the temporary PodDisruptionBudget of an etcd that has none."""
 IN_CONFIG_MAP = ("options-in-config-map",)
 """The flag is edited in a copy of the ConfigMap, on which there are rights, too."""
 
@@ -84,7 +89,7 @@ async def test_a_drain_of_the_node_uses_each_right_and_no_other(tmp_path: Path) 
     assert who.refused() == {holders_record}  # the account has no rights in that namespace
     wanted = [*rights(Settings(), NAMESPACE, whole_node=True), *copy_rights(Settings(), NAMESPACE)]
     wanted += lock_rights()
-    assert who.unused(wanted) == {EXEC_FROM_1_35, AFTER_A_WATCH}
+    assert who.unused(wanted) == {EXEC_FROM_1_35, AFTER_A_WATCH, *WITHOUT_A_BUDGET}
 
 
 async def _describe_tells_the_story(who: Identity, home: Path) -> bool:
@@ -122,7 +127,7 @@ async def test_a_replica_alone_needs_no_right_on_pods_of_others(tmp_path: Path) 
     assert who.refused() == {"list /api/v1/pods?fieldSelector=spec.nodeName%3Dnode-3"}
     watch_of_a_node = Right("watch", "", "nodes")  # the test above waits for one
     unused = who.unused(rights(Settings(), NAMESPACE, whole_node=False))
-    assert unused == {EXEC_FROM_1_35, AFTER_A_WATCH, watch_of_a_node}
+    assert unused == {EXEC_FROM_1_35, AFTER_A_WATCH, watch_of_a_node, *WITHOUT_A_BUDGET}
 
 
 @pytest.mark.tier("all")
