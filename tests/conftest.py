@@ -105,6 +105,8 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
 def _duration_rank(nodeid: str) -> int:
     """Sort key: tests that take minutes come first, so that no worker is left alone with one; unit tests come last."""
+    if nodeid.startswith(TAKE_MINUTES[-1]):  # the longest by far
+        return -1
     if ON_A_REAL_CONTROL_PLANE.search(nodeid) or nodeid.startswith((ON_REAL_NODES, *TAKE_MINUTES)):
         return 0
     if _is_end_to_end(nodeid):

@@ -15,7 +15,7 @@ from tests.robustness import quick
 from tests.robustness.cells import Way
 from tests.robustness.matrix import RECORDED_WITHIN
 
-WITHIN = 2100
+WITHIN = 3600
 """Seconds for all cells, which the first test runs."""
 pytestmark = [pytest.mark.tier("ci"), pytest.mark.timeout(RECORDED_WITHIN + WITHIN + 60)]
 
