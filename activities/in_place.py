@@ -18,7 +18,7 @@ from replace_etcd.kubernetes.edits.headless_service import publish_all_pods, res
 from replace_etcd.kubernetes.edits.stateful_set import read_stateful_set
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.shapes.pod_template import in_pod, write_pointer
-from replace_etcd.models.steps import NewMemberInput, StepInput, StepResult, WatchInput
+from replace_etcd.models.steps import HandOverInput, NewMemberInput, StepInput, StepResult, WatchInput
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.preflight.recheck import Moment, recheck_before_change
 from replace_etcd.record.fence import Attempt, fenced
@@ -112,7 +112,7 @@ class InPlaceActivities(Activities):
         return StepResult(note=f"{new_id} is a voter")
 
     @step("hand over to the StatefulSet's pod {target.replica}", attempt=120, total=900, waits=True)
-    async def hand_over_member(self, input: StepInput) -> StepResult:
+    async def hand_over_member(self, input: HandOverInput) -> StepResult:
         """Delete the learner Pod, and release the member's own pod. Done if neither exists.
 
         That stops a voter for some seconds, so every survivor has to be healthy.
@@ -120,7 +120,10 @@ class InPlaceActivities(Activities):
         target = input.target
         async with fenced(self._tools, input, defer=True) as attempt:
             learner = self._learner(attempt, target)
-            if (found := await learner.find()) and "deletionTimestamp" not in found["metadata"]:
+            runs = (found := await learner.find()) and "deletionTimestamp" not in found["metadata"]
+            if input.only_if_begun and (runs or not await self._has_new_voter(target)):
+                return StepResult(note="no hand-over has begun, so nothing changes")
+            if runs:
                 await self._survivors.must_be_healthy(target)
             await learner.hand_over()
         return StepResult()
@@ -144,6 +147,11 @@ class InPlaceActivities(Activities):
 
     def _learner(self, attempt: Attempt, target: ReplacementTarget) -> Learner:
         return Learner(self._tools, attempt, target, target.replica, target.member_name)
+
+    async def _has_new_voter(self, target: ReplacementTarget) -> bool:
+        members = await self._survivors.members_by_any(target)
+        voters = [each for each in members if each.started and not each.learner]
+        return any(each.name == target.member_name and each.id != target.member_id for each in voters)
 
     async def _must_have_no_member(self, target: ReplacementTarget) -> None:
         members = await self._survivors.members(target)

@@ -105,6 +105,12 @@ class EvictionInput(WatchInput):
     """Whether the PodDisruptionBudget admits no eviction already, so that the pod is deleted."""
 
 
+class HandOverInput(StepInput):
+    """The input of the hand-over. With `only_if_begun`, only a voter that has no learner Pod any more is handed over."""
+
+    only_if_begun: bool = False
+
+
 class UncordonInput(StepInput):
     """The input of the step that uncordons the node."""
 

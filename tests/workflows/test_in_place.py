@@ -48,4 +48,5 @@ async def test_a_run_that_is_left_after_the_removal_keeps_the_pod_held(in_place)
     await asked(handle)
     await handle.execute_update("resolve", {"choice": "abandon", "by": "ann"})
     assert (await in_place.failure(handle))[1].outcome is Outcome.LEFT_INCOMPLETE
-    assert not {"release_failed_pod", "hand_over_member"} & set(in_place.script.calls)
+    assert "release_failed_pod" not in in_place.script.calls
+    assert in_place.script.inputs["hand_over_member"]["only_if_begun"]

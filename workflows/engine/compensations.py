@@ -74,7 +74,8 @@ class Compensations:
         This restores the PodDisruptionBudget, deletes the utility Pod and uncordons the node; `existing` and `OnDelete`
         stay. The node stays cordoned if the member may still be listed: with an empty directory and `existing`, the
         member could rejoin under its old ID and forget its votes. The node also stays cordoned if the utility Pod does
-        not terminate, as on a dead node; the result then says so, and is otherwise empty. In place, the pod stays held.
+        not terminate, as on a dead node; the result then says so, and is otherwise empty. In place, the pod stays held,
+        unless its hand-over was interrupted: that would leave a voter without a pod.
         """
         await self._undo("restore_pod_disruption_budget")
         try:
@@ -86,6 +87,16 @@ class Compensations:
             return f"the utility Pod is not gone{cordon}: {error.why}"
         if removed:
             await self._undo("uncordon_node")
+        return await self._finish_hand_over() if removed and self._steps.target.in_place else ""
+
+    async def _finish_hand_over(self) -> str:
+        try:
+            within = UTILITY_POD_DELETION_TIMEOUT
+            await self._steps.run_compensation(InPlace.hand_over_member, within=within, only_if_begun=True)
+        except StepFailed as error:
+            if error.lost_lock:
+                raise
+            return f"the new member may be without a pod: {error.why}"
         return ""
 
     def _applies(self, name: str) -> bool:
