@@ -106,7 +106,7 @@ class EvictionInput(WatchInput):
 
 
 class HandOverInput(StepInput):
-    """The input of the hand-over. With `only_if_begun`, only a voter that has no learner Pod any more is handed over."""
+    """The input of the hand-over. With `only_if_begun`, only a voter without a learner Pod is handed over."""
 
     only_if_begun: bool = False
 
