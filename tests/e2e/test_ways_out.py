@@ -220,14 +220,16 @@ OTHERS = [
         only_reads=True,
     ),
     Row("diagnosis.etcd_start._other_membership_changes", "membership", init_container_rejoins),
-    Row("preflight.objects._set_flag", FLAG, no_flag),
-    Row("preflight.objects._set_flag", FLAG, flag_twice, editor="/- --initial-cluster-state=existing/d"),
+    Row("preflight.objects.way_to_set_flag", FLAG, no_flag),
+    Row(
+        "preflight.objects.way_to_set_flag", FLAG, flag_twice, editor="/- --initial-cluster-state=existing/d"
+    ),
     Row(
         "preflight.members.membership._set_initial_cluster",
         "--initial-cluster",
         initial_cluster_lacks_a_member,
     ),
-    Row("preflight.stateful_set.new_member._probes", "probes of new pods", impatient_probe),
+    Row("preflight.stateful_set.new_member.check_probes", "probes of new pods", impatient_probe),
     Row("preflight.stateful_set.new_member._name_all_pods", "names of new pods", service_names_ready_pods),
     Row(
         "preflight.stateful_set.controllers._remove_ownership",
@@ -237,7 +239,7 @@ OTHERS = [
     Row("diagnosis.membership.way_to_scale_back", "StatefulSet", scaled_to_two),
     Row("preflight.objects._delete_config_map", "fleet-wide stop", fleet_is_stopped),
     Row("preflight.objects._delete_config_map", "StatefulSet", record_of_a_deleted_etcd),
-    Row("preflight.members.resume._give_back", "no other replacement", record_is_taken_by_hand),
+    Row("preflight.members.resume.check_record", "no other replacement", record_is_taken_by_hand),
     Row(
         "diagnosis.remedies._after_edit",
         "cause of the failure",
@@ -252,10 +254,10 @@ OTHERS = [
     ),
     Row("preflight.node.find_node", "no cordon", node_is_cordoned),
     Row("preflight.pods.new_pod._way_onto", "scheduling of the new pod", node_is_tainted),
-    Row("preflight.pods.new_pod._check_old_pod", "end of the old pod", pod_has_a_finalizer),
-    Row("preflight.pods.new_pod._check_scheduler", "scheduler of the new pod", scheduling_gate),
+    Row("preflight.pods.new_pod.check_old_pod", "end of the old pod", pod_has_a_finalizer),
+    Row("preflight.pods.new_pod.check_scheduler", "scheduler of the new pod", scheduling_gate),
     Row("preflight.node._alone", "no other pod on the volume", another_pod_on_the_volume),
-    Row("preflight.node._utility_pod", "utility Pod", name_of_the_utility_pod_is_taken),
+    Row("preflight.node.check_utility_pod", "utility Pod", name_of_the_utility_pod_is_taken),
 ]
 NEW_CLAIM = Row("preflight.storage.claims.way_to_new_claim", "volume of the new pod", claim_is_being_deleted)
 
@@ -321,7 +323,7 @@ WITH_A_CONFIG_MAP = [
         "--force-new-cluster",
         config_map_forces_a_new_cluster,
     ),
-    Row("preflight.objects._set_flag", FLAG, config_map_has_no_state, editor="s/unheard-of/new/"),
+    Row("preflight.objects.way_to_set_flag", FLAG, config_map_has_no_state, editor="s/unheard-of/new/"),
     Row("preflight.members.membership._set_initial_cluster", "--initial-cluster", config_map_lacks_a_member),
     Row("preflight.objects._delete_config_map", "copy of the ConfigMap", name_of_the_copy_is_taken),
 ]
@@ -422,7 +424,7 @@ async def test_a_start_from_a_snapshot_is_turned_off(tmp_path):
 
 @pytest.mark.tier("all")
 @carries_out(
-    "preflight.stateful_set.rollout._stop_rollout", "kubernetes.edits.headless_service.way_to_restore"
+    "preflight.stateful_set.rollout._judge_rollout", "kubernetes.edits.headless_service.way_to_restore"
 )
 async def test_a_moving_rollout_is_stopped_and_a_service_is_restored(tmp_path):
     """The controller is stopped at the moment before it would delete kube-etcd-2."""
@@ -449,7 +451,7 @@ async def test_a_moving_rollout_is_stopped_and_a_service_is_restored(tmp_path):
 
 
 @pytest.mark.tier("all")
-@carries_out("preflight.members.resume._wait_or_cancel", "preflight.objects._finish_first")
+@carries_out("preflight.members.resume.check_record", "preflight.objects.check_stateful_set")
 async def test_another_replacement_is_stopped_or_finished(tmp_path):
     async with product_in_lab(LabOptions(), tmp_path) as product:
         kubeconfig, address = product.lab.kubeconfig, product.client.service_client.config.target_host

@@ -6,7 +6,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).parents[3]
 PRODUCT = ("replace_etcd", "activities", "workflows")
-NOT_A_BUILDER = "models.advice_text.way_out_of"
+NOT_BUILDERS = {"models.advice_text.way_out_of", "preflight.state.way_to_edit"}
 WORD = re.compile(r"[\w.:/=<>@-]+")
 PLACEHOLDER = re.compile(r"<.*>|\b[A-Z][A-Z_]+\b")
 
@@ -23,6 +23,8 @@ def builders_in(path, text):
 
 
 def _builds_commands(node):
+    if isinstance(node, ast.Call) and getattr(node.func, "attr", "") == "way_to_edit":
+        return True
     is_way_out = isinstance(node, ast.Call) and getattr(node.func, "id", "") == "WayOut"
     return is_way_out and any(keyword.arg == "commands" for keyword in node.keywords)
 
@@ -31,9 +33,11 @@ def builders():
     """Return every function of the product that builds a remedy with commands."""
     sources = {path: path.read_text() for folder in PRODUCT for path in (ROOT / folder).rglob("*.py")}
     found = [
-        builders_in(str(path.relative_to(ROOT)), text) for path, text in sources.items() if "WayOut(" in text
+        builders_in(str(path.relative_to(ROOT)), text)
+        for path, text in sources.items()
+        if "WayOut(" in text or "way_to_edit(" in text
     ]
-    return set().union(*found) - {NOT_A_BUILDER}
+    return set().union(*found) - NOT_BUILDERS
 
 
 def is_run_by(command, executed):

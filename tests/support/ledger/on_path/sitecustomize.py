@@ -20,6 +20,8 @@ def trace(way_out, ledger):
         construct(self, **fields)
         if self.commands:
             caller = sys._getframe(1)
+            if caller.f_code.co_name == "way_to_edit":
+                caller = caller.f_back
             module = caller.f_globals["__name__"].removeprefix("replace_etcd.")
             with open(ledger, "a") as file:
                 file.write(json.dumps(["built", f"{module}.{caller.f_code.co_name}", self.commands]) + "\n")
