@@ -15,7 +15,7 @@ from tests.support.faults.proxy import Held, Rule, answers, on
 from tests.support.lab.kubectl import Kubectl
 from tests.support.local_mode import person
 from tests.support.meddling import asked
-from tests.support.product import FAILED, NAMESPACE, nothing_lost, product_behind_proxy, replaced, until
+from tests.support.product import FAILED, NAMESPACE, product_behind_proxy, replaced, until
 
 pytestmark = [pytest.mark.tier("ci"), pytest.mark.needs("kubectl"), pytest.mark.timeout(900)]
 TENANT = "system:serviceaccount:default:tenant"
@@ -52,7 +52,8 @@ async def test_two_of_five_are_replaced_and_then_one_by_a_tenant(tmp_path, kuber
             said = await ann.runs("start", "-n", NAMESPACE, "--yes")
         report = await product.judgement()
     assert "in place" in said.text
-    nothing_lost(report)
+    assert (report.traffic.acknowledged > 0, report.judgement.lost_writes) == (True, 0)
+    assert set(report.judgement.restarted) == {*replicas[1::2]}, "the judge knows only the last failed member"
     assert [each.healthy and not each.learner for each in report.members] == [True] * 5
     changed = _changed(audit_log)
     assert {resource for resource, _ in changed} == {"pods", "configmaps", "services"}
