@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+from itertools import dropwhile
 
 import pytest
 import yaml
@@ -80,15 +81,19 @@ async def _tenant(product, directory):
 
 
 def _changed(audit_log):
-    """Return the objects that the product has changed, according to the API server."""
-    entries = map(json.loads, audit_log.read_text().rpartition("\n")[0].splitlines())
+    """Return the objects that the product has changed, according to the API server.
+
+    The proxy has the same user agent as the lab, so the log is read from the product's first change on.
+    """
+    lines = audit_log.read_text().rpartition("\n")[0].splitlines()
+    entries = map(json.loads, dropwhile(lambda line: "fieldManager=replace-etcd" not in line, lines))
     return {
         (entry["objectRef"]["resource"], entry["objectRef"].get("name"))
         for entry in entries
         if entry["verb"] in ("create", "update", "patch", "delete")
         and entry["userAgent"].startswith(("replace-etcd", "Python"))
         and "dryRun" not in entry["requestURI"]
-        and entry["objectRef"].get("subresource") != "exec"
+        and entry["objectRef"].get("subresource") not in ("exec", "status")
         and entry["objectRef"].get("namespace") == NAMESPACE
         and entry["objectRef"]["resource"] != "events"
     }
