@@ -336,7 +336,7 @@ def blocks() -> dict[str, str]:
                 found[file.stem] = steps(Requests.model_validate_json(text), main.walks)
             case "recovery":
                 found[file.stem] = recoveries(Recoveries.model_validate_json(text), main.machine)
-            case "in-place":
+            case "in":  # in-place
                 found[file.stem] = in_place(InPlace.model_validate_json(text), main.machine)
             case "history":
                 found[file.stem] = history(Histories.model_validate_json(text))
