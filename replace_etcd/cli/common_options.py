@@ -1,7 +1,7 @@
 """The options that every command takes in the same way, added to its signature in one place.
 
 A command declares only its own options; a parameter whose type is a dataclass stands for the options that its fields
-declare. The options here select the cluster and the Temporal, give `-o json` for `--json`, and accept the user cluster
+declare. The options here select the cluster and the Temporal, add `-o` to `--json`, and accept the user cluster
 both as an argument and as an option. Under kubectl, `-n` and `-A` select Kubernetes namespaces; in `replace-etcd`, the
 released `-n` is Temporal's namespace.
 """
@@ -19,13 +19,29 @@ import typer
 
 from replace_etcd.cli import completion, invocation
 from replace_etcd.cli.exits import CliError, print_message
+from replace_etcd.cli.invocation import KUBECONFIG_OPTIONS
 from replace_etcd.cli.options import Reach
+from replace_etcd.models.durations import EXAMPLES, parse_duration
 from replace_etcd.runtime.waiting import waiting_for
 
 CLUSTER_PANEL = "Cluster"
 TEMPORAL_PANEL = "Temporal (TLS, API key: TEMPORAL_..., or the config file)"
 KUBERNETES_WAIT = "the API server, and through it for the members of each etcd"
-KUBECONFIG_OPTIONS = ("--kubeconfig", "--context")
+OVERRIDES = {
+    "cluster": ("NAME", "Cluster of the kubeconfig, instead of the context's.", "--cluster"),
+    "user": ("NAME", "User of the kubeconfig, instead of the context's.", "--user"),
+    "server": ("URL", "Address of the API server.", "--server"),
+    "token": ("TOKEN", "Bearer token; printed commands leave out its value.", "--token"),
+    "as": ("USER", "User or service account to impersonate.", "--as"),
+    "as-groups": ("GROUP", "Group to impersonate; may be repeated.", "--as-group"),
+    "as-uid": ("UID", "UID to impersonate.", "--as-uid"),
+    "request-timeout": (
+        "DURATION",
+        "Time limit of a request that reads, 15s by default.",
+        "--request-timeout",
+    ),
+}
+"""kubectl's flags by the kubeconfig's name for each: the metavar, the help, and the flag."""
 
 Command = Callable[..., None]
 Given = dict[str, Any]
@@ -57,10 +73,9 @@ def with_common_options(command: Command, *, is_kubectl: bool) -> Command:
         except CliError as error:
             print_message(invocation.with_namespace_hint(str(error)))
             raise typer.Exit(error.code) from None
-        if given.get("output_format") == "json":
-            given["as_json"] = True
-        elif given.get("output_format") == "wide":
-            given["wide"] = True
+        if output := given.get("output_format"):
+            invocation.current.output_format = output
+            given["wide" if output == "wide" else "as_json"] = True
         for name, options in groups.items():
             given[name] = declared[name].annotation(**{each: given[each] for each in options})
         with waiting_for(KUBERNETES_WAIT if reach is Reach.KUBERNETES else "this command's own work"):
@@ -158,7 +173,7 @@ def _namespace_of_context() -> str:
 def _output(own: dict[str, inspect.Parameter]) -> dict[str, tuple[Any, Any]]:
     if "as_json" not in own:
         return {}
-    formats = Literal["json", "wide"] if "wide" in own else Literal["json"]
+    formats = Literal["json", "yaml", "wide"] if "wide" in own else Literal["json", "yaml"]
     option = typer.Option("--output", "-o", help="Output format, as in kubectl.", show_default=False)
     return {"output_format": (Annotated[formats | None, option], None)}
 
@@ -173,6 +188,8 @@ def _selectors(reach: Reach, is_kubectl: bool) -> dict[str, tuple[Any, Any]]:
     if reach & (Reach.KUBERNETES | Reach.LOCAL):
         found["kubeconfig"] = _variable("KUBECONFIG", "FILE", "Kubeconfig file", "--kubeconfig")
         found["kube_context"] = _variable("REPLACE_ETCD_CONTEXT", "NAME", "Kubeconfig context", "--context")
+    if Reach.LOCAL in reach or reach is Reach.KUBERNETES:  # a shared worker's identity is its kubeconfig's
+        found |= {f"kube_{key.replace('-', '_')}": _override(key, *OVERRIDES[key]) for key in OVERRIDES}
     if Reach.ADMIN_CLUSTER in reach:
         text = "Admin cluster to use, if several share one Temporal"
         found["admin_cluster"] = _variable("REPLACE_ETCD_ADMIN_CLUSTER", "NAME", text, "--admin-cluster")
@@ -229,9 +246,31 @@ def _variable(variable: str, metavar: str, text: str, *flags: str) -> Any:
     return Annotated[str | None, option]
 
 
+def _override(key: str, metavar: str, text: str, flag: str) -> Any:
+    def note(given: Any) -> None:
+        if not given:
+            return
+        values = [given] if isinstance(given, str) else given
+        if not all(value.isprintable() for value in values):
+            raise typer.BadParameter("it contains a control character")
+        invocation.current.overrides[key] = _seconds(given) if key == "request-timeout" else given
+        shown = [invocation.HIDDEN_TOKEN] if key == "token" else values
+        invocation.current.selectors[flag] = [word for value in shown for word in (flag, value)]
+
+    option = typer.Option(flag, metavar=metavar, help=text, rich_help_panel=CLUSTER_PANEL, callback=note)
+    return Annotated[list[str] | None, option] if key == "as-groups" else Annotated[str | None, option]
+
+
+def _seconds(text: str) -> float:
+    """As in kubectl, a number without a unit is seconds."""
+    if (duration := parse_duration(f"{text}s" if text.isdigit() else text)) is None:
+        raise typer.BadParameter(f"{text!r} is not {EXAMPLES}")
+    return duration.total_seconds()
+
+
 def _check_selectors(reach: Reach) -> None:
     """Refuse an option that would be ignored: the command would then act on another cluster than the user selected."""
-    if Reach.LOCAL not in reach or Reach.KUBERNETES in reach:
+    if Reach.LOCAL not in reach:
         return
     typed = [option for option in invocation.current.selectors if option != "--local"]
     if invocation.is_local():

@@ -12,7 +12,9 @@ import shlex
 import sys
 import tomllib
 from dataclasses import dataclass, field
+from itertools import pairwise
 from pathlib import Path
+from typing import Any
 
 PROGRAM, KUBECTL = "replace-etcd", "kubectl replace-etcd"
 LOCAL = "REPLACE_ETCD_LOCAL"
@@ -21,9 +23,15 @@ CLUSTER_COMMANDS = (
     *("diagnose", "plan", "start", "recover", "take-over", "approve", "decline", "resolve", "abort"),
     *("confirm-node-down", "watch", "status", "list", "doctor", "discover", "survey", "audit", "worker"),
 )
+KUBECONFIG_OPTIONS = (
+    *("--kubeconfig", "--context", "--cluster", "--user", "--server", "--token"),
+    *("--as", "--as-group", "--as-uid", "--request-timeout"),
+)
+"""kubectl's own flags for the cluster and the identity."""
+HIDDEN_TOKEN = "TOKEN"  # noqa: S105 - what printed commands have in its place
 LEADING_FLAGS = ("--local", "-A", "--all-namespaces")
 LEADING_OPTIONS = (
-    *("--kubeconfig", "--context", "-n", "--namespace", "-o", "--output"),
+    *(*KUBECONFIG_OPTIONS, "-n", "--namespace", "-o", "--output"),
     *("--admin-cluster", "--address", "--temporal-namespace", "--profile", "--config-file"),
 )
 """The common options that may also stand before the command."""
@@ -41,9 +49,12 @@ class Invocation:
 
     program: str = PROGRAM
     words: list[str] = field(default_factory=list)
-    """The arguments as the user typed them, without the program."""
+    """The arguments as the user typed them, without the program and without a token."""
     selectors: dict[str, list[str]] = field(default_factory=dict)
     """The typed options that select the cluster or the Temporal, by name; every following command repeats them."""
+    overrides: dict[str, Any] = field(default_factory=dict, repr=False)
+    """The values of kubectl's flags, by the kubeconfig's name for each."""
+    output_format: str | None = None
     has_user_cluster: bool = False
     namespace_of_context: str = ""
     """The user cluster, if the plugin has taken it from the context."""
@@ -54,9 +65,12 @@ current = Invocation()
 
 def begin(program: str, typed: list[str] | None) -> None:
     """Note the entry point and the arguments, before they are parsed."""
-    current.program, current.selectors, current.has_user_cluster = program, {}, False
-    current.namespace_of_context = ""
-    current.words = list(sys.argv[1:] if typed is None else typed)
+    words = sys.argv[1:] if typed is None else typed
+    shown = [
+        HIDDEN_TOKEN if before == "--token" else re.sub("(?s)^--token=.*", f"--token={HIDDEN_TOKEN}", word)
+        for before, word in pairwise(["", *words])
+    ]
+    vars(current).update(vars(Invocation(program, shown)))
 
 
 def with_namespace_hint(error: str) -> str:
@@ -82,13 +96,13 @@ def without_kubectl(*more: str) -> str:
 
 
 def _without_kubectls_options() -> list[str]:
-    """The typed words without `--kubeconfig` and `--context`, and with `-n` and `-A` spelled out at the end."""
+    """The typed words without kubectl's own flags, and with `-n` and `-A` spelled out at the end."""
     typed, kept, moved = iter(current.words), [], []
     for word in typed:
         option, equals, value = word.partition("=")
         if re.match("-n[^=]", word):
             moved += ["--user-cluster", word[2:]]
-        elif option in ("-n", "--namespace", "--kubeconfig", "--context"):
+        elif option in ("-n", "--namespace", *KUBECONFIG_OPTIONS):
             value = value if equals else next(typed, "")
             moved += ["--user-cluster", value] if option in ("-n", "--namespace") else []
         elif word in ("-A", "--all-namespaces"):
@@ -132,8 +146,8 @@ def as_typed(text: str) -> str:
 def _kubectl() -> str:
     """kubectl with the options for this invocation's cluster, which need not be the current context."""
     context = os.environ.get("REPLACE_ETCD_CONTEXT")
-    chosen = [*current.selectors.get("--kubeconfig", []), *(["--context", context] if context else [])]
-    return shlex.join(["kubectl", *chosen])
+    typed = current.selectors | {"--context": ["--context", context] if context else []}
+    return shlex.join(["kubectl", *(word for option in KUBECONFIG_OPTIONS for word in typed.get(option, []))])
 
 
 def _rewrite(found: re.Match[str]) -> str:

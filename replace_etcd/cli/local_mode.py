@@ -15,7 +15,7 @@ from pathlib import Path
 from rich.console import Console
 from rich.progress import BarColumn, DownloadColumn, Progress
 
-from replace_etcd.cli import terminal
+from replace_etcd.cli import invocation, terminal
 from replace_etcd.cli.exits import CliError, Exit, print_message
 from replace_etcd.local.session import Session, cluster_and_state, local_settings, open_session
 from replace_etcd.programs import Program, ProgramUnavailable, fetch, installed, locked
@@ -29,13 +29,17 @@ async def session(settings: Settings, *, needs_worker: bool) -> AbstractAsyncCon
     """The session for the cluster of the kubeconfig."""
     accept = partial(_accept_open_ports, settings)
     return open_session(
-        settings, await temporal_program(), needs_worker=needs_worker, accept_open_ports=accept
+        settings,
+        invocation.current.overrides,
+        await temporal_program(),
+        needs_worker=needs_worker,
+        accept_open_ports=accept,
     )
 
 
 async def audit_url(settings: Settings) -> str:
     """The audit database of the kubeconfig's cluster; reading it needs no Temporal."""
-    async with cluster_and_state(settings) as (_, state):
+    async with cluster_and_state(settings, invocation.current.overrides) as (_, state):
         return local_settings(settings, state).audit
 
 

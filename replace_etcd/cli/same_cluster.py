@@ -60,12 +60,12 @@ async def _compare(
 ) -> None:
     if not applies():
         return
-    from replace_etcd.local.session import open_context  # noqa: PLC0415 - slow to import
+    from replace_etcd.local.context import open_context  # noqa: PLC0415 - slow to import
 
     if not await replacements.has_worker(client, task_queue):
         raise _NotCompared(f"no worker polls the task queue {task_queue}")
     try:
-        async with open_context(context) as own:
+        async with open_context(context, invocation.current.overrides) as own:
             for namespace in [user_cluster] if user_cluster else [CHEAPEST_SEARCH, None]:
                 workers = await _cluster_of_worker(client, task_queue, namespace, seconds)
                 if (is_same := await own.is_same(workers)) is not None:

@@ -12,6 +12,7 @@ from contextlib import asynccontextmanager, suppress
 from replace_etcd.cluster import STATEFUL_SET, AdminCluster
 from replace_etcd.errors import Forbidden, ReplacementError
 from replace_etcd.kubernetes.client import admin_cluster
+from replace_etcd.kubernetes.client.configuration import Overrides
 from replace_etcd.kubernetes.client.kubeconfig import default_kubeconfig
 from replace_etcd.kubernetes.cluster_identity import identify, name_of
 from replace_etcd.local import LocalError
@@ -41,13 +42,13 @@ class Context:
 
 
 @asynccontextmanager
-async def open_context(context: str | None) -> AsyncIterator[Context]:
+async def open_context(context: str | None, overrides: Overrides) -> AsyncIterator[Context]:
     """Connect as kubectl does; raise `LocalError` if there is no kubeconfig, or if it cannot be used."""
     paths = os.environ.get("KUBECONFIG") or default_kubeconfig()
     if not paths and not os.environ.get("KUBERNETES_SERVICE_HOST"):
         raise LocalError("there is no ~/.kube/config; name a kubeconfig with --kubeconfig or KUBECONFIG")
     try:
-        cluster = await admin_cluster.connect(paths, context)
+        cluster = await admin_cluster.connect(paths, context, None, overrides)
     except admin_cluster.ConfigException as error:
         raise LocalError(str(error)) from error
     try:

@@ -20,9 +20,9 @@ from temporalio.worker import ActivityInboundInterceptor, ExecuteActivityInput, 
 from replace_etcd.cluster import CONFIG_MAP
 from replace_etcd.errors import ReplacementError
 from replace_etcd.kubernetes.client import admin_cluster
+from replace_etcd.kubernetes.client.configuration import Overrides
 from replace_etcd.kubernetes.client.kubeconfig import default_kubeconfig, read_kubeconfig
 from replace_etcd.local import LocalError
-from replace_etcd.local.context import open_context as open_context  # noqa: PLC0414 - for the command line
 from replace_etcd.local.server import START_SECONDS, NoPrivateNetwork, Server, server_of
 from replace_etcd.local.state import State, state_of
 from replace_etcd.models.recovery import RECORD_SUFFIX
@@ -173,18 +173,18 @@ def local_settings(settings: Settings, state: State) -> Settings:
 
 @asynccontextmanager
 async def cluster_and_state(
-    settings: Settings,
+    settings: Settings, overrides: Overrides
 ) -> AsyncIterator[tuple[admin_cluster.KubernetesCluster, State]]:
     """Connect to the cluster of the kubeconfig, as kubectl does, and find its state."""
     paths = os.environ.get("KUBECONFIG") or default_kubeconfig()
     if not paths:
         raise LocalError("there is no ~/.kube/config; name a kubeconfig with --kubeconfig or KUBECONFIG")
     try:
-        found = read_kubeconfig(paths)
+        found = read_kubeconfig(paths, overrides)
         entry = found.cluster_of(found.context(settings.context))
         address = f"{entry.text('server')}\n{entry.pem('certificate-authority')}"
         limit = TokenBucket(settings.api_qps, settings.api_burst)
-        cluster = await admin_cluster.connect(paths, settings.context, limit)
+        cluster = await admin_cluster.connect(paths, settings.context, limit, overrides)
     except admin_cluster.ConfigException as error:
         raise LocalError(str(error)) from error
     try:
@@ -196,6 +196,7 @@ async def cluster_and_state(
 @asynccontextmanager
 async def open_session(
     settings: Settings,
+    overrides: Overrides,
     program: Path,
     *,
     needs_worker: bool,
@@ -210,7 +211,7 @@ async def open_session(
         if needs_worker:
             import_module("worker")
 
-    async with cluster_and_state(settings) as (cluster, state):
+    async with cluster_and_state(settings, overrides) as (cluster, state):
         log = RotatingFileHandler(state.directory / "worker.log", maxBytes=LOG_BYTES, backupCount=1)
         logs.configure("json", log)
         with server_of(state.directory, program) as server:

@@ -10,6 +10,7 @@ from replace_etcd.diagnosis.remedies import FIX_ACCESS
 from replace_etcd.errors import Forbidden, ReplacementError
 from replace_etcd.etcd.etcdctl import NOBODY, MemberStatus
 from replace_etcd.kubernetes.client.admin_cluster import ConfigException, connect
+from replace_etcd.kubernetes.client.configuration import Overrides
 from replace_etcd.kubernetes.client.kubeconfig import default_kubeconfig
 from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
 from replace_etcd.models.diagnosed import Diagnosed, DiagnosedEtcd, DiagnosedMember, State
@@ -51,12 +52,16 @@ class DirectSurvey:
 
 
 async def survey_directly(
-    kubeconfig: str | None, settings: Settings, namespace: str | None, describe: Describe
+    kubeconfig: str | None,
+    settings: Settings,
+    namespace: str | None,
+    describe: Describe,
+    overrides: Overrides | None = None,
 ) -> DirectSurvey:
     """Diagnose the etcd clusters of a namespace, or of all. An error of the API server ends up in `not_seen`."""
     try:
         bucket = TokenBucket(settings.api_qps, settings.api_burst)
-        cluster = await connect(kubeconfig or default_kubeconfig(), settings.context, bucket)
+        cluster = await connect(kubeconfig or default_kubeconfig(), settings.context, bucket, overrides)
     except ConfigException as error:
         raise NoKubeconfig(_for_a_person(str(error))) from None
     no_runs = cast(ReplacementRuns, None)  # a survey asks Temporal nothing

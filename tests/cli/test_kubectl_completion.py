@@ -62,7 +62,7 @@ def test_kubectl_completes_commands_options_and_values(tmp_path):
     assert offered("sta") == ["start", "status", ":4"]
     assert offered("--context", "a b", "sta") == ["start", "status", ":4"]
     assert offered("diagnose", "--cont") == ["--context", ":4"]
-    assert offered("diagnose", "--output", "") == ["json", ":4"]
+    assert offered("diagnose", "--output", "") == ["json", "yaml", ":4"]
     assert offered("diagnose", "--kubeconfig", "") == [":0"]
 
 

@@ -27,6 +27,7 @@ from replace_etcd.cli.exits import CliError, Exit, print_message, run_command
 from replace_etcd.cli.options import AsJson, OutcomeName, Since, Text, time_option, with_admin_cluster
 from replace_etcd.cli.render.audit import print_details, print_page, print_verification, print_year
 from replace_etcd.cli.render.help import App
+from replace_etcd.cli.render.text import print_json
 from replace_etcd.runtime.text_file import read_text
 from replace_etcd.runtime.waiting import waiting_for
 from replace_etcd.temporal import replacements
@@ -112,7 +113,7 @@ def list_(
         except BadCursor as error:
             raise CliError(f"--cursor: {error}") from None
     if as_json:
-        typer.echo(page.model_dump_json(indent=2))
+        print_json(page.model_dump(mode="json"))
     else:
         print_page(page, _shown_url())
     return Exit.OK
@@ -133,7 +134,7 @@ def year(
     with _open_store() as store:
         summary = year_of(store, number or datetime.now(UTC).year, given.filters())
     if as_json:
-        typer.echo(json.dumps(asdict(summary), indent=2))
+        print_json(asdict(summary))
     else:
         print_year(summary)
     return Exit.OK
@@ -175,7 +176,7 @@ def show(
             file.write(replacement_page(details))
         print_message(f"wrote {html}")
     elif as_json:
-        typer.echo(details.model_dump_json(indent=2))
+        print_json(details.model_dump(mode="json"))
     else:
         print_details(details)
     return Exit.OK
@@ -231,7 +232,7 @@ def verify(
     with _open_store() as store:
         found = store.verify(head)
     if as_json:
-        typer.echo(json.dumps(asdict(found), indent=2))
+        print_json(asdict(found))
     else:
         print_verification(found)
     return Exit.FAILED if found.problems else Exit.OK

@@ -11,9 +11,10 @@ import typer
 from pydantic import ValidationError
 
 from replace_etcd import __version__
-from replace_etcd.cli import options, requests
+from replace_etcd.cli import invocation, options, requests
 from replace_etcd.cli.exits import CliError, Exit, async_command, print_message
 from replace_etcd.cli.render.diagnose import as_json_text, print_diagnosed
+from replace_etcd.cli.render.text import print_json
 from replace_etcd.models.diagnosed import Diagnosed, State
 from replace_etcd.models.invalid import invalid_setting
 from replace_etcd.models.survey import SurveyRequest
@@ -42,12 +43,16 @@ async def diagnose(
     request = requests.validated(SurveyRequest, {"user_cluster": user_cluster})
     try:
         found = await survey_directly(
-            os.environ.get("KUBECONFIG"), _settings(), request.user_cluster, describe
+            os.environ.get("KUBECONFIG"),
+            _settings(),
+            request.user_cluster,
+            describe,
+            invocation.current.overrides,
         )
     except NoKubeconfig as error:
         raise CliError(str(error)) from None
     if as_json:
-        typer.echo(as_json_text(found.result))
+        print_json(json.loads(as_json_text(found.result)))
     else:
         print_diagnosed(found.result)
     for note in (*found.result.not_read, *found.result.not_seen):

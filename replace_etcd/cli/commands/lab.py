@@ -34,7 +34,7 @@ from replace_etcd.cli.options import (
 )
 from replace_etcd.cli.render.help import App
 from replace_etcd.cli.render.progress import Narrator
-from replace_etcd.cli.render.text import new_console
+from replace_etcd.cli.render.text import new_console, print_json
 from replace_etcd.runtime.waiting import waiting_for, waiting_for_a_person
 
 if TYPE_CHECKING:
@@ -264,7 +264,7 @@ async def print_status(directory: Directory, *, as_json: AsJson = False) -> int:
     async with _connect(directory) as lab:
         status = await lab.status()
     if as_json:
-        print(status.model_dump_json(indent=2))  # noqa: T201 - no colours, no wrapping
+        print_json(status.model_dump(mode="json"))
         return Exit.OK
     console = new_console()
     destroyed = f"; {status.failed} was destroyed: {status.fault}" if status.failed else ""

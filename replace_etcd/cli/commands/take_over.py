@@ -12,6 +12,7 @@ from temporalio.exceptions import WorkflowAlreadyStartedError
 from replace_etcd.cli import connection, invocation, options, requests
 from replace_etcd.cli.exits import CliError, Exit, async_command, print_message
 from replace_etcd.cli.render.replacements import print_taken_over
+from replace_etcd.cli.render.text import print_json
 from replace_etcd.models.janitor import (
     ID_PREFIX,
     WORKFLOW_TYPE,
@@ -100,7 +101,7 @@ async def _start(client: Client, request: RestoreRequest, task_queue: str) -> Ha
 
 def _print_result(user_cluster: str, result: RestoreResult, *, as_json: bool) -> int:
     if as_json:
-        print(result.model_dump_json(indent=2))  # noqa: T201 - no colours, no wrapping
+        print_json(result.model_dump(mode="json"))
     if not result.records:
         print_message(f"nothing to take over: {user_cluster} has no record of a replacement")
         return Exit.REFUSED

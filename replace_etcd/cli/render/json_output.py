@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import json
 from dataclasses import asdict
 from typing import Any
 
 from temporalio.client import Client, WorkflowExecution
 
+from replace_etcd.cli.render.text import print_json as print_json  # noqa: PLC0414
 from replace_etcd.models.doctor import DoctorReport
 from replace_etcd.models.failed_replicas import FailedReplicasResult
 from replace_etcd.models.plan import Check
@@ -19,11 +19,6 @@ REPLICA_FIELDS = {
     *("user_cluster", "stateful_set", "replica", "node", "stage", "outcome", "reason"),
     *("workflow_id", "run_id", "started_at", "ended_at"),
 }
-
-
-def print_json(value: object) -> None:
-    """Print a value as JSON, without colours and without wrapping."""
-    print(json.dumps(value, indent=2))  # noqa: T201
 
 
 def ended_run(workflow_id: str, run_id: str | None, ending: Ending) -> dict[str, Any]:

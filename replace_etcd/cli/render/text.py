@@ -6,13 +6,16 @@ command. So only prose is wrapped here, and a command never stands in a table.
 
 from __future__ import annotations
 
+import json
 import re
+import sys
 import textwrap
 from typing import Any
 
 from rich.console import Console
 from rich.text import Text
 
+from replace_etcd.cli import invocation
 from replace_etcd.cli.invocation import CLUSTER_COMMANDS, as_typed
 from replace_etcd.models.advice_text import printable
 
@@ -35,6 +38,16 @@ class _Console(Console):
 def new_console(*, stderr: bool = False) -> Console:
     """A console that inserts no line breaks, and that prints each of our commands in the form of this invocation."""
     return _Console(stderr=stderr, soft_wrap=True, highlight=False, emoji=False)
+
+
+def print_json(value: object) -> None:
+    """Print a document for programs: as JSON, or with `-o yaml` the same data as YAML."""
+    text = json.dumps(value, indent=2) + "\n"
+    if invocation.current.output_format == "yaml":
+        import yaml  # noqa: PLC0415 - slow to import
+
+        text = yaml.safe_dump(json.loads(text), sort_keys=False, width=sys.maxsize)
+    sys.stdout.write(text)
 
 
 def print_line(console: Console, text: str, style: str = "") -> None:

@@ -3,7 +3,7 @@
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from replace_etcd.kubernetes.client.configuration import ConfigException, Configuration
+from replace_etcd.kubernetes.client.configuration import ConfigException, Configuration, Overrides
 from replace_etcd.kubernetes.client.connection import Connection
 from replace_etcd.kubernetes.client.credentials import Credentials
 from replace_etcd.kubernetes.client.identity import service_account, user_of, without_credentials
@@ -11,16 +11,16 @@ from replace_etcd.kubernetes.client.kubeconfig import Entry, read_kubeconfig
 from replace_etcd.runtime.sessions import SCHEMES
 
 
-def from_kubeconfig(paths: str, context: str | None) -> Connection:
+def from_kubeconfig(paths: str, context: str | None, overrides: Overrides) -> Connection:
     """Return the connection for a context. It keeps that context's user even if the current context changes later."""
-    found = read_kubeconfig(paths)
+    found = read_kubeconfig(paths, overrides)
     chosen = found.context(context)
     cluster = found.cluster_of(chosen)
-    configuration, user = _configuration(cluster), chosen.text("user")
-    configuration.context = chosen.name
+    configuration = _configuration(cluster)
+    configuration.context, configuration.read_seconds = chosen.name, overrides.get("request-timeout", 0)
     if not configuration.host.startswith("https:"):
-        return Connection(configuration, Credentials(without_credentials(found.users.get(user), cluster)))
-    return Connection(configuration, Credentials(user_of(paths, user, cluster)))
+        return Connection(configuration, Credentials(without_credentials(found.user_of(chosen), cluster)))
+    return Connection(configuration, Credentials(user_of(paths, chosen, cluster, overrides)))
 
 
 def from_pod() -> Connection:

@@ -23,7 +23,7 @@ from replace_etcd.cluster import (
 from replace_etcd.errors import ClusterError, ConnectionLost, Forbidden, NotYet, Unauthenticated
 from replace_etcd.kubernetes.client.admin_access import from_kubeconfig, from_pod
 from replace_etcd.kubernetes.client.api_server import ApiServer
-from replace_etcd.kubernetes.client.configuration import ConfigException, Configuration
+from replace_etcd.kubernetes.client.configuration import ConfigException, Configuration, Overrides
 from replace_etcd.kubernetes.client.connection import Connection
 from replace_etcd.kubernetes.client.credentials import Credentials
 from replace_etcd.kubernetes.client.kubeconfig import default_kubeconfig
@@ -323,13 +323,18 @@ def _delete_options(preconditions: dict[str, str], grace: int | None) -> Object:
 
 
 async def connect(
-    kubeconfig: str | None, context: str | None, limit: TokenBucket | None = None
+    kubeconfig: str | None,
+    context: str | None,
+    limit: TokenBucket | None = None,
+    overrides: Overrides | None = None,
 ) -> KubernetesCluster:
     """Connect with `kubeconfig`; without it, with the pod's service account, or outside a pod with `~/.kube/config`.
 
     Raises `ConfigException` with a one-sentence explanation if the configuration or the credentials are unusable.
     """
     paths = kubeconfig or (None if os.environ.get("KUBERNETES_SERVICE_HOST") else default_kubeconfig())
-    connection = from_kubeconfig(paths, context) if paths else from_pod()
+    if overrides and not paths:
+        raise ConfigException("kubectl's flags need a kubeconfig; name one with --kubeconfig or KUBECONFIG")
+    connection = from_kubeconfig(paths, context, overrides or {}) if paths else from_pod()
     await connection.prepare()
     return KubernetesCluster(connection, limit)

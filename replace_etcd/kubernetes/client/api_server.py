@@ -51,7 +51,9 @@ class ApiServer:
     ) -> bytes:
         """Send a request and return the response body; retry within the time limit while the server is busy."""
         clock = asyncio.get_running_loop().time
-        end = clock() + REQUEST_SECONDS
+        # A change keeps its limit: if a person could shorten it, more outcomes would be unknown.
+        chosen = self._connection.configuration.read_seconds if method == "GET" else 0
+        end = clock() + (chosen or REQUEST_SECONDS)
         while True:
             await self._wait_for_rate_limit(f"{method} {path}", end - clock())
             # The time limit includes a renewal of the credentials.

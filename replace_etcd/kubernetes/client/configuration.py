@@ -3,7 +3,12 @@
 The official client has classes of these names, but importing that client would delay every command.
 """
 
+from collections.abc import Mapping
 from dataclasses import dataclass
+from typing import Any
+
+Overrides = Mapping[str, Any]
+"""The values of kubectl's flags, which take precedence over the kubeconfig, by the kubeconfig's name for each."""
 
 
 class ConfigException(Exception):
@@ -23,3 +28,5 @@ class Configuration:
     proxy: str | None = None
     context: str = ""
     """The name of the kubeconfig's context; empty in a Pod."""
+    read_seconds: float = 0
+    """The time limit of a request that only reads; 0 for the default."""

@@ -12,33 +12,33 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
-from replace_etcd.kubernetes.client.configuration import ConfigException
+from replace_etcd.kubernetes.client.configuration import ConfigException, Overrides
 from replace_etcd.kubernetes.client.credentials import Credential, Headers, Source, basic, bearer
 from replace_etcd.kubernetes.client.exec_plugin import PluginFailed, credential_from_plugin, run_plugin
 from replace_etcd.kubernetes.client.kubeconfig import Entry, read_kubeconfig
 from replace_etcd.kubernetes.client.oidc import OidcTokens
 
 
-def user_of(paths: str, name: str, cluster: Entry) -> Source:
+def user_of(paths: str, context: Entry, cluster: Entry, overrides: Overrides) -> Source:
     """Return the source of a kubeconfig user's credentials; it is anonymous if the user is not defined."""
     oidc = OidcTokens()
     known = False
 
     async def source() -> Credential:
         nonlocal known
-        user = read_kubeconfig(paths).users.get(name)
-        credential = await _identify(user, cluster, oidc) if user else Credential()
-        found = bool(credential.headers or credential.certificate)
+        user = read_kubeconfig(paths, overrides).user_of(context)
+        credential = await _identify(user, cluster, oidc)
+        found = "Authorization" in dict(credential.headers) or bool(credential.certificate)
         # The file may be half written, and an anonymous request could get a 403, which is not retried.
         if known and not found:
-            raise ConfigException(f"user {name} has no credentials in {paths} any more")
+            raise ConfigException(f"user {user.name} has no credentials in {paths} any more")
         known = found
-        return credential
+        return replace(credential, source="in --token") if "token" in overrides else credential
 
     return source
 
 
-def without_credentials(user: Entry | None, cluster: Entry) -> Source:
+def without_credentials(user: Entry, cluster: Entry) -> Source:
     """Return the source for a server without TLS. Like kubectl, it reads no credential and runs no plugin.
 
     Impersonation is no secret, and applies: `kubectl proxy` adds the credentials.
@@ -49,8 +49,6 @@ def without_credentials(user: Entry | None, cluster: Entry) -> Source:
     )
 
     async def source() -> Credential:
-        if user is None:
-            return Credential(withheld=why)
         with _naming_malformed(user):
             return Credential(_impersonation(user.values), withheld=why)
 

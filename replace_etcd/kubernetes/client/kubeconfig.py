@@ -9,7 +9,7 @@ import base64
 import os
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import lru_cache
 from pathlib import Path
 from typing import Any
@@ -17,11 +17,14 @@ from typing import Any
 import yaml
 
 from replace_etcd.kubernetes.client.configuration import ConfigException as ConfigException  # noqa: PLC0414
+from replace_etcd.kubernetes.client.configuration import Overrides
 from replace_etcd.models.invalid import did_you_mean
 from replace_etcd.runtime.text_file import read_text
 
 CHOOSE = "set --context or REPLACE_ETCD_CONTEXT to one of these"
 SECTIONS = {"clusters": "cluster", "users": "user", "contexts": "context"}
+DISPLACED = {"token": "tokenFile", "server": "tls-server-name"}
+"""As in kubectl, a flag also discards the entry that belongs to the value which it overrides."""
 
 
 @dataclass(frozen=True)
@@ -35,6 +38,12 @@ class Entry:
     def text(self, key: str) -> str:
         """Return a value as a string; empty if it is not set."""
         return str(self.values.get(key) or "")
+
+    def overridden(self, overrides: Overrides, *keys: str) -> "Entry":
+        """Return the entry with the values that kubectl's flags give for these keys."""
+        given = {key: overrides[key] for key in keys if key in overrides}
+        displaced = {DISPLACED[key]: None for key in given if key in DISPLACED}
+        return replace(self, values={**self.values, **displaced, **given})
 
     def path(self, key: str) -> Path | None:
         """Return a value as a path, resolved relative to the kubeconfig file and not to the working directory."""
@@ -64,6 +73,7 @@ class Kubeconfig:
     clusters: dict[str, Entry] = field(default_factory=dict)
     users: dict[str, Entry] = field(default_factory=dict)
     contexts: dict[str, Entry] = field(default_factory=dict)
+    overrides: Overrides = field(default_factory=dict, repr=False)
 
     def add(self, file: Path) -> None:
         """Merge a file; entries that earlier files define are kept."""
@@ -90,7 +100,15 @@ class Kubeconfig:
             raise ConfigException(
                 f"{files} has no context {name}: {CHOOSE}: {known}{did_you_mean(name, self.contexts)}"
             )
-        return self.contexts[name]
+        for key, entries in (("cluster", self.clusters), ("user", self.users)):
+            if (named := self.overrides.get(key)) and named not in entries:
+                raise ConfigException(f"--{key}: {files} has no {key} {named}{did_you_mean(named, entries)}")
+        return self.contexts[name].overridden(self.overrides, "cluster", "user")
+
+    def user_of(self, context: Entry) -> Entry:
+        """Return the user of a context; a user that no file defines has no credentials."""
+        user = self.users.get(name := context.text("user")) or Entry(name, {}, context.file)
+        return user.overridden(self.overrides, "token", "as", "as-uid", "as-groups")
 
     def cluster_of(self, context: Entry) -> Entry:
         """Return the cluster of a context."""
@@ -99,7 +117,7 @@ class Kubeconfig:
             raise ConfigException(
                 f"context {context.name} in {context.file} names the cluster {name!r}, which no file of KUBECONFIG has"
             )
-        return self.clusters[name]
+        return self.clusters[name].overridden(self.overrides, "server")
 
 
 def default_kubeconfig() -> str | None:
@@ -108,9 +126,9 @@ def default_kubeconfig() -> str | None:
     return file if os.path.exists(file) else None
 
 
-def read_kubeconfig(paths: str) -> Kubeconfig:
+def read_kubeconfig(paths: str, overrides: Overrides | None = None) -> Kubeconfig:
     """Read the files that `KUBECONFIG` lists; missing files are skipped as long as at least one exists."""
-    merged = Kubeconfig()
+    merged = Kubeconfig(overrides=overrides or {})
     for name in dict.fromkeys(filter(None, paths.split(os.pathsep))):
         file = Path(name).expanduser().absolute()
         if file.exists():

@@ -123,6 +123,7 @@ def test_user_cluster_is_an_argument_or_an_option_in_every_command(received, com
         ("survey -o json", {"as_json": True}),
         ("kubectl -o wide survey", {"wide": True, "as_json": False}),
         ("kubectl audit list -ojson", {"as_json": True}),
+        ("kubectl survey -o yaml", {"as_json": True}),
         ("diagnose -n x", {"user_cluster": "x"}),
     ],
 )
@@ -184,6 +185,9 @@ def test_default_profile_of_the_temporal_cli_counts_as_configured(received, tmp_
     ("line", "words"),
     [
         ("start x --context b", "--context selects the cluster only together with --local"),
+        ("start x --as ann", "--as selects the cluster only together with --local"),
+        ("kubectl start x --request-timeout soon", "is not a duration"),
+        ("kubectl start x --as 'a\nb'", "control character"),
         ("start x --local --address t:1", "--address selects a shared Temporal"),
         ("start x --user-cluster y", "two user clusters were given, x and y"),
         ("kubectl start -A -n x", "--user-cluster cannot be used with --all-failed"),
@@ -202,6 +206,10 @@ def test_option_that_would_be_ignored_is_refused(line, words, monkeypatch):
         ("status x", "replace-etcd start --user-cluster x"),
         ("status x --local --context 'a b'", "replace-etcd --local --context 'a b' start --user-cluster x"),
         ("kubectl status -n x --context b", "kubectl replace-etcd --context b start -n x"),
+        (
+            "kubectl --as ann status -n x --as-group a --as-group=b",
+            "kubectl replace-etcd --as-group a --as-group b --as ann start -n x",
+        ),
     ],
 )
 def test_printed_command_reaches_the_same_cluster(received, line, printed):
@@ -217,6 +225,16 @@ def test_printed_kubectl_command_reaches_the_same_cluster(received, command):
     received("kubectl status -n x --context b --kubeconfig 'my file'")
     printed = f"kubectl --kubeconfig 'my file' --context b {command}"
     assert invocation.as_typed(f"kubectl {command}") == invocation.as_typed(printed) == printed
+
+
+@pytest.mark.parametrize("typed", ["--token hunter2", "--token=hunter2"])
+def test_token_is_in_no_printed_command(received, typed):
+    received(f"kubectl {typed} plan -n x")
+    assert invocation.current.overrides == {"token": "hunter2"}
+    assert invocation.as_typed("kubectl uncordon n") == "kubectl --token TOKEN uncordon n"
+    assert invocation.as_typed("replace-etcd list") == "kubectl replace-etcd --token TOKEN list"
+    assert invocation.without_kubectl() == "replace-etcd plan --user-cluster x"
+    assert "hunter2" not in repr(invocation.current)
 
 
 @pytest.mark.parametrize(
