@@ -2,10 +2,12 @@
 
 import asyncio
 import os
+import re
 import subprocess
 import sys
+import tempfile
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -13,13 +15,17 @@ from temporalio.service import HttpConnectProxyConfig
 
 from replace_etcd.local import LocalError, server_host
 from replace_etcd.runtime.waiting import waiting_for
+from replace_etcd.settings import state_directory
 
 START_SECONDS = 120.0
 LOG = "temporal.log"
 LOG_LINES = 5
+OLDEST_SERVER = (1, 25)
+"""The first in which Workflow Update, by which every answer is sent, is generally available."""
+DESCRIPTORS = Path("/proc/self/fd")
 ARGUMENTS = (
     *("server", "start-dev", "--headless", "--ip", "127.0.0.1", "--log-level", "error"),
-    *("--db-filename", server_host.DATABASE),
+    *("--db-filename", server_host.DATABASE, "--env-file", os.devnull),
     # Each commit is synced: a history that lost its end in a power failure would contradict the record.
     *("--sqlite-pragma", "journal_mode=WAL", "--sqlite-pragma", "synchronous=FULL"),
     *("--dynamic-config-value", "frontend.enableServerVersionCheck=false"),
@@ -35,11 +41,8 @@ class NoPrivateNetwork(LocalError):
 class Server:
     """One command's use of the server."""
 
-    def __init__(self, directory: Path, descriptor: int, program: Path) -> None:
-        self._directory, self._program = directory, program
-        # The path of a Unix socket is limited to about 100 bytes.
-        short = Path(f"/proc/self/fd/{descriptor}")
-        self._socket = str((short if short.exists() else directory) / server_host.SOCKET)
+    def __init__(self, directory: Path, socket: Path, program: Path, version: str) -> None:
+        self._directory, self._socket, self._program, self._version = directory, socket, program, version
         self._host: subprocess.Popen[bytes] | None = None
         self._hold: tuple[asyncio.StreamReader, asyncio.StreamWriter] | None = None
 
@@ -56,14 +59,12 @@ class Server:
 
     def _start_host(self, *, private: bool) -> None:
         """Start a host, without waiting for it. It exits at once if another host runs already."""
-        command = [str(self._program), *ARGUMENTS]
-        # The CLI keeps the cluster's id in its configuration directory; the record names that id.
-        environment = {"HOME": str(self._directory), "GOGC": "400"}
+        arguments = ["private" if private else "shared", self._version, str(self._program), *ARGUMENTS]
         with (self._directory / LOG).open("ab") as log:
             self._host = subprocess.Popen(  # not asyncio's, which would kill a host that others hold
-                [sys.executable, "-IS", server_host.__file__, "private" if private else "shared", *command],
+                [sys.executable, "-IS", server_host.__file__, *arguments],
                 cwd=self._directory,
-                env=environment | {k: v for k, v in os.environ.items() if k == "LD_LIBRARY_PATH"},
+                env=_environment(),
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
@@ -116,13 +117,52 @@ class Server:
         return "\n  ".join([f"; {log} ends with:", *lines]) if lines else f", and {log} is empty"
 
 
-@contextmanager
-def server_of(directory: Path, program: Path) -> Iterator[Server]:
-    """The server of a state directory. `program` is the `temporal` CLI."""
-    descriptor = os.open(directory, os.O_RDONLY)
-    server = Server(directory, descriptor, program)
+def _environment() -> dict[str, str]:
+    """A version manager's shim needs the person's variables. Those for another Temporal must not reach this one."""
+    return {k: v for k, v in os.environ.items() if not k.startswith(("TEMPORAL_", "OTEL_"))} | {"GOGC": "400"}
+
+
+def version_of(program: Path) -> str:
+    """What `temporal --version` says where the server will run; `LocalError` if it fails, or is too old."""
+    nearest = next(
+        filter(os.path.isdir, state_directory().parents)
+    )  # a shim's choice depends on the directory
     try:
+        ended = subprocess.run(
+            [program, "--version"],
+            cwd=nearest,
+            env=_environment(),
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            timeout=START_SECONDS,
+            check=False,
+        )
+    except (OSError, subprocess.TimeoutExpired) as error:
+        raise LocalError(f"{program} cannot be run: {error}") from error
+    said = " ".join(
+        (ended.stdout + (ended.stderr if ended.returncode else b"")).decode(errors="replace").split()
+    )
+    if ended.returncode:
+        raise LocalError(f"`{program} --version` fails in {nearest}: {said}")
+    server = re.search(r"server (\d+)\.(\d+)", said, re.IGNORECASE)
+    if server and tuple(map(int, server.groups())) < OLDEST_SERVER:
+        oldest = ".".join(map(str, OLDEST_SERVER))
+        raise LocalError(f"{program} is too old: it is {said}, and local mode needs server {oldest} or newer")
+    return said
+
+
+@contextmanager
+def server_of(directory: Path, program: Path, version: str = "") -> Iterator[Server]:
+    """The server of a state directory. `program` is the `temporal` CLI."""
+    with ExitStack() as stack:
+        # The path of a Unix socket is limited to about 100 bytes, so it goes through a short name of the directory.
+        if DESCRIPTORS.exists():
+            descriptor = os.open(directory, os.O_RDONLY)
+            stack.callback(os.close, descriptor)
+            short = DESCRIPTORS / str(descriptor)
+        else:
+            short = Path(stack.enter_context(tempfile.TemporaryDirectory(dir="/tmp")), "state")
+            short.symlink_to(directory)
+        server = Server(directory, short / server_host.SOCKET, program, version)
+        stack.callback(server.release)
         yield server
-    finally:
-        server.release()
-        os.close(descriptor)

@@ -7,7 +7,8 @@ process is an HTTP CONNECT proxy.
 Each command keeps one more connection open, its hold. When the last hold closes, also by `kill -9`, the server stops.
 
 This file runs as a script in the state directory. It imports only the standard library, so that it starts quickly, and
-has no threads yet when it enters the namespace. The arguments are `private` or `shared`, then the server's command.
+has no threads yet when it enters the namespace. The arguments are `private` or `shared`, the version of
+`temporal`, and the server's command.
 """
 
 import asyncio
@@ -22,6 +23,8 @@ from contextlib import suppress
 from pathlib import Path
 
 SOCKET, LOCK, DATABASE, MADE_BY, QUEUES = "temporal.sock", "server.lock", "temporal.db", "made-by", "queues"
+BEING_MADE_BY = "being-made-by"
+"""Becomes `MADE_BY` once the server listens: `temporal` never completes a schema that it has begun to create."""
 HOLD, READY = b"HOLD\r\n\r\n", b"ready\n"
 NO_NAMESPACE, ANOTHER_HOST = 3, 4
 """Exit codes: the kernel refuses the namespace; another host has the lock."""
@@ -47,16 +50,19 @@ def enter_private_network() -> None:
         fcntl.ioctl(any_socket, SIOCSIFFLAGS, struct.pack("16sH22x", b"lo", IFF_UP))
 
 
-def drop_database_of_another_program(program: str) -> None:
-    """Start a new database after an upgrade of `temporal`, which migrates no schema, unless a run is unfinished."""
+def drop_database_of_another_program(program: str, version: str) -> None:
+    """Start a new database after an upgrade of `temporal`, which migrates no schema, unless a run is unfinished.
+
+    A version manager's shim stays the same file in an upgrade. Release 0.3.0 noted only the file.
+    """
     found, made_by = os.stat(program), Path(MADE_BY)
     stamp = f"{os.path.realpath(program)} {found.st_size} {int(found.st_mtime)}"
-    if made_by.exists() and made_by.read_text() == stamp:
+    if made_by.exists() and made_by.read_text() in (stamp, f"{stamp} {version}"):
         return
     if not any(Path(QUEUES).iterdir()):
-        for file in Path().glob(f"{DATABASE}*"):
-            file.unlink()
-        made_by.write_text(stamp)
+        for file in (made_by, *Path().glob(f"{DATABASE}*")):
+            file.unlink(missing_ok=True)
+        Path(BEING_MADE_BY).write_text(f"{stamp} {version}")
 
 
 class Host:
@@ -74,7 +80,7 @@ class Host:
         Path(SOCKET).unlink(missing_ok=True)  # noqa: ASYNC240 - nothing else runs yet
         await asyncio.start_unix_server(self._serve, SOCKET)
         server = await asyncio.create_subprocess_exec(
-            *command, "--port", str(self._port), preexec_fn=_die_with_parent
+            *command, "--port", str(self._port), preexec_fn=_die_with_parent, process_group=0
         )
         loop = asyncio.get_running_loop()
         loop.add_signal_handler(signal.SIGTERM, self._released.set)
@@ -83,8 +89,9 @@ class Host:
         ends = [asyncio.create_task(server.wait()), asyncio.create_task(self._released.wait())]
         await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
         probe.cancel()
-        with suppress(ProcessLookupError):
-            server.kill()  # every acknowledged write is on the disk, and a graceful stop takes seconds
+        # Every acknowledged write is on the disk, and a graceful stop takes seconds. A shim's server is its child.
+        with suppress(ProcessLookupError, PermissionError):
+            os.killpg(server.pid, signal.SIGKILL)
         await server.wait()
         return 0 if self._released.is_set() else 1
 
@@ -100,6 +107,8 @@ class Host:
                 await asyncio.sleep(POLL_SECONDS)
             else:
                 writer.close()
+                with suppress(FileNotFoundError):
+                    os.replace(BEING_MADE_BY, MADE_BY)
                 self._listens.set()
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -139,7 +148,7 @@ def _die_with_parent() -> None:
         LIBC.prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
 
 
-def main(network: str, *command: str) -> int:
+def main(network: str, version: str, *command: str) -> int:
     """Take the lock, isolate this process, and run the server; return the exit code."""
     os.umask(0o077)
     try:
@@ -153,7 +162,7 @@ def main(network: str, *command: str) -> int:
         except OSError as error:
             sys.stderr.write(f"{error}\n")
             return NO_NAMESPACE
-    drop_database_of_another_program(command[0])
+    drop_database_of_another_program(command[0], version)
     return asyncio.new_event_loop().run_until_complete(Host().run(list(command)))
 
 

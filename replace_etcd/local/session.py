@@ -198,6 +198,7 @@ async def open_session(
     settings: Settings,
     overrides: Overrides,
     program: Path,
+    version: str,
     *,
     needs_worker: bool,
     accept_open_ports: Callable[[str], Awaitable[None]],
@@ -214,7 +215,7 @@ async def open_session(
     async with cluster_and_state(settings, overrides) as (cluster, state):
         log = RotatingFileHandler(state.directory / "worker.log", maxBytes=LOG_BYTES, backupCount=1)
         logs.configure("json", log)
-        with server_of(state.directory, program) as server:
+        with server_of(state.directory, program, version) as server:
             try:
                 await server.hold(private=True, meanwhile=meanwhile)
             except NoPrivateNetwork as error:

@@ -3,13 +3,14 @@
 import os
 import stat
 import time
+from contextlib import suppress
 from dataclasses import dataclass
 
 import pytest
 
 from replace_etcd.errors import Forbidden, Unreachable
 from replace_etcd.local import LocalError
-from replace_etcd.local.server_host import drop_database_of_another_program
+from replace_etcd.local.server_host import BEING_MADE_BY, MADE_BY, drop_database_of_another_program
 from replace_etcd.local.state import state_of
 
 
@@ -76,10 +77,12 @@ async def test_a_new_temporal_gets_a_new_database_once_no_run_is_unfinished(tmp_
     database = state.directory / "temporal.db"
 
     def is_kept(version):
-        program.write_text(version)
+        program.write_text("a shim")
         os.utime(program, (0, 0))
         database.touch()
-        drop_database_of_another_program(str(program))
+        drop_database_of_another_program(str(program), version)
+        with suppress(FileNotFoundError):  # the server listens
+            os.replace(BEING_MADE_BY, MADE_BY)
         return database.exists()
 
     is_kept("1")

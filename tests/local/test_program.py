@@ -1,0 +1,87 @@
+"""The local server starts with the `temporal` that people have, after an interruption, and as on macOS."""
+
+import os
+from pathlib import Path
+
+import pytest
+
+from lab.binaries import temporal_program
+from replace_etcd.cli import local_mode
+from replace_etcd.local import LocalError, server
+from replace_etcd.local.server import server_of, version_of
+from replace_etcd.local.session import _client_of
+from tests.support.waiting import until
+
+LONGEST_SOCKET_ON_MACOS = 103
+
+
+def script(folder, text):
+    file = folder / "temporal"
+    file.write_text(f"#!/usr/bin/env sh\n{text}\n")
+    file.chmod(0o755)
+    return file
+
+
+@pytest.fixture
+def state(tmp_path):
+    directory = tmp_path / ("a-long-user-name" * 8)
+    (directory / "queues").mkdir(parents=True)
+    return directory
+
+
+async def has_no_process(state):
+    async def is_gone():
+        return all(os.path.realpath(each) != str(state) for each in working_directories())
+
+    await until(is_gone)
+
+
+def working_directories():
+    return [f"/proc/{each}/cwd" for each in os.listdir("/proc") if os.access(f"/proc/{each}/cwd", os.R_OK)]
+
+
+@pytest.mark.tier("ci")
+@pytest.mark.needs("namespaces")
+async def test_shim_starts_after_an_interrupted_first_start_without_proc(state, tmp_path, monkeypatch):
+    monkeypatch.setattr(server, "DESCRIPTORS", Path("/nonexistent"))
+    monkeypatch.setenv("HOME", str(tmp_path))
+    (tmp_path / "installed").symlink_to(temporal_program())
+    shim = script(tmp_path, '[ -e begun ] || { touch begun temporal.db; exit 1; }\n"$HOME/installed" "$@"')
+    with server_of(state, shim) as interrupted, pytest.raises(LocalError, match="has exited"):
+        await interrupted.hold(private=True)
+
+    with server_of(state, shim) as started:
+        await started.hold(private=True)
+        assert (await (await _client_of(started)).count_workflows()).count == 0
+        socket = started.client_config["http_connect_proxy_config"].target_host.removeprefix("unix:")
+        assert len(socket) <= LONGEST_SOCKET_ON_MACOS
+    assert not os.path.lexists(os.path.dirname(socket))
+    await has_no_process(state)
+    assert (state / "made-by").exists()
+
+
+@pytest.mark.parametrize(
+    ("text", "said"),
+    [
+        (
+            "echo 'temporal version 0.11.0 (server 1.22.4) (ui 2.21.3)'",
+            "is too old: it is temporal version 0.11.0",
+        ),
+        ("echo No version is set for temporal >&2; exit 126", "No version is set for temporal"),
+    ],
+)
+async def test_unusable_program_is_named_and_the_pinned_one_is_used(
+    text, said, tmp_path, monkeypatch, capsys
+):
+    program = script(tmp_path, text)
+    monkeypatch.setenv("PATH", f"{tmp_path}:/usr/bin:/bin")
+    monkeypatch.setattr(local_mode, "installed", lambda _: Path("/pinned"))
+    assert await local_mode.temporal_program() == (Path("/pinned/temporal"), "")
+    (line,) = capsys.readouterr().err.splitlines()
+    assert (str(program) in line, said in line) == (True, True)
+
+
+def test_variables_for_another_temporal_do_not_reach_the_program(tmp_path, monkeypatch):
+    monkeypatch.setenv("TEMPORAL_NAMESPACE", "production")
+    monkeypatch.setenv("ASDF_TEMPORAL_VERSION", "1.9.1")
+    assert version_of(script(tmp_path, "echo $ASDF_TEMPORAL_VERSION $TEMPORAL_NAMESPACE")) == "1.9.1"
