@@ -1,6 +1,7 @@
 """Settings of the worker, from environment variables."""
 
 import os
+import platform
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -84,7 +85,7 @@ class Settings(BaseSettings):
         description="while this ConfigMap (NAMESPACE/NAME) exists, no replacement starts or removes a member",
     )
     own_pod: str = Field(
-        default_factory=lambda: os.uname().nodename,
+        default_factory=platform.node,
         description="the worker's own pod, which a drain must not evict; by default the host name",
     )
 

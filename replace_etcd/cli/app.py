@@ -75,7 +75,7 @@ class _LazyCommands(Mapping[str, Any]):
 
         module, _, attribute = COMMANDS[name].source.partition(":")
         definition = getattr(import_module(f"replace_etcd.cli.commands.{module}"), attribute)
-        complete = partial(with_common_options, is_kubectl=invocation.is_kubectl())
+        complete = partial(with_common_options, name=name, is_kubectl=invocation.is_kubectl())
         parent = App()
         if isinstance(definition, App):
             parent.add_typer(definition.map_commands(complete), name=name)

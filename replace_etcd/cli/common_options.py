@@ -11,6 +11,7 @@ from __future__ import annotations
 import functools
 import inspect
 import os
+import sys
 from collections.abc import Callable
 from dataclasses import is_dataclass
 from typing import Annotated, Any, Literal, get_args, get_origin, get_type_hints
@@ -47,15 +48,15 @@ Command = Callable[..., None]
 Given = dict[str, Any]
 
 
-def with_common_options(command: Command, *, is_kubectl: bool) -> Command:
+def with_common_options(command: Command, *, name: str, is_kubectl: bool) -> Command:
     """Return the command with the common options in its signature. The command receives only its own parameters."""
     reach: Reach = getattr(command, "reach", Reach.NOTHING)
     declared, own = _parameters_of(command), dict[str, inspect.Parameter]()
     groups = {
         name: _options_of(each.annotation) for name, each in declared.items() if is_dataclass(each.annotation)
     }
-    for name, each in declared.items():
-        own |= groups.get(name, {name: each})
+    for key, each in declared.items():
+        own |= groups.get(key, {key: each})
     has_kubectl_flags = is_kubectl or reach is Reach.KUBERNETES
     user_cluster = _UserCluster.of(own, has_kubectl_flags=has_kubectl_flags) if reach else None
     added = (user_cluster.parameters() if user_cluster else {}) | _output(own) | _selectors(reach, is_kubectl)
@@ -67,6 +68,7 @@ def with_common_options(command: Command, *, is_kubectl: bool) -> Command:
     @functools.wraps(command)
     def wrapped(**given: Any) -> None:
         try:
+            _check_platform(name, reach)
             _check_selectors(reach)
             if user_cluster:
                 user_cluster.resolve(given, is_kubectl=is_kubectl)
@@ -76,8 +78,8 @@ def with_common_options(command: Command, *, is_kubectl: bool) -> Command:
         if output := given.get("output_format"):
             invocation.current.output_format = output
             given["wide" if output == "wide" else "as_json"] = True
-        for name, options in groups.items():
-            given[name] = declared[name].annotation(**{each: given[each] for each in options})
+        for key, options in groups.items():
+            given[key] = declared[key].annotation(**{each: given[each] for each in options})
         with waiting_for(KUBERNETES_WAIT if reach is Reach.KUBERNETES else "this command's own work"):
             command(**{name: given[name] for name in declared})
 
@@ -266,6 +268,15 @@ def _seconds(text: str) -> float:
     if (duration := parse_duration(f"{text}s" if text.isdigit() else text)) is None:
         raise typer.BadParameter(f"{text!r} is not {EXAMPLES}")
     return duration.total_seconds()
+
+
+def _check_platform(name: str, reach: Reach) -> None:
+    """On Windows, only `diagnose` and the clients of a shared Temporal run."""
+    what = name if name in ("worker", "api", "demo", "lab") else ""
+    if Reach.LOCAL in reach and invocation.is_local():
+        what = "local mode"
+    if what and sys.platform == "win32":
+        raise CliError(f"{what} does not run on Windows itself: run this command in WSL (`wsl --install`)")
 
 
 def _check_selectors(reach: Reach) -> None:

@@ -9,6 +9,7 @@ import asyncio
 import functools
 import os
 import signal
+import sys
 from collections.abc import Callable, Coroutine
 from enum import IntEnum
 from typing import TYPE_CHECKING, Any
@@ -22,7 +23,7 @@ from replace_etcd.runtime.waiting import never_silent
 if TYPE_CHECKING:
     from replace_etcd.temporal.replacements import Ending
 
-SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+SIGNALS = [each for each in signal.Signals if each.name in ("SIGINT", "SIGTERM", "SIGHUP")]
 AsyncBody = Callable[..., Coroutine[Any, Any, int]]
 
 
@@ -109,9 +110,9 @@ def run_command(command: Coroutine[Any, Any, int], *, on_interrupt: str = "inter
 
 async def _run_until_signal(command: Coroutine[Any, Any, int], on_interrupt: str) -> int:
     task = asyncio.ensure_future(command)
-    received: list[signal.Signals] = []
+    received: list[int] = []
 
-    def handle(number: signal.Signals) -> None:
+    def handle(number: int) -> None:
         received.append(number)
         if len(received) == 1:
             print_message(on_interrupt)
@@ -121,8 +122,12 @@ async def _run_until_signal(command: Coroutine[Any, Any, int], on_interrupt: str
         else:
             os._exit(128 + number)
 
+    loop = asyncio.get_running_loop()
     for number in SIGNALS:
-        asyncio.get_running_loop().add_signal_handler(number, handle, number)
+        if sys.platform == "win32":  # its event loop handles no signals
+            signal.signal(number, lambda caught, _: loop.call_soon_threadsafe(handle, caught))
+        else:
+            loop.add_signal_handler(number, handle, number)
     try:
         return await task
     except asyncio.CancelledError:

@@ -128,8 +128,11 @@ def _is_temporal_configured() -> bool:
     """Whether a variable or the default profile of the `temporal` CLI's config file names a Temporal."""
     if any(os.environ.get(name) for name in TEMPORAL_VARIABLES):
         return True
-    home = Path.home() / ("Library/Application Support" if sys.platform == "darwin" else ".config")
-    file = Path(os.environ.get("XDG_CONFIG_HOME") or home) / "temporalio" / "temporal.toml"
+    folder = {"darwin": "Library/Application Support", "win32": "AppData/Roaming"}.get(
+        sys.platform, ".config"
+    )
+    named = os.environ.get("APPDATA" if sys.platform == "win32" else "XDG_CONFIG_HOME")
+    file = Path(named or Path.home() / folder) / "temporalio" / "temporal.toml"
     try:
         return "default" in tomllib.loads(file.read_text("utf-8-sig")).get("profile", {})
     except FileNotFoundError:

@@ -3,13 +3,18 @@
 import asyncio
 import os
 import sys
-import termios
 from collections.abc import Mapping
 
 from replace_etcd.cli.exits import CliError, Exit
 from replace_etcd.runtime.waiting import waiting_for_a_person
 
-STDIN = 0
+if sys.platform == "win32":
+    import msvcrt
+else:
+    import termios
+
+STDIN, STDERR = 0, 2
+POLL_SECONDS = 0.05
 LONGEST_ANSWER = 1000
 
 
@@ -22,6 +27,8 @@ class NoAnswer(CliError):
 
 def is_present() -> bool:
     """Whether a person can answer: standard input is a terminal, and the command is not in the background."""
+    if sys.platform == "win32":  # NUL counts as a terminal there
+        return os.isatty(STDIN) and os.isatty(STDERR)
     try:
         return os.isatty(STDIN) and os.tcgetpgrp(STDIN) == os.getpgrp()
     except OSError:  # a terminal that does not control this process
@@ -30,24 +37,37 @@ def is_present() -> bool:
 
 async def ask(question: str) -> str:
     """Print the question on standard error, and return one line. What was typed earlier does not count."""
-    loop, typed = asyncio.get_running_loop(), asyncio.Event()
-    termios.tcflush(STDIN, termios.TCIFLUSH)
-    _write(f"{question} ")
     line = b""
-    loop.add_reader(STDIN, typed.set)
     try:
         with waiting_for_a_person():
-            await typed.wait()
-        line = os.read(STDIN, 4096)
+            await _until_typed(f"{question} ")
+            line = os.read(STDIN, 4096)
     except OSError:  # the terminal was closed
         pass
     finally:
-        loop.remove_reader(STDIN)
         if not line.endswith(b"\n"):
             _write("\n")
     if not line:
         raise NoAnswer
     return "".join(filter(str.isprintable, line.decode(errors="replace"))).strip()[:LONGEST_ANSWER]
+
+
+async def _until_typed(prompt: str) -> None:
+    if sys.platform == "win32":  # its event loop cannot watch a console, and no local worker needs the loop
+        while msvcrt.kbhit():
+            msvcrt.getwch()
+        _write(prompt)
+        while not msvcrt.kbhit():  # noqa: ASYNC110
+            await asyncio.sleep(POLL_SECONDS)
+    else:
+        loop, typed = asyncio.get_running_loop(), asyncio.Event()
+        termios.tcflush(STDIN, termios.TCIFLUSH)
+        _write(prompt)
+        loop.add_reader(STDIN, typed.set)
+        try:
+            await typed.wait()
+        finally:
+            loop.remove_reader(STDIN)
 
 
 async def confirm(question: str) -> bool:

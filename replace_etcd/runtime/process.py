@@ -7,6 +7,7 @@ module runs the exit functions, flushes the streams, and skips the shutdown of t
 
 import atexit
 import gc
+import io
 import logging
 import os
 import sys
@@ -20,6 +21,8 @@ YOUNG_OBJECTS = 50_000
 def run_and_exit(main: Callable[[], int | None]) -> NoReturn:
     """Run a main function and exit with its code; after an exception, print it and exit with 1."""
     gc.set_threshold(YOUNG_OBJECTS)
+    if isinstance(sys.stdout, io.TextIOWrapper) and sys.platform == "win32":
+        sys.stdout.reconfigure(errors="replace")  # the code page of a pipe lacks most characters
     code: int | str | None
     try:
         code = main()

@@ -1,6 +1,7 @@
 """The local server starts with the `temporal` that people have, after an interruption, and as on macOS."""
 
 import os
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -29,15 +30,12 @@ def state(tmp_path):
     return directory
 
 
-async def has_no_process(state):
-    async def is_gone():
-        return all(os.path.realpath(each) != str(state) for each in working_directories())
-
-    await until(is_gone)
-
-
-def working_directories():
-    return [f"/proc/{each}/cwd" for each in os.listdir("/proc") if os.access(f"/proc/{each}/cwd", os.R_OK)]
+def has_process(directory):
+    for process in Path("/proc").glob("[0-9]*"):
+        with suppress(OSError):
+            if (process / "cwd").readlink() == directory:
+                return True
+    return False
 
 
 @pytest.mark.tier("ci")
@@ -55,8 +53,11 @@ async def test_shim_starts_after_an_interrupted_first_start_without_proc(state, 
         assert (await (await _client_of(started)).count_workflows()).count == 0
         socket = started.client_config["http_connect_proxy_config"].target_host.removeprefix("unix:")
         assert len(socket) <= LONGEST_SOCKET_ON_MACOS
-    assert not os.path.lexists(os.path.dirname(socket))
-    await has_no_process(state)
+
+    async def has_left_nothing():
+        return not has_process(state) and not os.path.lexists(os.path.dirname(socket))  # noqa: ASYNC240
+
+    await until(has_left_nothing)
     assert (state / "made-by").exists()
 
 

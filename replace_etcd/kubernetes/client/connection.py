@@ -9,6 +9,7 @@ import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from http import HTTPStatus
+from pathlib import Path
 from typing import Any
 
 import aiohttp
@@ -193,11 +194,11 @@ def _tls_context(configuration: Configuration, certificate: str) -> ssl.SSLConte
 
 def _load_client_certificate(context: ssl.SSLContext, certificate: str) -> None:
     """Load a client certificate and its key through a temporary file, because `ssl` reads them only from files."""
-    with tempfile.NamedTemporaryFile("w") as file:
-        file.write(certificate)
-        file.flush()
+    with tempfile.TemporaryDirectory() as private:  # Windows cannot open a temporary file twice
+        file = Path(private, "client.pem")
+        file.write_text(certificate)
         try:
-            context.load_cert_chain(file.name)
+            context.load_cert_chain(file)
         except (ssl.SSLError, ValueError) as error:
             raise ConfigException(
                 f"the worker's client certificate and its key are not a pair of PEM files ({error})"

@@ -25,7 +25,7 @@ async def credential_from_plugin(user: Entry, cluster: Entry) -> Credential:
     """Run the credential plugin of a kubeconfig user, and return the credential that it prints."""
     plugin = user.values["exec"]
     command = str(plugin.get("command") or "")
-    if os.sep in command:  # otherwise it is looked for on PATH
+    if os.path.dirname(command):  # otherwise it is looked for on PATH
         command = str(user.file.parent / command)
     name = f"the credential plugin {command} of user {user.name}"
     if plugin.get("interactiveMode") == "Always":
