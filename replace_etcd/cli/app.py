@@ -7,6 +7,7 @@ below, so it starts quickly: it does not import Temporal, SQLAlchemy or FastAPI.
 from __future__ import annotations
 
 import os
+import re
 import sys
 from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
@@ -30,12 +31,10 @@ class Command(NamedTuple):
 
 
 SECTIONS = {
-    "Replace": {
+    "Repair an etcd": {
         "diagnose": Command("diagnose:diagnose", "Show what is wrong with each etcd, and the next command."),
-        "plan": Command("start:plan", "Show the checks and steps of a replacement; changes nothing."),
         "start": Command("start:start", "Replace one failed etcd member, or all failed members."),
         "recover": Command("recover:recover", "Restore an etcd cluster that has lost its quorum."),
-        "take-over": Command("take_over:take_over", "Clean up after a replacement that no longer runs."),
     },
     "Answer a running replacement": {
         "approve": Command("answer:approve", "Approve the plan of a replacement that waits for approval."),
@@ -45,8 +44,10 @@ SECTIONS = {
         "confirm-node-down": Command(
             "answer:confirm_node_down", "Confirm that the machine of the failed member is off."
         ),
+        "take-over": Command("take_over:take_over", "Clean up after a replacement that no longer runs."),
     },
     "Inspect": {
+        "plan": Command("start:plan", "Show the checks and steps of a replacement; changes nothing."),
         "watch": Command("status:watch", "Follow a replacement until it ends."),
         "status": Command("status:status", "Show the current state or the outcome of a replacement."),
         "list": Command("list:list_replacements", "List the replacements that Temporal still retains."),
@@ -65,6 +66,13 @@ SECTIONS = {
     },
 }
 COMMANDS = {name: command for section in SECTIONS.values() for name, command in section.items()}
+MEANT = {"replace": "start", "restore": "recover"} | dict.fromkeys(
+    ("get", "describe", "fix", "repair"), "diagnose"
+)
+"""Words that people try. They are no aliases: a guess must not change a cluster."""
+EXIT_CODES = """Exit codes: 0 done; 1 failed (no worker, or an error of Temporal); 2 bad input;
+3 refused or declined; 4 rolled back; 5 cancelled; 6 left incomplete or
+interrupted; 130 Ctrl-C (a replacement on a shared worker continues)."""
 
 
 class _LazyCommands(Mapping[str, Any]):
@@ -107,6 +115,9 @@ class _LazyGroup(PlainGroup):
         args = _with_command_first(args)
         if args and not ctx.resilient_parsing:
             _handle_completion_option(args[0])
+            if args[0] in MEANT or re.match("[a-z.]+/", args[0]):
+                meant = MEANT.get(args[0], f"start {args[0]}")
+                ctx.fail(f"No such command {args[0]!r}. Did you mean {meant!r}?")
         return super().parse_args(ctx, args)
 
     def command_rows(self) -> list[tuple[str, Row]]:
@@ -167,16 +178,14 @@ def _describe(
     Begin with diagnose, which only reads and needs nothing but a kubeconfig. Then
     start the replacement: with --local on this machine, else on a shared worker.
     As a kubectl plugin, every command is local unless a Temporal is configured.
-
-    Exit codes: 0 done; 1 failed (no worker, or an error of Temporal); 2 bad input;
-    3 refused or declined; 4 rolled back; 5 cancelled; 6 left incomplete or
-    interrupted; 130 Ctrl-C (a replacement on a shared worker continues).
     """
 
 
 def _entry_point(program: str) -> App:
     settings = {"help_option_names": ["--help", "-h"]}
-    built = App(cls=_LazyGroup, name=program, no_args_is_help=True, context_settings=settings)
+    built = App(
+        cls=_LazyGroup, name=program, no_args_is_help=True, epilog=EXIT_CODES, context_settings=settings
+    )
     built.callback()(_describe)
     return built
 

@@ -43,6 +43,12 @@ OVERRIDES = {
     ),
 }
 """kubectl's flags by the kubeconfig's name for each: the metavar, the help, and the flag."""
+KINDS = (
+    dict.fromkeys(("pod", "pods", "po"), "failed_replica")
+    | dict.fromkeys(("statefulset", "statefulsets", "statefulset.apps", "sts"), "stateful_set")
+    | dict.fromkeys(("namespace", "namespaces", "ns"), "user_cluster_option")
+)
+"""The parameter that an argument in kubectl's form `KIND/NAME` stands for."""
 
 Command = Callable[..., None]
 Given = dict[str, Any]
@@ -144,6 +150,15 @@ class _UserCluster:
 
     def resolve(self, given: Given, *, is_kubectl: bool) -> None:
         """Put the user cluster into the command's own parameter. Under kubectl, the context has the default."""
+        kind, slash, name = (given[self._name] or "").partition("/")
+        if (
+            slash and (field := KINDS.get(kind.lower())) and self._name == "user_cluster"
+        ):  # an id may have a slash
+            if field not in self._own and field != "user_cluster_option":
+                raise CliError(f"this command takes the namespace of etcd, and not {kind}/{name}")
+            if given[field] not in (None, name):
+                raise CliError(f"both {kind}/{name} and {given[field]} were given; give one")
+            given |= {self._name: None, field: name}
         argument, option = given[self._name], given["user_cluster_option"]
         if None not in (argument, option) and argument != option:
             raise CliError(f"two user clusters were given, {argument} and {option}; give one")

@@ -124,6 +124,12 @@ def is_local() -> bool:
     return is_kubectl() and not _is_temporal_configured()
 
 
+def advise_local_mode_if_needed() -> None:
+    """Add `--local` to printed commands that would otherwise find no Temporal, or refuse the typed flags."""
+    if not is_local() and not is_kubectl() and (current.selectors or not _is_temporal_configured()):
+        current.selectors = {"--local": ["--local"], **current.selectors}
+
+
 def _is_temporal_configured() -> bool:
     """Whether a variable or the default profile of the `temporal` CLI's config file names a Temporal."""
     if any(os.environ.get(name) for name in TEMPORAL_VARIABLES):
@@ -154,6 +160,7 @@ def _kubectl() -> str:
 
 
 def _rewrite(found: re.Match[str]) -> str:
-    typed = [each for option, each in current.selectors.items() if option not in found["rest"].split()]
+    left_out = [*found["rest"].split(), *(["--local"] if found["command"] == "diagnose" else [])]
+    typed = [each for option, each in current.selectors.items() if option not in left_out]
     rest = found["rest"].replace(" --user-cluster ", " -n ") if is_kubectl() else found["rest"]
     return " ".join([current.program, *map(shlex.join, typed), found["command"]]) + as_typed(rest)

@@ -1,10 +1,11 @@
 """The input of a replacement, and the arguments of the updates that people send to a running replacement."""
 
+import re
 from datetime import timedelta
 from enum import StrEnum
 from typing import Annotated
 
-from pydantic import AliasChoices, ConfigDict, Field, StringConstraints
+from pydantic import AliasChoices, BeforeValidator, ConfigDict, Field, StringConstraints
 
 from replace_etcd.models import Input
 from replace_etcd.models.durations import WithUnits
@@ -21,11 +22,15 @@ NodeName = Annotated[str, StringConstraints(min_length=1, max_length=253)]
 # Terminals interpret control characters, and some databases refuse NUL; tabs and line ends are allowed.
 NOT_WRITABLE = r"\x00-\x08\x0b-\x1f\x7f"
 WRITABLE = rf"^[^{NOT_WRITABLE}]*$"
-FreeText = Annotated[str, StringConstraints(max_length=1000, pattern=WRITABLE)]
-Incident = Annotated[
-    FreeText, Field(coerce_numbers_to_str=True)
-]  # a ticket's number arrives as a JSON number
-Who = Annotated[str, StringConstraints(min_length=1, max_length=1000, pattern=WRITABLE)]
+# A shell strips only the line feed from the end of a file that was written on Windows.
+UnixLineEnds = BeforeValidator(
+    lambda text: re.sub(r"\r(?=\n|\Z)", "", text) if isinstance(text, str) else text
+)
+Writable = Annotated[str, StringConstraints(max_length=1000, pattern=WRITABLE)]
+FreeText = Annotated[Writable, UnixLineEnds]
+# A ticket's number arrives as a JSON number.
+Incident = Annotated[Writable, Field(coerce_numbers_to_str=True), UnixLineEnds]
+Who = Annotated[str, StringConstraints(min_length=1, max_length=1000, pattern=WRITABLE), UnixLineEnds]
 Limit = Annotated[timedelta, Field(gt=timedelta(0), le=timedelta(days=30)), WithUnits]
 
 

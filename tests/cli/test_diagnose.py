@@ -103,6 +103,6 @@ async def test_the_kubeconfig_is_read_as_kubectl_does_and_stays_out_of_the_repor
     code, output, errors = await diagnose(paths, "--context", context, "--json", "--report", str(report))
     assert code == 1, errors
     (command,) = json.loads(output)["etcds"][0]["next"]["commands"]
-    assert command == f"replace-etcd --context {context} start --user-cluster {cluster.namespace}"
+    assert command == f"replace-etcd --local --context {context} start --user-cluster {cluster.namespace}"
     assert json.loads(report.read_text())["etcds"][0]["evidence"]["member_list"]
     assert PASSWORD not in report.read_text() + output + errors

@@ -73,7 +73,7 @@ async def test_it_only_reads_from_health_to_a_lost_quorum(tmp_path):
         )
         code, output, _ = await diagnose(kubeconfig)
         assert code == 1
-        assert output.splitlines()[-1] == f"  replace-etcd start --user-cluster {NAMESPACE}"
+        assert output.splitlines()[-1] == f"  replace-etcd --local start --user-cluster {NAMESPACE}"
 
         await backend.lab.destroy(REPLICAS[2], "corrupt-wal")
         etcd = await diagnosed_when(kubeconfig, NAMESPACE, lambda etcd: etcd["replacement"] == "restore")

@@ -51,6 +51,7 @@ async def diagnose(
         )
     except NoKubeconfig as error:
         raise CliError(str(error)) from None
+    invocation.advise_local_mode_if_needed()
     if as_json:
         print_json(json.loads(as_json_text(found.result)))
     else:

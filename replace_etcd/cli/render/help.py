@@ -13,6 +13,17 @@ import typer
 from typer.core import TyperCommand, TyperGroup
 
 WIDEST_NAME = 30  # the default of write_dl
+MOST_NEEDED = (
+    "--user-cluster",
+    "--replica",
+    "--from-snapshot",
+    "--dry-run",
+    "--yes",
+    "--confirm",
+    "--watch",
+    "--local",
+)
+"""A command that can repair, which is one that has `--dry-run`, lists these options first."""
 
 Row = tuple[str, str]
 
@@ -51,9 +62,9 @@ class PlainGroup(TyperGroup):
     """A group of commands with plain help."""
 
     def format_options(self, ctx: Any, formatter: Any) -> None:
-        """Write the group's own options, then its commands."""
-        _write_parameters(self, ctx, formatter)
+        """Write the group's commands, then its own options."""
         _write_rows(self.command_rows(), formatter)
+        _write_parameters(self, ctx, formatter)
 
     def command_rows(self) -> list[tuple[str, Row]]:
         """The heading, name and summary of each command."""
@@ -62,11 +73,12 @@ class PlainGroup(TyperGroup):
 
 
 def _write_parameters(command: TyperCommand | TyperGroup, ctx: Any, formatter: Any) -> None:
-    rows = []
-    for each in command.get_params(ctx):
-        if record := each.get_help_record(ctx):
-            rows.append((_heading(each, f"{each.param_type_name.capitalize()}s"), record))
-    _write_rows(rows, formatter)
+    records = {each.opts[0]: (each, each.get_help_record(ctx)) for each in command.get_params(ctx)}
+    leading = [option for option in MOST_NEEDED if option in records and "--dry-run" in records]
+    rows = [("Most needed options", records.pop(option)[1]) for option in leading]
+    rows += [(_heading(each, f"{each.param_type_name.capitalize()}s"), row) for each, row in records.values()]
+    rows.sort(key=lambda each: each[0] != "Arguments")
+    _write_rows([(heading, row) for heading, row in rows if row], formatter)
 
 
 def _heading(of: Any, default: str) -> str:

@@ -124,6 +124,10 @@ def test_user_cluster_is_an_argument_or_an_option_in_every_command(received, com
         ("kubectl -o wide survey", {"wide": True, "as_json": False}),
         ("kubectl audit list -ojson", {"as_json": True}),
         ("kubectl survey -o yaml", {"as_json": True}),
+        ("kubectl start pod/etcd-1", {"user_cluster": "milvus", "failed_replica": "etcd-1"}),
+        ("kubectl recover sts/etcd -n x", {"user_cluster": "x", "stateful_set": "etcd"}),
+        ("diagnose ns/x", {"user_cluster": "x"}),
+        ("status pod/an-id", {"name": "pod/an-id"}),
         ("diagnose -n x", {"user_cluster": "x"}),
     ],
 )
@@ -185,6 +189,8 @@ def test_default_profile_of_the_temporal_cli_counts_as_configured(received, tmp_
     ("line", "words"),
     [
         ("start x --context b", "--context selects the cluster only together with --local"),
+        ("kubectl recover pod/etcd-1", "takes the namespace of etcd, and not pod/etcd-1"),
+        ("kubectl start pod/etcd-1 --replica etcd-2", "both pod/etcd-1 and etcd-2 were given"),
         ("start x --as ann", "--as selects the cluster only together with --local"),
         ("kubectl start x --request-timeout soon", "is not a duration"),
         ("kubectl start x --as 'a\nb'", "control character"),
@@ -220,6 +226,33 @@ def test_printed_command_reaches_the_same_cluster(received, line, printed):
     assert received(printed.replace("replace-etcd ", ""))["user_cluster"] == "x"
 
 
+@pytest.mark.parametrize(
+    ("line", "variables", "printed"),
+    [
+        ("diagnose", {}, "replace-etcd --local start x"),
+        ("diagnose", {"TEMPORAL_ADDRESS": "t:1"}, "replace-etcd start x"),
+        ("diagnose --as ann", {"TEMPORAL_ADDRESS": "t:1"}, "replace-etcd --local --as ann start x"),
+        ("kubectl diagnose", {}, "kubectl replace-etcd start x"),
+    ],
+)
+def test_commands_of_diagnose_can_be_pasted(received, line, variables, printed):
+    os.environ.update(variables)
+    received(line)
+    invocation.advise_local_mode_if_needed()
+    commands = [invocation.as_typed(f"replace-etcd {each} x") for each in ("start", "diagnose")]
+    assert commands[0] == printed
+    for command in commands:
+        assert received(command.replace("replace-etcd ", ""))["user_cluster"] == "x"
+
+
+def test_text_may_have_windows_line_ends():
+    given = {"user_cluster": "x", "reason": "a\r\nb\r", "incident": 7, "requested_by": "ann\r"}
+    request = requests.request_of(None, given)
+    assert (request.reason, request.incident, request.requested_by) == ("a\nb", "7", "ann")
+    with pytest.raises(CliError, match="reason"):
+        requests.request_of(None, given | {"reason": "overwrites\rthe line"})
+
+
 @pytest.mark.parametrize("command", ["-n x delete pod p", "uncordon n"])
 def test_printed_kubectl_command_reaches_the_same_cluster(received, command):
     received("kubectl status -n x --context b --kubeconfig 'my file'")
@@ -242,6 +275,9 @@ def test_token_is_in_no_printed_command(received, typed):
     [
         ("kubectl strat", "'start'"),
         ("start x --new-volum", "--new-volume"),
+        ("kubectl -n x restore", "'recover'"),
+        ("replace x", "'start'"),
+        ("kubectl pod/etcd-1", "'start pod/etcd-1'"),
         ("audit lst", "'list'"),
         ("""start x --input '{"limits": {"dran": 1}}'""", "did you mean drain?"),
     ],

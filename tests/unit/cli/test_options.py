@@ -54,14 +54,23 @@ def test_every_exit_code_is_in_the_help() -> None:
 
 def test_help_names_each_command_under_its_heading_with_a_whole_sentence() -> None:
     said = CliRunner().invoke(app, ["--help"]).output
-    headings = re.split(r"\n\n(?=\S)", said.partition("\n\nReplace:")[2])
-    assert "  take-over          Clean up after a replacement" in headings[0]
+    headings = re.split(r"\n\n(?=\S)", said.partition("\n\nOptions:")[0])[1:]
+    assert re.findall(r"^  (\S+)", headings[0], re.MULTILINE) == ["diagnose", "start", "recover"]
+    assert "  take-over          Clean up after a replacement" in headings[1]
     assert " ".join(headings[-1].split()).endswith("until Ctrl-C or SIGTERM.")
     assert [each.partition(":")[0] for each in headings[1:]] == [
         *("Answer a running replacement", "Inspect", "Try it on this machine", "Serve")
     ]
     temporal = CliRunner().invoke(app, ["start", "--help"]).output.partition("\nTemporal (TLS")
     assert ("--reason" in temporal[0], "--address" in temporal[2]) == (True, True)
+
+
+def test_help_of_start_leads_with_the_most_needed_options() -> None:
+    said = CliRunner().invoke(app, ["start", "--help"]).output
+    leading = said.partition("\n\nOptions:")[0].partition("Most needed options:")[2]
+    assert re.findall(r"^  (?:-\w, )?(--[\w-]+)", leading, re.MULTILINE) == [
+        *("--user-cluster", "--replica", "--dry-run", "--yes", "--watch", "--local")
+    ]
 
 
 def complete_command(beginning: str) -> dict[str, str]:
