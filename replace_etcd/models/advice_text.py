@@ -5,13 +5,18 @@ and commands separated by semicolons (`WayOut.__str__`). A semicolon inside a co
 """
 
 import re
+from functools import lru_cache
 
 from replace_etcd.models.plan import Check
+from replace_etcd.models.result import one_line
 from replace_etcd.models.way_out import WayOut
 
 _PROGRAMS = r"(?:kubectl (?:-|[a-z]+ )|replace-etcd [a-z-]+ |temporal workflow )"
 _COMMAND = re.compile(rf"""{_PROGRAMS}(?:'[^']*'|"(?:[^"\\]|\\.)*"|[^;'"\n])*(?=; |\n|$)""")
 _NEXT_LINE = re.compile(rf"; |\n|(?<=:) (?={_PROGRAMS})")
+_LINK = r"\w+://[^\s`,;)]+|www\.[^\s`,;)]+|[\w.+-]+@[\w-]+\.[\w.-]+"
+_CODE = re.compile(rf"`([^`]+)`|(--\w[\w-]*(?:=[\w.:/-]+)?|\{{[^`]*\}}|{_LINK})", re.IGNORECASE)
+_MARKUP = re.compile(r"[\\`*\[\]<&~]|\b_|_\b")
 
 
 def way_out_of(check: Check) -> WayOut:
@@ -36,6 +41,19 @@ def lines_of(text: str) -> list[str]:
 def is_command(line: str) -> bool:
     """Whether a line from `lines_of` is a command."""
     return _COMMAND.fullmatch(line) is not None
+
+
+@lru_cache(maxsize=1024)  # the page has the same texts after each step
+def as_markdown(text: str) -> str:
+    """Format flags, objects and URLs as Markdown code, and escape the rest, because a text may quote a log or a person.
+
+    Outside of code, the Web UI replaces `--` and quotes with typographic characters, and turns URLs into links.
+    """
+    text, parts, start = printable(one_line(text)), [], 0
+    for found in _CODE.finditer(text):
+        parts += [_MARKUP.sub(r"\\\g<0>", text[start : found.start()]), f"`{found[1] or found[2]}`"]
+        start = found.end()
+    return "".join([*parts, _MARKUP.sub(r"\\\g<0>", text[start:])])
 
 
 def printable(text: str) -> str:

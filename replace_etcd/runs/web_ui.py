@@ -4,11 +4,10 @@ import json
 import re
 import shlex
 from collections.abc import Sequence
-from functools import lru_cache
 
 from pydantic import BaseModel, ValidationError
 
-from replace_etcd.models.advice_text import is_command, lines_of, printable, way_out_of
+from replace_etcd.models.advice_text import as_markdown, is_command, lines_of, printable, way_out_of
 from replace_etcd.models.cluster_identity import ClusterIdentity
 from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
 from replace_etcd.models.failed_replicas import FailedReplica, in_words
@@ -18,7 +17,7 @@ from replace_etcd.models.phase import JOINING, REJOINED, Phase
 from replace_etcd.models.plan import Check, Plan, Verdict
 from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.models.request import ReplacementRequest
-from replace_etcd.models.result import Progress, Step, one_line
+from replace_etcd.models.result import Progress, Step
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.runs.answers import ANSWERS, AnswerCommand, answers_of, command, question_of
 from replace_etcd.temporal.admin_clusters import type_of
@@ -31,8 +30,6 @@ MOST_ROWS = 60
 LONGEST_REASON = 120
 HELD = "Held: a person has to decide"
 EDIT_STAYS = "the StatefulSet keeps --initial-cluster-state=existing and OnDelete"
-_CODE = re.compile(r"`([^`]+)`|(--\w[\w-]*(?:=[\w.:/-]+)?|\{[^`]*\}|\w+://[^\s`,;)]+|www\.[^\s`,;)]+)")
-_MARKUP = re.compile(r"[\\`*\[\]<&~]|\b_|_\b")
 
 
 def details(
@@ -45,7 +42,7 @@ def details(
         replica = f"the recovery of {plan.recovery.stateful_set if plan and plan.recovery else 'etcd'}"
     outcome = f": {progress.outcome.value.replace('_', ' ')}" if progress.outcome else ""
     lines = [f"### {replica} of {request.user_cluster}{outcome}", ""]
-    lines += [_as_code(str(progress.etcd)), ""] if progress.etcd else []
+    lines += [as_markdown(str(progress.etcd)), ""] if progress.etcd else []
     lines += in_cluster(progress.cluster)
     lines += rejection(progress.rejected_signal)
     if progress.diagnosis:
@@ -53,24 +50,15 @@ def details(
     if progress.waiting_for:
         lines += _question(workflow_id, type_of(request), progress)
     elif progress.reason:
-        lines += [_as_code(progress.reason), ""]
+        lines += [as_markdown(progress.reason), ""]
     lines += _checklist(progress)
     if plan is not None:
         lines += _plan(plan, replica)
     return "\n".join(lines)
 
 
-@lru_cache(maxsize=1024)  # the page has the same texts after each step
-def _as_code(text: str) -> str:
-    """Format flags, objects and URLs as Markdown code, and escape the rest, because a message may quote a log.
-
-    Outside of code, the Web UI replaces `--` and quotes with typographic characters, and turns URLs into links.
-    """
-    text, parts, start = printable(one_line(text)), [], 0
-    for found in _CODE.finditer(text):
-        parts += [_MARKUP.sub(r"\\\g<0>", text[start : found.start()]), f"`{found[1] or found[2]}`"]
-        start = found.end()
-    return "".join([*parts, _MARKUP.sub(r"\\\g<0>", text[start:])])
+def _cell(text: str) -> str:
+    return as_markdown(text).replace("|", "/")
 
 
 def _block(lines: list[str]) -> list[str]:
@@ -82,16 +70,16 @@ def _block(lines: list[str]) -> list[str]:
 
 def in_cluster(cluster: ClusterIdentity | None) -> list[str]:
     """Render the Kubernetes cluster of a plan; nothing if the plan names none."""
-    return [f"In {_as_code(str(cluster))}", ""] if cluster else []
+    return [f"In {as_markdown(str(cluster))}", ""] if cluster else []
 
 
 def rejection(text: str) -> list[str]:
     """Render why a signal was rejected; nothing for an empty text."""
-    return [f"**Not accepted:** {_as_code(text)}", ""] if text else []
+    return [f"**Not accepted:** {as_markdown(text)}", ""] if text else []
 
 
 def _diagnosis(diagnosis: EtcdDiagnosis) -> list[str]:
-    lines = [_as_code(diagnosis.summary), ""]
+    lines = [as_markdown(diagnosis.summary), ""]
     for member in diagnosis.failed:
         if member.log:
             lines += [f"The last lines of the log of {member.pod}:", "", *_block(member.log), ""]
@@ -105,7 +93,7 @@ def _question(workflow_id: str, workflow_type: str, progress: Progress) -> list[
     lines = [f"**{heading}** (until {progress.deadline:%Y-%m-%d %H:%M} UTC).", ""]
     if progress.reason:
         for line in progress.reason.splitlines():
-            quoted = _block([line]) if is_command(line) else [f"{_as_code(line)}  "]
+            quoted = _block([line]) if is_command(line) else [f"{as_markdown(line)}  "]
             lines += [f"> {each}" for each in quoted]
         lines.append("")
     for choice in progress.choices:
@@ -139,7 +127,7 @@ def _checklist(progress: Progress) -> list[str]:
         tries = f" ({step.attempts} attempts)" if step.attempts > 1 else ""
         text = step.error or step.note
         note = f": {text}" if text and text != step.summary else ""
-        described = _as_code(f"{step.summary or step.name}{note}{tries}")
+        described = as_markdown(f"{step.summary or step.name}{note}{tries}")
         lines.append(f"- {'✘' if step.error else '✔'} {described}")
     if progress.current:
         lines.append(f"- … **{progress.current.replace('_', ' ')}**")
@@ -150,7 +138,7 @@ def _plan(plan: Plan, replica: str) -> list[str]:
     lines = []
     if plan.actions:
         lines += [f"#### Plan for {replica}", ""]
-        lines += [f"{number}. {_as_code(action)}" for number, action in enumerate(plan.actions, 1)] + [""]
+        lines += [f"{number}. {as_markdown(action)}" for number, action in enumerate(plan.actions, 1)] + [""]
     if evicted := [f"{pod.namespace}/{pod.name}" for pod in plan.drained if pod.evict]:
         lines += [f"The drain evicts: {', '.join(evicted)}", ""]
     return [*lines, "#### Checks", "", *_verdicts(plan.checks)]
@@ -167,12 +155,13 @@ def _verdicts(checks: list[Check]) -> list[str]:
     for check in sorted(checks, key=lambda check: WORST_FIRST.index(check.verdict)):
         way_out = way_out_of(check)
         in_table = f" ({check.way_out})" if check.way_out and not check.commands else ""
-        cells = (VERDICTS[check.verdict], _as_code(check.name), _as_code(f"{check.evidence}{in_table}"))
-        lines.append(f"| {' | '.join(cell.replace('|', '/') for cell in cells)} |")
+        lines.append(
+            f"| {VERDICTS[check.verdict]} | {_cell(check.name)} | {_cell(check.evidence + in_table)} |"
+        )
         if check.commands:
-            remedy = f"**{_as_code(check.name)}**: {_as_code(way_out.sentence)}:"
+            remedy = f"**{as_markdown(check.name)}**: {as_markdown(way_out.sentence)}:"
             below += ["", remedy, "", *_block(check.commands)]
-            below += ["", _as_code(way_out.afterwards)] if way_out.afterwards else []
+            below += ["", as_markdown(way_out.afterwards)] if way_out.afterwards else []
     return [*lines, *below]
 
 
@@ -184,9 +173,11 @@ def restored_details(records: list[Restored], steps: list[Step], current: str | 
     for one in records:
         verdict = f"{one.verdict.value}, **restored**" if one.outcome else one.verdict.value
         where = f"| {one.user_cluster} | {one.replica} | {one.phase.value} | {verdict} |"
-        lines.append(f"{where} {one_line(one.reason)} |")
+        lines.append(f"{where} {_cell(one.reason)} |")
     lines.append("")
-    lines += [f"- {'✘' if step.error else '✔'} {step.summary} {step.error}".rstrip() for step in steps]
+    lines += [
+        f"- {'✘' if one.error else '✔'} {as_markdown(f'{one.summary} {one.error}'.rstrip())}" for one in steps
+    ]
     if current:
         lines.append(f"- … **{current.replace('_', ' ')}**")
     return "\n".join(lines)
@@ -198,7 +189,7 @@ def page(
     """Render the page of `ReplaceFailedReplicas`: its question, then the replicas in their order of replacement."""
     lines = [f"### Failed replicas: {in_words(replicas) or 'none'}", ""]
     if reason:
-        lines += [reason, ""]
+        lines += [as_markdown(reason), ""]
     for choice in choices:
         lines += [f"**{choice}**: {ANSWERS[choice].meaning}", ""]
         lines += ["```", command(choice, workflow_id), "```", in_web_ui(ANSWERS[choice]), ""]
@@ -211,7 +202,7 @@ def page(
 
 def _row(one: FailedReplica) -> str:
     state = one.state.replace("_", " ")
-    reason = one.reason[:LONGEST_REASON].replace("|", "/").replace("\n", " ")
+    reason = _cell(one.reason[:LONGEST_REASON])
     return f"| {one.user_cluster} | {one.replica} | {one.node} | {state} | {reason} |"
 
 

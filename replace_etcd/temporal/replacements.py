@@ -44,7 +44,7 @@ from temporalio.exceptions import (
 from temporalio.service import RPCError, RPCStatusCode
 
 from replace_etcd.models import Input, recovery
-from replace_etcd.models.advice_text import printable
+from replace_etcd.models.advice_text import as_markdown, printable
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovery import Action, RecoveryRequest
 from replace_etcd.models.request import DNS_LABEL, ReplacementRequest
@@ -198,9 +198,9 @@ def summary(request: Request) -> str:
 
 def static_details(request: Request) -> str:
     """The fields of the request as Markdown, for the workflow's page in the Web UI."""
-    lines = [f"**{summary(request)}**", ""]
+    lines = [f"**{as_markdown(summary(request))}**", ""]
     for name, value in payload(request).items():
-        lines.append(f"- {name}: {value if isinstance(value, str) else json.dumps(value)}")
+        lines.append(f"- {name}: {as_markdown(value if isinstance(value, str) else json.dumps(value))}")
     return "\n".join(lines)
 
 

@@ -5,11 +5,15 @@ start the workflow, or refuse the workflow task that starts a step; the workflow
 """
 
 import json
+import re
 from bisect import bisect_right
+from collections.abc import Callable
 from dataclasses import replace
 from typing import Any, TypeVar
 
 from temporalio import client, worker, workflow
+
+from replace_etcd.models.advice_text import as_markdown
 
 # The server counts the bytes of a payload: the text as JSON, and 30 bytes of metadata.
 # Its defaults are 400 and 20,000 (limit.userMetadataSummarySize, limit.userMetadataDetailsSize).
@@ -21,12 +25,18 @@ KEYWORD = 160
 Start = TypeVar("Start", client.StartWorkflowInput, worker.StartChildWorkflowInput)
 
 
-def shorten(text: str, limit: int) -> str:
-    """Truncate the text so that its JSON has at most `limit` bytes."""
-    if _size(text) <= limit:
-        return text
-    too_long = bisect_right(range(len(text)), limit, key=lambda length: _size(f"{text[:length]}…"))
-    return f"{text[: too_long - 1]}…"
+def shorten(text: str, limit: int, render: Callable[[str], str] = str) -> str:
+    """Truncate the text so that its JSON has at most `limit` bytes once it is rendered."""
+    if _size(render(text)) <= limit:
+        return render(text)
+    too_long = bisect_right(range(len(text)), limit, key=lambda length: _size(render(f"{text[:length]}…")))
+    return render(f"{text[: too_long - 1]}…")
+
+
+def _shorten_page(page: str, limit: int) -> str:
+    """Truncate Markdown before any code in its last line: half a code span would be rendered as markup."""
+    short = shorten(page, limit)
+    return short if short == page else re.sub(r"`[^\n]*\Z", "", short[:-1]) + "…"
 
 
 def keyword(text: str | None) -> str:
@@ -36,7 +46,7 @@ def keyword(text: str | None) -> str:
 
 def show_page(page: str) -> None:
     """Set the page of the running workflow in the Web UI, truncated to the size that the server accepts."""
-    workflow.set_current_details(shorten(page, DETAILS))
+    workflow.set_current_details(_shorten_page(page, DETAILS))
 
 
 def _size(text: str) -> int:
@@ -44,7 +54,7 @@ def _size(text: str) -> int:
 
 
 class TextLimits(client.Interceptor, worker.Interceptor):
-    """An interceptor that shortens summaries and details. Install it on a client; the client's workers inherit it."""
+    """An interceptor that shortens summaries and details, and escapes a workflow's summary; workers inherit it."""
 
     def __init__(self, reserved: int = 0) -> None:
         """`reserved` is the number of bytes that encryption adds to a text."""
@@ -96,6 +106,7 @@ class _FromWorkflow(worker.WorkflowOutboundInterceptor):
 def _shortened(start: Start, reserved: int) -> Start:
     return replace(
         start,
-        static_summary=start.static_summary and shorten(start.static_summary, SUMMARY - reserved),
-        static_details=start.static_details and shorten(start.static_details, DETAILS - reserved),
+        static_summary=start.static_summary
+        and shorten(start.static_summary, SUMMARY - reserved, as_markdown),
+        static_details=start.static_details and _shorten_page(start.static_details, DETAILS - reserved),
     )
