@@ -4,8 +4,6 @@ The module of a command is imported only when that command is used. `replace-etc
 below, so it starts quickly: it does not import Temporal, SQLAlchemy or FastAPI.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import sys

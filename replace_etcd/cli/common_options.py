@@ -1,9 +1,11 @@
 """The options that every command takes in the same way, added to its signature in one place.
 
 A command declares only its own options; a parameter whose type is a dataclass stands for the options that its fields
-declare. The options here select the cluster and the Temporal, add `-o` to `--json`, and accept the user cluster
-both as an argument and as an option. Under kubectl, `-n` and `-A` select Kubernetes namespaces; in `replace-etcd`, the
-released `-n` is Temporal's namespace.
+declare, and `Annotated[TYPE, "help", "METAVAR"]` is an option with the parameter's name; the metavar is optional.
+
+The options here select the cluster and the Temporal, add `-o` to `--json`, and accept the user cluster both as an
+argument and as an option. Under kubectl, `-n` and `-A` select Kubernetes namespaces; in `replace-etcd`, the released
+`-n` is Temporal's namespace.
 """
 
 from __future__ import annotations
@@ -38,7 +40,7 @@ OVERRIDES = {
     "as-uid": ("UID", "UID to impersonate.", "--as-uid"),
     "request-timeout": (
         "DURATION",
-        "Time limit of a request that reads, 15s by default.",
+        "Time limit of each read. Default: 15s.",
         "--request-timeout",
     ),
 }
@@ -97,9 +99,16 @@ def with_common_options(command: Command, *, name: str, is_kubectl: bool) -> Com
 def _parameters_of(function: Any) -> dict[str, inspect.Parameter]:
     hints = get_type_hints(function, include_extras=True)
     return {
-        name: each.replace(annotation=hints[name], kind=inspect.Parameter.KEYWORD_ONLY)
+        name: each.replace(annotation=_as_option(name, hints[name]), kind=inspect.Parameter.KEYWORD_ONLY)
         for name, each in inspect.signature(function).parameters.items()
     }
+
+
+def _as_option(name: str, hint: Any) -> Any:
+    if get_origin(hint) is not Annotated or not isinstance(get_args(hint)[1], str):
+        return hint
+    kind, text, metavar, *_ = *get_args(hint), None
+    return Annotated[kind, typer.Option(f"--{name.replace('_', '-')}", help=text, metavar=metavar)]
 
 
 def _options_of(group: Any) -> dict[str, inspect.Parameter]:
@@ -222,45 +231,35 @@ def _selectors(reach: Reach, is_kubectl: bool) -> dict[str, tuple[Any, Any]]:
                 "TEMPORAL_CONFIG_FILE", "FILE", "Config file of the temporal CLI", "--config-file"
             ),
         }
-    local = {"local": (_local_option(), False)} if Reach.LOCAL in reach else {}
+    local = {}
+    if Reach.LOCAL in reach:
+        text = f"Use the kubeconfig and a Temporal on this machine, instead of a shared worker ({invocation.LOCAL})."
+        local["local"] = (Annotated[bool, _selector("", text, _set_local, "--local")], False)
     return local | {name: (annotation, None) for name, annotation in found.items()}
 
 
-def _local_option() -> Any:
-    def set_local(value: bool) -> bool:
-        if value:
-            os.environ[invocation.LOCAL] = "1"
-            invocation.current.selectors["--local"] = ["--local"]
-        return value
+def _selector(metavar: str, text: str, note: Callable[[Any], None], *flags: str) -> Any:
+    """An option that acts in its callback: shell completion runs the callbacks of options, but not the command."""
+    panel = CLUSTER_PANEL if flags[0] in (*KUBECONFIG_OPTIONS, "--local") else TEMPORAL_PANEL
+    return typer.Option(*flags, metavar=metavar or None, help=text, rich_help_panel=panel, callback=note)
 
-    text = (
-        f"Use the kubeconfig and a Temporal on this machine, instead of a shared worker ({invocation.LOCAL})."
-    )
-    option = typer.Option("--local", help=text, rich_help_panel=CLUSTER_PANEL, callback=set_local)
-    return Annotated[bool, option]
+
+def _set_local(value: bool) -> None:
+    if value:
+        os.environ[invocation.LOCAL] = "1"
+        invocation.current.selectors["--local"] = ["--local"]
 
 
 def _variable(variable: str, metavar: str, text: str, *flags: str) -> Any:
-    def set_variable(value: str | None) -> str | None:
-        """Set the variable in a callback: shell completion runs the callbacks of options, but not the command."""
+    def set_variable(value: str | None) -> None:
         if value is not None:
             if variable == "REPLACE_ETCD_ADMIN_CLUSTER" and value != os.environ.get(variable):
                 # That task queue belongs to the admin cluster of the environment.
                 os.environ.pop("REPLACE_ETCD_TASK_QUEUE", None)
             os.environ[variable] = value
             invocation.current.selectors[flags[0]] = [flags[0], value]
-        return value
 
-    panel = CLUSTER_PANEL if flags[0] in KUBECONFIG_OPTIONS else TEMPORAL_PANEL
-    option = typer.Option(
-        *flags,
-        metavar=metavar,
-        help=f"{text} ({variable}).",
-        rich_help_panel=panel,
-        callback=set_variable,
-        show_default=False,
-    )
-    return Annotated[str | None, option]
+    return Annotated[str | None, _selector(metavar, f"{text} ({variable}).", set_variable, *flags)]
 
 
 def _override(key: str, metavar: str, text: str, flag: str) -> Any:
@@ -274,7 +273,7 @@ def _override(key: str, metavar: str, text: str, flag: str) -> Any:
         shown = [invocation.HIDDEN_TOKEN] if key == "token" else values
         invocation.current.selectors[flag] = [word for value in shown for word in (flag, value)]
 
-    option = typer.Option(flag, metavar=metavar, help=text, rich_help_panel=CLUSTER_PANEL, callback=note)
+    option = _selector(metavar, text, note, flag)
     return Annotated[list[str] | None, option] if key == "as-groups" else Annotated[str | None, option]
 
 

@@ -4,11 +4,9 @@ If Temporal does not answer quickly, nothing is completed and nothing is printed
 Temporal runs only during a command.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
-import os
+import io
 
 from replace_etcd.cli import invocation
 
@@ -29,14 +27,9 @@ def running(incomplete: str) -> list[str]:
 def _complete(incomplete: str, condition: str) -> list[str]:
     if invocation.is_local():
         return []
-    found: list[str] = []
-    with (
-        contextlib.suppress(Exception),
-        open(os.devnull, "w") as nowhere,
-        contextlib.redirect_stderr(nowhere),
-    ):
-        found = _list_user_clusters(condition)
-    return [name for name in found if name.startswith(incomplete)]
+    with contextlib.suppress(Exception), contextlib.redirect_stderr(io.StringIO()):
+        return [name for name in _list_user_clusters(condition) if name.startswith(incomplete)]
+    return []
 
 
 def _list_user_clusters(condition: str) -> list[str]:

@@ -61,11 +61,6 @@ def task_queue() -> str:
     return settings().task_queue
 
 
-def workflow_id_of(name: str) -> str:
-    """The workflow id for a user cluster or id that the user typed, in the configured admin cluster."""
-    return replacements.workflow_id_of(name, settings().admin_cluster)
-
-
 @asynccontextmanager
 async def connect(local_queue: str | None = None) -> AsyncIterator[Client]:
     """A client of the Temporal server that `TEMPORAL_*` names, or in local mode of the cluster's own server.
@@ -121,7 +116,7 @@ async def expected_errors() -> AsyncIterator[None]:
 async def require_same_cluster(client: Client, user_cluster: str | None) -> None:
     """As the plugin, before a run is started: refuse unless the worker acts on the context's cluster."""
     if same_cluster.applies():
-        await _wait_for_worker(client, task_queue())
+        await require_worker(client, task_queue())
         await same_cluster.require(client, task_queue(), user_cluster, settings().context)
 
 
@@ -148,7 +143,7 @@ async def find_run(client: Client, name: str) -> WorkflowExecutionDescription:
     if found := await replacements.find(client, name, settings().admin_cluster, task_queue()):
         return found
     is_id = any_id.UUID.fullmatch(name) or not replacements.is_user_cluster(name)
-    workflow_id, known = name if is_id else workflow_id_of(name), []
+    workflow_id, known = name if is_id else replacements.workflow_id_of(name, settings().admin_cluster), []
     with suppress(RPCError):  # only a suggestion
         known = [user_cluster_of(run.id) async for run in client.list_workflows(limit=NAMES_TO_COMPARE)]
     near = did_you_mean(user_cluster_of(workflow_id), known)
@@ -174,11 +169,6 @@ async def warn_without_worker(client: Client, task_queue: str) -> bool:
 
 async def require_worker(client: Client, task_queue: str) -> None:
     """Raise `CliError` unless a worker polls the task queue; one that is starting gets a few seconds."""
-    await _wait_for_worker(client, task_queue)
-    await warn_without_worker(client, task_queue)
-
-
-async def _wait_for_worker(client: Client, task_queue: str) -> None:
     deadline = time.monotonic() + WORKER_START_SECONDS
     while not await replacements.has_worker(client, task_queue):
         if time.monotonic() > deadline:
@@ -204,7 +194,8 @@ async def deleted_unless_taken(
 
     deadline = time.monotonic() + TAKEN_SECONDS
     with waiting_for(f"a worker of the task queue {task_queue} to take the plan"):
-        while not _is_taken(await retry_during_outage(run, run.describe)):
+        # The first two events are the start of the run, and the scheduling of its first task.
+        while (await retry_during_outage(run, run.describe)).history_length <= 2:
             if time.monotonic() > deadline:
                 await delete()
                 raise CliError(replacements.no_worker(task_queue), Exit.FAILED)
@@ -217,11 +208,6 @@ async def deleted_unless_taken(
             with suppress(RPCError):  # it has just ended
                 await delete()
         raise
-
-
-def _is_taken(run: WorkflowExecutionDescription) -> bool:
-    """The first two events are the start of the run, and the scheduling of its first task."""
-    return run.history_length > 2
 
 
 async def ask_any_worker(request: SurveyRequest | DiscoveryRequest, result: type[M], summary: str) -> M:

@@ -1,7 +1,5 @@
 """Follows a run until it ends and prints its progress, for `start --watch`, `watch` and `demo`."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress

@@ -4,8 +4,6 @@ Messages name the next command as `replace-etcd COMMAND --user-cluster NAMESPACE
 this invocation, so that the copied command reaches the same cluster and the same Temporal.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -5,8 +5,6 @@ A shell has one completion for `kubectl`, so a plugin must register none. kubect
 https://github.com/kubernetes/kubernetes/blob/master/staging/src/k8s.io/kubectl/pkg/cmd/plugin/plugin_completion.go
 """
 
-from __future__ import annotations
-
 import io
 import os
 import re

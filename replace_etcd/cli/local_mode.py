@@ -1,7 +1,5 @@
 """Opens a session of local mode for a command: finds the `temporal` program, and asks what must be asked first."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import threading

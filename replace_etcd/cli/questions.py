@@ -1,7 +1,5 @@
 """Turns the open question of a run into a question in the terminal, and the reply into the run's update."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple

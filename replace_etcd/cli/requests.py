@@ -4,8 +4,6 @@ The input is validated with the workflow's own model before anything is sent, so
 An option whose value is None was not given: it is left out, so that `--input` or the workflow's default applies.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from dataclasses import asdict

@@ -4,8 +4,6 @@ A shared worker has its own kubeconfig, but whoever types `kubectl` means the cl
 compares the two first. `replace-etcd` has no context, and local mode has only the context, so neither compares.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 from temporalio.client import Client

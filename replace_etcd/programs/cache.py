@@ -56,7 +56,9 @@ def fetch(
             with (prefix.parent / "lock").open("w") as lock:
                 fcntl.flock(lock, fcntl.LOCK_EX)
                 if not prefix.is_dir():  # the previous holder of the lock may have fetched it
-                    _install(wanted, retry=retry, announce=announce, received=received)
+                    if not retry and (failure := _recent_failure()):
+                        raise ProgramUnavailable(failure)
+                    _install(wanted, announce, received)
     except OSError as error:
         raise ProgramUnavailable(
             f"the cache cannot be written: {error}; set XDG_CACHE_HOME to another folder"
@@ -65,14 +67,8 @@ def fetch(
 
 
 def _install(
-    program: LockedProgram,
-    *,
-    retry: bool,
-    announce: Callable[[str], None] | None,
-    received: Callable[[int], None] | None,
+    program: LockedProgram, announce: Callable[[str], None] | None, received: Callable[[int], None] | None
 ) -> None:
-    if not retry and (failure := _recent_failure()):
-        raise ProgramUnavailable(failure)
     if find_spec("rattler") is None:
         raise ProgramUnavailable(f"the package py-rattler, which fetches from {CHANNEL}, is not installed")
     from replace_etcd.programs import channel  # noqa: PLC0415 - py-rattler is optional, and slow to import

@@ -32,7 +32,7 @@ TIMEOUT = timedelta(seconds=60)
 
 ChoiceName = Literal["retry", "abandon"]
 Name = Annotated[str, run_name(completion.running)]
-By = Annotated[Text, typer.Option("--by", help="Your name, for the audit.", show_default="your login name")]
+By = Annotated[Text, "Your name, for the audit. Default: your login name."]
 Reason = Annotated[str, typer.Option("--reason", help="Reason, for the audit.", show_default=False)]
 
 
@@ -42,10 +42,8 @@ async def approve(
     *,
     name: Name,
     by: By = None,
-    comment: Annotated[str, typer.Option(help="Comment, for the audit.")] = "",
-    confirm: Annotated[
-        Text, typer.Option(metavar="NAME", help="For a recovery: the name of etcd's StatefulSet.")
-    ] = None,
+    comment: Annotated[str, "Comment, for the audit."] = "",
+    confirm: Annotated[Text, "For a recovery: the name of etcd's StatefulSet.", "NAME"] = None,
 ) -> int:
     """Approve the plan of a replacement or a recovery.
 
@@ -61,7 +59,7 @@ async def approve(
 @options.with_temporal_options
 @async_command()
 async def decline(
-    *, name: Name, by: By = None, comment: Annotated[str, typer.Option(help="Reason, for the audit.")] = ""
+    *, name: Name, by: By = None, comment: Annotated[str, "Reason, for the audit."] = ""
 ) -> int:
     """End a replacement that waits for approval; nothing is changed."""
     return await send_answer(name, "decline", {"approver": by or login_name(), "comment": comment})
@@ -105,15 +103,12 @@ async def confirm_node_down(
     *,
     name: Name,
     by: By = None,
-    reason: Annotated[str, typer.Option(help="How you know that the machine is off.", show_default=False)],
+    reason: Annotated[str, "How you know that the machine is off."],
     out_of_service: Annotated[
         bool,
-        typer.Option(
-            "--out-of-service",
-            help="Taint the node as out of service until the pod has started, so that a network volume moves at"
-            " once instead of after six minutes. Kubernetes then also force-deletes the node's other terminating"
-            " pods, and detaches their volumes.",
-        ),
+        "Taint the node as out of service until the pod has started, so that a network volume moves at"
+        " once instead of after six minutes. Kubernetes then also force-deletes the node's other terminating"
+        " pods, and detaches their volumes.",
     ] = False,
 ) -> int:
     """Confirm that the machine of the failed member is off.

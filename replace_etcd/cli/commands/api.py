@@ -1,7 +1,5 @@
 """`replace-etcd api` and `api token`: serve the HTTP API for incident tooling, and create its tokens."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from pathlib import Path
@@ -23,10 +21,7 @@ from replace_etcd.temporal import service
 
 PREFIX = "REPLACE_ETCD_API_"
 
-Listen = Annotated[
-    str | None,
-    typer.Option(metavar="HOST:PORT", help="Address to listen on.", show_default="127.0.0.1:8080"),
-]
+Listen = Annotated[str | None, "Address to listen on. Default: 127.0.0.1:8080.", "HOST:PORT"]
 
 app = App(invoke_without_command=True)
 
@@ -48,20 +43,11 @@ def serve(context: typer.Context, *, listen: Listen = None) -> None:
 def token(
     *,
     name: Annotated[str, typer.Argument(metavar="NAME", help="Name of the token's owner, for the audit.")],
-    role: Annotated[
-        list[str],
-        typer.Option(
-            "--role", metavar="read|start|approve|alert|decrypt", help="Role of the token; may be repeated."
-        ),
-    ],
+    role: Annotated[list[str], "Role of the token; may be repeated.", "read|start|approve|alert|decrypt"],
     file: Annotated[
         Path | None,
-        typer.Option(
-            "--file",
-            metavar="FILE",
-            help="Token file that the new token is added to.",
-            show_default="REPLACE_ETCD_API_TOKENS_FILE",
-        ),
+        "Token file that the new token is added to. Default: REPLACE_ETCD_API_TOKENS_FILE.",
+        "FILE",
     ] = None,
 ) -> None:
     """Create a token, print it once, and add its hash to the token file.

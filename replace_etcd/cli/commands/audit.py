@@ -1,7 +1,5 @@
 """`replace-etcd audit`: reads and maintains the audit database, which is kept longer than Temporal's histories."""
 
-from __future__ import annotations
-
 import functools
 import json
 import os
@@ -23,7 +21,7 @@ from replace_etcd.audit.store import AuditStore, AuditUnavailable, BadCursor
 from replace_etcd.audit.views import Filters
 from replace_etcd.audit.year import year_of
 from replace_etcd.cli import connection, invocation, requests
-from replace_etcd.cli.exits import CliError, Exit, print_message, run_command
+from replace_etcd.cli.exits import CliError, Exit, async_command, print_message
 from replace_etcd.cli.options import AsJson, OutcomeName, Since, Text, time_option, with_admin_cluster
 from replace_etcd.cli.render.audit import print_details, print_page, print_verification, print_year
 from replace_etcd.cli.render.help import App
@@ -47,14 +45,10 @@ Role = Annotated[Text, typer.Option(metavar="NAME")]
 class YearOptions:
     """The filters of `audit year`."""
 
-    user_cluster: Annotated[
-        Text, typer.Option(metavar="NAMESPACE", help="Only replacements in this user cluster.")
-    ] = None
-    replica: Annotated[Text, typer.Option(metavar="NAME-N", help="Only replacements of this member.")] = None
-    person: Annotated[
-        Text, typer.Option(metavar="NAME", help="Only replacements that this person requested or answered.")
-    ] = None
-    plans: Annotated[bool, typer.Option("--plans", help="Include plans (dry runs).")] = False
+    user_cluster: Annotated[Text, "Only replacements in this user cluster.", "NAMESPACE"] = None
+    replica: Annotated[Text, "Only replacements of this member.", "NAME-N"] = None
+    person: Annotated[Text, "Only replacements that this person requested or answered.", "NAME"] = None
+    plans: Annotated[bool, "Include plans (dry runs)."] = False
 
     def filters(self) -> Filters:
         """Validate the filters, and restrict them to the configured admin cluster, if there is one."""
@@ -66,10 +60,8 @@ class YearOptions:
 class ListOptions(YearOptions):
     """The filters of `audit list` and `audit export`."""
 
-    incident: Annotated[Text, typer.Option(help="Only replacements for this incident.")] = None
-    outcome: Annotated[
-        OutcomeName | None, typer.Option("--outcome", help="Only replacements with this outcome.")
-    ] = None
+    incident: Annotated[Text, "Only replacements for this incident."] = None
+    outcome: Annotated[OutcomeName | None, "Only replacements with this outcome."] = None
     since: Since = None
     until: Annotated[
         datetime | None, time_option("Only replacements started before then, or before that long ago.")
@@ -79,7 +71,8 @@ class ListOptions(YearOptions):
 def _blocking_command(body: Callable[..., int]) -> Callable[..., None]:
     """Like `async_command`, for a function that is not async. In local mode it selects the cluster's audit."""
 
-    async def call(options: dict[str, Any]) -> int:
+    @functools.wraps(body)
+    async def call(**options: Any) -> int:
         async with connection.expected_errors():
             if invocation.is_local():
                 from replace_etcd.cli import local_mode  # noqa: PLC0415 - slow to import
@@ -87,11 +80,7 @@ def _blocking_command(body: Callable[..., int]) -> Callable[..., None]:
                 os.environ["REPLACE_ETCD_AUDIT"] = await local_mode.audit_url(connection.settings())
             return body(**options)
 
-    @functools.wraps(body)
-    def command(**options: Any) -> None:
-        run_command(call(options))
-
-    return command
+    return async_command()(call)
 
 
 @app.command("list")
@@ -101,9 +90,7 @@ def list_(
     *,
     given: ListOptions,
     limit: Annotated[int, typer.Option(min=1, max=500, help="Maximum number of replacements to list.")] = 50,
-    cursor: Annotated[
-        Text, typer.Option(help="Cursor of the next page, as printed below the previous page.")
-    ] = None,
+    cursor: Annotated[Text, "Cursor of the next page, as printed below the previous page."] = None,
     as_json: AsJson = False,
 ) -> int:
     """List replacements, the newest first, including those that were refused or terminated."""
@@ -143,7 +130,7 @@ def year(
 def _newest_run(store: AuditStore, name: str) -> str:
     """The newest replacement or recovery of this user cluster, else the run with this id."""
     admin_cluster = connection.settings().admin_cluster
-    ids = (connection.workflow_id_of(name), replacements.recovery_id_of(name, admin_cluster))
+    ids = (replacements.workflow_id_of(name, admin_cluster), replacements.recovery_id_of(name, admin_cluster))
     return store.newest_of(name, admin_cluster, ids, recoveries=True) or store.find(name) or ""
 
 
@@ -155,9 +142,7 @@ def show(
     name: Annotated[
         str, typer.Argument(metavar="ID", help="Run id or a prefix of it, workflow id, or user cluster.")
     ],
-    html: Annotated[
-        Path | None, typer.Option(metavar="FILE", help="Write one self-contained page for a post-mortem.")
-    ] = None,
+    html: Annotated[Path | None, "Write one self-contained page for a post-mortem.", "FILE"] = None,
     as_json: AsJson = False,
 ) -> int:
     """Show one replacement: its plan, each step with its evidence, the answers, and the outcome."""
@@ -196,9 +181,7 @@ def export(
             " excel: the same, with the byte order mark by which Excel recognises UTF-8.",
         ),
     ] = "jsonl",
-    output: Annotated[
-        Path | None, typer.Option(metavar="FILE", help="File to write.", show_default="standard output")
-    ] = None,
+    output: Annotated[Path | None, "File to write. Default: standard output.", "FILE"] = None,
 ) -> int:
     """Export replacements as JSON Lines or CSV."""
     with _open_store() as store, _opened(output, "--output") as file:
@@ -221,10 +204,7 @@ def export(
 def verify(
     *,
     head: Annotated[
-        Text,
-        typer.Option(
-            metavar="HASH", help="Head hash that an earlier verify printed; the chain must still contain it."
-        ),
+        Text, "Head hash that an earlier verify printed; the chain must still contain it.", "HASH"
     ] = None,
     as_json: AsJson = False,
 ) -> int:
@@ -278,12 +258,7 @@ def _import(store: AuditStore, text: str, encryption: Encryption) -> str:
 
 @app.command()
 @_blocking_command
-def migrate(
-    *,
-    worker: Role = None,
-    api: Role = None,
-    reader: Role = None,
-) -> int:
+def migrate(*, worker: Role = None, api: Role = None, reader: Role = None) -> int:
     """Update the schema, and grant privileges to the PostgreSQL roles; no role may change stored events."""
     with _open_store():  # which updates the schema
         granted = schema.grant(schema.engine_of(_url()), worker=worker, api=api, reader=reader)

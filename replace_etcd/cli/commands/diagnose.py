@@ -1,13 +1,10 @@
 """`replace-etcd diagnose`: reads the cluster with the person's own kubeconfig, without Temporal or a worker."""
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path
 from typing import Annotated
 
-import typer
 from pydantic import ValidationError
 
 from replace_etcd import __version__
@@ -28,10 +25,7 @@ from replace_etcd.survey.direct import NoKubeconfig, survey_directly
 async def diagnose(
     *,
     user_cluster: options.UserCluster = None,
-    report: Annotated[
-        Path | None,
-        typer.Option(metavar="FILE", help="Also write the evidence for a ticket, without secrets."),
-    ] = None,
+    report: Annotated[Path | None, "Also write the evidence for a ticket, without secrets.", "FILE"] = None,
     as_json: options.AsJson = False,
 ) -> int:
     """Show what is wrong with each etcd, and the command to run next; changes nothing.

@@ -1,7 +1,5 @@
 """`replace-etcd doctor`: checks Temporal, then asks a worker to check the admin cluster and its own settings."""
 
-from __future__ import annotations
-
 from temporalio.api.operatorservice.v1 import ListSearchAttributesRequest
 from temporalio.api.workflowservice.v1 import GetSystemInfoRequest
 from temporalio.client import Client

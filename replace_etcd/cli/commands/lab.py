@@ -22,16 +22,7 @@ from rich.table import Table
 
 from replace_etcd.cli import requests
 from replace_etcd.cli.exits import AsyncBody, CliError, Exit, async_command
-from replace_etcd.cli.options import (
-    AsJson,
-    ControlPlane,
-    DatabaseSize,
-    Etcd,
-    Fault,
-    LabChoice,
-    PodManagement,
-    Shape,
-)
+from replace_etcd.cli.options import AsJson, Fault, LabChoice
 from replace_etcd.cli.render.help import App
 from replace_etcd.cli.render.progress import Narrator
 from replace_etcd.cli.render.text import new_console, print_json
@@ -94,6 +85,7 @@ def lab_options(choice: LabChoice) -> LabOptions:
     from lab.options import LabOptions
 
     given = asdict(choice) | {"etcd": choice.etcd.resolve() if choice.etcd else None}
+    given["kubernetes"] = choice.kubernetes or "simulated"
     return requests.validated_options(LabOptions, given)
 
 
@@ -124,16 +116,10 @@ async def _connect(directory: Path) -> AsyncIterator[LabClient]:
 async def run_lab(
     *,
     directory: Directory,
-    etcd: Etcd = None,
-    kubernetes: ControlPlane = "simulated",
-    database_size: DatabaseSize = "0",
-    pod_management: PodManagement = "OrderedReady",
-    shape: Shape = None,
+    choice: LabChoice,
     nodes: Annotated[
         Literal["simulated", "real"],
-        typer.Option(
-            help="Kind of nodes; real nodes run the kubelet, kube-proxy and containerd, and need root."
-        ),
+        "Kind of nodes; real nodes run the kubelet, kube-proxy and containerd, and need root.",
     ] = "simulated",
     spare_nodes: Annotated[
         int,
@@ -144,7 +130,6 @@ async def run_lab(
     require_lab()
     from lab.runner import running_lab
 
-    choice = LabChoice(etcd, kubernetes, database_size, pod_management, shape)
     narrator = Narrator(new_console())
     options = lab_options(choice).model_copy(
         update={**ROOM_ELSEWHERE, "nodes": nodes, "spare_nodes": spare_nodes}
@@ -217,7 +202,7 @@ async def break_lab(
         str | None,
         typer.Argument(metavar="REPLICA", help="Pod of the member, or leader.", show_default=False),
     ] = None,
-    node: Annotated[str | None, typer.Option(metavar="NAME", help="Turn off this node instead.")] = None,
+    node: Annotated[str | None, "Turn off this node instead.", "NAME"] = None,
     fault: Fault = "corrupt-wal",
 ) -> int:
     """Destroy a member of a running lab, or turn off a node."""
@@ -227,19 +212,19 @@ async def break_lab(
         if node is not None:
             await _turn_off(lab, node)
         elif replica is not None:
-            _print(f"{await lab.destroy(replica, fault)} is destroyed: {fault}")
+            typer.echo(f"{await lab.destroy(replica, fault)} is destroyed: {fault}")
     return Exit.OK
 
 
 async def _turn_off(lab: LabClient, node: str) -> None:
     """Turn off a node and wait until Kubernetes reports it not Ready; before that, no plan can be made for it."""
     await lab.power_off(node)
-    _print(f"{node} is turned off; Kubernetes takes almost a minute to notice")
+    typer.echo(f"{node} is turned off; Kubernetes takes almost a minute to notice")
     with waiting_for(f"Kubernetes to report {node} as not Ready"):
         while (await lab.status()).nodes[node]:  # noqa: ASYNC110 - the lab has no event to wait on
             await asyncio.sleep(NOTICE_SECONDS)
-    _print(f"{node} is not Ready. To turn it on again:")
-    _print(f"  replace-etcd lab power-on {node} --dir {shlex.quote(str(lab.layout.directory))}")
+    typer.echo(f"{node} is not Ready. To turn it on again:")
+    typer.echo(f"  replace-etcd lab power-on {node} --dir {shlex.quote(str(lab.layout.directory))}")
 
 
 @_command("power-on")
@@ -250,12 +235,8 @@ async def turn_on(
     """Turn on a node of a running lab again."""
     async with _connect(directory) as lab:
         await lab.power_on(node)
-    _print(f"{node} is turned on; its pods are starting")
+    typer.echo(f"{node} is turned on; its pods are starting")
     return Exit.OK
-
-
-def _print(text: str) -> None:
-    new_console().print(text, markup=False, soft_wrap=True)
 
 
 @_command("status")

@@ -1,7 +1,5 @@
 """`replace-etcd list`: the replacements in Temporal's visibility store."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
@@ -32,15 +30,12 @@ class Filters:
     """The filters of `list`; the defaults match every replacement."""
 
     user_cluster: options.UserCluster = None
-    replica: Annotated[Text, typer.Option(metavar="NAME-N", help="Only replacements of this member.")] = None
-    incident: Annotated[Text, typer.Option(help="Only replacements for this incident.")] = None
-    requested_by: Annotated[Text, typer.Option(help="Only replacements that this person requested.")] = None
-    outcome: Annotated[
-        options.OutcomeName | None,
-        typer.Option(help="Only replacements with this outcome.", show_default=False),
-    ] = None
-    running: Annotated[bool, typer.Option("--running", help="Only running replacements.")] = False
-    closed: Annotated[bool, typer.Option("--closed", help="Only replacements that have ended.")] = False
+    replica: Annotated[Text, "Only replacements of this member.", "NAME-N"] = None
+    incident: Annotated[Text, "Only replacements for this incident."] = None
+    requested_by: Annotated[Text, "Only replacements that this person requested."] = None
+    outcome: Annotated[options.OutcomeName | None, "Only replacements with this outcome."] = None
+    running: Annotated[bool, "Only running replacements."] = False
+    closed: Annotated[bool, "Only replacements that have ended."] = False
     since: options.Since = None
     plans: Annotated[bool, typer.Option("--plans/--no-plans", help="Include plans (dry runs).")] = True
     task_queue: str | None = None

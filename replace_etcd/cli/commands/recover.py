@@ -1,13 +1,9 @@
 """`replace-etcd recover`: restore an etcd cluster that has lost its quorum, or undo that, or delete the old data."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Annotated
-
-import typer
 
 from replace_etcd.cli import attend, connection, invocation, options, requests, terminal
 from replace_etcd.cli.commands import start
@@ -17,14 +13,7 @@ from replace_etcd.cli.render.replacements import print_started
 from replace_etcd.models.recovery import Action, RecoveryApproval, RecoveryRequest
 
 Confirm = Annotated[
-    Text,
-    typer.Option(
-        metavar="NAME", help="Approve the plan unseen, with the name of etcd's StatefulSet. Implies --watch."
-    ),
-]
-Watch = Annotated[
-    bool,
-    typer.Option("--watch", help="Follow the recovery until it ends, and exit with the code of its outcome."),
+    Text, "Approve the plan unseen, with the name of etcd's StatefulSet. Implies --watch.", "NAME"
 ]
 
 
@@ -32,48 +21,23 @@ Watch = Annotated[
 class RecoverOptions:
     """The options that make the request of a recovery."""
 
-    user_cluster: Annotated[str, typer.Option(metavar="NAMESPACE", help="Namespace of the etcd pods.")]
-    stateful_set: Annotated[
-        Text,
-        typer.Option(
-            metavar="NAME", help="StatefulSet that runs etcd.", show_default="the only etcd StatefulSet"
-        ),
-    ] = None
-    source: Annotated[
-        Text, typer.Option(metavar="POD", help="Restore this member's data.", show_default="the newest data")
-    ] = None
+    user_cluster: Annotated[str, "Namespace of the etcd pods.", "NAMESPACE"]
+    stateful_set: Annotated[Text, "StatefulSet that runs etcd. Default: the only one.", "NAME"] = None
+    source: Annotated[Text, "Restore this member's data. Default: the newest data.", "POD"] = None
     from_snapshot: Annotated[
-        Text,
-        typer.Option(
-            metavar="FILE",
-            help="Restore this snapshot. A shared worker reads it only in its snapshot directory.",
-        ),
+        Text, "Restore this snapshot. A shared worker reads it only in its snapshot directory.", "FILE"
     ] = None
-    undo: Annotated[
-        bool, typer.Option("--undo", help="Return to the data from before the last recovery.")
-    ] = False
-    delete_old_data: Annotated[
-        bool,
-        typer.Option("--delete-old-data", help="Delete the data that recoveries have kept on the volumes."),
-    ] = False
+    undo: Annotated[bool, "Return to the data from before the last recovery."] = False
+    delete_old_data: Annotated[bool, "Delete the data that recoveries have kept on the volumes."] = False
     dry_run: Annotated[
-        bool,
-        typer.Option(
-            "--dry-run", help="Only show the plan. This starts Pods to read the volumes, and deletes them."
-        ),
+        bool, "Only show the plan. This starts Pods to read the volumes, and deletes them."
     ] = False
-    take_over: Annotated[
-        Text,
-        typer.Option(metavar="WHY", help="Continue a recovery whose Temporal is gone; say how you know."),
-    ] = None
+    take_over: Annotated[Text, "Continue a recovery whose Temporal is gone; say how you know.", "WHY"] = None
     client_secret: start.ClientSecret = None
     incident: start.Incident = None
     requested_by: options.RequestedBy = None
-    reason: Annotated[Text, typer.Option(help="Reason for the recovery, for the audit.")] = None
-    unless_quorum: Annotated[
-        bool,
-        typer.Option("--unless-quorum", help="For scripts: refuse if a quorum serves data that is as new."),
-    ] = False
+    reason: Annotated[Text, "Reason for the recovery, for the audit."] = None
+    unless_quorum: Annotated[bool, "For scripts: refuse if a quorum serves data that is as new."] = False
 
 
 @options.with_temporal_options
@@ -81,7 +45,7 @@ def recover(
     *,
     given: RecoverOptions,
     confirm: Confirm = None,
-    watch: Watch = False,
+    watch: start.Watch = False,
     verbose: start.Verbose = False,
     as_json: options.AsJson = False,
 ) -> None:

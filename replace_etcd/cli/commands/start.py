@@ -57,13 +57,8 @@ NO_NAME = "the command line"
 ONE_INTERRUPTED = "stopped watching; a replacement that has started continues"
 FLEET_INTERRUPTED = "stopped watching; replacements that have started continue"
 
-Incident = Annotated[Text, typer.Option(help="Incident or ticket, for the audit.")]
-Watch = Annotated[
-    bool,
-    typer.Option(
-        "--watch", help="Follow the replacement until it ends, and exit with the code of its outcome."
-    ),
-]
+Incident = Annotated[Text, "Incident or ticket, for the audit."]
+Watch = Annotated[bool, "Follow the run until it ends, and exit with the code of its outcome."]
 Yes = Annotated[
     bool,
     typer.Option(
@@ -73,10 +68,8 @@ Yes = Annotated[
 Verbose = Annotated[bool, typer.Option("--verbose", "-v", help="List every check, and every step in detail.")]
 ClientSecret = Annotated[
     Text,
-    typer.Option(
-        metavar="NAME",
-        help="Secret with the certificate or password of etcd's root, if the worker's settings name several.",
-    ),
+    "Secret with the certificate or password of etcd's root, if the worker's settings name several.",
+    "NAME",
 ]
 
 
@@ -87,11 +80,8 @@ class PlanOptions:
     user_cluster: options.UserCluster = None
     stateful_set: Annotated[
         Text,
-        typer.Option(
-            metavar="NAME",
-            help="StatefulSet that runs the user cluster's etcd.",
-            show_default="that of --replica, or the only etcd StatefulSet",
-        ),
+        "StatefulSet that runs etcd. Default: that of --replica, or the only one.",
+        "NAME",
     ] = None
     failed_replica: Annotated[
         Text,
@@ -106,47 +96,25 @@ class PlanOptions:
     requested_by: options.RequestedBy = None
     node: Annotated[
         Text,
-        typer.Option(
-            help="With --user-cluster: refuse unless the failed member is on this node."
-            " Without --user-cluster: replace every failed member on this node."
-        ),
+        "With --user-cluster: refuse unless the failed member is on this node."
+        " Without --user-cluster: replace every failed member on this node.",
     ] = None
-    all_failed: Annotated[
-        bool,
-        typer.Option(
-            "--all-failed", help="Replace every failed member in the admin cluster, under one approval."
-        ),
-    ] = False
-    join_as: Annotated[
-        options.JoinAsName | None,
-        typer.Option(help="How the new member joins the cluster.", show_default="auto"),
-    ] = None
+    all_failed: Annotated[bool, "Replace every failed member of the cluster, under one approval."] = False
+    join_as: Annotated[options.JoinAsName | None, "How the new member joins. Default: auto."] = None
     procedure: Annotated[
         options.ProcedureName | None,
-        typer.Option(
-            help="in-place changes no node, StatefulSet or PodDisruptionBudget; runbook is the vendor's way.",
-            show_default="in-place; runbook for GKE on-prem",
-        ),
+        "in-place changes no node, StatefulSet or PodDisruptionBudget; runbook is the vendor's way."
+        " Default: in-place; runbook for GKE on-prem.",
     ] = None
     pod_disruption_budget: options.Pdb = None
     drain: options.Drain = None
-    keep_emptydir_data: Annotated[
-        bool, typer.Option("--keep-emptydir-data", help="Refuse to evict pods with emptyDir volumes.")
-    ] = False
-    force_drain: Annotated[
-        bool, typer.Option("--force-drain", help="Also evict pods that no controller would re-create.")
-    ] = False
-    require_snapshot: Annotated[
-        bool,
-        typer.Option("--require-snapshot", help="Refuse if no snapshot of a surviving member can be stored."),
-    ] = False
+    keep_emptydir_data: Annotated[bool, "Refuse to evict pods with emptyDir volumes."] = False
+    force_drain: Annotated[bool, "Also evict pods that no controller would re-create."] = False
+    require_snapshot: Annotated[bool, "Refuse if no snapshot of a surviving member can be stored."] = False
     new_volume: Annotated[
         bool,
-        typer.Option(
-            "--new-volume",
-            help="If the member's volume is bound to a dead node, start the member on another node"
-            " with a new volume, and keep the old volume.",
-        ),
+        "If the member's volume is bound to a dead node, start the member on another node"
+        " with a new volume, and keep the old volume.",
     ] = False
     client_secret: ClientSecret = None
     input_text: Annotated[
@@ -163,17 +131,12 @@ class PlanOptions:
 class StartOptions(PlanOptions):
     """Adds the options that matter only once something is changed."""
 
-    reason: Annotated[Text, typer.Option(help="Reason for the replacement, for the audit.")] = None
+    reason: Annotated[Text, "Reason for the replacement, for the audit."] = None
     at_once: Annotated[
-        int | None,
-        typer.Option(help="With several failed members: how many to replace concurrently.", show_default="5"),
+        int | None, "With several failed members: how many to replace concurrently. Default: 5."
     ] = None
-    require_approval: Annotated[
-        bool, typer.Option("--require-approval", help="After the checks, wait until the plan is approved.")
-    ] = False
-    dry_run: Annotated[bool, typer.Option("--dry-run", help="Only show the plan, like the command plan.")] = (
-        False
-    )
+    require_approval: Annotated[bool, "After the checks, wait until the plan is approved."] = False
+    dry_run: Annotated[bool, "Only show the plan, like the command plan."] = False
 
 
 @dataclass(frozen=True)
@@ -309,6 +272,7 @@ async def wait_for_plan(request: Request, show: Show) -> int:
     task_queue = connection.task_queue()
     async with connection.connect() as client:
         await connection.require_worker(client, task_queue)
+        await connection.warn_without_worker(client, task_queue)
         await connection.require_same_cluster(client, getattr(request, "user_cluster", None))
         run = await _start_workflow(client, request, task_queue)
         async with connection.deleted_unless_taken(client, run, task_queue):
@@ -434,7 +398,7 @@ async def _start_workflow(client: Client, request: Request, task_queue: str) -> 
     if not isinstance(request, FailedReplicasRequest):
         return await replacements.start(client, request, task_queue, wanted_id=wanted)
     if not request.dry_run and (other := await any_id.running_on_node(client, task_queue, request.node)):
-        raise _already_running(other.id)
+        raise replacements.ReplacementAlreadyRunning(other.id, other.run_id)
     try:
         await client.start_workflow(
             WORKFLOW_TYPE,
@@ -444,14 +408,9 @@ async def _start_workflow(client: Client, request: Request, task_queue: str) -> 
             id_conflict_policy=WorkflowIDConflictPolicy.FAIL,
             static_summary=f"replace every failed etcd replica {request.where}",
         )
-    except WorkflowAlreadyStartedError:
-        raise _already_running(wanted) from None
+    except WorkflowAlreadyStartedError as error:
+        raise replacements.ReplacementAlreadyRunning(wanted, error.run_id) from None
     return _fleet_handle(client, wanted)
-
-
-def _already_running(workflow_id: str) -> CliError:
-    watch = f"replace-etcd watch {user_cluster_of(workflow_id)}"
-    return CliError(f"{workflow_id} is already running; follow it with: {watch}", Exit.REFUSED)
 
 
 def _fleet_handle(client: Client, workflow_id: str) -> Run:

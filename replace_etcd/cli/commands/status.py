@@ -1,7 +1,5 @@
 """`replace-etcd watch` and `status`: the progress of a running replacement, or the outcome of an ended one."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from temporalio.client import WorkflowExecutionStatus

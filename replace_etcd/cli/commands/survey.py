@@ -1,10 +1,6 @@
 """`replace-etcd discover` and `survey`: ask a worker for the etcd clusters, and for the health of their members."""
 
-from __future__ import annotations
-
 from typing import Annotated
-
-import typer
 
 from replace_etcd.cli import connection, options, requests
 from replace_etcd.cli.exits import Exit, async_command, print_message
@@ -41,11 +37,9 @@ async def discover(*, user_cluster: options.UserCluster = None, as_json: options
 async def survey(
     *,
     user_cluster: options.UserCluster = None,
-    node: Annotated[Text, typer.Option(help="Only etcd clusters with a member on this node.")] = None,
-    failed: Annotated[
-        bool, typer.Option("--failed", help="Only etcd clusters with a member that is not healthy.")
-    ] = False,
-    wide: Annotated[bool, typer.Option("--wide", help="Show every member with its node.")] = False,
+    node: Annotated[Text, "Only etcd clusters with a member on this node."] = None,
+    failed: Annotated[bool, "Only etcd clusters with a member that is not healthy."] = False,
+    wide: Annotated[bool, "Show every member with its node."] = False,
     as_json: options.AsJson = False,
 ) -> int:
     """List every etcd cluster with its members' health, and whether a replacement is possible; changes nothing.

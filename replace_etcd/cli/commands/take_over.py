@@ -1,7 +1,5 @@
 """`replace-etcd take-over`: starts the janitor's workflow for the record of one user cluster."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer
@@ -46,10 +44,7 @@ async def take_over(
     ],
     reason: Annotated[
         str,
-        typer.Option(
-            help="How you know that the replacement no longer runs, or why it will not be finished;"
-            " for the audit."
-        ),
+        "How you know that the replacement no longer runs, or why it will not be finished; for the audit.",
     ],
     requested_by: options.RequestedBy = None,
     as_json: options.AsJson = False,

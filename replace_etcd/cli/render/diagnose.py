@@ -3,8 +3,6 @@
 A terminal shows the end of a long output, so the most endangered etcd comes last. Commands are never wrapped.
 """
 
-from __future__ import annotations
-
 import shutil
 import sys
 import textwrap

@@ -1,16 +1,15 @@
 """The tables of `discover` and `survey`, with a row for each etcd cluster."""
 
-from __future__ import annotations
-
 from rich.table import Table
 from rich.text import Text
 
 from replace_etcd.cli.exits import print_message
 from replace_etcd.cli.render.replacements import NOT_WRAPPED
-from replace_etcd.cli.render.text import commands_in, new_console, print_text, without_commands
+from replace_etcd.cli.render.text import commands_in, new_console, print_line, print_text, without_commands
 from replace_etcd.models.discovery import Discovery, HostedEtcd, JoinMethod
 from replace_etcd.models.survey import Survey, SurveyedEtcd, SurveyedMember
 
+NONE_SEEN = "the worker sees no StatefulSet with etcd"
 JOIN_METHODS = {
     JoinMethod.ADDED: "has to be added",
     JoinMethod.IMAGE: "adds itself",
@@ -20,55 +19,42 @@ JOIN_METHODS = {
 
 def print_discovery(found: Discovery) -> None:
     """Print each etcd StatefulSet with its product, and whether its members can be replaced."""
-    console = new_console()
     if not found.etcds:
-        console.print("the worker sees no StatefulSet with etcd", markup=False)
+        print_line(new_console(), NONE_SEEN)
         return
-    table = Table(
-        *("NAMESPACE", "STATEFULSET", "REPLICAS", "RECOGNISED AS", "NEW MEMBER", "CAN BE REPLACED"),
-        box=None,
-        pad_edge=False,
-    )
-    for etcd in found.etcds:
-        table.add_row(*map(Text, _discovery_row(etcd)))
-    if not console.is_terminal:
-        console.width = NOT_WRAPPED
-    console.print(table, soft_wrap=False)
-    _print_remedies({f"{etcd.namespace}/{etcd.name}": etcd.why_not for etcd in found.etcds})
+    headings = ["NAMESPACE", "STATEFULSET", "REPLICAS", "RECOGNISED AS", "NEW MEMBER", "CAN BE REPLACED"]
+    _print_table(headings, [(_discovery_row(etcd), etcd.why_not) for etcd in found.etcds])
 
 
-def _discovery_row(etcd: HostedEtcd) -> tuple[str, ...]:
+def _discovery_row(etcd: HostedEtcd) -> list[str]:
     yes = f"yes, if {etcd.provided_that}" if etcd.provided_that else "yes"
     can = f"no: {without_commands(etcd.why_not)}" if etcd.why_not else yes
     known = etcd.recognised_as or "unknown"
     joins = JOIN_METHODS.get(etcd.join_method, etcd.join_method.value)
-    return etcd.namespace, etcd.name, str(etcd.replicas), known, joins, can
+    return [etcd.namespace, etcd.name, str(etcd.replicas), known, joins, can]
 
 
 def print_survey(found: Survey, *, wide: bool) -> None:
     """Print the health of each etcd cluster; with `wide`, also each member with its node."""
-    console = new_console()
     if not found.etcds:
-        none = "the worker sees no StatefulSet with etcd"
-        console.print(f"none of {found.seen} etcd matches" if found.seen else none, markup=False)
+        print_line(new_console(), f"none of {found.seen} etcd matches" if found.seen else NONE_SEEN)
         return
-    headings = ["NAMESPACE", "STATEFULSET", "HEALTHY", "NOT HEALTHY", "REPLACEMENT"]
-    table = Table(*headings, *(["MEMBERS"] if wide else []), box=None, pad_edge=False)
-    for etcd in found.etcds:
-        table.add_row(*map(Text, _survey_row(etcd, wide=wide)))
-    if not console.is_terminal:
-        console.width = NOT_WRAPPED * (2 if wide else 1)
-    console.print(table, soft_wrap=False)
-    _print_remedies({f"{etcd.namespace}/{etcd.name}": etcd.why for etcd in found.etcds})
+    headings = ["NAMESPACE", "STATEFULSET", "HEALTHY", "NOT HEALTHY", "REPLACEMENT", *["MEMBERS"] * wide]
+    _print_table(headings, [(_survey_row(etcd, wide=wide), etcd.why) for etcd in found.etcds], wide=wide)
     print_message(found.summary)
 
 
-def _print_remedies(reasons: dict[str, str]) -> None:
-    """Print the reasons that have commands below the table, where no command is wrapped."""
-    console = new_console()
-    for name, why in reasons.items():
+def _print_table(headings: list[str], rows: list[tuple[list[str], str]], *, wide: bool = False) -> None:
+    """Print the rows, and below them each row's reason if it has commands, which a table would wrap."""
+    console, table = new_console(), Table(*headings, box=None, pad_edge=False)
+    for cells, _ in rows:
+        table.add_row(*map(Text, cells))
+    if not console.is_terminal:
+        console.width = NOT_WRAPPED * (2 if wide else 1)
+    console.print(table, soft_wrap=False)
+    for (namespace, name, *_), why in rows:
         if commands_in(why):
-            print_text(console, f"{name}: {why}")
+            print_text(console, f"{namespace}/{name}: {why}")
 
 
 def _survey_row(etcd: SurveyedEtcd, *, wide: bool) -> list[str]:

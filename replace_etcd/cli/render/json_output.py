@@ -1,7 +1,5 @@
 """The JSON documents of `--json`; other programs read them, so fields are only ever added."""
 
-from __future__ import annotations
-
 from dataclasses import asdict
 from typing import Any
 

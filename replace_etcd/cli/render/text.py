@@ -4,8 +4,6 @@ A terminal that wraps a long line still copies it as one line; a line break that
 command. So only prose is wrapped here, and a command never stands in a table.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import sys
@@ -15,8 +13,7 @@ from typing import Any
 from rich.console import Console
 from rich.text import Text
 
-from replace_etcd.cli import invocation
-from replace_etcd.cli.invocation import CLUSTER_COMMANDS, as_typed
+from replace_etcd.cli.invocation import CLUSTER_COMMANDS, as_typed, current
 from replace_etcd.models.advice_text import printable
 
 _PROGRAM = (
@@ -43,7 +40,7 @@ def new_console(*, stderr: bool = False) -> Console:
 def print_json(value: object) -> None:
     """Print a document for programs: as JSON, or with `-o yaml` the same data as YAML."""
     text = json.dumps(value, indent=2) + "\n"
-    if invocation.current.output_format == "yaml":
+    if current.output_format == "yaml":
         import yaml  # noqa: PLC0415 - slow to import
 
         text = yaml.safe_dump(json.loads(text), sort_keys=False, width=sys.maxsize)

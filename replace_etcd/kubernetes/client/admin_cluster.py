@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator
 from contextlib import aclosing
 from dataclasses import replace
 from datetime import datetime
+from typing import Any
 from urllib.parse import urlencode
 
 from replace_etcd.cluster import (
@@ -65,12 +66,11 @@ class KubernetesCluster:
 
     async def get(self, kind: Kind, name: str, namespace: str | None = None) -> Object | None:
         try:
-            found: Object = await self._server.request("GET", kind.path(namespace, name))
+            return await self._server.request("GET", kind.path(namespace, name))
         except ClusterError as error:
             if error.status == 404:
                 return None
             raise
-        return found
 
     async def find(
         self,
@@ -102,18 +102,15 @@ class KubernetesCluster:
         self, kind: Kind, manifest: Object, namespace: str | None = None, *, dry_run: bool = False
     ) -> Object:
         query = {**MANAGER, "dryRun": "All"} if dry_run else MANAGER
-        created: Object = await self._server.request("POST", kind.path(namespace), query, manifest)
-        return created
+        return await self._server.request("POST", kind.path(namespace), query, manifest)
 
     async def replace(self, kind: Kind, manifest: Object) -> Object:
         metadata = manifest["metadata"]
         path = kind.path(metadata.get("namespace"), metadata["name"])
-        replaced: Object = await self._server.request("PUT", path, MANAGER, manifest)
-        return replaced
+        return await self._server.request("PUT", path, MANAGER, manifest)
 
     async def patch(self, kind: Kind, name: str, namespace: str | None, operations: Patch) -> Object:
-        patched: Object = await self._server.request("PATCH", kind.path(namespace, name), MANAGER, operations)
-        return patched
+        return await self._server.request("PATCH", kind.path(namespace, name), MANAGER, operations)
 
     async def delete(
         self,
@@ -270,30 +267,22 @@ class KubernetesCluster:
             attributes["name"] = name
         if namespace is not None:
             attributes["namespace"] = namespace
-        review = {
-            "apiVersion": "authorization.k8s.io/v1",
-            "kind": "SelfSubjectAccessReview",
-            "spec": {"resourceAttributes": attributes},
-        }
-        answer = await self._server.request(
-            "POST", "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews", body=review
-        )
-        return bool(answer["status"]["allowed"])
+        status = await self._review("SelfSubjectAccessReview", {"resourceAttributes": attributes})
+        return bool(status["allowed"])
 
     async def rules(self, namespace: str) -> list[Object]:
-        review = {
-            "apiVersion": "authorization.k8s.io/v1",
-            "kind": "SelfSubjectRulesReview",
-            "spec": {"namespace": namespace},
-        }
         try:
-            answer = await self._server.request(
-                "POST", "/apis/authorization.k8s.io/v1/selfsubjectrulesreviews", body=review
-            )
+            status = await self._review("SelfSubjectRulesReview", {"namespace": namespace})
         except Forbidden:  # every identity may create this review by default, but that can be revoked
             return []
-        status = answer["status"]
         return [] if status.get("incomplete") else status.get("resourceRules") or []
+
+    async def _review(self, kind: str, spec: Object) -> Any:
+        review = {"apiVersion": "authorization.k8s.io/v1", "kind": kind, "spec": spec}
+        answer = await self._server.request(
+            "POST", f"/apis/{review['apiVersion']}/{kind.lower()}s", body=review
+        )
+        return answer["status"]
 
     async def version(self) -> str:
         return str((await self._server.request("GET", "/version"))["gitVersion"])

@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from datetime import UTC, datetime, timedelta
 from email.utils import parsedate_to_datetime
-from typing import Any
+from typing import cast
 from urllib.parse import urlencode
 
 import aiohttp
@@ -42,9 +42,9 @@ class ApiServer:
 
     async def request(
         self, method: str, path: str, query: dict[str, str] | None = None, body: Object | Patch | None = None
-    ) -> Any:
+    ) -> Object:
         """Send a request and return the response body, parsed as JSON."""
-        return json.loads(await self.request_bytes(method, path, query, body))
+        return cast(Object, json.loads(await self.request_bytes(method, path, query, body)))
 
     async def request_bytes(
         self, method: str, path: str, query: dict[str, str] | None = None, body: Object | Patch | None = None

@@ -46,9 +46,7 @@ class DemoSystem:
         """Wait until the worker polls its task queue."""
         try:
             async with asyncio.timeout(START_TIMEOUT):
-                while True:
-                    if await replacements.has_worker(self.client, self.task_queue):
-                        return
+                while not await replacements.has_worker(self.client, self.task_queue):  # noqa: ASYNC110
                     await asyncio.sleep(POLL_SECONDS)
         except TimeoutError:
             raise CliError(
