@@ -8,15 +8,13 @@ argument and as an option. Under kubectl, `-n` and `-A` select Kubernetes namesp
 `-n` is Temporal's namespace.
 """
 
-from __future__ import annotations
-
 import functools
 import inspect
 import os
 import sys
 from collections.abc import Callable
 from dataclasses import is_dataclass
-from typing import Annotated, Any, Literal, get_args, get_origin, get_type_hints
+from typing import Annotated, Any, Literal, Self, get_args, get_origin, get_type_hints
 
 import typer
 
@@ -126,7 +124,7 @@ class _UserCluster:
         self._is_required = own[name].default is inspect.Parameter.empty
 
     @classmethod
-    def of(cls, own: dict[str, inspect.Parameter], *, has_kubectl_flags: bool) -> _UserCluster | None:
+    def of(cls, own: dict[str, inspect.Parameter], *, has_kubectl_flags: bool) -> Self | None:
         """A command calls the parameter `user_cluster`, or `name` if it may also name a run."""
         name = next((name for name in ("user_cluster", "name") if name in own), None)
         return cls(own, name, has_kubectl_flags=has_kubectl_flags) if name else None

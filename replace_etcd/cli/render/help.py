@@ -3,11 +3,9 @@
 Typer's own help needs a large part of rich and a Markdown parser, which doubles the time that `--help` takes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from copy import copy
-from typing import Any
+from typing import Any, Self
 
 import typer
 from typer.core import TyperCommand, TyperGroup
@@ -39,7 +37,7 @@ class App(typer.Typer):
         """Register a command, as Typer does, but with plain help."""
         return super().command(name, cls=_Command, **options)
 
-    def map_commands(self, change: Callable[[Any], Any]) -> App:
+    def map_commands(self, change: Callable[[Any], Any]) -> Self:
         """Return a copy in which the function of each command, and of the group, has been passed through `change`."""
 
         def changed(info: Any) -> Any:
