@@ -1,45 +1,68 @@
 """The options that every command takes in the same way, added to its signature in one place.
 
 A command declares only its own options; a parameter whose type is a dataclass stands for the options that its fields
-declare. The options here select the cluster and the Temporal, give `-o json` for `--json`, and accept the user cluster
-both as an argument and as an option. Under kubectl, `-n` and `-A` select Kubernetes namespaces; in `replace-etcd`, the
-released `-n` is Temporal's namespace.
-"""
+declare, and `Annotated[TYPE, "help", "METAVAR"]` is an option with the parameter's name; the metavar is optional.
 
-from __future__ import annotations
+The options here select the cluster and the Temporal, add `-o` to `--json`, and accept the user cluster both as an
+argument and as an option. Under kubectl, `-n` and `-A` select Kubernetes namespaces; in `replace-etcd`, the released
+`-n` is Temporal's namespace.
+"""
 
 import functools
 import inspect
 import os
+import sys
 from collections.abc import Callable
 from dataclasses import is_dataclass
-from typing import Annotated, Any, Literal, get_args, get_origin, get_type_hints
+from typing import Annotated, Any, Literal, Self, get_args, get_origin, get_type_hints
 
 import typer
 
 from replace_etcd.cli import completion, invocation
 from replace_etcd.cli.exits import CliError, print_message
+from replace_etcd.cli.invocation import KUBECONFIG_OPTIONS
 from replace_etcd.cli.options import Reach
+from replace_etcd.models.durations import EXAMPLES, parse_duration
 from replace_etcd.runtime.waiting import waiting_for
 
 CLUSTER_PANEL = "Cluster"
 TEMPORAL_PANEL = "Temporal (TLS, API key: TEMPORAL_..., or the config file)"
 KUBERNETES_WAIT = "the API server, and through it for the members of each etcd"
-KUBECONFIG_OPTIONS = ("--kubeconfig", "--context")
+OVERRIDES = {
+    "cluster": ("NAME", "Cluster of the kubeconfig, instead of the context's.", "--cluster"),
+    "user": ("NAME", "User of the kubeconfig, instead of the context's.", "--user"),
+    "server": ("URL", "Address of the API server.", "--server"),
+    "token": ("TOKEN", "Bearer token; printed commands leave out its value.", "--token"),
+    "as": ("USER", "User or service account to impersonate.", "--as"),
+    "as-groups": ("GROUP", "Group to impersonate; may be repeated.", "--as-group"),
+    "as-uid": ("UID", "UID to impersonate.", "--as-uid"),
+    "request-timeout": (
+        "DURATION",
+        "Time limit of each read. Default: 15s.",
+        "--request-timeout",
+    ),
+}
+"""kubectl's flags by the kubeconfig's name for each: the metavar, the help, and the flag."""
+KINDS = (
+    dict.fromkeys(("pod", "pods", "po"), "failed_replica")
+    | dict.fromkeys(("statefulset", "statefulsets", "statefulset.apps", "sts"), "stateful_set")
+    | dict.fromkeys(("namespace", "namespaces", "ns"), "user_cluster_option")
+)
+"""The parameter that an argument in kubectl's form `KIND/NAME` stands for."""
 
 Command = Callable[..., None]
 Given = dict[str, Any]
 
 
-def with_common_options(command: Command, *, is_kubectl: bool) -> Command:
+def with_common_options(command: Command, *, name: str, is_kubectl: bool) -> Command:
     """Return the command with the common options in its signature. The command receives only its own parameters."""
     reach: Reach = getattr(command, "reach", Reach.NOTHING)
     declared, own = _parameters_of(command), dict[str, inspect.Parameter]()
     groups = {
         name: _options_of(each.annotation) for name, each in declared.items() if is_dataclass(each.annotation)
     }
-    for name, each in declared.items():
-        own |= groups.get(name, {name: each})
+    for key, each in declared.items():
+        own |= groups.get(key, {key: each})
     has_kubectl_flags = is_kubectl or reach is Reach.KUBERNETES
     user_cluster = _UserCluster.of(own, has_kubectl_flags=has_kubectl_flags) if reach else None
     added = (user_cluster.parameters() if user_cluster else {}) | _output(own) | _selectors(reach, is_kubectl)
@@ -51,18 +74,18 @@ def with_common_options(command: Command, *, is_kubectl: bool) -> Command:
     @functools.wraps(command)
     def wrapped(**given: Any) -> None:
         try:
+            _check_platform(name, reach)
             _check_selectors(reach)
             if user_cluster:
                 user_cluster.resolve(given, is_kubectl=is_kubectl)
         except CliError as error:
             print_message(invocation.with_namespace_hint(str(error)))
             raise typer.Exit(error.code) from None
-        if given.get("output_format") == "json":
-            given["as_json"] = True
-        elif given.get("output_format") == "wide":
-            given["wide"] = True
-        for name, options in groups.items():
-            given[name] = declared[name].annotation(**{each: given[each] for each in options})
+        if output := given.get("output_format"):
+            invocation.current.output_format = output
+            given["wide" if output == "wide" else "as_json"] = True
+        for key, options in groups.items():
+            given[key] = declared[key].annotation(**{each: given[each] for each in options})
         with waiting_for(KUBERNETES_WAIT if reach is Reach.KUBERNETES else "this command's own work"):
             command(**{name: given[name] for name in declared})
 
@@ -74,9 +97,16 @@ def with_common_options(command: Command, *, is_kubectl: bool) -> Command:
 def _parameters_of(function: Any) -> dict[str, inspect.Parameter]:
     hints = get_type_hints(function, include_extras=True)
     return {
-        name: each.replace(annotation=hints[name], kind=inspect.Parameter.KEYWORD_ONLY)
+        name: each.replace(annotation=_as_option(name, hints[name]), kind=inspect.Parameter.KEYWORD_ONLY)
         for name, each in inspect.signature(function).parameters.items()
     }
+
+
+def _as_option(name: str, hint: Any) -> Any:
+    if get_origin(hint) is not Annotated or not isinstance(get_args(hint)[1], str):
+        return hint
+    kind, text, metavar, *_ = *get_args(hint), None
+    return Annotated[kind, typer.Option(f"--{name.replace('_', '-')}", help=text, metavar=metavar)]
 
 
 def _options_of(group: Any) -> dict[str, inspect.Parameter]:
@@ -94,7 +124,7 @@ class _UserCluster:
         self._is_required = own[name].default is inspect.Parameter.empty
 
     @classmethod
-    def of(cls, own: dict[str, inspect.Parameter], *, has_kubectl_flags: bool) -> _UserCluster | None:
+    def of(cls, own: dict[str, inspect.Parameter], *, has_kubectl_flags: bool) -> Self | None:
         """A command calls the parameter `user_cluster`, or `name` if it may also name a run."""
         name = next((name for name in ("user_cluster", "name") if name in own), None)
         return cls(own, name, has_kubectl_flags=has_kubectl_flags) if name else None
@@ -127,6 +157,15 @@ class _UserCluster:
 
     def resolve(self, given: Given, *, is_kubectl: bool) -> None:
         """Put the user cluster into the command's own parameter. Under kubectl, the context has the default."""
+        kind, slash, name = (given[self._name] or "").partition("/")
+        if (
+            slash and (field := KINDS.get(kind.lower())) and self._name == "user_cluster"
+        ):  # an id may have a slash
+            if field not in self._own and field != "user_cluster_option":
+                raise CliError(f"this command takes the namespace of etcd, and not {kind}/{name}")
+            if given[field] not in (None, name):
+                raise CliError(f"both {kind}/{name} and {given[field]} were given; give one")
+            given |= {self._name: None, field: name}
         argument, option = given[self._name], given["user_cluster_option"]
         if None not in (argument, option) and argument != option:
             raise CliError(f"two user clusters were given, {argument} and {option}; give one")
@@ -158,7 +197,7 @@ def _namespace_of_context() -> str:
 def _output(own: dict[str, inspect.Parameter]) -> dict[str, tuple[Any, Any]]:
     if "as_json" not in own:
         return {}
-    formats = Literal["json", "wide"] if "wide" in own else Literal["json"]
+    formats = Literal["json", "yaml", "wide"] if "wide" in own else Literal["json", "yaml"]
     option = typer.Option("--output", "-o", help="Output format, as in kubectl.", show_default=False)
     return {"output_format": (Annotated[formats | None, option], None)}
 
@@ -173,6 +212,8 @@ def _selectors(reach: Reach, is_kubectl: bool) -> dict[str, tuple[Any, Any]]:
     if reach & (Reach.KUBERNETES | Reach.LOCAL):
         found["kubeconfig"] = _variable("KUBECONFIG", "FILE", "Kubeconfig file", "--kubeconfig")
         found["kube_context"] = _variable("REPLACE_ETCD_CONTEXT", "NAME", "Kubeconfig context", "--context")
+    if Reach.LOCAL in reach or reach is Reach.KUBERNETES:  # a shared worker's identity is its kubeconfig's
+        found |= {f"kube_{key.replace('-', '_')}": _override(key, *OVERRIDES[key]) for key in OVERRIDES}
     if Reach.ADMIN_CLUSTER in reach:
         text = "Admin cluster to use, if several share one Temporal"
         found["admin_cluster"] = _variable("REPLACE_ETCD_ADMIN_CLUSTER", "NAME", text, "--admin-cluster")
@@ -188,50 +229,71 @@ def _selectors(reach: Reach, is_kubectl: bool) -> dict[str, tuple[Any, Any]]:
                 "TEMPORAL_CONFIG_FILE", "FILE", "Config file of the temporal CLI", "--config-file"
             ),
         }
-    local = {"local": (_local_option(), False)} if Reach.LOCAL in reach else {}
+    local = {}
+    if Reach.LOCAL in reach:
+        text = f"Use the kubeconfig and a Temporal on this machine, instead of a shared worker ({invocation.LOCAL})."
+        local["local"] = (Annotated[bool, _selector("", text, _set_local, "--local")], False)
     return local | {name: (annotation, None) for name, annotation in found.items()}
 
 
-def _local_option() -> Any:
-    def set_local(value: bool) -> bool:
-        if value:
-            os.environ[invocation.LOCAL] = "1"
-            invocation.current.selectors["--local"] = ["--local"]
-        return value
+def _selector(metavar: str, text: str, note: Callable[[Any], None], *flags: str) -> Any:
+    """An option that acts in its callback: shell completion runs the callbacks of options, but not the command."""
+    panel = CLUSTER_PANEL if flags[0] in (*KUBECONFIG_OPTIONS, "--local") else TEMPORAL_PANEL
+    return typer.Option(*flags, metavar=metavar or None, help=text, rich_help_panel=panel, callback=note)
 
-    text = (
-        f"Use the kubeconfig and a Temporal on this machine, instead of a shared worker ({invocation.LOCAL})."
-    )
-    option = typer.Option("--local", help=text, rich_help_panel=CLUSTER_PANEL, callback=set_local)
-    return Annotated[bool, option]
+
+def _set_local(value: bool) -> None:
+    if value:
+        os.environ[invocation.LOCAL] = "1"
+        invocation.current.selectors["--local"] = ["--local"]
 
 
 def _variable(variable: str, metavar: str, text: str, *flags: str) -> Any:
-    def set_variable(value: str | None) -> str | None:
-        """Set the variable in a callback: shell completion runs the callbacks of options, but not the command."""
+    def set_variable(value: str | None) -> None:
         if value is not None:
             if variable == "REPLACE_ETCD_ADMIN_CLUSTER" and value != os.environ.get(variable):
                 # That task queue belongs to the admin cluster of the environment.
                 os.environ.pop("REPLACE_ETCD_TASK_QUEUE", None)
             os.environ[variable] = value
             invocation.current.selectors[flags[0]] = [flags[0], value]
-        return value
 
-    panel = CLUSTER_PANEL if flags[0] in KUBECONFIG_OPTIONS else TEMPORAL_PANEL
-    option = typer.Option(
-        *flags,
-        metavar=metavar,
-        help=f"{text} ({variable}).",
-        rich_help_panel=panel,
-        callback=set_variable,
-        show_default=False,
-    )
-    return Annotated[str | None, option]
+    return Annotated[str | None, _selector(metavar, f"{text} ({variable}).", set_variable, *flags)]
+
+
+def _override(key: str, metavar: str, text: str, flag: str) -> Any:
+    def note(given: Any) -> None:
+        if not given:
+            return
+        values = [given] if isinstance(given, str) else given
+        if not all(value.isprintable() for value in values):
+            raise typer.BadParameter("it contains a control character")
+        invocation.current.overrides[key] = _seconds(given) if key == "request-timeout" else given
+        shown = [invocation.HIDDEN_TOKEN] if key == "token" else values
+        invocation.current.selectors[flag] = [word for value in shown for word in (flag, value)]
+
+    option = _selector(metavar, text, note, flag)
+    return Annotated[list[str] | None, option] if key == "as-groups" else Annotated[str | None, option]
+
+
+def _seconds(text: str) -> float:
+    """As in kubectl, a number without a unit is seconds."""
+    if (duration := parse_duration(f"{text}s" if text.isdigit() else text)) is None:
+        raise typer.BadParameter(f"{text!r} is not {EXAMPLES}")
+    return duration.total_seconds()
+
+
+def _check_platform(name: str, reach: Reach) -> None:
+    """On Windows, only `diagnose` and the clients of a shared Temporal run."""
+    what = name if name in ("worker", "api", "demo", "lab") else ""
+    if Reach.LOCAL in reach and invocation.is_local():
+        what = "local mode"
+    if what and sys.platform == "win32":
+        raise CliError(f"{what} does not run on Windows itself: run this command in WSL (`wsl --install`)")
 
 
 def _check_selectors(reach: Reach) -> None:
     """Refuse an option that would be ignored: the command would then act on another cluster than the user selected."""
-    if Reach.LOCAL not in reach or Reach.KUBERNETES in reach:
+    if Reach.LOCAL not in reach:
         return
     typed = [option for option in invocation.current.selectors if option != "--local"]
     if invocation.is_local():

@@ -4,15 +4,15 @@ Messages name the next command as `replace-etcd COMMAND --user-cluster NAMESPACE
 this invocation, so that the copied command reaches the same cluster and the same Temporal.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shlex
 import sys
 import tomllib
 from dataclasses import dataclass, field
+from itertools import pairwise
 from pathlib import Path
+from typing import Any
 
 PROGRAM, KUBECTL = "replace-etcd", "kubectl replace-etcd"
 LOCAL = "REPLACE_ETCD_LOCAL"
@@ -21,9 +21,15 @@ CLUSTER_COMMANDS = (
     *("diagnose", "plan", "start", "recover", "take-over", "approve", "decline", "resolve", "abort"),
     *("confirm-node-down", "watch", "status", "list", "doctor", "discover", "survey", "audit", "worker"),
 )
+KUBECONFIG_OPTIONS = (
+    *("--kubeconfig", "--context", "--cluster", "--user", "--server", "--token"),
+    *("--as", "--as-group", "--as-uid", "--request-timeout"),
+)
+"""kubectl's own flags for the cluster and the identity."""
+HIDDEN_TOKEN = "TOKEN"  # noqa: S105 - what printed commands have in its place
 LEADING_FLAGS = ("--local", "-A", "--all-namespaces")
 LEADING_OPTIONS = (
-    *("--kubeconfig", "--context", "-n", "--namespace", "-o", "--output"),
+    *(*KUBECONFIG_OPTIONS, "-n", "--namespace", "-o", "--output"),
     *("--admin-cluster", "--address", "--temporal-namespace", "--profile", "--config-file"),
 )
 """The common options that may also stand before the command."""
@@ -41,9 +47,12 @@ class Invocation:
 
     program: str = PROGRAM
     words: list[str] = field(default_factory=list)
-    """The arguments as the user typed them, without the program."""
+    """The arguments as the user typed them, without the program and without a token."""
     selectors: dict[str, list[str]] = field(default_factory=dict)
     """The typed options that select the cluster or the Temporal, by name; every following command repeats them."""
+    overrides: dict[str, Any] = field(default_factory=dict, repr=False)
+    """The values of kubectl's flags, by the kubeconfig's name for each."""
+    output_format: str | None = None
     has_user_cluster: bool = False
     namespace_of_context: str = ""
     """The user cluster, if the plugin has taken it from the context."""
@@ -54,9 +63,12 @@ current = Invocation()
 
 def begin(program: str, typed: list[str] | None) -> None:
     """Note the entry point and the arguments, before they are parsed."""
-    current.program, current.selectors, current.has_user_cluster = program, {}, False
-    current.namespace_of_context = ""
-    current.words = list(sys.argv[1:] if typed is None else typed)
+    words = sys.argv[1:] if typed is None else typed
+    shown = [
+        HIDDEN_TOKEN if before == "--token" else re.sub("(?s)^--token=.*", f"--token={HIDDEN_TOKEN}", word)
+        for before, word in pairwise(["", *words])
+    ]
+    vars(current).update(vars(Invocation(program, shown)))
 
 
 def with_namespace_hint(error: str) -> str:
@@ -82,13 +94,13 @@ def without_kubectl(*more: str) -> str:
 
 
 def _without_kubectls_options() -> list[str]:
-    """The typed words without `--kubeconfig` and `--context`, and with `-n` and `-A` spelled out at the end."""
+    """The typed words without kubectl's own flags, and with `-n` and `-A` spelled out at the end."""
     typed, kept, moved = iter(current.words), [], []
     for word in typed:
         option, equals, value = word.partition("=")
         if re.match("-n[^=]", word):
             moved += ["--user-cluster", word[2:]]
-        elif option in ("-n", "--namespace", "--kubeconfig", "--context"):
+        elif option in ("-n", "--namespace", *KUBECONFIG_OPTIONS):
             value = value if equals else next(typed, "")
             moved += ["--user-cluster", value] if option in ("-n", "--namespace") else []
         elif word in ("-A", "--all-namespaces"):
@@ -110,12 +122,21 @@ def is_local() -> bool:
     return is_kubectl() and not _is_temporal_configured()
 
 
+def advise_local_mode_if_needed() -> None:
+    """Add `--local` to printed commands that would otherwise find no Temporal, or refuse the typed flags."""
+    if not is_local() and not is_kubectl() and (current.selectors or not _is_temporal_configured()):
+        current.selectors = {"--local": ["--local"], **current.selectors}
+
+
 def _is_temporal_configured() -> bool:
     """Whether a variable or the default profile of the `temporal` CLI's config file names a Temporal."""
     if any(os.environ.get(name) for name in TEMPORAL_VARIABLES):
         return True
-    home = Path.home() / ("Library/Application Support" if sys.platform == "darwin" else ".config")
-    file = Path(os.environ.get("XDG_CONFIG_HOME") or home) / "temporalio" / "temporal.toml"
+    folder = {"darwin": "Library/Application Support", "win32": "AppData/Roaming"}.get(
+        sys.platform, ".config"
+    )
+    named = os.environ.get("APPDATA" if sys.platform == "win32" else "XDG_CONFIG_HOME")
+    file = Path(named or Path.home() / folder) / "temporalio" / "temporal.toml"
     try:
         return "default" in tomllib.loads(file.read_text("utf-8-sig")).get("profile", {})
     except FileNotFoundError:
@@ -132,11 +153,12 @@ def as_typed(text: str) -> str:
 def _kubectl() -> str:
     """kubectl with the options for this invocation's cluster, which need not be the current context."""
     context = os.environ.get("REPLACE_ETCD_CONTEXT")
-    chosen = [*current.selectors.get("--kubeconfig", []), *(["--context", context] if context else [])]
-    return shlex.join(["kubectl", *chosen])
+    typed = current.selectors | {"--context": ["--context", context] if context else []}
+    return shlex.join(["kubectl", *(word for option in KUBECONFIG_OPTIONS for word in typed.get(option, []))])
 
 
 def _rewrite(found: re.Match[str]) -> str:
-    typed = [each for option, each in current.selectors.items() if option not in found["rest"].split()]
+    left_out = [*found["rest"].split(), *(["--local"] if found["command"] == "diagnose" else [])]
+    typed = [each for option, each in current.selectors.items() if option not in left_out]
     rest = found["rest"].replace(" --user-cluster ", " -n ") if is_kubectl() else found["rest"]
     return " ".join([current.program, *map(shlex.join, typed), found["command"]]) + as_typed(rest)

@@ -1,19 +1,17 @@
 """`replace-etcd diagnose`: reads the cluster with the person's own kubeconfig, without Temporal or a worker."""
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path
 from typing import Annotated
 
-import typer
 from pydantic import ValidationError
 
 from replace_etcd import __version__
-from replace_etcd.cli import options, requests
+from replace_etcd.cli import invocation, options, requests
 from replace_etcd.cli.exits import CliError, Exit, async_command, print_message
 from replace_etcd.cli.render.diagnose import as_json_text, print_diagnosed
+from replace_etcd.cli.render.text import print_json
 from replace_etcd.models.diagnosed import Diagnosed, State
 from replace_etcd.models.invalid import invalid_setting
 from replace_etcd.models.survey import SurveyRequest
@@ -27,10 +25,7 @@ from replace_etcd.survey.direct import NoKubeconfig, survey_directly
 async def diagnose(
     *,
     user_cluster: options.UserCluster = None,
-    report: Annotated[
-        Path | None,
-        typer.Option(metavar="FILE", help="Also write the evidence for a ticket, without secrets."),
-    ] = None,
+    report: Annotated[Path | None, "Also write the evidence for a ticket, without secrets.", "FILE"] = None,
     as_json: options.AsJson = False,
 ) -> int:
     """Show what is wrong with each etcd, and the command to run next; changes nothing.
@@ -42,12 +37,17 @@ async def diagnose(
     request = requests.validated(SurveyRequest, {"user_cluster": user_cluster})
     try:
         found = await survey_directly(
-            os.environ.get("KUBECONFIG"), _settings(), request.user_cluster, describe
+            os.environ.get("KUBECONFIG"),
+            _settings(),
+            request.user_cluster,
+            describe,
+            invocation.current.overrides,
         )
     except NoKubeconfig as error:
         raise CliError(str(error)) from None
+    invocation.advise_local_mode_if_needed()
     if as_json:
-        typer.echo(as_json_text(found.result))
+        print_json(json.loads(as_json_text(found.result)))
     else:
         print_diagnosed(found.result)
     for note in (*found.result.not_read, *found.result.not_seen):

@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from datetime import UTC, datetime, timedelta
 from email.utils import parsedate_to_datetime
-from typing import Any
+from typing import cast
 from urllib.parse import urlencode
 
 import aiohttp
@@ -42,16 +42,18 @@ class ApiServer:
 
     async def request(
         self, method: str, path: str, query: dict[str, str] | None = None, body: Object | Patch | None = None
-    ) -> Any:
+    ) -> Object:
         """Send a request and return the response body, parsed as JSON."""
-        return json.loads(await self.request_bytes(method, path, query, body))
+        return cast(Object, json.loads(await self.request_bytes(method, path, query, body)))
 
     async def request_bytes(
         self, method: str, path: str, query: dict[str, str] | None = None, body: Object | Patch | None = None
     ) -> bytes:
         """Send a request and return the response body; retry within the time limit while the server is busy."""
         clock = asyncio.get_running_loop().time
-        end = clock() + REQUEST_SECONDS
+        # A change keeps its limit: if a person could shorten it, more outcomes would be unknown.
+        chosen = self._connection.configuration.read_seconds if method == "GET" else 0
+        end = clock() + (chosen or REQUEST_SECONDS)
         while True:
             await self._wait_for_rate_limit(f"{method} {path}", end - clock())
             # The time limit includes a renewal of the credentials.
