@@ -1,8 +1,13 @@
-"""Formats a part of a Kubernetes object for a message, in place of Python's notation of a dictionary."""
+"""Formats values for a message: a number with its noun, and a part of a Kubernetes object."""
 
 import json
 from collections.abc import Iterator, Mapping
 from typing import Any
+
+
+def counted(count: int, noun: str) -> str:
+    """Return `1 key` or `2 keys`."""
+    return f"{count} {noun}{'' if count == 1 else 's'}"
 
 
 def in_words(fields: Mapping[str, Any], *, without: str = "") -> str:

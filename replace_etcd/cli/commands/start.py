@@ -1,4 +1,4 @@
-"""`replace-etcd plan` and `start`: replace one failed member, or all failed members of a node or an admin cluster.
+"""`replace-etcd plan` and `start`: replace one failed member, or all failed members of a node or a cluster.
 
 An option that was not given is not sent, so that the value from `--input` or the workflow's default applies.
 """
@@ -38,6 +38,7 @@ from replace_etcd.models.failed_replicas import (
     FailedReplicasRequest,
     FailedReplicasResult,
 )
+from replace_etcd.models.in_words import counted
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.models.request import ReplacementRequest
@@ -68,7 +69,7 @@ Yes = Annotated[
 Verbose = Annotated[bool, typer.Option("--verbose", "-v", help="List every check, and every step in detail.")]
 ClientSecret = Annotated[
     Text,
-    "Secret with the certificate or password of etcd's root, if the worker's settings name several.",
+    "Secret with the certificate or password of etcd's root, if the settings name several.",
     "NAME",
 ]
 
@@ -96,8 +97,8 @@ class PlanOptions:
     requested_by: options.RequestedBy = None
     node: Annotated[
         Text,
-        "With --user-cluster: refuse unless the failed member is on this node."
-        " Without --user-cluster: replace every failed member on this node.",
+        "With a namespace: refuse unless the failed member is on this node."
+        " Without one: replace every failed member on this node.",
     ] = None
     all_failed: Annotated[bool, "Replace every failed member of the cluster, under one approval."] = False
     join_as: Annotated[options.JoinAsName | None, "How the new member joins. Default: auto."] = None
@@ -164,10 +165,10 @@ def start(
 ) -> None:
     """Replace a failed etcd member.
 
-    With --all-failed, or with --node but no --user-cluster, every failed member
-    of the admin cluster or of that node is replaced.
+    With --all-failed, or with --node but no namespace, every failed member
+    of the cluster or of that node is replaced.
 
-    Refused, with exit code 3, if a replacement of this user cluster is already running.
+    Refused, with exit code 3, if a replacement in this namespace is already running.
 
     In local mode, and as a kubectl plugin in a terminal, the command shows the plan,
     asks, and follows the replacement. In local mode, the same command continues
@@ -197,7 +198,7 @@ def plan(*, given: PlanOptions, verbose: Verbose = False, as_json: options.AsJso
     """Show the diagnosis, the steps, and the checks that refuse or warn; changes nothing.
 
     A plan can also be made while a replacement is running. Exit codes: 0 no check
-    refuses, 1 no worker, 2 bad input, 3 a start would be refused.
+    refuses, 1 no shared worker, 2 bad input, 3 a start would be refused.
     """
     start(given=StartOptions(**asdict(given), dry_run=True), verbose=verbose, as_json=as_json)
 
@@ -281,8 +282,8 @@ async def wait_for_plan(request: Request, show: Show) -> int:
 
 
 async def start_locally(request: Request, show: Show, *, yes: bool = False, confirm: Text = None) -> int:
-    """Continue the suspended run of this request, or start one that waits for approval, and attend it."""
-    if isinstance(request, ReplacementRequest):
+    """Continue the suspended run of this request, or start one, and attend it. Only `yes` saves the approval."""
+    if isinstance(request, ReplacementRequest) and not yes:
         request = request.model_copy(update={"require_approval": True})
     narrator, is_recovery = Narrator(show.console), isinstance(request, RecoveryRequest)
     async with connection.connect_without_worker(needs_worker=True) as (client, session):
@@ -301,7 +302,7 @@ async def start_locally(request: Request, show: Show, *, yes: bool = False, conf
             await session.stop_worker()
         # After any other outcome the quorum may be lost, and an old snapshot may be needed to recover.
         if ending.outcome is Outcome.REPLACED and (removed := await session.remove_old_snapshots()):
-            narrator.say(f"removed {len(removed)} old files from {session.state.snapshots}")
+            narrator.say(f"removed {counted(len(removed), 'old file')} from {session.state.snapshots}")
         if described.workflow_type == WORKFLOW_TYPE:
             run = _fleet_handle(client, described.id)
         else:
