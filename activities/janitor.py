@@ -16,6 +16,7 @@ from replace_etcd.audit.completion import complete_audit
 from replace_etcd.cluster import CONFIG_MAP, NODE, PDB, Object
 from replace_etcd.errors import ClusterError, Conflict, Forbidden, LockLost, UnknownRecord, Unreachable
 from replace_etcd.kubernetes.edits.disruption_budget import backup_of, with_existing_owners
+from replace_etcd.models.in_words import counted
 from replace_etcd.models.janitor import (
     JanitorAction,
     ProtectInput,
@@ -71,7 +72,9 @@ class JanitorActivities(Activities):
             recorded = {record.run_id for record in records}
             await complete_audit(self._tools.audit, self._tools.runs, recorded, admin_cluster)
             await self._release_nodes()
-        return RecordsFound(records=records, note=f"{len(records)} records", admin_cluster=admin_cluster)
+        return RecordsFound(
+            records=records, note=f"{counted(len(records), 'record')}", admin_cluster=admin_cluster
+        )
 
     @step(attempt=150, total=900, priority=FIRST)
     async def take_over_record(self, input: TakeOverInput) -> TakenOver:

@@ -29,6 +29,7 @@ from replace_etcd.kubernetes.placement.scheduling import volume_fits
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.models.data_volume import Claim
 from replace_etcd.models.etcd_diagnosis import Problem
+from replace_etcd.models.in_words import counted
 from replace_etcd.models.phase import IRREVERSIBLE, Phase
 from replace_etcd.models.plan import Findings, Plan, Resume
 from replace_etcd.models.record import Record
@@ -185,10 +186,8 @@ class RecoveryPlanActivities:
         if stopped := await stop_reason(self._tools):
             findings.warn("fleet-wide stop", f"{stopped}; it does not apply to a recovery")
         if restores and self._tools.settings.snapshot_dir is None:
-            evidence = (
-                "REPLACE_ETCD_SNAPSHOT_DIR is not set, so the worker cannot keep a snapshot of the source"
-            )
-            findings.refuse("snapshot directory", evidence, "set it for the worker, or use --local")
+            evidence = "REPLACE_ETCD_SNAPSHOT_DIR is not set, so no snapshot of the source can be kept"
+            findings.refuse("snapshot directory", evidence, "set it to a directory with room")
 
 
 def _undoes_a_finished_switch(record: Record, request: RecoveryRequest) -> bool:
@@ -317,7 +316,7 @@ class RecoveryVerificationActivities(RecoveryActivities):
                 raise NoProgress(
                     f"the member list has other members than the pods: {', '.join(m.name or m.id for m in members)}"
                 )
-            note = f"{len(members)} voters of cluster {identity.cluster_id(target)}"
+            note = f"{counted(len(members), 'voter')} of cluster {identity.cluster_id(target)}"
             if denial := await self._write(attempt, target, first):
                 left = f"hashes, alarms and a write were not verified, because etcd denies them to the pods: {denial}"
                 return Verified(members=members, note=note, left=[left])

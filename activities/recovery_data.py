@@ -23,6 +23,7 @@ from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
 from replace_etcd.models.etcd_diagnosis import NextAction
+from replace_etcd.models.in_words import counted
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Check, Findings, Verdict
 from replace_etcd.models.recovery import THE_FILE, Action, Candidate, Reading, RecoveryRequest, RecoveryTarget
@@ -167,7 +168,7 @@ class RecoverySourceActivities(RecoveryActivities):
             await gather(
                 *(_must_not_be_newer(reader, target, known[each.member.pod], each) for each in changed)
             )
-        note = f"{len(changed)} of {len(volumes)} volumes had changed"
+        note = f"{len(changed)} of {counted(len(volumes), 'volume')} had changed"
         return SourceConfirmed(fingerprints=logs, note=note)
 
     async def _examine(
@@ -296,7 +297,9 @@ async def _must_not_be_newer(
 class RecoveryDataActivities(RecoveryActivities):
     """Steps that write to the members' volumes."""
 
-    @step("copy the snapshot of the source to the worker", attempt=HOUR, total=2 * HOUR, interruptible=True)
+    @step(
+        "copy the snapshot of the source out of the cluster", attempt=HOUR, total=2 * HOUR, interruptible=True
+    )
     async def keep_source_snapshot(self, input: RecoveryInput) -> TargetUpdated:
         """Store the snapshots outside the cluster. Idempotent: each attempt writes its own files."""
         target, checks = input.target, list[Check]()
@@ -455,8 +458,8 @@ class RecoveryDataActivities(RecoveryActivities):
         if not size or target.source is None:
             name = recovery_pod_name(volume.member, settings)
             raise NoProgress(
-                f"pod {name} no longer has the snapshot, and this worker has no {target.snapshot_path or 'copy'}"
-                + (": copy that file to this worker" if target.snapshot_path else "")
+                f"pod {name} no longer has the snapshot, and {host()} has no {target.snapshot_path or 'copy'}"
+                + (": copy that file there" if target.snapshot_path else "")
             )
         if settings.snapshot_dir is None or (problem := await asyncio.to_thread(worker_side, settings, size)):
             raise SnapshotRefused(

@@ -37,6 +37,7 @@ from replace_etcd.kubernetes.edits.stateful_set import pods_of
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.pods.utility_pod import DATA
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
+from replace_etcd.models.in_words import counted
 from replace_etcd.models.plan import Findings, Member
 from replace_etcd.models.recovery import Candidate, RecoveryTarget
 from replace_etcd.models.recovery_steps import (
@@ -174,7 +175,7 @@ class RecoveryDepartedActivities(RecoveryActivities):
             for found in await gather(*(self._read(target, volume) for volume in changed)):
                 if doubt := doubt_about(found, addition.cluster_id, voters.status.revision):
                     raise PreconditionFailed(f"{found.name} has other data than the plan knew: {doubt}")
-        return StepResult(note=f"{len(changed)} of {len(volumes)} volumes had changed")
+        return StepResult(note=f"{len(changed)} of {counted(len(volumes), 'volume')} had changed")
 
     @step("let the held pods start again", attempt=900, total=1800, gives_back=True, priority=FIRST)
     async def release_departed_pods(self, input: RecoveryInput) -> LeftInPlace:
@@ -346,7 +347,9 @@ class RecoveryLearnerActivities(RecoveryActivities):
         kept = (
             f"the former data of {', '.join(addition_of(target).departed)} is {how_to_delete(target, 'old')}"
         )
-        return Verified(members=members, note=f"{len(members)} voters, equal hashkv, no alarm", left=[kept])
+        return Verified(
+            members=members, note=f"{counted(len(members), 'voter')}, equal hashkv, no alarm", left=[kept]
+        )
 
     @step("remove the learner, and put its old data back", attempt=600, gives_back=True, priority=FIRST)
     async def remove_learner(self, input: RecoveryInput) -> LeftInPlace:

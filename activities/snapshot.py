@@ -25,6 +25,7 @@ from replace_etcd.errors import (
     SnapshotRefused,
 )
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH, utility_pod_name
+from replace_etcd.models.in_words import counted
 from replace_etcd.models.result import Snapshot
 from replace_etcd.models.steps import SnapshotInput, SnapshotTaken
 from replace_etcd.models.target import Survivor
@@ -56,7 +57,7 @@ class SnapshotActivities(Activities):
         self._transfers = Transfers(tools.settings)
 
     @step(
-        "copy a snapshot of a survivor to the worker",
+        "copy a snapshot of a survivor out of the cluster",
         attempt=2 * HOUR,
         total=4 * HOUR,
         waits=True,
@@ -92,7 +93,7 @@ class SnapshotActivities(Activities):
         return SnapshotTaken(
             snapshot=snapshot,
             note=f"{mebibytes(snapshot.size)} of {survivor.pod} at revision {snapshot.revision},"
-            f" {snapshot.total_keys} keys, at {snapshot.host}:{snapshot.path}",
+            f" {counted(snapshot.total_keys, 'key')}, at {snapshot.host}:{snapshot.path}",
         )
 
     def _turn(self, directory: Path, attempt: Attempt) -> AbstractAsyncContextManager[Transfer]:
@@ -100,7 +101,7 @@ class SnapshotActivities(Activities):
             await attempt.check_before_change()
             attempt.settled()
 
-        report_progress("waiting until this worker has received other snapshots")
+        report_progress("waiting until other snapshots have been copied")
         return self._transfers.turn(directory, show_progress)
 
     async def _utility_pod_must_exist(self, input: SnapshotInput) -> None:

@@ -61,7 +61,7 @@ class Settings(BaseSettings):
     model_config = SettingsConfigDict(env_prefix="REPLACE_ETCD_", frozen=True)
 
     admin_cluster: AdminClusterName = Field(
-        default="", description="name of the admin cluster, where several share a Temporal namespace"
+        default="", description="name of the cluster, where several share a Temporal namespace"
     )
     task_queue: str = "replace-etcd"
     context: str | None = Field(

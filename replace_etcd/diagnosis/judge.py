@@ -24,13 +24,13 @@ from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.value import MemberEvidence, Observation
 
 NO_QUORUM = "a member cannot be replaced without a quorum"
-RECOVER = "If no failed member can be brought back, recover the cluster (docs/restore.md)"
+RECOVER = "If no failed member can be brought back, recover the cluster"
 NO_LEADER = (
     "Repair the network between the members, or start the member that was added and counts toward the quorum"
 )
 WHOSE_DATA = (
     "do not replace a member, because the new member could copy corrupt data. Decide whose data is right, and"
-    " recover with --source POD (docs/restore.md)"
+    " recover with --source POD"
 )
 NUMBERS = ("no", "one", "two", "three", "four", "five", "six", "seven", "eight", "nine")
 WITHOUT_DATA = (Cause.DAMAGED_DATA, Cause.LOST_DATA, Cause.OTHER_CLUSTER, Cause.REMOVED, Cause.NODE_DOWN)
@@ -189,6 +189,8 @@ def _without_majority(observed: Observation) -> EtcdDiagnosis:
         summary = " ".join([*_sentences(failed), "It is not known whether a majority follows one leader."])
         return EtcdDiagnosis(cure=Cure.UNKNOWN, summary=summary, failed=failed)
     lost = f"No majority of the {_number(observed.voters)} members follows one leader: the quorum is lost."
+    if observed.voters == 1:
+        lost = "The only member does not serve: the quorum is lost."
     repairs = [f"{member.pod}: {member.way_out.sentence}" for member in failed if member.way_out]
     first = NO_QUORUM
     if may_regain_quorum(observed, failed):

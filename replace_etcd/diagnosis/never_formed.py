@@ -16,7 +16,7 @@ from replace_etcd.observation.value import MemberEvidence, Observation
 
 NEVER_FORMED = (
     "The cluster has never formed: no member has data, and none has ever followed a leader. If it did hold data, every"
-    " member has lost its copy: see docs/restore.md."
+    " member has lost its copy, and only a snapshot brings it back, with recover --from-snapshot."
 )
 BLOCKING_PROBES = ("readinessProbe", "startupProbe")
 _ELECTION = re.compile(r"\[logterm: (\d+), index: \d+\] sent Msg(?:Pre)?Vote request")

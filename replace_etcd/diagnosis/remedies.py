@@ -40,7 +40,7 @@ REMEDIES = {
     Cause.NETWORK: "repair the pod's network (NetworkPolicies, the node's network plug-in, the cluster's DNS)",
     Cause.NEWER_DATA: (
         "find out which data is correct before anything is deleted: the other members may have been wiped and have"
-        " formed an empty cluster; docs/when-it-stops.md describes both cases"
+        " formed an empty cluster; recover --dry-run compares the volumes"
     ),
     Cause.STARTING: "wait until the container has started, then try again",
     Cause.BUSY: "wait until the defragmentation has finished; if none is running, check the member's disk",
@@ -66,13 +66,11 @@ FIXED_VARIABLES = (
     "this image has neither env nor sh to unset the ETCDCTL_* variables, so etcdctl has to use them. That is not"
     " possible with ETCDCTL_WRITE_OUT, ETCDCTL_HEX, ETCDCTL_CLUSTER or ETCDCTL_DISCOVERY_SRV, with a timeout above"
     " 10 s, or if ETCDCTL_ENDPOINTS names anything but the pod's own member. The running pods keep their variables,"
-    " and must not be restarted while a member is down: replace the member by hand (docs/runbook.md), and correct the"
+    " and must not be restarted while a member is down: replace the member by hand, and correct the"
     " variables once every member is healthy"
 )
-GRANT_EXEC = "grant get and create on pods/exec: deploy/kubernetes/rbac.yaml lists all permissions"
-ALLOW_EXEC = (
-    "ask the owner of that admission policy to allow exec into the etcd pods for this worker's identity"
-)
+GRANT_EXEC = "grant get and create on pods/exec, as the role admin of the namespace does"
+ALLOW_EXEC = "ask the owner of that admission policy to allow exec into the etcd pods for this identity"
 # Pairs of an error text and its remedy. The first match wins.
 WAYS_OUT = (
     *((sign, FIXED_VARIABLES) for sign in (NO_ENV, *OF_VARIABLES)),

@@ -17,7 +17,7 @@ ID_PREFIX = "diagnose-worker."
 class DoctorRequest(Input):
     """The input of `DiagnoseWorker`. Without `user_cluster`, only the checks that need no user cluster run."""
 
-    user_cluster: Namespace | None = Field(default=None, description="check this user cluster, too")
+    user_cluster: Namespace | None = Field(default=None, description="check this namespace, too")
 
 
 class DoctorResult(StepResult):

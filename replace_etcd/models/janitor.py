@@ -27,7 +27,7 @@ ID_PREFIX = "restore-etcd."  # followed by the user cluster, so that Temporal re
 class RestoreRequest(Input):
     """The input of `RestoreInterruptedReplacement`. An empty request checks every record, as the Schedule does."""
 
-    user_cluster: Namespace | None = Field(default=None, description="restore only this user cluster")
+    user_cluster: Namespace | None = Field(default=None, description="restore only this namespace")
     take_over: FreeText | None = Field(
         default=None,
         description="why the record of a run that has ended, or cannot be asked about, may be taken over",

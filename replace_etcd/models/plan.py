@@ -20,7 +20,7 @@ REPLICA_RECOMMENDED = "recommended: --drain replica"
 """Appears in the evidence of the drain check if the plan would drain the whole node."""
 PROCEDURE = "procedure"
 """The name of the check that says which procedure is used, and why. A short plan shows that check, too."""
-TAKE_SNAPSHOT = "take a snapshot of a survivor, and store it on the worker"
+TAKE_SNAPSHOT = "take a snapshot of a survivor, and store it outside the cluster"
 """The action by which the overview of a plan knows that a snapshot is taken."""
 
 

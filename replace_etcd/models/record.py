@@ -111,7 +111,7 @@ class Record(Successor):
         raise UnknownRecord(
             f"the record of {cls.to_show(data).workflow_id} is left as it is: it has the"
             f" {' and the '.join(dict.fromkeys(unknown))}, which this release does not know."
-            " A newer release has written the record, so upgrade replace-etcd and its workers"
+            " A newer release has written the record, so upgrade replace-etcd wherever it runs"
         )
 
     @classmethod

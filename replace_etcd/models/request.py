@@ -95,13 +95,15 @@ class ReplacementRequest(Input):
     etcd StatefulSet in the namespace.
     """
 
-    user_cluster: Namespace = Field(description="namespace of the user cluster in the admin cluster")
+    user_cluster: Namespace = Field(
+        description="etcd's namespace; on GKE on-prem, the name of the user cluster"
+    )
     failed_replica: ReplicaName | None = Field(
         default=None, description="pod of the failed member, for example kube-etcd-1"
     )
     stateful_set: StatefulSetName | None = Field(
         default=None,
-        description="StatefulSet with the user cluster's etcd, if the namespace has several",
+        description="etcd's StatefulSet, if the namespace has several",
         exclude_if=lambda name: name is None,  # workers of the first release refuse the field
     )
     incident: Incident | None = None

@@ -13,7 +13,7 @@ from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.observation.reading import if_permitted
 from replace_etcd.toolbox import Toolbox
 
-CHECK_NAMESPACE = "check that user_cluster is the namespace of the user cluster in the admin cluster"
+CHECK_NAMESPACE = "check the namespace, and the cluster: kubectl config current-context"
 NAME_ONE = "name the StatefulSet to use: --stateful-set NAME, or stateful_set in the request"
 
 

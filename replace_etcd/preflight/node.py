@@ -24,7 +24,7 @@ def check_volume(state: PreflightState) -> None:
         must_be_of_one_replica(state.stateful_set, location)
     except NotFound as error:
         way_out = (
-            "replace this member by hand (docs/runbook.md): the data directory and the write-ahead log must be on one"
+            "replace this member by hand: the data directory and the write-ahead log must be on one"
             " volume, which is a claim from a volumeClaimTemplate, a hostPath or an emptyDir"
         )
         state.findings.refuse("volume", str(error), way_out, fatal=True)

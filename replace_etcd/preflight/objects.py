@@ -38,11 +38,11 @@ OLDEST_KUBERNETES = (1, 22)
 
 
 def check_version(state: PreflightState, version: str) -> None:
-    """Check the version with which the admin cluster has answered."""
+    """Check the version with which the API server has answered."""
     state.findings.ok("admin cluster", f"Kubernetes {version} answers")
     if (parse_version(version) or OLDEST_KUBERNETES) < OLDEST_KUBERNETES:
-        evidence = f"the admin cluster has {version}, and evictions by policy/v1 need 1.22 or newer"
-        state.findings.refuse("Kubernetes version", evidence, "upgrade the admin cluster first")
+        evidence = f"the cluster has {version}, and evictions by policy/v1 need 1.22 or newer"
+        state.findings.refuse("Kubernetes version", evidence, "upgrade the cluster first")
 
 
 def check_stateful_set(state: PreflightState, found: FoundEtcd, begun: str | None) -> None:

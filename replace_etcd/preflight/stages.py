@@ -19,6 +19,7 @@ from replace_etcd.kubernetes.pods.new_pod import new_pod as pod_from_template
 from replace_etcd.kubernetes.pods.new_pod import with_existing
 from replace_etcd.kubernetes.shapes.hosted_etcd import container_name, too_few
 from replace_etcd.kubernetes.shapes.pod_template import NotFound
+from replace_etcd.models.in_words import counted
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Findings
 from replace_etcd.observation import files, namespace, permissions, surroundings
@@ -102,7 +103,7 @@ async def check_manifest(state: PreflightState, *, with_pods: bool = True) -> No
         return
     if with_pods:
         state.pods = await namespace.read_pods(tools, found)
-    findings.ok("StatefulSet", f"{name}, {replicas} replicas")
+    findings.ok("StatefulSet", f"{name}, {counted(replicas, 'replica')}")
     try:
         await _choose_procedure(state)
         objects.find_flag(state)

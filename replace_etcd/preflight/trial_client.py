@@ -22,6 +22,7 @@ from replace_etcd.kubernetes.pods.utility_pod import has_started, why_not_ready
 from replace_etcd.kubernetes.shapes.etcdctl_access import POD as POD_NAME
 from replace_etcd.kubernetes.shapes.etcdctl_access import documented_access
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
+from replace_etcd.models.in_words import counted
 from replace_etcd.models.plan import Findings, Verdict
 from replace_etcd.models.target import ReplacementTarget, Survivor
 from replace_etcd.observation.value import Observation
@@ -93,7 +94,7 @@ async def _start(state: PreflightState, member: str) -> None:
             state.client_endpoint = endpoint
             return
         failures.append(f"{access.endpoint_in(member)}: {answer.words}")
-    raise NotStarted(f"{failures[0]}; {len(failures)} URLs were tried")
+    raise NotStarted(f"{failures[0]}; tried {counted(len(failures), 'URL')}")
 
 
 async def _partial_target(state: PreflightState, member: str) -> ReplacementTarget:

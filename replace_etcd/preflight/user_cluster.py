@@ -65,6 +65,9 @@ def settle_checks_of_vendor(state: PreflightState) -> None:
     etcd = read_etcd(state.stateful_set)
     if etcd and etcd.recognised_as not in ("", KUBECEPTION):
         state.findings.checks[:] = [check for check in state.findings.checks if check.name not in OF_VENDOR]
+    for index, check in enumerate(state.findings.checks):
+        if check.name == "admin cluster" and not state.is_vendors:
+            state.findings.checks[index] = check.model_copy(update={"name": "API server"})
     if state.is_vendors and state.owner_not_read:
         state.findings.refuse("kubeception", f"could not be checked: {state.owner_not_read}", GRANT)
     elif state.is_vendors and state.owner_is_missing:

@@ -11,6 +11,7 @@ from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.kubernetes.ordinals import ordinal_of
 from replace_etcd.kubernetes.shapes.known_shapes import has_start_scripts
 from replace_etcd.models.flag import FlagPlace
+from replace_etcd.models.in_words import counted
 from replace_etcd.models.plan import Findings
 from replace_etcd.models.recovery import Action, Addition, Candidate, Reading, RecoveryRequest, RecoveryTarget
 from replace_etcd.models.variants import joining_for
@@ -71,7 +72,7 @@ def doubt_about(candidate: Candidate, cluster_id: str, revision: int) -> str:
     if candidate.reading is not Reading.NONE and candidate.revision <= EMPTY_REVISION:
         return ""
     if is_newer(candidate, revision):
-        return f"it is {certain_revision(candidate) - revision} revisions AHEAD of the voters"
+        return f"it is {counted(certain_revision(candidate) - revision, 'revision')} AHEAD of the voters"
     if candidate.cluster_id not in ("", cluster_id):
         return f"it belongs to another cluster, {candidate.cluster_id}"
     if candidate.has_other_history:

@@ -6,6 +6,7 @@ of an earlier restore, raises the revision above that of real data. So only a pe
 
 from collections.abc import Collection, Sequence
 
+from replace_etcd.models.in_words import counted
 from replace_etcd.models.recovery import Candidate, Reading
 
 EMPTY_REVISION = 1
@@ -115,7 +116,7 @@ def _compared(candidate: Candidate, source: Candidate) -> str:
         return "it has no write that the source lacks"
     count = abs(candidate.revision - source.revision)
     side = "AHEAD of" if candidate.revision > source.revision else "behind"
-    return f"it is {count} revision{'s' * (count > 1)} {side} the source"
+    return f"it is {counted(count, 'revision')} {side} the source"
 
 
 def describe(candidate: Candidate) -> str:

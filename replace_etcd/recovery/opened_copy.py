@@ -35,6 +35,7 @@ from replace_etcd.etcd.etcdctl import (
     parse_status,
 )
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
+from replace_etcd.models.in_words import counted
 from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.recovery.pod import ETCD, SHELL
 from replace_etcd.recovery.volume import LONG_SECONDS, MemberVolume, error_in
@@ -160,7 +161,7 @@ class OpenedCopy:
         largest = [
             f"{name.decode(errors='replace')!r} {size}" for name, size in prefixes.most_common(3) if name
         ]
-        keys = f"{prefixes.total()} key{'s' * (prefixes.total() != 1)}"
+        keys = counted(prefixes.total(), "key")
         return f"{keys} ({', '.join(largest)})" if largest else keys
 
     def _command(

@@ -20,6 +20,7 @@ from replace_etcd.runtime.gather import gather
 from replace_etcd.settings import Settings
 from replace_etcd.snapshot.archive import unpacked
 from replace_etcd.snapshot.file import DIGEST, SECTOR, size_of_database
+from replace_etcd.snapshot.on_worker import host
 
 SAVE_SECONDS = 600
 DAMAGED = "its database has other data than was written"
@@ -224,8 +225,8 @@ def file_of(settings: Settings, name: str) -> tuple[Path, int]:
     path = (directory or Path()) / name
     if directory is None or ".." in path.parts or not path.is_relative_to(directory):
         raise PreconditionFailed(
-            f"{name} is not in the worker's snapshot directory, {directory}: copy it there"
+            f"{name} is not in the snapshot directory, {directory} on {host()}: copy it there"
         )
     if not path.is_file() or not (size := path.stat().st_size):
-        raise PreconditionFailed(f"{path} is empty, or does not exist on this worker")
+        raise PreconditionFailed(f"{path} is empty, or does not exist on {host()}")
     return path, size

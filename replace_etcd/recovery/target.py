@@ -146,7 +146,7 @@ async def check_rights(tools: Toolbox, findings: Findings, target: RecoveryTarge
         and (resource != "persistentvolumes" or any(member.volume_to_keep for member in target.members))
     ]
     evidence = f"this identity may not {', '.join(missing)}" if missing else "all are granted"
-    way_out = "grant the permissions for a recovery (docs/install.md), or use --local as an administrator"
+    way_out = "grant the permissions for a recovery, or use --local with the role admin of the namespace"
     findings.judge("permissions", not missing, evidence, way_out)
     return not missing
 

@@ -120,7 +120,7 @@ def worker_side(settings: Settings, db_size: int, others: int = 0) -> str:
     if not directory.is_dir():
         return f"{directory} is not a directory on {host()}: create it, or mount one there"
     if not os.access(directory, os.W_OK | os.X_OK):
-        return f"{directory} on {host()} is not writable for uid {os.geteuid()}: make the worker's user its owner"
+        return f"{directory} on {host()} is not writable for uid {os.geteuid()}: make that user its owner"
     free = max(0, shutil.disk_usage(directory).free - others)
     pending = f" (after {mebibytes(others)} for other snapshots)" if others else ""
     return space_problem(f"{directory} on {host()}{pending}", free, db_size)

@@ -22,9 +22,9 @@ from replace_etcd.survey.hosted_etcds import Describe, find_etcds, some_of
 from replace_etcd.survey.many_etcds import EtcdSurvey, ExaminedEtcd
 from replace_etcd.toolbox import Toolbox
 
-GRANT_PODS = "grant the worker list of pods"
-GRANT_LOGS = "grant the worker get of pods/log, or the causes of crashes stay unknown"
-NO_NODES = "nodes may not be listed, so a dead one is noticed late: grant the worker list of nodes"
+GRANT_PODS = "grant list on pods"
+GRANT_LOGS = "grant get on pods/log, or the causes of crashes stay unknown"
+NO_NODES = "nodes may not be listed, so a dead one is noticed late: grant list on nodes"
 FEW_ETCDS = 10
 """Up to this many clusters, `diagnose` compares the data of each. That reads every database in full."""
 DIAGNOSE_SECONDS, SECONDS_FOR_EACH = 60.0, 0.05

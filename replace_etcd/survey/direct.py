@@ -29,9 +29,6 @@ from replace_etcd.survey.ticket import evidence_for_ticket
 from replace_etcd.temporal.runs import ReplacementRuns
 from replace_etcd.toolbox import TemporalIdentity, Toolbox
 
-FOR_A_PERSON = {"grant the worker ": "you need ", "this worker's ": "your ", "the worker's ": "your "}
-"""The survey's messages are written for a worker's identity."""
-
 
 class NoKubeconfig(Exception):
     """The kubeconfig cannot be used; the message says why."""
@@ -63,13 +60,13 @@ async def survey_directly(
         bucket = TokenBucket(settings.api_qps, settings.api_burst)
         cluster = await connect(kubeconfig or default_kubeconfig(), settings.context, bucket, overrides)
     except ConfigException as error:
-        raise NoKubeconfig(_for_a_person(str(error))) from None
+        raise NoKubeconfig(without_passwords(str(error))) from None
     no_runs = cast(ReplacementRuns, None)  # a survey asks Temporal nothing
     try:
         tools = Toolbox(cluster, settings, TemporalIdentity("", ""), no_runs)
         return await _survey(tools, namespace, describe)
     except ReplacementError as error:
-        not_seen = [_for_a_person(f"the cluster could not be read: {error}")]
+        not_seen = [without_passwords(f"the cluster could not be read: {error}")]
         return DirectSurvey(Diagnosed(etcds=[], not_seen=not_seen, made_at=datetime.now(UTC)), [])
     finally:
         await cluster.close()
@@ -83,8 +80,8 @@ async def _survey(tools: Toolbox, namespace: str | None, describe: Describe) -> 
     )
     result = Diagnosed(
         etcds=[*map(_diagnosed, etcds)],
-        not_seen=[_for_a_person(each) for each in not_seen],
-        not_read=[_for_a_person(each) for each in found.not_read],
+        not_seen=[without_passwords(each) for each in not_seen],
+        not_read=[without_passwords(each) for each in found.not_read],
         made_at=datetime.now(UTC),
     )
     return DirectSurvey(result, [each.evidence for each in etcds])
@@ -127,7 +124,7 @@ def _next_step(found: ExaminedEtcd) -> WayOut:
     if diagnosis is None or diagnosis.next is None or diagnosis.next.kind is ActionKind.NOTHING:
         return WayOut(sentence=f"{FIX_ACCESS}; then diagnose again", commands=[again])
     step = diagnosis.next.way_out
-    sentence, commands = _for_a_person(step.sentence), step.commands or [again]
+    sentence, commands = without_passwords(step.sentence), step.commands or [again]
     if diagnosis.cure is Cure.RESTORE:
         sentence += ". Save the evidence before anything is restarted"
         commands = [f"{again} --report etcd-report.json", *step.commands]
@@ -175,9 +172,3 @@ async def _why_none(tools: Toolbox, namespace: str | None) -> str:
     except Forbidden:
         return none
     return none + (did_you_mean(namespace, others) or (f"; etcd runs in {some_of(others)}" if others else ""))
-
-
-def _for_a_person(text: str) -> str:
-    for old, new in FOR_A_PERSON.items():
-        text = text.replace(old, new)
-    return without_passwords(text)

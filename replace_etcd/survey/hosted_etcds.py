@@ -12,7 +12,7 @@ from replace_etcd.toolbox import Toolbox
 
 NAMESPACES_AT_ONCE = 16
 NAMED = 10
-GRANT = "grant the worker list of statefulsets"
+GRANT = "grant list on statefulsets"
 Describe = Callable[[Toolbox, Object], Awaitable[HostedEtcd | None]]
 """Describes the etcd of a StatefulSet, with any reason why a replacement would be refused."""
 

@@ -256,7 +256,7 @@ async def test_oidc_tokens_are_renewed_and_written_back(server: Server, encoding
     [
         (
             {"exec": {"command": "no-such-login", "installHint": "see example.com"}},
-            "plugin no-such-login of user ann is not installed where the worker runs: install it.*see example.com",
+            "plugin no-such-login of user ann is not installed where replace-etcd runs: install it.*see example.com",
         ),
         ({"exec": {"command": "true", "interactiveMode": "Always"}}, "needs a terminal"),
         (

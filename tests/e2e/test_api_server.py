@@ -192,7 +192,7 @@ async def test_invalid_token_is_reported_and_a_worker_with_a_new_token_continues
         handle = await into_the_drain(product)
         await who.admin.delete("serviceaccounts", ACCOUNT, ACCOUNT)
         await until(lambda: _has_failed(handle), within=WITHIN)
-        assert "does not accept this worker's identity: its token has expired" in await failure(handle)
+        assert "does not accept these credentials: its token has expired" in await failure(handle)
         await product.worker.stop(grace=5.0)
         await who.grant(whole_node=True)
         await product.worker.start()

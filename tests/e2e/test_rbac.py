@@ -123,7 +123,7 @@ async def test_a_replica_alone_needs_no_right_on_pods_of_others(tmp_path: Path) 
         report = await product.judgement()
     replaced(result, report)
     (neighbours,) = [c for c in result.plan.checks if c.name == "other user clusters"]  # type: ignore[union-attr]
-    assert (neighbours.verdict, "may not list" in neighbours.evidence) == (Verdict.WARN, True)
+    assert (neighbours.verdict, "may not be listed" in neighbours.evidence) == (Verdict.WARN, True)
     assert who.refused() == {"list /api/v1/pods?fieldSelector=spec.nodeName%3Dnode-3"}
     watch_of_a_node = Right("watch", "", "nodes")  # the test above waits for one
     unused = who.unused(rights(Settings(), NAMESPACE, whole_node=False))

@@ -16,6 +16,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.snapshot import SnapshotActivities as Snapshots
     from activities.stateful_set import StatefulSetActivities as Template
     from activities.utility_pod import UtilityPodActivities as Utility
+    from replace_etcd.models.in_words import counted
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.request import PdbMode
 
@@ -32,7 +33,7 @@ async def evict_and_mount_volume(run: Run) -> None:
         await run.step(Utility.create_utility_pod)
     if run.drains_node and not run.steps.member_removal.is_removed:
         count = sum(pod.evict for pod in run.plan.drained)
-        summary = f"drain {run.target.node}: {count} pod{'' if count == 1 else 's'} to evict"
+        summary = f"drain {run.target.node}: {counted(count, 'pod')} to evict"
         await run.step(Node.drain_node, summary)
     await run.step(Node.wait_until_failed_pod_is_gone)
 

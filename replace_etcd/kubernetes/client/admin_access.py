@@ -32,8 +32,7 @@ def from_pod() -> Connection:
         config.load_incluster_config(client_configuration=configuration)
     except config.ConfigException as error:
         raise ConfigException(
-            "no admin cluster is configured: set KUBECONFIG, create ~/.kube/config, or run in a pod"
-            f" ({error})"
+            f"no cluster is configured: set KUBECONFIG, create ~/.kube/config, or run in a pod ({error})"
         ) from error
     token = Path(config.incluster_config.SERVICE_TOKEN_FILENAME)
     return Connection(configuration, Credentials(service_account(token)))

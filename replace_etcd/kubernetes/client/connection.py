@@ -201,5 +201,5 @@ def _load_client_certificate(context: ssl.SSLContext, certificate: str) -> None:
             context.load_cert_chain(file)
         except (ssl.SSLError, ValueError) as error:
             raise ConfigException(
-                f"the worker's client certificate and its key are not a pair of PEM files ({error})"
+                f"the client certificate and its key are not a pair of PEM files ({error})"
             ) from error

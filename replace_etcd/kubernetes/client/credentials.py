@@ -20,7 +20,7 @@ from replace_etcd.runtime.certificates import parse_certificates, time_left
 RENEW_AFTER = 0.8  # fraction of the credential's remaining lifetime
 READ_AGAIN_SECONDS = 60.0  # for credentials without a known expiry; client-go rereads a token file as often
 PAUSE_SECONDS = 5.0  # between two attempts, so that a plugin is not started for each request
-REFUSED = "the API server does not accept this worker's identity"
+REFUSED = "the API server does not accept these credentials"
 
 
 Headers = tuple[tuple[str, str], ...]

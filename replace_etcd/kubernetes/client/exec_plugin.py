@@ -29,7 +29,9 @@ async def credential_from_plugin(user: Entry, cluster: Entry) -> Credential:
         command = str(user.file.parent / command)
     name = f"the credential plugin {command} of user {user.name}"
     if plugin.get("interactiveMode") == "Always":
-        raise ConfigException(f"{name} needs a terminal, and a worker has none: use a user with a token")
+        raise ConfigException(
+            f"{name} needs a terminal, and replace-etcd gives it none: use a user with a token"
+        )
     variables = {str(one["name"]): str(one.get("value") or "") for one in plugin.get("env") or []}
     exec_info = json.dumps(_exec_info(plugin, cluster))
     environment = {**os.environ, **variables, "KUBERNETES_EXEC_INFO": exec_info}
@@ -38,7 +40,7 @@ async def credential_from_plugin(user: Entry, cluster: Entry) -> Credential:
     except FileNotFoundError as error:
         hint = " ".join(str(plugin.get("installHint") or "").split())
         raise ConfigException(
-            f"{name} is not installed where the worker runs: install it there, or use a user with a token. {hint}"
+            f"{name} is not installed where replace-etcd runs: install it there, or use a user with a token. {hint}"
         ) from error
     except (OSError, PluginFailed) as error:
         raise ConfigException(f"{name} failed: {error}") from error

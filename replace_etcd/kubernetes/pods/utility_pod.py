@@ -189,7 +189,7 @@ def why_not_ready(pod: Object | None) -> str:
 def where_to_copy(image: str) -> str:
     """Return the remedy for an admin cluster that cannot reach the image's registry."""
     return (
-        f"if the admin cluster cannot reach {image.partition('/')[0]}, copy {image} into a registry that it can reach,"
+        f"if the cluster cannot reach {image.partition('/')[0]}, copy {image} into a registry that it can reach,"
         " and set REPLACE_ETCD_UTILITY_IMAGE to the copy"
     )
 

@@ -14,22 +14,21 @@ from replace_etcd.preflight.state import PreflightState
 from replace_etcd.settings import Settings
 
 REQUIRED = "permissions"
-GRANT = "grant the missing permissions to the worker's identity: deploy/kubernetes/rbac.yaml lists them all"
+GRANT = "grant the missing permissions to the identity that runs replace-etcd"
 GRANT_READING = f"without these permissions, some checks of the new member can only warn: {GRANT}"
 WITHOUT_EVENTS = (
-    "without these permissions, the worker cannot write Events, or cannot quote the Events that say why a pod is not"
-    " created"
+    "without these permissions, no Event is written, or no Event is quoted that says why a pod is not created"
 )
 WITHOUT_LOGS = (
     f"without access to pod logs, a crashing member is replaced although the cause is not known: {GRANT}"
 )
-GRANT_NAMES = (
-    f"without these permissions, the worker cannot find objects whose names it does not know: {GRANT}"
-)
+GRANT_NAMES = f"without these permissions, objects with unusual names are not found: {GRANT}"
 WITHOUT_NAMESPACES = (
     f"without this permission, a node stays locked if its holder's namespace is deleted: {GRANT}"
 )
-GRANT_LIST = "grant list on configmaps cluster-wide, or set REPLACE_ETCD_NAMESPACES to the user clusters"
+GRANT_LIST = (
+    "grant list on configmaps cluster-wide, or set REPLACE_ETCD_NAMESPACES to the namespaces with an etcd"
+)
 
 
 def needed_rights(state: PreflightState) -> dict[str, tuple[list[Right], str]]:

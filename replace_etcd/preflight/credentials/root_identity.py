@@ -23,10 +23,8 @@ def check_client_secret(state: PreflightState) -> None:
     """Refuse if the request names a client Secret that the worker's settings do not allow."""
     wanted, allowed = state.request.client_secret, client_secrets(state.objects, state.tools.settings)[0]
     if wanted and wanted not in allowed:
-        evidence = (
-            f"this worker may not mount Secret {wanted}; allowed Secrets: {', '.join(allowed) or 'none'}"
-        )
-        way_out = f"add the Secret to the worker's setting {SECRET_SETTING}, a list with commas"
+        evidence = f"Secret {wanted} may not be mounted; allowed Secrets: {', '.join(allowed) or 'none'}"
+        way_out = f"add the Secret to the setting {SECRET_SETTING}, a list with commas"
         state.findings.refuse("client Secret", evidence, way_out)
 
 

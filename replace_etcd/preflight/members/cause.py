@@ -25,9 +25,7 @@ KEEPS_DATA = "read the member's log before you start; the old data is kept until
 LOSES_DATA = (
     "read the member's log before you start; its emptyDir is deleted with the pod, so copy what you need"
 )
-GRANT_LOGS = (
-    "grant the worker get on pods/log (see deploy/kubernetes/rbac.yaml); until then, read the log yourself"
-)
+GRANT_LOGS = "grant get on pods/log; until then, read the log yourself"
 
 
 async def check_silence(state: PreflightState) -> None:

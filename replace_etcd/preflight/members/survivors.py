@@ -160,7 +160,7 @@ def check_snapshot(state: PreflightState) -> None:
     """Check that the worker has a directory with room for the snapshot. The utility Pod's space is checked later."""
     settings, findings = state.tools.settings, state.findings
     if settings.snapshot_dir is None:
-        evidence = "no snapshot will be taken: this worker has no REPLACE_ETCD_SNAPSHOT_DIR"
+        evidence = "no snapshot will be taken: REPLACE_ETCD_SNAPSHOT_DIR is not set"
         way_out = "set REPLACE_ETCD_SNAPSHOT_DIR to a directory with room for the database, or take a snapshot by hand"
         report = findings.refuse if state.request.require_snapshot else findings.warn
         report("snapshot", evidence, way_out)

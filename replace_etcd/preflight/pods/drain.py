@@ -51,9 +51,13 @@ async def check_eviction(state: PreflightState) -> None:
 
 def check_neighbours(state: PreflightState) -> None:
     """Report the etcd pods of other user clusters on the node, since a failed node breaks a member of each cluster."""
-    node, name, neighbours = state.node["metadata"]["name"], "other user clusters", state.around.neighbours
+    node, name, neighbours = (
+        state.node["metadata"]["name"],
+        "other user clusters" if state.is_vendors else "other etcd clusters",
+        state.around.neighbours,
+    )
     if isinstance(state.around.on_node, Unread):
-        state.findings.warn(name, f"this worker may not list the pods on {node}", REPLICA_ONLY)
+        state.findings.warn(name, f"the pods on {node} may not be listed", REPLICA_ONLY)
         return
     others = [
         pod["metadata"] for pods in neighbours.values() for pod in pods if pod["spec"].get("nodeName") == node
@@ -65,9 +69,7 @@ def check_neighbours(state: PreflightState) -> None:
         f"{m['namespace']}/{m['name']}" + (f" (not Ready: {', '.join(bad)})" if bad else "")
         for m, bad in zip(others, not_ready, strict=True)
     ]
-    evidence = (
-        f"on {node}: {', '.join(listed)}" if listed else f"no etcd of another user cluster is on {node}"
-    )
+    evidence = f"on {node}: {', '.join(listed)}" if listed else f"no etcd of another namespace is on {node}"
     if not any(not_ready):
         state.findings.ok(name, evidence)
     elif state.drains_node and not state.is_removed:

@@ -88,7 +88,7 @@ async def try_images(
     where, findings = node["metadata"]["name"], state.findings
     unproved = unproved_images(admitted, state.pods[state.replica], where)
     doubts = [unproved[each["name"]] for each in all_containers(planned["spec"]) if each["name"] in unproved]
-    doubts += [f"the worker may not read {', '.join(unread)}"] if unread else []
+    doubts += [f"{', '.join(unread)} may not be read"] if unread else []
     doubt = "; ".join(dict.fromkeys(doubts))
     if not doubt:
         findings.ok(
@@ -136,7 +136,7 @@ async def _last_event(state: PreflightState, trial: Object) -> str:
     fields = f"involvedObject.uid={trial['metadata']['uid']}"
     events = await if_permitted(state.tools.cluster.find(EVENT, state.namespace, fields=fields))
     if events is None:
-        return ", and the worker may not list the Events that say why"
+        return ", and the Events that say why may not be listed"
     last = max(
         events, key=lambda each: (each.get("type") == "Warning", each["metadata"]["name"]), default=None
     )

@@ -55,7 +55,7 @@ def _name_all_pods(namespace: str, service: str) -> WayOut:
     return WayOut(
         sentence="set publishNotReadyAddresses on the Service, which restarts no pod",
         commands=[kubectl_commands.patch(namespace, "service", service, change)],
-        afterwards="a worker that may get and patch services makes this change automatically",
+        afterwards="with the permission to get and patch services, replace-etcd makes this change itself",
     )
 
 

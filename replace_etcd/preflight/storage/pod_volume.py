@@ -186,8 +186,10 @@ def _check_alone(state: PreflightState, volume: HostPath) -> None:
     """Refuse if another pod on the node, in any namespace, uses the directories that would be emptied."""
     node, pods = state.node["metadata"]["name"], state.around.on_node
     if isinstance(pods, Unread):
-        evidence = f"the worker may not list the pods on {node}, of which another etcd could have its data in {volume}"
-        state.findings.refuse(ALONE, evidence, "grant the worker list on pods cluster-wide")
+        evidence = (
+            f"the pods on {node} may not be listed, and another etcd there could have its data in {volume}"
+        )
+        state.findings.refuse(ALONE, evidence, "grant list on pods cluster-wide")
         return
     sharing = [pod for pod in pods if reaches_data(pod, volume, [state.data_path, state.log_path], node=node)]
     unexpected = [pod["metadata"] for pod in sharing if not _is_expected(state, pod)]

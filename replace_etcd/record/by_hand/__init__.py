@@ -63,12 +63,12 @@ def _opening(record: Record, settings: Settings) -> str:
                 f"{record.replica} of {namespace}, on {record.node}, is being replaced; phase: {record.phase.value}."
             ),
             remark(
-                "If Temporal or its workers are gone, you can continue with kubectl. Lines that begin with # are"
+                "If replace-etcd cannot finish this run, you can continue with kubectl. Lines that begin with # are"
                 " explanations, all others are commands. Paste one step at a time, and continue only when it has ended"
                 " without STOP or an error. Or save this text to a file, and run sh -e FILE:"
             ),
             f"#   {read} > FILE",
-            remark("Every step can be repeated safely. If workers are running, let them continue instead."),
+            remark("Every step can be repeated safely. If replace-etcd still runs, let it continue instead."),
             *([remark(local)] if record.held_by else []),
         ]
     )

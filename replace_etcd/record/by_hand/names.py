@@ -47,7 +47,7 @@ def names(record: Record, target: ReplacementTarget, settings: Settings) -> Step
             *_member_functions(target),
             *_template_functions(target),
         ],
-        explanation="kubectl must point at the admin cluster.",
+        explanation="kubectl must point at the cluster in which etcd runs.",
     )
 
 

@@ -31,7 +31,7 @@ def take_over(record: Record, namespace: str, settings: Settings) -> Step:
     patch = f"kubectl -n {quote(namespace)} patch configmap {quote(settings.record)} --type=merge"
     taken = f"""'{{"data":{{"{TAKEN_BY_HAND}":"'"${{USER:-somebody}}"'"}}}}'"""
     return Step(
-        "Take over the record, so that no worker changes anything any more, and wait until the last attempt has ended.",
+        "Take over the record, so that replace-etcd changes nothing more, and wait until the last attempt has ended.",
         [
             f"{patch} -p {taken}",
             "wait_until lease_has_ended",

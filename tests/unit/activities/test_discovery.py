@@ -65,7 +65,7 @@ async def discovered(
         (
             {},
             [],
-            "may not be listed cluster-wide: grant the worker list of statefulsets, set REPLACE_ETCD_NAMESPACES",
+            "may not be listed cluster-wide: grant list on statefulsets, set REPLACE_ETCD_NAMESPACES",
         ),
         ({"may_list": ("tenant",), "namespaces": "tenant"}, ["kamaji-etcd", "kube-etcd"], ""),
         (

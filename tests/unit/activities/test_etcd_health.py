@@ -140,7 +140,7 @@ async def test_log_of_a_crashing_member_decides_whether_it_can_be_replaced(log, 
     assert (etcd.replacement, cluster.asked) == (replacement, [])
     assert ("CrashLoopBackOff" if isinstance(log, Forbidden) else words) in etcd.members[2].why
     assert words in etcd.diagnosis.summary
-    assert any("get of pods/log" in note for note in found.not_seen) is isinstance(log, Forbidden)
+    assert any("get on pods/log" in note for note in found.not_seen) is isinstance(log, Forbidden)
 
 
 async def test_member_is_queried_by_the_name_in_its_certificate() -> None:
@@ -188,7 +188,7 @@ async def test_a_member_is_found_by_its_lost_node_after_its_pod_was_deleted(
 async def test_missing_permissions_are_reported() -> None:
     found = await surveyed(FakeAdminCluster(forbidden=(POD, NODE)))
     assert found.etcds[0].replacement is Replacement.UNCLEAR
-    assert found.not_seen[0] == "no pod may be read in tenant: grant the worker list of pods"
+    assert found.not_seen[0] == "no pod may be read in tenant: grant list on pods"
     assert "nodes may not be listed" in found.not_seen[1]
 
 

@@ -121,9 +121,8 @@ def test_failed_image_pull_names_the_image_to_mirror() -> None:
     assert f"copy {PUBLIC_UTILITY_IMAGE} into a registry that it can reach" in warning.way_out
     waiting = {"waiting": {"reason": "ImagePullBackOff", "message": "Back-off pulling image"}}
     pod = {"status": {"containerStatuses": [{"image": "quay.io/x:1", "state": waiting}]}}
-    assert (
-        "ImagePullBackOff: Back-off pulling image; if the admin cluster cannot reach quay.io"
-        in why_not_ready(pod)
+    assert "ImagePullBackOff: Back-off pulling image; if the cluster cannot reach quay.io" in why_not_ready(
+        pod
     )
     assert why_not_ready(None) == ""
 
@@ -140,9 +139,7 @@ async def test_create_utility_pod_fails_with_the_image_to_mirror(monkeypatch: py
     activities = steps.UtilityPodActivities(Cluster(pulls=False).tools)
     with pytest.raises(NotYet) as raised:
         await ActivityEnvironment().run(activities.create_utility_pod, StepInput(target=TARGET, fence=fence))
-    what_to_copy = (
-        "ErrImagePull: no route to host; if the admin cluster cannot reach quay.io, copy quay.io/x:1"
-    )
+    what_to_copy = "ErrImagePull: no route to host; if the cluster cannot reach quay.io, copy quay.io/x:1"
     assert what_to_copy in str(raised.value)
     ended = TimeoutError("activity ScheduleToClose timeout", type=None, last_heartbeat_details=[])
     ended.__cause__ = ApplicationError(str(raised.value))

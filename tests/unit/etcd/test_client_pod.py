@@ -87,7 +87,7 @@ async def test_a_pod_of_somebody_else_is_left_alone() -> None:
 
 
 async def test_command_counts_as_not_started_if_the_client_pod_cannot_start() -> None:
-    with pytest.raises(NotStarted, match="ErrImagePull: no route to host; if the admin cluster cannot"):
+    with pytest.raises(NotStarted, match="ErrImagePull: no route to host; if the cluster cannot"):
         await Cluster(pulls=False).run("member", "remove", "b1")
 
 
@@ -182,7 +182,7 @@ async def test_client_secret_is_detected_or_configured_or_the_check_refuses(
         ("one", "one", "a client Pod with Secret one"),
         ("kube-etcd-root", "kube-etcd-root", "a client Pod with Secret kube-etcd-root"),
         (None, "", "credentials with --client-secret: one, kube-etcd-root"),
-        ("other", "", "may not mount Secret other; allowed Secrets: one, kube-etcd-root"),
+        ("other", "", "Secret other may not be mounted; allowed Secrets: one, kube-etcd-root"),
     ],
 )
 async def test_the_request_chooses_among_the_secrets_of_the_settings(

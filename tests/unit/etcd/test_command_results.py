@@ -80,14 +80,14 @@ RIGHT = 'pods "kube-etcd-0" is forbidden: User "worker" cannot get resource "pod
 @pytest.mark.parametrize(
     ("error", "kind", "remedy"),
     [
-        (NotStarted(f"exec was refused with 403: {RIGHT}"), FAILED, "deploy/kubernetes/rbac.yaml"),
+        (NotStarted(f"exec was refused with 403: {RIGHT}"), FAILED, "grant get and create on pods/exec"),
         (
             NotStarted('exec was refused with 400: admission webhook "x" denied the request'),
             FAILED,
             "allow exec",
         ),
         (NotStarted("exec was refused with 403: <html>Proxy</html>"), FAILED, "WebSockets"),
-        (Forbidden(403, "Forbidden", RIGHT), FAILED, "deploy/kubernetes/rbac.yaml"),
+        (Forbidden(403, "Forbidden", RIGHT), FAILED, "grant get and create on pods/exec"),
         (ConnectionLost('(exec was refused with 500: container not found ("etcd"))'), NOT_REACHABLE, ""),
         (ConnectionLost("Hostname mismatch, certificate is not valid for 'x'"), UNKNOWN, "tls-server-name"),
         (Unreachable("GET /api: no answer"), UNKNOWN, FIX_ACCESS),

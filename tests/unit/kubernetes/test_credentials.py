@@ -97,7 +97,7 @@ def test_expiry_is_read_only_from_a_valid_jwt() -> None:
 def test_a_401_is_explained() -> None:
     expired = Credential(bearer(jwt(exp=1_700_000_000)), source="in /home/ann/config").problem
     assert expired == (
-        "the API server does not accept this worker's identity: its token expired 2023-11-14 22:13 UTC;"
+        "the API server does not accept these credentials: its token expired 2023-11-14 22:13 UTC;"
         " renew it in /home/ann/config"
     )
     assert "has expired, or its account was deleted" in Credential(bearer("opaque")).problem

@@ -118,7 +118,7 @@ async def test_a_missing_key_refuses_and_a_secret_that_may_not_be_read_warns():
     assert (refusal.verdict, refusal.evidence) == (Verdict.REFUSE, "ConfigMap options has no key a")
     assert (warning.verdict, warning.evidence.split(";")[0]) == (
         Verdict.WARN,
-        "the worker may not read Secret peer",
+        "Secret peer may not be read",
     )
 
 

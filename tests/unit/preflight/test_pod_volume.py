@@ -90,7 +90,7 @@ def always_existing(state):
         (EMPTY_DIR, tolerates_everything, None, ""),
         (HOST_PATH, flag_in_config_map, None, ""),
         (HOST_PATH, survivor_on_the_node, Verdict.REFUSE, "user-cluster-1/etcd-0 also uses"),
-        (HOST_PATH, may_not_list, Verdict.REFUSE, "may not list the pods on node-2"),
+        (HOST_PATH, may_not_list, Verdict.REFUSE, "the pods on node-2 may not be listed"),
         (HOST_PATH, tolerates_everything, Verdict.REFUSE, "despite the cordon"),
         (HOST_PATH, other_path, Verdict.REFUSE, "hostPath /var/lib/etcd, which is not checked"),
         (EMPTY_DIR, other_path, Verdict.REFUSE, "hostPath /var/lib/etcd, which is not checked"),

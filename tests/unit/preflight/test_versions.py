@@ -29,7 +29,7 @@ async def test_supported_and_unknown_versions_are_accepted(kubernetes: str, rele
 
 async def test_unsupported_versions_are_refused() -> None:
     assert await refused("v1.21.14-gke.2", {"spec": {"gkeOnPremVersion": "1.32.0-gke.9"}}) == [
-        "the admin cluster has v1.21.14-gke.2, and evictions by policy/v1 need 1.22 or newer",
+        "the cluster has v1.21.14-gke.2, and evictions by policy/v1 need 1.22 or newer",
         "the user cluster has release 1.32.0-gke.9, and kubeception ended with 1.31",
     ]
     assert len(await refused("v1.9.0", None)) == 1

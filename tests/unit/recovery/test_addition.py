@@ -14,7 +14,7 @@ from replace_etcd.recovery.addition import doubt_about
         ({"revision": 1, "cluster_id": "other"}, 100, ""),  # the pod has started anew after it left
         ({"reading": Reading.NONE, "fingerprint": "f"}, 100, ""),
         ({"reading": Reading.NONE}, 1, ""),
-        ({"revision": 101}, 100, "1 revisions AHEAD"),
+        ({"revision": 101}, 100, "1 revision AHEAD"),
         ({"revision": 90, "cluster_id": "other"}, 100, "another cluster"),
         ({"revision": 90, "has_other_history": True}, 100, "history differs"),
         ({"reading": Reading.NONE, "fingerprint": "f", "cluster_id": "other"}, 100, "another cluster"),
