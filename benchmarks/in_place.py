@@ -10,6 +10,7 @@ from pathlib import Path
 
 from benchmarks.models import Machine, Model, Spread, machine, save, spread
 from benchmarks.say import say
+from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from tests.support.backends.real_nodes import RealNodesBackend, real_nodes_backend
 from tests.support.product import NAMESPACE, ProductHarness, running_product
 from tests.support.restore_script import typed
@@ -36,14 +37,22 @@ class InPlace(Model):
 
 async def _timed(product: ProductHarness[RealNodesBackend], *words: str | Path) -> float:
     await product.backend.damage()
-    await product.backend.until_pod(
+    failed = await product.backend.until_pod(
         lambda pod: pod["status"]["containerStatuses"][0]["restartCount"] >= RESTARTS
     )
     began = time.monotonic()
+
+    async def seconds_until_ready() -> float:
+        """Both ways promote the member before its next pod starts, so that pod has the third Ready voter."""
+        uid = failed["metadata"]["uid"]
+        await product.backend.until_pod(lambda pod: pod["metadata"]["uid"] != uid and is_ready(pod))
+        return time.monotonic() - began
+
+    ready = asyncio.create_task(seconds_until_ready())
     code, said = await typed(product, product.directory, *words)
-    seconds = time.monotonic() - began
     if code:
         sys.exit(said)
+    seconds = await ready
     say(f"{said if words == COMMAND else ''}{Path(words[0]).name}: {seconds:.1f} s")
     return seconds
 
