@@ -108,7 +108,9 @@ class InPlaceActivities(Activities):
                 return await promote(self._survivors, attempt, target, new_id, progress)
 
             reached = with_diagnosis(votes, self._tools, target, learner.name)
-            await wait_until(reached, f"learner {new_id}", tools=self._tools, seconds=input.patience_seconds)
+            await wait_until(
+                reached, f"the new member {new_id}", tools=self._tools, seconds=input.patience_seconds
+            )
         return StepResult(note=f"{new_id} is a voter")
 
     @step("hand over to the StatefulSet's pod {target.replica}", attempt=120, total=900, waits=True)

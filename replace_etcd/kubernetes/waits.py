@@ -1,6 +1,7 @@
 """Waits for a Kubernetes object. Meanwhile the step's heartbeats say what it waits for, and the object's state."""
 
 from replace_etcd.cluster import STATEFUL_SET, Condition, Kind, Object, gone
+from replace_etcd.errors import NotYet
 from replace_etcd.step import reporting
 from replace_etcd.toolbox import Toolbox
 
@@ -23,7 +24,10 @@ async def wait_for(
         return condition(found)
 
     with reporting(lambda: f"waiting until {until}{why and f': {why}'}"):
-        return await tools.cluster.wait_for(*place, holds, seconds=seconds, after=after)
+        try:
+            return await tools.cluster.wait_for(*place, holds, seconds=seconds, after=after)
+        except NotYet as error:
+            raise NotYet(f"waited {seconds:.0f} s until {until}{why and f': {why}'}") from error
 
 
 async def until_gone(

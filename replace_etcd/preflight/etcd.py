@@ -117,7 +117,9 @@ def _patience(observed: Observation, limits: WaitLimits, *, is_resumed: bool) ->
         waits = [(limits.election, "an election")]
     else:
         failed = [] if is_resumed else diagnosis.failed
-        waits = [(_until_conclusive(each, observed.member(each.pod), limits), str(each)) for each in failed]
+        waits = [
+            (_until_conclusive(one, observed.member(one.pod), limits), f"a change: {one}") for one in failed
+        ]
     seconds, awaited = max(waits, default=(0.0, ""))
     if seconds:
         report_progress(f"waiting for {awaited}")

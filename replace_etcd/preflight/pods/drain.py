@@ -51,11 +51,8 @@ async def check_eviction(state: PreflightState) -> None:
 
 def check_neighbours(state: PreflightState) -> None:
     """Report the etcd pods of other user clusters on the node, since a failed node breaks a member of each cluster."""
-    node, name, neighbours = (
-        state.node["metadata"]["name"],
-        "other user clusters" if state.is_vendors else "other etcd clusters",
-        state.around.neighbours,
-    )
+    node, neighbours = state.node["metadata"]["name"], state.around.neighbours
+    name = "other user clusters" if state.is_vendors else "other etcd clusters"
     if isinstance(state.around.on_node, Unread):
         state.findings.warn(name, f"the pods on {node} may not be listed", REPLICA_ONLY)
         return

@@ -168,7 +168,7 @@ def _check_pre_stop_hooks(state: PreflightState, seen: Scripts) -> None:
                 consequence += ", and the new pod, which cannot be restarted, stays without the hook"
         if not state.is_removed and (state.pod_volume is None or state.in_place):
             consequence += (
-                f". The eviction of {state.replica} still runs the hook, so the failed member may be removed before"
+                f". Stopping {state.replica} still runs the hook, so the failed member may be removed before"
                 " the snapshot"
             )
         state.findings.warn(HOOK, f"{evidence}; {consequence}")
