@@ -246,7 +246,16 @@ _DATA = (
         "missing log entry [last: %d, append at: %d]",
         "entry %d conflict with committed entry",
     ),
-    *_etcd(Trouble.DAMAGED_LOG, "proto: Record: ", "proto: wrong wireType", within=_READING_THE_LOG),
+    *_etcd(
+        Trouble.DAMAGED_LOG,
+        "proto: Record: ",
+        "proto: wrong wireType",
+        "cannot parse invalid wire-format data",  # since 3.7, with another library for protobuf
+        within=(
+            *_READING_THE_LOG,
+            "discovery failed",
+        ),  # the first reading, for the snapshots, has no other words
+    ),
     *_etcd(
         Trouble.DAMAGED_DATABASE,
         "snap: snapshot file doesn't exist",

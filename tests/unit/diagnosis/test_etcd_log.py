@@ -195,6 +195,15 @@ def test_operating_system_error_takes_precedence_over_data_damage(error, trouble
     assert read_log(zap("fatal", "discovery failed", error=error)) == LogFinding(trouble, error, fatal=True)
 
 
+@pytest.mark.parametrize(
+    "error",
+    ["proto: cannot parse invalid wire-format data", "proto:\u00a0cannot parse invalid wire-format data"],
+)
+def test_log_record_that_cannot_be_parsed_is_damage_only_at_the_start(error):
+    assert read_log(zap("fatal", "discovery failed", error=error)).trouble is Trouble.DAMAGED_LOG
+    assert read_log(zap("panic", "failed to apply a request", error=error)) is None
+
+
 def test_unknown_fatal_line_gives_no_finding_despite_earlier_warnings():
     text = log("other cluster") + zap("panic", "failed to open database", error="something new")
     assert read_log(text) is None
