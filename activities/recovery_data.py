@@ -51,7 +51,7 @@ from replace_etcd.recovery.pods import mount, with_few_attempts
 from replace_etcd.recovery.source import Reader, file_of
 from replace_etcd.recovery.source_snapshot import check_room, has_snapshot, save_source, with_peer_urls
 from replace_etcd.recovery.usable_volumes import mount_usable, with_usable_volumes
-from replace_etcd.recovery.volume import RUNNING, SOURCE, MemberVolume, directory_of, how_to_delete
+from replace_etcd.recovery.volume import RUNNING, SOURCE, MemberVolume, directory_of, where_kept
 from replace_etcd.runtime.gather import gather
 from replace_etcd.snapshot.file import mebibytes
 from replace_etcd.snapshot.on_worker import SnapshotOnWorker, folder_for, host, worker_side
@@ -376,7 +376,8 @@ class RecoveryDataActivities(RecoveryActivities):
                 await gather(*(each.exchange(aside, following) for each in volumes if each not in new))
             except PreconditionFailed as error:
                 raise NoProgress(str(error)) from error
-        kept = f"the former data is {how_to_delete(target, aside)}"
+        what = "the data with the writes since the recovery" if following == "old" else "the former data"
+        kept = f"{what} is {where_kept(target, aside)}"
         return LeftInPlace(left=[kept, *(f"the volume of {each.member.pod} has no old data" for each in new)])
 
     @step("delete the restored data, which was not used", attempt=300, gives_back=True, priority=FIRST)
@@ -471,9 +472,9 @@ class RecoveryDataActivities(RecoveryActivities):
         name = f"{datetime.now(UTC):%Y%m%dT%H%M%SZ}-{run}-{attempt.token[:4]}-{kind}.db"
         with (
             SnapshotOnWorker(folder / name) as file,
-            reporting(lambda: f"received {file.checksum.size} of {size} bytes of the snapshot"),
+            reporting(lambda: f"received {mebibytes(file.checksum.size)} of {mebibytes(size)}"),
         ):
-            await volume.receive(path, lambda chunk: asyncio.to_thread(file.write, chunk))
+            await file.receive(lambda sink: volume.receive(path, sink))
             if file.checksum.size != size or not file.checksum.is_valid:
                 raise SnapshotDamaged(f"received {file.checksum.size} of {size} bytes, or a wrong checksum")
             snapshot = Snapshot(

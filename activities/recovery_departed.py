@@ -78,7 +78,7 @@ from replace_etcd.recovery.opened_copy import OpenedCopy, delete_copies
 from replace_etcd.recovery.pod import recovery_pod_name
 from replace_etcd.recovery.pods import ATTEMPTS, delete_pod, mount, with_few_attempts
 from replace_etcd.recovery.source import Reader
-from replace_etcd.recovery.volume import WAL_BYTES, MemberVolume, directory_of, how_to_delete
+from replace_etcd.recovery.volume import WAL_BYTES, MemberVolume, directory_of, where_kept
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import FIRST, HOUR, MONTH, report_progress, step
 
@@ -344,9 +344,7 @@ class RecoveryLearnerActivities(RecoveryActivities):
 
         async with fenced(tools, input, changes=False):
             await wait_until(is_whole, "the members", tools=tools, seconds=READY_SECONDS)
-        kept = (
-            f"the former data of {', '.join(addition_of(target).departed)} is {how_to_delete(target, 'old')}"
-        )
+        kept = f"the former data of {', '.join(addition_of(target).departed)} is {where_kept(target, 'old')}"
         return Verified(
             members=members, note=f"{counted(len(members), 'voter')}, equal hashkv, no alarm", left=[kept]
         )

@@ -40,12 +40,11 @@ from replace_etcd.snapshot.on_worker import (
     host,
     space_problem,
 )
-from replace_etcd.step import HOUR, report_progress, step
+from replace_etcd.step import HOUR, report_progress, reporting, step
 from replace_etcd.toolbox import Toolbox
 
 ATTEMPTS = 5
 RUN_CHARACTERS = 8
-REPORT_EVERY = 4 * 2**20
 NO_DIRECTORY = "REPLACE_ETCD_SNAPSHOT_DIR is not set, so there is nowhere to keep a snapshot"
 
 
@@ -155,7 +154,10 @@ class SnapshotActivities(Activities):
             path = await asyncio.to_thread(self._path, input, survivor, transfer.directory)
             with SnapshotOnWorker(path) as destination:
                 transfer.file = destination
-                await _receive(source, destination, survivor.pod, size)
+                with reporting(
+                    lambda: f"received {mebibytes(destination.checksum.size)} of {mebibytes(size)}"
+                ):
+                    await destination.receive(source.stream)
                 _must_be_complete(destination.checksum, size)
                 await attempt.check_before_change()
                 snapshot = Snapshot(
@@ -175,18 +177,6 @@ class SnapshotActivities(Activities):
         run = input.fence.run_id[:RUN_CHARACTERS]
         folder = folder_for(directory, input.target.user_cluster, run)
         return folder / f"{datetime.now(UTC):%Y%m%dT%H%M%SZ}-{run}-{survivor.pod}.db"
-
-
-async def _receive(source: SnapshotInPod, destination: SnapshotOnWorker, pod: str, size: int) -> None:
-    """Receive the file. Each chunk is written before the next chunk is read."""
-
-    async def take(chunk: bytes) -> None:
-        before = destination.checksum.size // REPORT_EVERY
-        await asyncio.to_thread(destination.write, chunk)
-        if destination.checksum.size // REPORT_EVERY != before:
-            report_progress(f"snapshot of {pod}: received {destination.checksum.size} of {size} bytes")
-
-    await source.stream(take)
 
 
 def _must_be_complete(checksum: TrailingChecksum, size: int) -> None:

@@ -442,10 +442,6 @@ def directory_of(pod: str) -> str:
     return f".replace-etcd-recovery-{pod}"
 
 
-def how_to_delete(target: RecoveryTarget, aside: str) -> str:
-    """Say where the data that was set aside is, and which command deletes that data."""
-    command = (
-        f"replace-etcd recover --user-cluster {target.user_cluster} --stateful-set {target.stateful_set}"
-    )
-    place = f"{directory_of('POD')}/{target.token}/{aside}"
-    return f"in {place} on each volume; delete it with: {command} --delete-old-data"
+def where_kept(target: RecoveryTarget, aside: str) -> str:
+    """Say where the data that was set aside is."""
+    return f"kept in {directory_of('POD')}/{target.token}/{aside} on each volume"

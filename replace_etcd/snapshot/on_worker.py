@@ -12,17 +12,19 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import BinaryIO, Self
 
+from replace_etcd.cluster import Sink
 from replace_etcd.settings import Settings
 from replace_etcd.snapshot.file import TrailingChecksum, mebibytes, space_needed
 
 PRIVATE_FILE, PRIVATE_FOLDER = 0o600, 0o700
 PART = ".part"
+BLOCK_BYTES = 2**20
 WAITING_SECONDS = 600.0
 """How often a queued snapshot checks the record: a record without a change for an hour counts as stuck."""
 
 
 class SnapshotOnWorker:
-    """A snapshot file being received, deleted at the end of the `with` block unless kept. All calls do blocking I/O."""
+    """A snapshot file being received, deleted after the `with` block unless kept. All but `receive` block."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -36,6 +38,19 @@ class SnapshotOnWorker:
     def __exit__(self, *_: object) -> None:
         self._file.close()
         self._part.unlink(missing_ok=True)
+
+    async def receive(self, send: Callable[[Sink], Awaitable[None]]) -> None:
+        """Write all that `send` gives to its sink, in blocks: a thread for each small frame would be slow."""
+        block = bytearray()
+
+        async def take(chunk: bytes) -> None:
+            block.extend(chunk)
+            if len(block) >= BLOCK_BYTES:
+                await asyncio.to_thread(self.write, bytes(block))
+                block.clear()
+
+        await send(take)
+        await asyncio.to_thread(self.write, bytes(block))
 
     def write(self, chunk: bytes) -> None:
         """Append the next chunk to the file."""

@@ -123,6 +123,21 @@ def test_unwritable_directory_is_reported(tmp_path: Path, monkeypatch: pytest.Mo
     assert "is not writable" in worker_side(Settings(snapshot_dir=tmp_path), 0)
 
 
+async def test_small_frames_are_written_in_few_blocks(tmp_path, monkeypatch):
+    monkeypatch.setattr(on_worker, "BLOCK_BYTES", len(GOOD) // 2 + 20)
+    sizes = []
+
+    async def send(sink):
+        for start in range(0, len(GOOD), 7):
+            await sink(GOOD[start : start + 7])
+            sizes.append(file.checksum.size)
+
+    with SnapshotOnWorker(tmp_path / "a.db") as file:
+        await file.receive(send)
+        file.keep("{}")
+    assert (file.path.read_bytes(), file.checksum.is_valid, len(set(sizes))) == (GOOD, True, 2)
+
+
 def test_only_kept_files_remain_and_they_are_private(tmp_path: Path) -> None:
     folder = folder_for(tmp_path, "user-cluster-1", "12345678")
     with SnapshotOnWorker(folder / "a-12345678-kube-etcd-0.db") as dropped:
