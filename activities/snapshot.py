@@ -30,6 +30,7 @@ from replace_etcd.models.result import Snapshot
 from replace_etcd.models.steps import SnapshotInput, SnapshotTaken
 from replace_etcd.models.target import Survivor
 from replace_etcd.record.fence import Attempt, fenced
+from replace_etcd.runtime.gather import gather
 from replace_etcd.snapshot.file import TrailingChecksum, mebibytes
 from replace_etcd.snapshot.in_pod import SnapshotInPod
 from replace_etcd.snapshot.on_worker import (
@@ -149,15 +150,13 @@ class SnapshotActivities(Activities):
     ) -> Snapshot:
         report_progress(f"snapshot of {survivor.pod}: being written to the utility Pod")
         await source.save(await source.reachable_url(survivor))
-        size, status = await source.status()
         with _directory_errors():
             path = await asyncio.to_thread(self._path, input, survivor, transfer.directory)
             with SnapshotOnWorker(path) as destination:
                 transfer.file = destination
-                with reporting(
-                    lambda: f"received {mebibytes(destination.checksum.size)} of {mebibytes(size)}"
-                ):
-                    await destination.receive(source.stream)
+                total = mebibytes(transfer.size)
+                with reporting(lambda: f"received {mebibytes(destination.checksum.size)} of {total}"):
+                    (size, status), _ = await gather(source.status(), destination.receive(source.stream))
                 _must_be_complete(destination.checksum, size)
                 await attempt.check_before_change()
                 snapshot = Snapshot(

@@ -45,13 +45,11 @@ class TrailingChecksum:
     def __init__(self) -> None:
         self.size = 0
         self._content = hashlib.sha256()
-        self._whole = hashlib.sha256()
         self._tail = b""
 
     def feed(self, chunk: bytes) -> None:
-        """Add the next chunk of the file to the checksums."""
+        """Add the next chunk of the file to the checksum."""
         self.size += len(chunk)
-        self._whole.update(chunk)
         held = self._tail + chunk
         self._content.update(memoryview(held)[:-DIGEST])
         self._tail = held[-DIGEST:]
@@ -69,7 +67,9 @@ class TrailingChecksum:
     @property
     def sha256(self) -> str:
         """The SHA-256 of the whole file, as `sha256sum` prints it."""
-        return self._whole.hexdigest()
+        whole = self._content.copy()
+        whole.update(self._tail)
+        return whole.hexdigest()
 
     @property
     def appended(self) -> str:

@@ -112,7 +112,8 @@ class SnapshotInPod:
     async def status(self) -> tuple[int, SnapshotStatus]:
         """Return the size of the file, and its `snapshot status`."""
         command = ["/bin/sh", "-c", STATUS, "sh", self.path]
-        answer = await self._execute(self._limited(command, STATUS_SECONDS), STATUS_SECONDS)
+        limited = self._limited(command, STATUS_SECONDS, f"{self.path}.pid")  # it runs beside `stream`
+        answer = await self._execute(limited, STATUS_SECONDS)
         size, _, status = output_of("snapshot status", answer).partition("\n")
         return int(size), parse_snapshot_status(status)
 
@@ -131,8 +132,8 @@ class SnapshotInPod:
                 f" {answer.stderr.strip()}"
             )
 
-    def _limited(self, command: list[str], seconds: int) -> list[str]:
-        return ["/bin/sh", "-c", LIMITED, "sh", self._pid_file, str(seconds), *command]
+    def _limited(self, command: list[str], seconds: int, pid_file: str = "") -> list[str]:
+        return ["/bin/sh", "-c", LIMITED, "sh", pid_file or self._pid_file, str(seconds), *command]
 
     def _container(self) -> tuple[str, str, str]:
         target = self._input.target
