@@ -1,4 +1,4 @@
-"""Writes the generated tables and the timeline picture into docs/benchmarks.md and the README."""
+"""Writes the generated figures and the timeline picture into docs/benchmarks.md and the README."""
 
 from __future__ import annotations
 
@@ -10,7 +10,6 @@ from benchmarks.models import DIRTY, RESULTS, Replacements
 from benchmarks.say import say
 
 README = Path(__file__).parent.parent / "README.md"
-ALTERNATIVE_TEXT = "One replacement by hand and by replace-etcd, on one time axis"
 
 
 def require_clean_commits(results: Path) -> None:
@@ -27,12 +26,14 @@ def require_clean_commits(results: Path) -> None:
 
 
 def run() -> None:
-    """Regenerate the picture and the tables from the stored results."""
+    """Regenerate the picture and the figures from the current results."""
     require_clean_commits(RESULTS)
-    picture = drawing.write(Replacements.model_validate_json((RESULTS / "replacement.json").read_text()))
-    say(f"written: {picture}")
-    blocks = tables.blocks()
+    results = tables.current()
+    if left_out := [file.name for file in sorted(RESULTS.glob("*.json")) if file.stem not in results]:
+        say(f"left out, because they are old or name no commit: {', '.join(left_out)}")
+    if tables.PICTURED in results:
+        say(f"written: {drawing.write(Replacements.model_validate_json(results[tables.PICTURED]))}")
+    blocks = tables.blocks(results)
     for document in (tables.DOCUMENT, README):
-        timeline = f"![{ALTERNATIVE_TEXT}]({picture.relative_to(document.parent)})"
-        document.write_text(tables.fill(document.read_text(), blocks | {"timeline": timeline}))
+        document.write_text(tables.fill(document.read_text(), blocks))
         say(f"written: {document}")

@@ -1,13 +1,12 @@
-"""The sample output in docs/cli.md, produced by the real commands during one replacement on the lab.
+"""The sample output in the README, produced by the real commands during one replacement on the lab.
 
-`python -m tests.docs.samples` rewrites the samples in the page; test_cli_page.py checks that they are current.
+`python -m tests.docs.samples` rewrites the sample; test_samples.py checks that it is current.
 """
 
 import asyncio
 import os
 import re
 import shlex
-import socket
 import sys
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -19,31 +18,32 @@ from lab.processes import Component
 from lab.runner import running_lab
 from lab.temporal_server import running_temporal
 
-PAGE = Path(__file__).parents[2] / "docs" / "cli.md"
-SAMPLE = re.compile(r"^```console\n\$ replace-etcd ([^\n]*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
+PAGE = Path(__file__).parents[2] / "README.md"
+SAMPLE = re.compile(r"^```console\n\$ ([^\n]*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 FAILED = "kube-etcd-1"
 TIMEOUT_SECONDS = 300
-COMMANDS = {
-    "diagnose": None,
-    "discover": None,
-    "doctor --user-cluster user-cluster-1": None,
-    "survey": None,
-    "plan --user-cluster user-cluster-1": None,
-    "start --user-cluster user-cluster-1 --incident INC-77 --watch": None,
-    "status user-cluster-1": (3, 5),
-    "list": None,
-    "audit list": None,
-    "audit show user-cluster-1": (9, 3),
-}
-"""The commands in the order in which they run. Of a long output, the page shows this many first and last lines."""
-EXIT_CODES = {"diagnose": 1}
+DIAGNOSE = "kubectl replace-etcd diagnose -n user-cluster-1"
+PLAN = "replace-etcd plan --user-cluster user-cluster-1"
+COMMANDS = (
+    DIAGNOSE,
+    "replace-etcd discover",
+    "replace-etcd doctor --user-cluster user-cluster-1",
+    "replace-etcd survey",
+    PLAN,
+    "replace-etcd start --user-cluster user-cluster-1 --incident INC-77 --watch",
+    "replace-etcd status user-cluster-1",
+    "replace-etcd list",
+    "replace-etcd audit list",
+    "replace-etcd audit show user-cluster-1",
+)
+"""The commands in the order in which they run."""
+SHOWN = {DIAGNOSE: (1, 2)}
+"""The commands that the page shows, with the number of their first and last lines."""
+EXIT_CODES = {DIAGNOSE: 1}
 """The commands that do not end with 0."""
 OMITTED = "..."
-PROGRESS = re.compile(r" *[\d.]+ s  (?!started|done)")
-"""Whether `--watch` prints a line about a step that is still running depends on the speed of the machine."""
 VARIABLE = re.compile(r"(?:\b[\d.]+ ?(?:ms|s|min)\b ?)+|\b[0-9a-f]{4,}\b|\d+(?:\.\d+)*")
 """Durations, ids and numbers, which include times, ports and versions."""
-BORDER = re.compile("[\u2500-\u257f]")
 
 
 @asynccontextmanager
@@ -79,7 +79,9 @@ async def cluster_with_failed_member(directory):
         try:
             await lab.destroy(FAILED, "corrupt-wal")
             await _wait_for_failure(lab)
-            while (await _run("discover", environment))[0] != 0:  # exit code 1 until the worker polls
+            while (await _run("replace-etcd discover", environment))[
+                0
+            ] != 0:  # exit code 1 until the worker polls
                 pass
             yield environment
         finally:
@@ -98,11 +100,12 @@ async def _wait_for_failure(lab):
 
 
 async def _run(command, environment):
-    if command.startswith("plan"):
+    if command == PLAN:
         environment = environment | {"COLUMNS": "80"}
+    program, *words = shlex.split(command.replace("kubectl replace-etcd", "kubectl-replace_etcd"))
     process = await asyncio.create_subprocess_exec(
-        Path(sys.executable).with_name("replace-etcd"),
-        *shlex.split(command),
+        Path(sys.executable).with_name(program),
+        *words,
         stdin=asyncio.subprocess.DEVNULL,
         stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.STDOUT,
@@ -113,54 +116,42 @@ async def _run(command, environment):
 
 
 async def capture(directory):
-    """Run each command, and return its output without the names of this machine."""
+    """Run each command, and return its output."""
     outputs = {}
     async with asyncio.timeout(TIMEOUT_SECONDS), cluster_with_failed_member(directory) as environment:
         for command in COMMANDS:
             code, output = await _run(command, environment)
             assert code == EXIT_CODES.get(command, 0), f"{command} ended with {code}:\n{output}"
-            output = re.sub(rf"(?<= on | at ){re.escape(socket.gethostname())}\b", "worker-1", output)
-            outputs[command] = output.replace(str(directory), "/srv")
+            outputs[command] = output
     return outputs
 
 
-def excerpt(command, output):
-    """Return the part of the output that the page shows."""
-    lines = [line.rstrip() for line in output.rstrip().splitlines() if not PROGRESS.match(line)]
-    if kept := COMMANDS[command]:
-        first, last = kept
-        lines = [*lines[:first], OMITTED, *lines[-last:]]
-    return "\n".join(lines)
+def renamed(text):
+    """Replace the lab's names, which are those of GKE on-prem, with names that the README's reader might have."""
+    return text.replace("user-cluster-1", "milvus").replace("kube-etcd", "prod-etcd")
 
 
 def outdated_lines(sample, output):
-    """Return the lines of a sample that the output does not contain, apart from numbers, ids and spacing.
-
-    A table with borders wraps its cells according to the width of those values, so its rows are compared word by word.
-    """
+    """Return the lines of a sample that the output does not contain, apart from numbers, ids and spacing."""
     lines = [_words(line) for line in output.splitlines()]
-    words = {word for line in lines for word in line}
-
-    def is_current(line):
-        return set(_words(line)) <= words if BORDER.search(line) else _words(line) in lines
-
-    return [line for line in sample.splitlines() if line != OMITTED and not is_current(line)]
+    return [line for line in sample.splitlines() if line != OMITTED and _words(line) not in lines]
 
 
 def _words(line):
-    return VARIABLE.sub(" # ", BORDER.sub(" ", line)).split()
+    return VARIABLE.sub(" # ", line).split()
 
 
 def rewrite_page():
     """Replace each sample in the page with the current output of its command."""
     with TemporaryDirectory() as name:
         outputs = asyncio.run(capture(Path(name)))
-
-    def sample(match):
-        command = match[1]
-        return f"```console\n$ replace-etcd {command}\n{excerpt(command, outputs[command])}\n```"
-
-    PAGE.write_text(SAMPLE.sub(sample, PAGE.read_text()))
+    samples = {}
+    for command, (first, last) in SHOWN.items():
+        lines = renamed(outputs[command]).rstrip().splitlines()
+        samples[renamed(command)] = "\n".join([*lines[:first], OMITTED, *lines[-last:]])
+    PAGE.write_text(
+        SAMPLE.sub(lambda old: f"```console\n$ {old[1]}\n{samples[old[1]]}\n```", PAGE.read_text())
+    )
 
 
 if __name__ == "__main__":

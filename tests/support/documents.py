@@ -5,6 +5,8 @@ from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
 DOCUMENTS = [*ROOT.glob("*.md"), *(ROOT / "docs").glob("*.md")]
+MANUAL = [ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md"))]
+CODE_BLOCK = re.compile(r"^```\w*\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 
 
 def page(name: str) -> str:
@@ -31,3 +33,8 @@ def rows(text: str) -> list[list[str]]:
 def quoted(text: str) -> list[str]:
     """Return every piece of inline code."""
     return re.findall(r"`([^`]+)`", text)
+
+
+def without_code_blocks(text: str) -> str:
+    """Return the text without its fenced blocks, whose comments look like headings."""
+    return CODE_BLOCK.sub("", text)

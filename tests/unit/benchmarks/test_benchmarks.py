@@ -2,7 +2,7 @@
 
 import json
 import subprocess
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from xml.etree import ElementTree
 
@@ -152,17 +152,38 @@ RESULT = Replacements(
 
 
 def test_the_comparison_names_its_columns_and_shows_median_and_range() -> None:
-    text = tables.replacement(RESULT)
+    text = "\n".join(tables.replacement(RESULT))
     assert "| runbook as written | completed runbook | replace-etcd |" in text
     assert "| total, s | 40 | 50 | 22 (20-60) |" in text
     assert "never regained in 1 of 1" in text
 
 
 def test_the_documents_show_the_stored_results() -> None:
-    blocks = tables.blocks()
-    page = tables.DOCUMENT.read_text()
-    assert [name for name, text in blocks.items() if text not in page] == [], "run: make bench-report"
-    assert blocks["summary"] in report.README.read_text(), "run: make bench-report"
+    blocks = tables.blocks(tables.current())
+    for document in (tables.DOCUMENT, report.README):
+        text = document.read_text()
+        assert "<!-- end -->" in text
+        assert tables.fill(text, blocks) == text, "run: make bench-report"
+
+
+def test_old_results_and_results_without_a_commit_are_left_out(tmp_path: Path) -> None:
+    for name, hours, commit in (
+        ("newest", 0, "a"),
+        ("recent", 23, "b"),
+        ("old", 25, "c"),
+        ("unnamed", 0, ""),
+    ):
+        changes = {"measured_at": HERE.measured_at - timedelta(hours=hours), "commit": commit}
+        result = RESULT.model_copy(update={"machine": HERE.model_copy(update=changes)})
+        (tmp_path / f"{name}.json").write_text(result.model_dump_json())
+    assert tables.current(tmp_path).keys() == {"newest", "recent"}
+
+
+def test_each_stored_result_can_be_shown_alone_with_its_command_and_commit() -> None:
+    for name, text in tables.current(within=timedelta.max).items():
+        shown = tables.blocks({name: text})["report"]
+        assert "`make bench-" in shown, name
+        assert f"commit `{json.loads(text)['machine']['commit']}`" in shown, name
 
 
 def test_the_report_refuses_results_measured_with_uncommitted_changes(tmp_path: Path) -> None:
@@ -198,10 +219,3 @@ def test_the_picture_shows_the_median_run_of_each_way(way: str) -> None:
     assert found is not None
     assert drawing.SHOWN[way] in words
     assert f"{found.seconds:.1f} s" in words
-
-
-def test_the_probes_before_the_eviction_count_as_an_unavoidable_wait() -> None:
-    """The contract requires these probes. The activity's overhead is counted under Temporal instead."""
-    watched = Span(name="watch_failed_member", begin=2, end=12.25)
-    found = tables.unavoidable(RESULT, walk("c", 20, activities=20).model_copy(update={"steps": [watched]}))
-    assert sum(found.values()) == pytest.approx(10.2 + 20 * 0.05)

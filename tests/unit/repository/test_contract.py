@@ -10,6 +10,7 @@ from temporalio import workflow
 import worker
 from replace_etcd.cli.exits import OF_OUTCOME
 from replace_etcd.models import doctor as diagnosis
+from replace_etcd.models.etcd_diagnosis import Cause, Problem
 from replace_etcd.models.janitor import WORKFLOW_TYPE
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.request import Limits, ReplacementRequest
@@ -18,7 +19,7 @@ from replace_etcd.settings import Settings
 from replace_etcd.temporal import search_attributes, service
 from replace_etcd.temporal.task_queues import waits_of
 from tests.support.declared import FORWARD_STEPS
-from tests.support.documents import DOCUMENTS, ROOT, page, quoted, rows, section
+from tests.support.documents import DOCUMENTS, ROOT, page, quoted, rows, section, without_code_blocks
 from workflows.engine.report import ERROR_TYPES
 from workflows.replace_etcd_replica import ReplaceEtcdReplica
 
@@ -97,17 +98,25 @@ class TestContract:
 
 
 class TestPages:
-    def test_the_table_from_the_runbook_names_every_step_and_no_other(self) -> None:
-        table = [name for row in rows(section(page("runbook"), "Steps")) for name in quoted(row[-1])]
-        named = {name for name in table if re.fullmatch(r"[a-z]+(_[a-z]+)+|preflight", name)}
-        assert named == FORWARD_STEPS
+    def test_the_order_of_the_steps_names_every_step_and_no_other(self) -> None:
+        in_brackets = re.findall(r"\(((?:`\w+`,?\s*)+)\)", section(CONTRACT, "Order of the steps"))
+        assert set(quoted(" ".join(in_brackets))) == FORWARD_STEPS
+
+    def test_the_causes_and_problems_of_the_diagnosis(self) -> None:
+        table = rows(section(page("shapes"), "Causes of a failure"))
+        causes, cure = {}, ""
+        for row in (row for row in table if len(row) == 3):
+            cure = row[0].strip("`") or cure
+            causes |= dict.fromkeys(quoted(row[1]), cure)
+        assert causes == {cause.value: cause.cure.value for cause in Cause}
+        assert [quoted(row[0])[0] for row in table if len(row) == 2] == list(Problem)
 
     def test_the_fields_of_the_input(self) -> None:
-        documented = [name for row in rows(section(page("start"), "The input")) for name in quoted(row[0])]
+        documented = [name for row in rows(section(CONTRACT, "The input")) for name in quoted(row[0])]
         assert set(documented) == set(ReplacementRequest.model_fields)
 
     def test_the_limits_shown_are_the_defaults(self) -> None:
-        (row,) = [row for row in rows(section(page("start"), "The input")) if row[0] == "`limits`"]
+        (row,) = [row for row in rows(section(CONTRACT, "The input")) if row[0] == "`limits`"]
         shown = Limits.model_validate_json(quoted(row[2])[0])
         assert shown == Limits()
 
@@ -122,7 +131,7 @@ class TestPages:
 @pytest.mark.parametrize("document", DOCUMENTS, ids=lambda path: path.name)
 class TestEveryDocument:
     def test_link_targets_exist(self, document: Path) -> None:
-        for target in re.findall(r"\]\(([^)]+)\)", document.read_text()):
+        for target in re.findall(r"""(?:\]\(|<img src=")([^)"]+)""", document.read_text()):
             if target.startswith("https://"):
                 continue
             path, _, anchor = target.partition("#")
@@ -130,7 +139,7 @@ class TestEveryDocument:
             assert file.exists(), target
             if not anchor:
                 continue
-            headings = re.findall(r"^#+ (.*)$", file.read_text(), re.MULTILINE)
+            headings = re.findall(r"^#+ (.*)$", without_code_blocks(file.read_text()), re.MULTILINE)
             anchors = [re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-") for heading in headings]
             assert anchor in anchors, target
 
