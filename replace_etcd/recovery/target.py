@@ -8,6 +8,7 @@ from replace_etcd.cluster import CONFIG_MAP, POD, SERVICE, Object
 from replace_etcd.diagnosis.etcd_start import check_force_new_cluster
 from replace_etcd.errors import Conflict, Forbidden, Invalid
 from replace_etcd.etcd.etcdctl import CLIENT_PORT
+from replace_etcd.kubernetes.edits.field_owners import appliers
 from replace_etcd.kubernetes.edits.headless_service import publishes_all_pods
 from replace_etcd.kubernetes.edits.stateful_set import revision_of
 from replace_etcd.kubernetes.kubectl_commands import stop_rollouts
@@ -164,6 +165,9 @@ def _check_start(observed: Observation, findings: Findings, target: RecoveryTarg
             f"{', '.join(owners) or shape.name} may scale the StatefulSet up again; the run then rolls back"
         )
         findings.warn("controller", evidence, "pause that controller before you approve")
+    for tool, sign, pause in [] if target.keeps_pods else appliers(found):
+        evidence = f"{tool} ({sign}) may scale the StatefulSet up again; the run then rolls back"
+        findings.warn(tool, evidence, f"pause it before you approve: {pause}")
     if is_on(container, "disaster-recovery"):
         evidence = "with ETCD_DISASTER_RECOVERY, the start scripts would put their own snapshot over the restored data"
         findings.refuse("start scripts", evidence, "let the chart recover itself, or turn that variable off")

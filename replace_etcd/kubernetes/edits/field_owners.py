@@ -6,6 +6,7 @@ manager that only updated the field does not
 """
 
 import json
+from collections.abc import Iterator
 from datetime import datetime
 from typing import Any
 
@@ -15,6 +16,18 @@ from replace_etcd.models import Message
 APPLY = "Apply"
 RUN_BY_PEOPLE = ("kubectl", "helm", "Terraform", "pulumi")
 """Prefixes of the default field manager names of tools that people run by hand."""
+APPLIERS = {
+    "Argo CD": (("argocd.argoproj.io/", "argocd-"), "argocd app set {name} --sync-policy none"),
+    "Flux": (("kustomize.toolkit.fluxcd.io/",), "flux suspend kustomization {name} -n {namespace}"),
+    "Flux's helm-controller": (
+        ("helm.toolkit.fluxcd.io/",),
+        "flux suspend helmrelease {name} -n {namespace}",
+    ),
+    "Fleet": (("objectset.rio.cattle.io/",), "set spec.paused in its GitRepo"),
+    "Config Sync": (("configsync.gke.io/", "configmanagement.gke.io/"), "scale its reconciler to 0"),
+    "kapp-controller": (("kapp.k14s.io/app",), "kctrl app pause -a {name}"),
+}
+"""For each tool, the beginnings of its labels, annotations and field managers, and how it is paused."""
 
 
 class FieldOwner(Message):
@@ -71,3 +84,19 @@ def _owns(fields: Any, path: list[str]) -> bool:
             return False
         fields = fields[step]
     return True
+
+
+def appliers(stateful_set: Object) -> Iterator[tuple[str, str, str]]:
+    """Yield each tool that would undo an edit, its sign, and how to pause it.
+
+    With client-side apply such a tool owns no field, but it marks the object.
+    """
+    metadata = stateful_set["metadata"]
+    marks = (metadata.get("labels") or {}) | (metadata.get("annotations") or {})
+    signs = [*marks, *(each.get("manager", "") for each in metadata.get("managedFields") or [])]
+    for tool, (prefixes, pause) in APPLIERS.items():
+        if found := [sign for sign in signs if sign.startswith(prefixes)]:
+            own = {key.rpartition("/")[2]: value for key, value in marks.items() if key.startswith(prefixes)}
+            tracking_id = own.get("tracking-id") or own.get("instance", "NAME")
+            name = own.get("name") or tracking_id.partition(":")[0]
+            yield tool, found[0], pause.format(name=name, namespace=own.get("namespace", "NAMESPACE"))

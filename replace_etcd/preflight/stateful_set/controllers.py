@@ -8,7 +8,7 @@ from datetime import UTC, datetime, timedelta
 
 from replace_etcd.cluster import FIELD_MANAGER, USER_CLUSTER, Object
 from replace_etcd.kubernetes import kubectl_commands
-from replace_etcd.kubernetes.edits.field_owners import FieldOwner, is_run_by_people, owners
+from replace_etcd.kubernetes.edits.field_owners import FieldOwner, appliers, is_run_by_people, owners
 from replace_etcd.kubernetes.edits.patches import replaced
 from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
 from replace_etcd.kubernetes.shapes.known_shapes import recognise
@@ -20,18 +20,6 @@ NAME = "who replaces members"
 OWNER = "owner of the StatefulSet"
 ADDS = "replace-etcd, which also adds the new one"
 MANAGER = "no other manager"
-APPLIERS = {
-    "Argo CD": (("argocd.argoproj.io/", "argocd-"), "argocd app set {name} --sync-policy none"),
-    "Flux": (("kustomize.toolkit.fluxcd.io/",), "flux suspend kustomization {name} -n {namespace}"),
-    "Flux's helm-controller": (
-        ("helm.toolkit.fluxcd.io/",),
-        "flux suspend helmrelease {name} -n {namespace}",
-    ),
-    "Fleet": (("objectset.rio.cattle.io/",), "set spec.paused in its GitRepo"),
-    "Config Sync": (("configsync.gke.io/", "configmanagement.gke.io/"), "scale its reconciler to 0"),
-    "kapp-controller": (("kapp.k14s.io/app",), "kctrl app pause -a {name}"),
-}
-"""For each tool, the beginnings of its labels, annotations and field managers, and how it is paused."""
 SOON = timedelta(minutes=1)
 
 
@@ -96,7 +84,9 @@ def check_managers(state: PreflightState) -> None:
         why = "in place" if state.in_place else "its controller would undo an edit, so"
         state.findings.ok(MANAGER, f"{why} nothing is edited")
         return
-    _warn_of_appliers(state)
+    for tool, sign, pause in appliers(state.stateful_set):
+        evidence = f"{tool} manages {state.stateful_set_name} ({sign}); a sync may restart a survivor"
+        state.findings.warn(tool, evidence, f"use --procedure in-place, or pause it first: {pause}")
     found = owners(state.stateful_set, state.joining.edited_fields(state.flag))
     others = [owner for owner in found if owner.manager != FIELD_MANAGER]
     applying = [owner for owner in others if owner.applies]
@@ -112,23 +102,6 @@ def check_managers(state: PreflightState) -> None:
         state.findings.warn(MANAGER, f"just edited by {', '.join(recent)}", way_out)
     else:
         state.findings.ok(MANAGER, "nobody applies the flag or updateStrategy")
-
-
-def _warn_of_appliers(state: PreflightState) -> None:
-    """Name the tools that would undo the edit. With client-side apply they own no field, but they mark the object."""
-    metadata = state.stateful_set["metadata"]
-    marks = (metadata.get("labels") or {}) | (metadata.get("annotations") or {})
-    signs = [*marks, *(each.get("manager", "") for each in metadata.get("managedFields") or [])]
-    for tool, (prefixes, pause) in APPLIERS.items():
-        if found := [sign for sign in signs if sign.startswith(prefixes)]:
-            owner = {
-                key.rpartition("/")[2]: value for key, value in marks.items() if key.startswith(prefixes)
-            }
-            tracking_id = owner.get("tracking-id") or owner.get("instance", "NAME")
-            name = owner.get("name") or tracking_id.partition(":")[0]
-            command = pause.format(name=name, namespace=owner.get("namespace", "NAMESPACE"))
-            evidence = f"{tool} manages {state.stateful_set_name} ({found[0]}); a sync may restart a survivor"
-            state.findings.warn(tool, evidence, f"use --procedure in-place, or pause it first: {command}")
 
 
 def _remove_ownership(state: PreflightState) -> WayOut:

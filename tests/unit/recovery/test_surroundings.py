@@ -1,5 +1,6 @@
-"""What webhooks, SELinux and limits of a cluster mean for the recovery Pods."""
+"""What webhooks, SELinux, GitOps and limits of a cluster mean for a recovery."""
 
+from datetime import UTC, datetime
 from types import SimpleNamespace
 
 import pytest
@@ -7,9 +8,12 @@ import pytest
 from replace_etcd.cluster import CommandResult
 from replace_etcd.errors import PreconditionFailed
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
+from replace_etcd.models.plan import Findings
+from replace_etcd.observation.value import Observation
 from replace_etcd.recovery.members import _relabels
 from replace_etcd.recovery.pod import recovery_pod, volume_source
 from replace_etcd.recovery.pods import _can_be_used
+from replace_etcd.recovery.target import _check_start
 from replace_etcd.recovery.volume import MemberVolume
 from replace_etcd.settings import Settings
 from tests.unit.recovery.targets import target
@@ -64,3 +68,18 @@ def test_second_pod_would_relabel_the_volume_of_a_running_member(system, level, 
     pod = {"spec": TEMPLATE | {"securityContext": {"seLinuxOptions": {"level": level}}}}
     replica = SimpleNamespace(pod=pod, is_running=is_running, container="etcd")
     assert _relabels({"status": {"nodeInfo": {"osImage": system}}}, replica) is expected
+
+
+def test_tool_that_applies_on_the_client_is_named_with_its_pause():
+    marks = {"argocd.argoproj.io/tracking-id": "shop:apps/StatefulSet:shop/etcd"}
+    stateful_set = {
+        "metadata": {"name": "etcd", "namespace": "shop", "annotations": marks},
+        "spec": {"template": {"spec": TEMPLATE}, "updateStrategy": {}},
+    }
+    observed, findings = (
+        Observation(stateful_set, [], datetime.now(UTC), container=TEMPLATE["containers"][0]),
+        Findings(),
+    )
+    _check_start(observed, findings, target())
+    (warning,) = findings.checks
+    assert (warning.name, "argocd app set shop " in warning.way_out) == ("Argo CD", True)
