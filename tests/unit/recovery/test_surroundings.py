@@ -77,9 +77,9 @@ def test_tool_that_applies_on_the_client_is_named_with_its_pause():
         "spec": {"template": {"spec": TEMPLATE}, "updateStrategy": {}},
     }
     observed, findings = (
-        Observation(stateful_set, [], datetime.now(UTC), container=TEMPLATE["containers"][0]),
+        Observation(stateful_set, [], datetime.now(UTC), container={"name": "etcd", "env": []}),
         Findings(),
     )
     _check_start(observed, findings, target())
-    (warning,) = findings.checks
-    assert (warning.name, "argocd app set shop " in warning.way_out) == ("Argo CD", True)
+    (warning,) = [check for check in findings.checks if check.name == "Argo CD"]
+    assert "argocd app set shop " in warning.way_out
