@@ -8,7 +8,7 @@ from replace_etcd.step import FIRST, step
 from replace_etcd.survey.all_etcds import examine_all
 from replace_etcd.survey.conclusions import matches_filters, truncate_to_payload, urgency_key
 
-NARROW = "ask for one user cluster, one node, or only the failed"
+NARROW = "ask for one namespace, one node, or only the failed"
 
 
 class SurveyActivities(Activities):
@@ -22,6 +22,6 @@ class SurveyActivities(Activities):
         wanted = sorted((each for each in etcds if matches_filters(each, request)), key=urgency_key)
         listed = truncate_to_payload(wanted)
         if left_out := len(wanted) - len(listed):
-            not_seen.append(f"{left_out} more are not listed, the least endangered: {NARROW}")
+            not_seen.append(f"{left_out} more not listed, the least endangered: {NARROW}")
         cluster = await identify_for_plan(self._tools.cluster, self._tools.settings.admin_cluster)
         return SurveyResult(etcds=listed, seen=len(etcds), not_seen=not_seen, cluster=cluster)

@@ -4,7 +4,6 @@ The activity's heartbeat lists the receivers that are done, so that a retry skip
 worker's settings, and never enter a workflow history.
 """
 
-import shlex
 from urllib.parse import quote
 
 from temporalio import activity
@@ -52,12 +51,15 @@ class NotificationActivities(Activities):
         return StepResult(note=_note(done))
 
     def _with_next_steps(self, notice: Notice) -> Notice:
-        """Fill in the link to the run's page, and the commands with which a person goes on."""
+        """Fill in the link to the run's page, and the commands with which a person goes on.
+
+        The commands name the run by its id: by the time they are copied, the namespace may stand for another run.
+        """
         pages, kind = self._tools.settings.notify_link_url.rstrip("/"), RECOVERY if notice.action else ""
         known = answers_of(notice.workflow_id, kind)
-        answers = [command(choice, notice.workflow_id, kind) for choice in notice.choices if choice in known]
+        answers = [command(choice, notice.run_id, kind) for choice in notice.choices if choice in known]
         link = f"{pages}/replacements/{quote(notice.run_id, safe='')}" if pages else ""
-        show = shlex.join(["replace-etcd", "status", notice.workflow_id])
+        show = f"replace-etcd status {notice.run_id}"
         admin_cluster = self._tools.settings.admin_cluster  # the workflow cannot read settings
         option = f" --admin-cluster {admin_cluster}" if admin_cluster else ""
         starts = [each + option for each in notice.commands]

@@ -11,6 +11,7 @@ from replace_etcd.errors import Conflict, LockLost
 from replace_etcd.kubernetes.edits.flag_copy import release_flag_copy
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.record import Record
+from replace_etcd.models.recovery import Action
 from replace_etcd.models.recovery_steps import FencedInput, ReasonInput, RecoveryInput
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import ClosingInput, StepInput, StepResult
@@ -88,14 +89,17 @@ class RecoveryRecordActivities(RecoveryActivities):
         else:
             async with fenced(self._tools, input) as attempt:
                 await attempt.write_down(reason=input.reason)
-        return StepResult(note=input.reason)
+        return StepResult(note=input.reason, etcd=await self._survivors.health_now(input.target))
 
     @step("delete the record of the recovery", attempt=90, total=900, gives_back=True, priority=FIRST)
     async def delete_recovery_record(self, input: RecoveryInput) -> StepResult:
         """Delete the record, once no earlier attempt can change anything. A missing record counts as deleted."""
+        is_verified = input.fence.phase is not Phase.ROLLING_BACK and input.target.action is Action.RESTORE
+        etcd = None if is_verified else await self._survivors.health_now(input.target)
         if await _get(self._tools, input) is None:
-            return StepResult(note="there was no record")
-        return await _delete(self._tools, input, *await Attempt(self._tools, input).wait_for_turn())
+            return StepResult(note="there was no record", etcd=etcd)
+        await _delete(self._tools, input, *await Attempt(self._tools, input).wait_for_turn())
+        return StepResult(etcd=etcd)
 
 
 async def _claim(tools: Toolbox, input: FencedInput) -> str:
@@ -141,13 +145,12 @@ async def _find_or_take_over(tools: Toolbox, input: FencedInput, wanted: Record)
     return f"taken over from {record.workflow_id}, run {record.first_run_id}"
 
 
-async def _delete(tools: Toolbox, input: FencedInput, config_map: Object, record: Record) -> StepResult:
+async def _delete(tools: Toolbox, input: FencedInput, config_map: Object, record: Record) -> None:
     name, namespace = tools.settings.record, input.target.user_cluster
     uid, version = config_map["metadata"]["uid"], config_map["metadata"]["resourceVersion"]
     await tools.cluster.delete(CONFIG_MAP, name, namespace, uid=uid, version=version)
     finished = Outcome.RECOVERED if record.recovery else Outcome.REPLACED
     send_event(tools, record, Outcome.ROLLED_BACK if input.fence.phase is Phase.ROLLING_BACK else finished)
-    return StepResult()
 
 
 async def _get(tools: Toolbox, input: FencedInput) -> Object | None:

@@ -56,7 +56,8 @@ class VerificationActivities(Activities):
         note = f"{target.voters} started voters, equal hashkv, nothing left behind"
         if evicted := [pod for pod in pods_of_survivors(target) if pod not in survivors]:
             note += f"; {', '.join(evicted)} was evicted by somebody else, and waits for a node"
-        now = EtcdNow(voters=target.voters, healthy=target.voters - len(evicted))
+        failed = dict.fromkeys(evicted, "waits for a node")
+        now = EtcdNow(voters=target.voters, healthy=target.voters - len(failed), failed=failed)
         return MembersSeen(members=health.members or [], note=note, etcd=now)
 
     async def _object_problems(self, target: ReplacementTarget) -> list[str]:

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The vendor's runbook (docs/runbook.md) with kubectl and etcdctl, without any pause between the commands.
+# The vendor's runbook (docs/contract.md) with kubectl and etcdctl, without any pause between the commands.
 #
 #   runbook.sh NAMESPACE REPLICA NODE SURVIVOR FOLDER [complete]
 #

@@ -19,7 +19,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.discovery import Discovery, DiscoveryRequest
     from replace_etcd.models.doctor import DoctorReport, DoctorRequest
     from replace_etcd.models.survey import Survey, SurveyRequest
-    from replace_etcd.runs.web_ui import diagnosis_details
+    from replace_etcd.runs.web_ui import checks_table
     from replace_etcd.temporal.text_limits import show_page
 
 
@@ -31,7 +31,7 @@ class DiscoverEtcd:
     async def run(self, submitted: Any = None) -> Discovery:
         """Run the workflow; `submitted` is the JSON of a `DiscoveryRequest`, or nothing."""
         request = accept(DiscoveryRequest, submitted or {})
-        summary = f"etcd in {request.user_cluster or 'the admin cluster'}"
+        summary = f"etcd in {request.user_cluster or 'the cluster'}"
         seen = await start(DiscoveryActivities.discover_etcd, request, summary)
         return Discovery(
             etcds=seen.etcds, not_seen=seen.not_seen, cluster=seen.cluster, made_at=seen.finished_at
@@ -46,7 +46,7 @@ class SurveyEtcd:
     async def run(self, submitted: Any = None) -> Survey:
         """Run the workflow; `submitted` is the JSON of a `SurveyRequest`, or nothing."""
         request = accept(SurveyRequest, submitted or {})
-        summary = f"health of etcd in {request.user_cluster or 'the admin cluster'}"
+        summary = f"health of etcd in {request.user_cluster or 'the cluster'}"
         found = await start(SurveyActivities.survey_etcd, request, summary)
         return Survey(etcds=found.etcds, seen=found.seen, not_seen=found.not_seen, made_at=found.finished_at)
 
@@ -60,9 +60,9 @@ class DiagnoseWorker:
         """Run the workflow; `submitted` is the JSON of a `DoctorRequest`, or nothing."""
         request = accept(DoctorRequest, submitted or {})
         about = f" and {request.user_cluster}" if request.user_cluster else ""
-        summary = f"the worker's view of the admin cluster{about}"
+        summary = f"the access to the cluster{about}"
         seen = await start(DoctorActivities.diagnose, request, summary)
-        show_page(diagnosis_details(seen.checks))
+        show_page(checks_table(seen.checks))
         return DoctorReport(
             user_cluster=request.user_cluster,
             checks=seen.checks,

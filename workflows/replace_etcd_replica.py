@@ -66,7 +66,7 @@ class ReplaceEtcdReplica(RunWorkflow):
         except Stopped:
             await run.report.end_as_cancelled(planning.nothing_changed())
         except StepFailed as error:
-            run.report.fail(Outcome.REFUSED, f"{error}; {planning.nothing_changed()}")
+            run.report.fail(Outcome.REFUSED, str(error), planning.nothing_changed())
         if run.steps.stop_requested and not run.steps.can_roll_back:  # an earlier run has removed a member
             await run.report.end_as_cancelled(planning.nothing_changed())
 

@@ -30,13 +30,17 @@ with workflow.unsafe.imports_passed_through():
         Stage,
         counts,
         first_reason,
+        health_in_words,
         in_words,
         worst_outcome,
     )
     from replace_etcd.models.fleet_size import fitted
+    from replace_etcd.models.in_words import counted
     from replace_etcd.models.overview import changes_of_replicas, findings_of_replicas
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.result import Outcome, Overview, Progress, Step
+    from replace_etcd.models.situation import Situation
+    from replace_etcd.runs.situations import SURVEY
     from replace_etcd.runs.web_ui import in_cluster, page, rejection
     from replace_etcd.temporal.text_limits import show_page
 
@@ -61,12 +65,14 @@ class ReplaceFailedReplicas(TakesAnswers):
         super().__init__(self._approval, Rejections(self._audit, self._publish))
         self._outcome: Outcome | None = None
         self._reason = ""
+        self._ending = Situation()
+        self._audit.situation = self._situation
 
     @workflow.run
     async def run(self, submitted: Any = None, state: Continued | None = None) -> FailedReplicasResult:
         """Run the workflow; `submitted` is the JSON of a `FailedReplicasRequest`, or nothing."""
         self._replicas.request = request = accept(FailedReplicasRequest, submitted or {})
-        where = request.node or "the admin cluster"
+        where = request.node or "the cluster"
         self._audit.begin_about(request, where, None, told=state.told if state else 0)
         self._audit_replica_count()
         self.listen()
@@ -141,7 +147,7 @@ class ReplaceFailedReplicas(TakesAnswers):
     def _audit_replica_count(self) -> None:
         """Where an event or a notification names the replica, give the number of failed replicas instead."""
         if number := len(self._replicas.state.replicas):
-            self._audit.bind(f"{number} failed replica{'' if number == 1 else 's'}")
+            self._audit.bind(counted(number, "failed replica"))
 
     def _audit_replica(self, replica: FailedReplica) -> None:
         """Audit an ended replacement as one step, so that each replica is one line on the audit's page."""
@@ -156,7 +162,10 @@ class ReplaceFailedReplicas(TakesAnswers):
         # A replica's line has only the start of its reason, so one reason is given in full; a plan shows all.
         first = "" if self._replicas.request.dry_run else first_reason(state.replicas, outcome)
         self._outcome = outcome
-        self._reason = "; ".join(filter(None, [found, first, reason, *state.not_seen]))
+        details = [*filter(None, [first, reason, *state.not_seen])]
+        self._reason = "; ".join([found, *details])
+        is_done = outcome in GOOD or self._replicas.request.dry_run or not state.replicas
+        self._ending = Situation(cause=found, stays=details, remedy=[] if is_done else [SURVEY])
         self._publish()
         result = fitted(state.replicas, lambda rows: self._result(outcome, rows))
         self._audit.note_result(result)
@@ -176,12 +185,16 @@ class ReplaceFailedReplicas(TakesAnswers):
             replicas=rows,
             counts=counts(rows),
             cluster=self._replicas.state.cluster,
+            situation=self._situation(),
         )
 
+    def _situation(self) -> Situation:
+        told = (self._approval.open and self._approval.open.situation) or self._ending
+        return told.model_copy(update={"state": health_in_words(self._replicas.state)})
+
     def _publish(self) -> None:
-        rows, approval = self._replicas.state.replicas, self._approval
-        reason = approval.open.why if approval.open else self._reason
-        shown = page(workflow.info().workflow_id, rows, reason=reason, choices=approval.choices)
+        rows, choices = self._replicas.state.replicas, self._approval.choices
+        shown = page(workflow.info().workflow_id, rows, self._situation(), choices)
         above = [*rejection(self._rejections.last), *in_cluster(self._replicas.state.cluster)]
         show_page("\n".join([*above, shown]))
 
@@ -204,6 +217,7 @@ class ReplaceFailedReplicas(TakesAnswers):
             cluster=self._replicas.state.cluster,
             overview=self._overview(rows),
             rejected_signal=self._rejections.last,
+            situation=self._situation(),
         )
 
     def _overview(self, rows: list[FailedReplica]) -> Overview:

@@ -41,7 +41,8 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.request import Limits
     from replace_etcd.models.result import Outcome
     from replace_etcd.models.steps import Fence, RemovalSettled
-    from replace_etcd.runs.web_ui import restored_details, what_stays
+    from replace_etcd.runs.situations import what_stays
+    from replace_etcd.runs.web_ui import restored_details
     from replace_etcd.temporal.admin_clusters import prefix_of
     from replace_etcd.temporal.search_attributes import (
         FAILED_REPLICA,
@@ -89,7 +90,10 @@ class RestoreInterruptedReplacement:
         self._publish()
         for record in self._records:
             if record.outcome is Outcome.INTERRUPTED:
-                await hand_over(*of_interrupted(record))
+                is_last = (
+                    record is self._records[-1]
+                )  # the steps know etcd only as the last record has left it
+                await hand_over(*of_interrupted(record, self._steps.etcd if is_last else None))
         return RestoreResult(records=self._records)
 
     async def _dispatch(self, found: Restored, admin_cluster: str) -> Restored:

@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. Each names a command that shows details or resolves the alert (docs/monitoring.md).
+# Alert rules for Prometheus. Each names a command that shows details or resolves the alert (docs/audit.md).
 # Every worker of an admin cluster reports the same values, so the rules take `max` instead of `sum`.
 groups:
   - name: replace-etcd

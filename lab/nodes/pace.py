@@ -25,6 +25,6 @@ class Pace:
     """The time from the exit of a pod's containers to the deletion of the Pod, spent on volumes and cgroups."""
 
     def like_a_cluster(self) -> None:
-        """Set the delays to about the values measured on three nodes with kubelet and containerd (docs/runbook.md)."""
+        """Set the delays to about the values measured on three nodes with kubelet and containerd."""
         self.dns, self.notice, self.restart, self.tear_down = 1.4, 0.5, 1.4, 0.5
         self.initial_delay = 0.1  # as short as the delays of a crash loop

@@ -81,7 +81,7 @@ def subject_of_title(title: str, stateful_set: str) -> Subject:
     """
     parts = TITLE.match(title)
     if parts is None:
-        raise NotAboutEtcd("its title names no user cluster")
+        raise NotAboutEtcd("its title names no namespace")
     group, common = parts["group"].split(), (parts["common"] or "").split()
     words = group + common
     alert = next((word for word in words if re.match(r"[A-Za-z]*[A-Z]", word)), "")
@@ -89,7 +89,7 @@ def subject_of_title(title: str, stateful_set: str) -> Subject:
     user_cluster = _user_cluster_in(group, common, stateful_set)
     if user_cluster is None:
         raise NotAboutEtcd(
-            "its title names no user cluster, or more than one: let Alertmanager group by namespace"
+            "its title names no namespace, or more than one: let Alertmanager group by namespace"
             " (group_by: [namespace])"
         )
     if not any(_is_etcd(word, stateful_set) for word in words):
@@ -106,7 +106,7 @@ def _user_cluster_by_namespace(labels: Mapping[str, str], wanted: str) -> str:
     if not namespace:
         raise NotAboutEtcd(f"it has no label {wanted}")
     if NOT_USER_CLUSTERS.fullmatch(namespace):
-        raise NotAboutEtcd(f"the namespace {namespace} is no user cluster")
+        raise NotAboutEtcd(f"the namespace {namespace} is not expected to have an etcd")
     return namespace
 
 

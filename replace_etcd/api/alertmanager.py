@@ -163,7 +163,7 @@ async def receive(services: Services, caller: Caller, group: AlertGroup) -> Aler
 
     await gather(*(handle_some() for _ in range(USER_CLUSTERS_AT_ONCE)))
     if left:
-        done = f"{len(handled)} of {len(incidents)} user clusters"
+        done = f"{len(handled)} of {len(incidents)} namespaces"
         raise unavailable(f"only {done} were handled in time; send the same alerts again for the others")
     for identity, incident in incidents.items():
         results |= zip([*incident.firing, *incident.resolved], handled[identity], strict=True)
@@ -175,7 +175,7 @@ def _too_many(user_clusters: int) -> Problem:
     return Problem(
         HTTPStatus.REQUEST_ENTITY_TOO_LARGE,
         "too-large",
-        f"these alerts are about {user_clusters} user clusters, and one notification may have {MAX_USER_CLUSTERS}:"
+        f"these alerts are about {user_clusters} namespaces, and one notification may have {MAX_USER_CLUSTERS}:"
         " let Alertmanager group by namespace (group_by: [namespace])",
     )
 
@@ -251,7 +251,7 @@ async def _handle(
     openapi_extra=alerts.body_of(AlertGroup, required=True),
 )
 async def from_alertmanager(services: InjectedServices, caller: Alerter, request: Request) -> Response:
-    """The alerts about one user cluster's etcd start one plan, or one replacement that waits for approval."""
+    """The alerts about the etcd of one namespace start one plan, or one replacement that waits for approval."""
     group = read(await request.body())
     results = await receive(services, caller, group)
     return Response(results.model_dump_json(), media_type="application/json")

@@ -66,7 +66,7 @@ class AlertResult(Message):
     alert: str
     result: str = Field(
         description="started or repeated: this incident has the run `replacement`; already_runs or under_way: another"
-        " run of the user cluster is running or starting; noted: the alert is resolved; ignored: `detail` says why"
+        " run in the namespace is running or starting; noted: the alert is resolved; ignored: `detail` says why"
     )
     replacement: str | None = None
     detail: str = ""

@@ -28,7 +28,7 @@ from replace_etcd.models.invalid import requirement
 DESCRIPTION = """Starts, shows and answers replacements of failed etcd members, and turns alerts into plans.
 
 Every error is a problem of RFC 9457 (`application/problem+json`). A request sends its token as
-`Authorization: Bearer TOKEN`; the token's roles say what it may do. `docs/api.md` is the guide."""
+`Authorization: Bearer TOKEN`; the token's roles say what it may do."""
 WEBHOOK_SCHEMAS = models_json_schema(
     [(alertmanager.AlertGroup, "validation"), (pagerduty.PagerDutyWebhook, "validation")],
     ref_template="#/components/schemas/{model}",

@@ -23,10 +23,10 @@ router = APIRouter(
 
 
 class SurveyQuery(SurveyRequest):
-    """The query of a survey: its filters, and the admin cluster whose worker runs it."""
+    """The query of a survey: its filters, and the cluster whose worker runs it."""
 
     admin_cluster: AdminClusterName | None = Field(
-        default=None, description="the admin cluster to survey, if the API serves several"
+        default=None, description="the cluster to survey, if the API serves several"
     )
 
 
@@ -41,7 +41,7 @@ async def listing(
 async def survey(services: Services, query: SurveyQuery) -> Survey:
     """Run a survey on the worker; responds with 503 if no worker answers."""
     request = SurveyRequest.model_validate(query.model_dump(exclude={"admin_cluster"}))
-    summary = f"health of etcd in {request.user_cluster or 'the admin cluster'}"
+    summary = f"health of etcd in {request.user_cluster or 'the cluster'}"
     prefix = prefix_of(ID_PREFIX, services.admin_cluster)
     async with temporal_errors():
         if not await replacements.has_worker(services.client, services.task_queue):

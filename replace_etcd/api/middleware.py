@@ -213,7 +213,7 @@ def _is_json(headers: Headers) -> bool:
 
 
 def _too_large(limit: int) -> Problem:
-    detail = f"the body is larger than {limit} bytes; docs/api.md names the settings"
+    detail = f"the body is larger than {limit} bytes"
     return Problem(413, "too-large", detail, headers={"Connection": "close"})
 
 

@@ -113,7 +113,7 @@ def _subject(services: Services, title: str) -> tuple[Services, Subject]:
     if pattern == ApiSettings.model_fields["pagerduty_title"].default:
         name, rest = _admin_cluster(services, title)
         return alerts.services_of(services, name), subject_of_title(rest, services.stateful_set)
-    raise NotAboutEtcd("its title names no user cluster")
+    raise NotAboutEtcd("its title names no namespace")
 
 
 def _admin_cluster(services: Services, title: str) -> tuple[str | None, str]:

@@ -94,5 +94,5 @@ async def readyz(request: Request, response: Response) -> Readiness:
 
 @router.get("/metrics", summary="Metrics for Prometheus", response_class=Response)
 async def metrics(services: InjectedServices) -> Response:
-    """The metrics contain no names of user clusters, tokens or people."""
+    """The metrics contain no names of namespaces, tokens or people."""
     return services.metrics.response()

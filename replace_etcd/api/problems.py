@@ -12,7 +12,7 @@ MEDIA_TYPE = "application/problem+json"
 
 
 class ProblemBody(BaseModel):
-    """The body of an error; some have more fields (docs/api.md, Errors)."""
+    """The body of an error; some have more fields."""
 
     type: str = Field(examples=["urn:replace-etcd:already-runs"])
     title: str

@@ -33,12 +33,13 @@ PathId = Annotated[
     Path(
         pattern=r"^[^\x00-\x1f\x7f/]+$",
         max_length=1000,
-        description="id of a run, as a start returns it; a user cluster or workflow id means its newest run",
+        description="id of a run, as a start returns it; a namespace or workflow id means its newest run",
         examples=["019abc2e-8b1f-7c52-9d6e-2f4a6c0d9e11", "user-cluster-1"],
     ),
 ]
 AdminCluster = Annotated[
-    AdminClusterName | None, Query(description="admin cluster of the user cluster, if the API serves several")
+    AdminClusterName | None,
+    Query(description="Kubernetes cluster of the namespace, if the API serves several"),
 ]
 
 
@@ -70,7 +71,7 @@ IdempotencyKey = Annotated[
     Header(
         pattern=r"^[\x21-\x7e]{1,100}$",
         description="a repeated request with the same key returns the run of the first one, even after its end; "
-        "by default the incident is the key, for one plan and one replacement of each user cluster",
+        "by default the incident is the key, for one plan and one replacement in each namespace",
         examples=["INC-77-first-try"],
     ),
 ]
@@ -98,10 +99,10 @@ START_EXAMPLES = {
 
 
 class StartRequest(ReplacementRequest):
-    """The body of a start: the replacement request, and the admin cluster that hosts the user cluster."""
+    """The body of a start: the replacement request, and the Kubernetes cluster of its namespace."""
 
     admin_cluster: AdminClusterName | None = Field(
-        default=None, description="admin cluster of the user cluster, if the API serves several"
+        default=None, description="Kubernetes cluster of the namespace, if the API serves several"
     )
 
     @property
@@ -158,10 +159,10 @@ async def start(
 
 
 class StartRecovery(RecoveryRequest):
-    """The body of a start: the recovery request, and the admin cluster that hosts the user cluster."""
+    """The body of a start: the recovery request, and the Kubernetes cluster of its namespace."""
 
     admin_cluster: AdminClusterName | None = Field(
-        default=None, description="admin cluster of the user cluster, if the API serves several"
+        default=None, description="Kubernetes cluster of the namespace, if the API serves several"
     )
 
 

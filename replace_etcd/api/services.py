@@ -48,7 +48,7 @@ class Services:
         if not name and not self.task_queues:
             return self
         known = ", ".join(self.task_queues) or "none: REPLACE_ETCD_API_ADMIN_CLUSTERS names them"
-        why = f"{name} is not an admin cluster of this API" if name else "name the admin cluster"
+        why = f"{name} is not a cluster of this API" if name else "name the cluster"
         message = f"{why}; known are {known}"
         errors = [{"field": "admin_cluster", "message": message}]
         raise Problem(422, "invalid-input", f"admin_cluster: {message}", errors=errors)

@@ -53,7 +53,7 @@ class ApiSettings(BaseSettings):
     )
     admin_clusters: Annotated[list[AdminClusterName], NoDecode] = Field(
         default=[],
-        description="names of the admin clusters that this API serves besides REPLACE_ETCD_ADMIN_CLUSTER, separated"
+        description="names of the clusters that this API serves besides REPLACE_ETCD_ADMIN_CLUSTER, separated"
         " by commas",
     )
     public_url: str = Field(

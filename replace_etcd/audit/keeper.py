@@ -18,7 +18,7 @@ from replace_etcd.settings import Settings
 T = TypeVar("T")
 
 RETRY_SECONDS = 3.0
-NO_AUDIT = "there is no audit: REPLACE_ETCD_AUDIT is empty; set it to the worker's database"
+NO_AUDIT = "there is no audit: REPLACE_ETCD_AUDIT is empty; set it to the audit's database"
 
 
 class AuditKeeper:

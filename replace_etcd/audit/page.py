@@ -13,11 +13,12 @@ from markupsafe import Markup
 
 from replace_etcd import __version__
 from replace_etcd.audit.timeline import lasted, timeline_of
-from replace_etcd.audit.views import ReplacementDetails, ReplacementView
+from replace_etcd.audit.views import ReplacementDetails
 from replace_etcd.audit.year import state_of
 from replace_etcd.models.advice_text import is_command, lines_of, printable, way_out_of
 from replace_etcd.models.audit import ANSWERS, AuditEvent, EventKind
 from replace_etcd.models.plan import Member
+from replace_etcd.models.step_words import doing
 
 PEOPLE = (EventKind.ALERT, EventKind.ASKED, *ANSWERS, EventKind.REJECTED, EventKind.INTERRUPTED)
 
@@ -89,11 +90,6 @@ def _name(member: Member) -> str:
     return member.name or (member.peer_urls[0].partition("://")[2].partition(".")[0].partition(":")[0])
 
 
-def _state(view: ReplacementView) -> str:
-    """The outcome, or what the run waits for."""
-    return (view.outcome_in_words or view.waiting_for or "no end recorded").replace("_", " ")
-
-
 def _prose(text: str) -> Markup:
     """Escape a message, and show as code what the message has in backticks."""
     parts = re.split("`([^`]+)`", printable(text))
@@ -132,8 +128,8 @@ def environment() -> Environment:
         "seconds": lasted,
         "tomorrow": lambda day: (date.fromisoformat(day) + timedelta(days=1)).isoformat(),
         "css": state_of,
-        "state": _state,
         "text": _text,
+        "doing": doing,
         "lines": lines_of,
         "printable": printable,
         "prose": _prose,

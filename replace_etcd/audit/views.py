@@ -8,7 +8,7 @@ from pydantic import Field, field_serializer
 
 from replace_etcd.models import Input, Message
 from replace_etcd.models.audit import ANSWERS, AuditEvent, EventKind
-from replace_etcd.models.notice import recovery_in_words
+from replace_etcd.models.notice import event_in_words, recovery_in_words
 from replace_etcd.models.plan import Member, Plan
 from replace_etcd.models.request import FreeText
 from replace_etcd.models.result import Outcome, ReplacementResult, Step
@@ -84,6 +84,13 @@ class ReplacementView(Message):
             return ""
         of_plan = self.dry_run and self.outcome is not Outcome.PLANNED
         return f"plan {self.outcome.value}" if of_plan else self.outcome.value
+
+    @property
+    def state(self) -> str:
+        """The outcome for people, for whom the end of `--undo` is no recovery; or what the run waits for."""
+        if self.outcome is Outcome.RECOVERED:
+            return event_in_words(self.outcome, self.action)
+        return (self.outcome_in_words or self.waiting_for or "no end recorded").replace("_", " ")
 
     @property
     def took(self) -> timedelta | None:

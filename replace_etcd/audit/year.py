@@ -102,6 +102,8 @@ def state_of(view: ReplacementView) -> str:
     """The state of a replacement as a CSS class: good, mild, open (no end is recorded) or bad."""
     if view.outcome is None:
         return "open"
+    if view.action == "undo" and view.outcome in GOOD:  # etcd is as it was before its recovery
+        return "mild"
     return "good" if view.outcome in GOOD else "bad" if view.outcome in BAD else "mild"
 
 

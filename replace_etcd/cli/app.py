@@ -56,7 +56,7 @@ SECTIONS = {
     },
     "Try it on this machine": {
         "demo": Command("demo:demo", "Destroy an etcd member of a lab and replace it."),
-        "lab": Command("lab:app", "Run an admin cluster with a real three-member etcd."),
+        "lab": Command("lab:app", "Run a Kubernetes cluster with a real three-member etcd."),
     },
     "Serve": {
         "worker": Command("worker:worker", "Run a worker for a shared Temporal until Ctrl-C or SIGTERM."),

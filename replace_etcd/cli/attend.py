@@ -43,7 +43,7 @@ ASLEEP_SECONDS = 20.0
 """A longer gap between two polls means that the machine has slept, or that the process was stopped."""
 SETTLE_SECONDS = 3.0
 """How long a parent gets to start its next replacement, before unanswered questions end the command."""
-TIMED_OUT = ("ran out of time", "the worker stopped reporting")
+TIMED_OUT = ("ran out of time", "stopped reporting")
 """How `workflows.engine.errors` words a timeout."""
 NO_TERMINAL = "there is no terminal to ask in, and {} was not given"
 
@@ -105,6 +105,8 @@ class Approver:
     def __init__(self, client: Client, *, by: str, yes: bool = False, confirm: str | None = None) -> None:
         self._client, self._by, self._yes, self._confirm = client, by, yes, confirm
         self._answered: set[tuple[str, datetime | None]] = set()
+        self.approves = yes or confirm is not None
+        """Whether an option answers, so that nobody is asked."""
         self.lacked_terminal = False
         """Whether the plan was declined because nobody could be asked."""
 
@@ -258,7 +260,10 @@ class Attendant:
                     open_questions.append(await self._handle_child(child, view))
             await self._end_if_stuck(open_questions[1:] or open_questions, has_children=bool(children))
 
-        with ProgressView(self._narrator, workflow_id=run.id, verbose=self._verbose) as view:
+        narrator, approves, since = self._narrator, self.approver.approves, self._back_at
+        with ProgressView(
+            narrator, workflow_id=run.id, verbose=self._verbose, is_approved=approves, since=since
+        ) as view:
             return await follow(replacements.handle(self._client, run.id, None), view, on_progress)
 
     async def _handle_child(self, child: Run, view: ProgressView) -> bool:

@@ -132,7 +132,7 @@ class _UserCluster:
     def parameters(self) -> dict[str, tuple[Any, Any]]:
         """The argument, the option and `-A`, each with its annotation and its default."""
         argument = typer.Argument(
-            metavar=self._declared.metavar if self._is_required else "USER_CLUSTER",
+            metavar=self._declared.metavar if self._is_required else "NAMESPACE",
             help=self._declared.help,
             autocompletion=self._declared.autocompletion,
             show_default=False,
@@ -168,7 +168,7 @@ class _UserCluster:
             given |= {self._name: None, field: name}
         argument, option = given[self._name], given["user_cluster_option"]
         if None not in (argument, option) and argument != option:
-            raise CliError(f"two user clusters were given, {argument} and {option}; give one")
+            raise CliError(f"two namespaces were given, {argument} and {option}; give one")
         chosen = option if argument is None else argument
         if given.get("all_namespaces"):
             if "all_failed" in self._own:
@@ -178,7 +178,7 @@ class _UserCluster:
         elif chosen is None and is_kubectl and not any(map(given.get, ("all_failed", "node", "input_text"))):
             chosen = invocation.current.namespace_of_context = _namespace_of_context()
         if chosen is None and self._is_required:
-            raise CliError("the user cluster is missing; give its namespace as the argument")
+            raise CliError("the namespace is missing; give the namespace of etcd as the argument")
         invocation.current.has_user_cluster = chosen is not None
         given[self._name] = chosen
 
@@ -215,7 +215,7 @@ def _selectors(reach: Reach, is_kubectl: bool) -> dict[str, tuple[Any, Any]]:
     if Reach.LOCAL in reach or reach is Reach.KUBERNETES:  # a shared worker's identity is its kubeconfig's
         found |= {f"kube_{key.replace('-', '_')}": _override(key, *OVERRIDES[key]) for key in OVERRIDES}
     if Reach.ADMIN_CLUSTER in reach:
-        text = "Admin cluster to use, if several share one Temporal"
+        text = "Cluster to use, if several share one Temporal"
         found["admin_cluster"] = _variable("REPLACE_ETCD_ADMIN_CLUSTER", "NAME", text, "--admin-cluster")
     if Reach.TEMPORAL in reach:
         namespace = ("--temporal-namespace",) if is_kubectl else ("--namespace", "-n", "--temporal-namespace")

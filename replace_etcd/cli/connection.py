@@ -71,7 +71,7 @@ async def connect(local_queue: str | None = None) -> AsyncIterator[Client]:
         if session is not None:
             queue = local_queue or task_queue()
             await session.start_worker(queue)
-            with waiting_for("the local worker to poll its task queue"):
+            with waiting_for("the local Temporal to be ready"):
                 while not (  # noqa: ASYNC110 - the server is asked
                     await replacements.has_worker(client, queue)
                     and await replacements.waits_have_worker(client, queue)
@@ -193,7 +193,7 @@ async def deleted_unless_taken(
         )
 
     deadline = time.monotonic() + TAKEN_SECONDS
-    with waiting_for(f"a worker of the task queue {task_queue} to take the plan"):
+    with waiting_for(f"the plan to begin in the task queue {task_queue}"):
         # The first two events are the start of the run, and the scheduling of its first task.
         while (await retry_during_outage(run, run.describe)).history_length <= 2:
             if time.monotonic() > deadline:

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from dataclasses import replace
 from typing import NoReturn
 
 from temporalio.service import RPCError
@@ -10,7 +11,7 @@ from temporalio.service import RPCError
 from replace_etcd.cli.connection import retry_during_outage
 from replace_etcd.cli.exits import exit_code, print_message
 from replace_etcd.cli.render.progress import ProgressView, ReplicaProgress
-from replace_etcd.models.result import Progress
+from replace_etcd.models.result import Outcome, Progress
 from replace_etcd.runtime.gather import first_of
 from replace_etcd.temporal import any_id, replacements
 
@@ -38,6 +39,9 @@ async def follow(
     ending: replacements.Ending = await first_of(end, _poll(run, view, on_progress, only_approval))
     if ending.result is not None:
         view.finished(ending.result.steps)
+    elif ending.outcome is Outcome.CANCELLED and (last := await replacements.progress(run)):
+        view.finished(last.steps)
+        return replace(ending, situation=last.situation)
     return ending
 
 

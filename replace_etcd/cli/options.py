@@ -47,7 +47,7 @@ UserCluster = Annotated[
     str | None,
     typer.Option(
         metavar="NAMESPACE",
-        help="Namespace of the user cluster in the admin cluster.",
+        help="Namespace of the etcd pods.",
         autocompletion=completion.user_clusters,
     ),
 ]
@@ -62,7 +62,7 @@ Pdb = Annotated[
 ]
 Drain = Annotated[
     DrainModeName | None,
-    "Drain the whole node, or evict only the failed member. Default: node for kubeception, else replica.",
+    "Drain the whole node, or evict only the failed member. Default: node for GKE on-prem, else replica.",
 ]
 
 
@@ -94,14 +94,14 @@ class LabChoice:
     ] = None
     database_size: Annotated[str, "Fill the database to this size first, for example 250MB.", "SIZE"] = "0"
     pod_management: Annotated[PodManagementName, "podManagementPolicy of the StatefulSet."] = "OrderedReady"
-    shape: Annotated[ShapeName | None, "The product whose etcd runs. Default: kubeception."] = None
+    shape: Annotated[ShapeName | None, "The product whose etcd runs. Default: that of GKE on-prem."] = None
 
 
 def run_name(complete: Callable[[str], list[str]]) -> Any:
     """The argument that names a replacement, with its shell completion."""
     return typer.Argument(
-        metavar="USER_CLUSTER|ID",
-        help="User cluster or workflow id.",
+        metavar="NAMESPACE|ID",
+        help="Namespace, workflow id or run id.",
         autocompletion=complete,
         show_default=False,
     )

@@ -34,6 +34,7 @@ from replace_etcd.etcd.etcdctl import (
 )
 from replace_etcd.etcd.health import read_statuses, unplanned_members
 from replace_etcd.models.plan import Member
+from replace_etcd.models.recovery import RecoveryTarget, Target
 from replace_etcd.models.result import EtcdNow
 from replace_etcd.models.target import ReplacementTarget, Survivor
 from replace_etcd.runtime.gather import gather
@@ -90,26 +91,32 @@ class Survivors(EtcdClient):
         ]
         return placed if len(placed) >= max(1, target.voters // 2) else names
 
-    async def health_now(self, target: ReplacementTarget) -> EtcdNow:
+    async def health_now(self, target: Target) -> EtcdNow:
         """Ask every member once, so that a run can say how etcd is when it holds or ends. No answer is an error."""
-        pods = [*target.replicas, *pods_of_survivors(target)]
+        if isinstance(target, RecoveryTarget):
+            pods, size = [each.pod for each in target.members], len(target.members)
+            down = [each.pod for each in target.members if each.lost_node]
+        else:
+            pods, size, down = [*target.replicas, *pods_of_survivors(target)], target.voters, target.replicas
         health = await read_statuses(self, target, pods, seconds=PROBE_SECONDS)
         following = {pod: each for pod, each in health.statuses.items() if each.leader_id != NOBODY}
         listed = await answer_of(partial(self.members_by, target, max(following))) if following else None
         members = listed.value if listed else None
         voters = {each.id for each in members or [] if not each.learner}
+        failed = dict.fromkeys(pods, "does not answer") | dict.fromkeys(health.statuses, "has no leader")
+        for pod, status in following.items():
+            failed[pod] = "is not a voter"
+            if status.member_id in voters if voters else not status.learner:
+                del failed[pod]
+        unasked = [
+            pod
+            for pod, answer in health.silent.items()
+            if pod not in down
+            and answer.kind is not OutcomeKind.NOT_REACHABLE
+            and not _NO_POD.search(answer.words)
+        ]
         return EtcdNow(
-            voters=len(voters) or target.voters,
-            healthy=sum(
-                each.member_id in voters if voters else not each.learner for each in following.values()
-            ),
-            unasked=[
-                pod
-                for pod, answer in health.silent.items()
-                if pod not in target.replicas
-                and answer.kind is not OutcomeKind.NOT_REACHABLE
-                and not _NO_POD.search(answer.words)
-            ],
+            voters=len(voters) or size, healthy=len(pods) - len(failed), unasked=unasked, failed=failed
         )
 
     async def may_serve(self, place: Place, pod: Object) -> bool:

@@ -1,4 +1,4 @@
-"""Local mode: a Temporal server and a worker that last as long as one command (docs/local.md).
+"""Local mode: a Temporal server and a worker that last as long as one command.
 
 - `state` is the directory of one cluster: Temporal's database, the audit, the snapshots, and the locks.
 - `server` starts or joins the Temporal server; `server_host` is the process that isolates and stops that server.

@@ -91,7 +91,7 @@ class Session:
 
     async def stop_worker(self) -> None:
         """Stop the worker. Its runs are suspended until a worker polls their task queue again."""
-        with waiting_for("the local worker to finish its current step"):
+        with waiting_for("the current step to finish"):
             await self._worker.aclose()
 
     def link_snapshot(self, workflow_id: str, file: Path) -> str:

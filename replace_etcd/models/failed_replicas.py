@@ -12,6 +12,7 @@ from pydantic import ConfigDict, Field
 from replace_etcd.models import Input, Message
 from replace_etcd.models.cluster_identity import ClusterIdentity
 from replace_etcd.models.free_volumes import VolumeDemand
+from replace_etcd.models.in_words import counted
 from replace_etcd.models.notice import WaitReason
 from replace_etcd.models.request import (
     Approval,
@@ -68,7 +69,7 @@ class FailedReplicasRequest(Input):
     @property
     def where(self) -> str:
         """Where failed replicas are searched for, as a phrase for messages."""
-        return f"on {self.node}" if self.node else "in the admin cluster"
+        return f"on {self.node}" if self.node else "in the cluster"
 
     def replacement_of(self, replica: "FailedReplica") -> ReplacementRequest:
         """Return the request for the replacement of one failed replica."""
@@ -175,6 +176,8 @@ class Continued(Message):
     volume_demands: IfSet[list[VolumeDemand]] = []
     """The free volumes that the planned replicas need."""
     cluster: IfSet[ClusterIdentity | None] = None
+    without_quorum: IfSet[int] = 0
+    """How many of the etcd clusters had no quorum when they were found."""
 
 
 class FailedReplicasResult(ReplacementResult):
@@ -254,6 +257,18 @@ def counts(replicas: Iterable[FailedReplica]) -> dict[str, int]:
 def in_words(replicas: Iterable[FailedReplica]) -> str:
     """Return the number of replicas in each state as text, such as "2 replaced, 1 refused"."""
     return ", ".join(f"{number} {state.replace('_', ' ')}" for state, number in counts(replicas).items())
+
+
+def health_in_words(state: Continued) -> str:
+    """Return how the etcd clusters of a run are, as far as the ends of their replacements tell."""
+    whole = sum(each.state in (Outcome.REPLACED, Stage.RECOVERED) for each in state.replicas)
+    endangered = len(state.replicas) - whole - state.without_quorum
+    groups = {
+        "without a quorum": state.without_quorum,
+        "with a failed member, where one more failure may lose the quorum": endangered,
+        "healthy again": whole,
+    }
+    return "; ".join(f"{counted(count, 'etcd cluster')} {how}" for how, count in groups.items() if count > 0)
 
 
 def first_reason(replicas: Iterable[FailedReplica], outcome: Outcome) -> str:

@@ -5,6 +5,7 @@ from enum import StrEnum
 
 from replace_etcd.models import Message
 from replace_etcd.models.result import Outcome, one_line
+from replace_etcd.models.situation import Situation
 from replace_etcd.models.target import IfSet
 
 # Outcomes that need no action: the run has succeeded, or a person ended it and nothing is worse than before.
@@ -47,6 +48,8 @@ class Notice(Message):
     dry_run: IfSet[bool] = False
     """Set only for a plan that an alert has made; `event` is then `planned` or `refused`."""
     diagnosis: IfSet[str] = ""
+    """What the run's plan has found, which may no longer be true."""
+    situation: IfSet[Situation | None] = None
     link: IfSet[str] = ""
     """The run's page, if the worker's settings have the API's address."""
     commands: IfSet[list[str]] = []
@@ -65,20 +68,38 @@ def recovery_in_words(action: str) -> str:
     )
 
 
-def sentence(notice: Notice) -> str:
-    """Format the notice as one sentence."""
+def event_in_words(event: WaitReason | Outcome, action: str = "") -> str:
+    """Name an event for people. Every action of a recovery ends as `recovered`, but only a restore recovers etcd."""
+    ends = {"undo": "undone", "delete_old_data": "old data deleted"} if event is Outcome.RECOVERED else {}
+    return ends.get(action, event.value.replace("_", " "))
+
+
+def _statements(notice: Notice) -> list[str]:
+    """How etcd is, and what has happened. A notice of release 0.3.0 or older has only a reason."""
+    told = notice.situation or Situation(cause=notice.reason)
     what = recovery_in_words(notice.action) if notice.action else notice.replica or "the failed replica"
-    state = PLAN_IN_WORDS[notice.event] if notice.dry_run else notice.event.value.replace("_", " ")
-    event = f"{what} of {notice.user_cluster}: {state}"
+    event = PLAN_IN_WORDS[notice.event] if notice.dry_run else event_in_words(notice.event, notice.action)
     incident = f" ({notice.incident})" if notice.incident else ""
-    reason = f": {one_line(notice.reason)}" if notice.reason else ""
-    choices = f". Possible answers: {', '.join(notice.choices)}" if notice.choices else ""
+    cause = f": {one_line(told.what_happened)}" if told.cause else ""
+    state = [f"{notice.user_cluster}: {one_line(told.state_at(notice.at))}"] if told.state else []
+    return [*state, f"{what} of {notice.user_cluster}: {event}{incident}{cause}"]
+
+
+def _answers(notice: Notice) -> list[str]:
     until = f", until {notice.deadline:%Y-%m-%d %H:%M} UTC" if notice.deadline else ""
-    return f"{event}{incident}{reason}{choices}{until}"
+    return [f"Possible answers: {', '.join(notice.choices)}{until}"] if notice.choices else []
+
+
+def sentence(notice: Notice) -> str:
+    """Format the notice as one line: how etcd is, what has happened, and the possible answers."""
+    return ". ".join(each.removesuffix(".") for each in (*_statements(notice), *_answers(notice)))
 
 
 def paragraphs(notice: Notice) -> str:
-    """Format the notice for a chat: the sentence, then the diagnosis, the link and the commands, each on its line."""
-    return "\n".join(
-        filter(None, [sentence(notice), one_line(notice.diagnosis), notice.link, *notice.commands])
-    )
+    """Format the notice for a chat, with each statement, the link and each command on a line of its own."""
+    told = notice.situation or Situation()
+    lines = [*_statements(notice), *map(one_line, told.stays)]
+    for way_out in told.remedy:
+        commands = [each for each in way_out.commands if each not in notice.commands]
+        lines += [f"Next: {way_out.sentence}{':' if commands else ''}", *commands, way_out.afterwards]
+    return "\n".join(filter(None, [*lines, *_answers(notice), notice.link, *notice.commands]))

@@ -9,11 +9,13 @@ from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Check, DrainedPod, Member, Plan
 from replace_etcd.models.shown import Shown, is_known
+from replace_etcd.models.situation import Situation
+from replace_etcd.models.step_words import doing
 from replace_etcd.models.target import IfSet
 
 
 class Outcome(StrEnum):
-    """How a replacement ended (docs/contract.md, Outcomes)."""
+    """How a replacement ended."""
 
     PLANNED = "planned"
     REPLACED = "replaced"
@@ -48,6 +50,14 @@ class Step(Message):
     note: str = ""
     error: str = ""
 
+    @property
+    def words(self) -> str:
+        """What the step does, for people. In the run of many replicas, a step is named after its namespace."""
+        if self.name == "restore_initial_cluster_state" and self.note.rpartition("=")[2] == "new":
+            return f"{doing(self.name)} to new"
+        has_words = self.summary.partition(" ")[0].endswith("ing")  # the workflow has named a special case
+        return self.summary if has_words else doing(self.name)
+
 
 class EtcdNow(Message):
     """The health of an etcd at the moment at which a run holds or ends."""
@@ -56,6 +66,8 @@ class EtcdNow(Message):
     healthy: int
     unasked: IfSet[list[str]] = []
     """The pods whose member may be healthy, but could not be asked."""
+    failed: IfSet[dict[str, str]] = {}
+    """The state of each pod without a healthy voter, such as "does not answer"."""
 
     @property
     def tolerance(self) -> int:
@@ -95,6 +107,7 @@ class ReplacementResult(Shown):
     resumed_from: Phase | None = None
     plan: Plan | None = None
     etcd: IfSet[EtcdNow | None] = None
+    situation: IfSet[Situation | None] = None
 
     @property
     def outcome_to_act_on(self) -> Outcome:
@@ -111,7 +124,7 @@ class Overview(Message):
     """The part of a run's progress that only the command line's text needs. It is no part of `--json` or of the API."""
 
     changes: list[str] = []
-    """While the run waits for approval: what it will do, each a clause that follows "will"."""
+    """What the run will do, each a clause that follows "will"."""
     findings: list[Check] = []
     """While the run of many replicas waits for approval: the warnings and refusals of their plans."""
     running: dict[str, str] = {}
@@ -144,3 +157,4 @@ class Progress(Shown):
     overview: IfSet[Overview | None] = None
     etcd: IfSet[EtcdNow | None] = None
     """etcd's health when the run began to hold, or ended."""
+    situation: IfSet[Situation | None] = None

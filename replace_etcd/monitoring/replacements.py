@@ -34,7 +34,7 @@ ENDED = Gauge(
 )
 UNFINISHED = Gauge(
     "replace_etcd_replacements_unfinished",
-    "User clusters whose last replacement was left incomplete or interrupted.",
+    "Namespaces whose last replacement was left incomplete or interrupted.",
 )
 WAITING = Gauge(
     "replace_etcd_waiting_seconds",

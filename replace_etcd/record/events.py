@@ -12,6 +12,7 @@ from temporalio import activity
 
 from replace_etcd.cluster import EVENT, Object
 from replace_etcd.kubernetes.edits.stateful_set import stateful_set_name
+from replace_etcd.models.notice import event_in_words
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.record import Record
 from replace_etcd.models.recovery import RecoveryTarget, Target
@@ -45,9 +46,10 @@ def send_event(tools: Toolbox, record: Record, ended: Outcome | None = None) -> 
     if target is None:
         return
     stage = ended or record.phase
-    meaning = phases_of(record.recovery.action if record.recovery else "", record.phase).meanings.get(stage)
+    action = record.recovery.action if record.recovery else ""
+    meaning = phases_of(action, record.phase).meanings.get(stage)
     doing = (meaning and meaning.doing) or stage.value
-    text = (f"ended: {stage.value.replace('_', ' ')}" if ended else doing).format(
+    text = (f"ended: {event_in_words(ended, action)}" if ended else doing).format(
         replica=record.replica,
         node=record.node,
         member=record.member_id,

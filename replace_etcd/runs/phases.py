@@ -8,6 +8,9 @@ from replace_etcd.models.phase import PAST_THE_REMOVAL, Phase
 from replace_etcd.models.recovery import Action
 from replace_etcd.models.result import Progress
 
+_PROMOTIONS = {"run_learner", "promote_member", "wait_for_voter"}
+"""After each of these steps the new member is a voter; at most one more step of `REJOINING` follows."""
+
 
 class Changes(Enum):
     """What a run has done to the cluster."""
@@ -50,6 +53,9 @@ class Phases:
         """The state of the cluster, from the phase that Temporal has stored and from the last known progress."""
         if phase == Phase.HELD and progress is not None and "abort" in progress.choices:
             return self.asking_about_node
+        done = [step.name for step in progress.steps if not step.error] if progress else []
+        if phase == Phase.REJOINING and _PROMOTIONS.intersection(done[-2:]):
+            return _REJOINED
         if meaning := self.meanings.get(phase or Phase.PREFLIGHT):
             return meaning.standing
         return _irreversible(f"the run is in the phase {phase}, which this release does not know")
@@ -73,9 +79,10 @@ _NOT_REMOVED = _reversible(
 )
 _LACKS_VOTER = "removed, which cannot be rolled back. etcd lacks one voter until the replacement is finished"
 _REMOVED = _irreversible(f"the failed member is {_LACKS_VOTER}")
-_REJOINED = _irreversible(
-    "the new member is a voter; the StatefulSet and the PodDisruptionBudget may not be restored yet"
+_JOINING = _irreversible(
+    "the failed member is removed, which cannot be rolled back; the new member may not be a voter yet"
 )
+_REJOINED = _irreversible("the new member is a voter; the run may not have undone its temporary changes yet")
 REPLACEMENT = Phases(
     order=(Phase.PREFLIGHT, Phase.PROTECTING, Phase.DRAINING, Phase.SNAPSHOTTING, *PAST_THE_REMOVAL),
     meanings={
@@ -92,8 +99,8 @@ REPLACEMENT = Phases(
             _irreversible(f"the failed member may be {_LACKS_VOTER}"),
         ),
         Phase.CLEANING: Meaning("empties the data directory of {replica}", _REMOVED),
-        Phase.ADDING: Meaning("adds the new member", _REMOVED),
-        Phase.REJOINING: Meaning("waits until the new member is in sync and a voter", _REMOVED),
+        Phase.ADDING: Meaning("adds the new member", _JOINING),
+        Phase.REJOINING: Meaning("waits until the new member is in sync and a voter", _JOINING),
         Phase.RESTORING: Meaning("restores flag, update strategy and PodDisruptionBudget", _REJOINED),
         Phase.VERIFYING: Meaning("verifies the result", _REJOINED),
         Phase.DONE: Meaning("", _REJOINED),

@@ -18,6 +18,8 @@ from replace_etcd.models.overview import changes_of
 from replace_etcd.models.phase import IRREVERSIBLE, Phase
 from replace_etcd.models.plan import Check, Plan
 from replace_etcd.models.result import Outcome, Overview, Progress, ReplacementResult
+from replace_etcd.models.situation import Situation
+from replace_etcd.runs import situations
 from replace_etcd.runs.answers import question_of
 from replace_etcd.runs.phases import phases_of
 from replace_etcd.runs.web_ui import refusal
@@ -103,7 +105,7 @@ class RunView:
     def state(self) -> tuple[str, str]:
         """The state in a few words, and its CSS class."""
         if self.view.outcome:
-            return self.view.outcome_in_words.replace("_", " "), state_of(self.view)
+            return self.view.state, state_of(self.view)
         if self.progress.waiting_for:
             question = question_of(self.progress.waiting_for)
             return question.state, question.tone
@@ -125,6 +127,18 @@ class RunView:
         """Why the run waits or has ended, without the refusals, which the page lists separately."""
         reason = self.progress.reason
         return reason.removeprefix(f"{refusal(self.plan)}; ") if self.plan and self.plan.refusals else reason
+
+    @property
+    def situation(self) -> Situation:
+        """What the run tells people; for a run of release 0.3.0 or older, what its reason and its plan tell."""
+        told = self.progress.situation
+        if told is None:
+            told = situations.with_left(situations.explained(self.reason), self.left)
+            told = situations.with_plan(told, self.plan, is_current=self.is_proposal) if self.plan else told
+        if self.position and not told.state:  # nobody asks etcd while the steps run
+            standing = phases_of(self.view.action, self.phase).standing(self.phase, self.progress)
+            return told.model_copy(update={"stays": [standing.words]})
+        return told
 
     @property
     def checks(self) -> list[Check]:
@@ -184,7 +198,8 @@ def _from_audit(found: FoundRun) -> RunView:
     details = found.details
     assert details is not None  # noqa: S101 - a run that Temporal does not describe has details
     view = details.replacement
-    progress = _progress_of(details.plan, steps=details.steps, outcome=view.outcome, reason=view.reason)
+    told = details.result.situation if details.result else None
+    progress = _progress_of(details.plan, told, steps=details.steps, outcome=view.outcome, reason=view.reason)
     if view.waiting_for:
         progress = Progress.model_validate(dict(progress) | _recorded_question(details))
     left = tuple(details.result.left) if details.result else ()
@@ -194,16 +209,20 @@ def _from_audit(found: FoundRun) -> RunView:
 def _recorded_question(details: ReplacementDetails) -> dict[str, Any]:
     asked = next(event for event in reversed(details.events) if event.kind is EventKind.ASKED)
     kind = "approval" if asked.data.get("waiting_for") == Phase.WAITING_FOR_APPROVAL else "resolve"
-    recorded = {name: asked.data[name] for name in ("choices", "deadline", "reason") if name in asked.data}
+    recorded = {
+        name: asked.data[name]
+        for name in ("choices", "deadline", "reason", "situation")
+        if name in asked.data
+    }
     return recorded | {"waiting_for": kind, "waiting_since": asked.at}
 
 
-def _progress_of(plan: Plan | None, **fields: Any) -> Progress:
+def _progress_of(plan: Plan | None, situation: Situation | None = None, **fields: Any) -> Progress:
     if plan is not None:
         fields |= {"diagnosis": plan.diagnosis, "verdicts": plan.checks, "actions": plan.actions}
         overview = Overview(changes=changes_of(plan))
         fields |= {"cluster": plan.cluster, "drained": plan.drained, "overview": overview}
-    return Progress(phase=Phase.DONE, **fields)
+    return Progress(phase=Phase.DONE, situation=situation, **fields)
 
 
 def _with_ending(run: RunView, ending: replacements.Ending, at: datetime | None) -> RunView:
@@ -214,7 +233,8 @@ def _with_ending(run: RunView, ending: replacements.Ending, at: datetime | None)
     ended: dict[str, Any] = {"outcome": outcome, "finished_at": at}
     if result is not None:
         ended |= {"replica": result.replica or run.view.replica, "approved_by": result.approved_by}
-    progress = _progress_of(plan, steps=steps, outcome=outcome, reason=ending.reason)
+    told = result.situation if result else None
+    progress = _progress_of(plan, told, steps=steps, outcome=outcome, reason=ending.reason)
     view = run.view.model_copy(update=ended)
     left = tuple(result.left) if result else ()
     return replace(run, view=view, progress=progress, plan=plan, left=left, result=result, ending=ending)
@@ -227,7 +247,7 @@ def _from_request(
     said = {name: str(value) for name, value in request.items() if value}
     user_cluster, replica = said.get("user_cluster", found.workflow_id), said.get("failed_replica")
     if described.workflow_type == failed_replicas.WORKFLOW_TYPE:
-        user_cluster, replica = said.get("node", "the admin cluster"), "the failed replicas"
+        user_cluster, replica = said.get("node", "the cluster"), "the failed replicas"
     view = ReplacementView(
         run_id=found.run_id,
         workflow_id=found.workflow_id,

@@ -50,6 +50,8 @@ from replace_etcd.models.recovery import Action, RecoveryRequest
 from replace_etcd.models.request import DNS_LABEL, ReplacementRequest
 from replace_etcd.models.result import Outcome, Progress, ReplacementResult, one_line
 from replace_etcd.models.shown import is_known
+from replace_etcd.models.situation import Situation
+from replace_etcd.models.step_words import doing
 from replace_etcd.runtime.waiting import waiting_for
 from replace_etcd.temporal import any_id
 from replace_etcd.temporal.admin_clusters import (
@@ -74,7 +76,7 @@ Handle = WorkflowHandle[Any, ReplacementResult]
 LONGEST_POLL = timedelta(seconds=75)
 QUERY_TIMEOUT = timedelta(seconds=5)
 SHORT_TIMEOUT = timedelta(seconds=2)  # for optional information
-NOT_BEGUN = "no worker has begun it yet"
+NOT_BEGUN = "has not begun yet"
 NEXT_ATTEMPT = "waits for its next attempt"
 
 
@@ -86,6 +88,8 @@ class Ending:
     reason: str
     result: ReplacementResult | None = None
     bad_input: bool = False
+    situation: Situation | None = None
+    """Of a cancelled run, which has no result."""
 
 
 @dataclass(frozen=True)
@@ -335,9 +339,9 @@ async def current_step(run: WorkflowHandle[Any, Any]) -> str:
     for pending in described.raw_description.pending_activities:
         found = await _attempt_of(described, pending)
         error = found.failure and f"attempt {found.number}, last error: {found.failure}"
-        parts = [f"step {pending.activity_type.name}", error, found.words]
+        parts = [doing(pending.activity_type.name), error, found.words]
         return printable(one_line("; ".join(filter(None, parts))))
-    return f"no step runs; a worker of the task queue {described.task_queue} has to begin the next one"
+    return f"no step runs; the next step waits in the task queue {described.task_queue}"
 
 
 async def _attempt_of(described: WorkflowExecutionDescription, pending: PendingActivityInfo) -> AttemptStatus:
@@ -367,7 +371,7 @@ async def _heartbeat_text(described: WorkflowExecutionDescription, details: Payl
 async def _failure_text(described: WorkflowExecutionDescription, failure: Failure) -> str:
     if failure.HasField("timeout_failure_info"):  # Temporal's own message does not explain what happened
         lost_worker = failure.timeout_failure_info.timeout_type == TimeoutType.TIMEOUT_TYPE_HEARTBEAT
-        return "the worker stopped reporting" if lost_worker else "the attempt ran out of time"
+        return "the attempt stopped reporting" if lost_worker else "the attempt ran out of time"
     if not failure.HasField("encoded_attributes"):
         return failure.message
     error = await described.data_converter.decode_failure(failure)
@@ -386,14 +390,14 @@ async def answer(
     try:
         # An RPC timeout would not end the wait: the server responds to each call early, and the SDK then calls again.
         async with asyncio.timeout(seconds):
-            with waiting_for("a worker to accept the answer"):
+            with waiting_for("the run to accept the answer"):
                 await run.execute_update(update, argument, id=update_id)
     except WorkflowUpdateFailedError as error:
         raise AnswerRejected(str(error.cause)) from None
     except WorkflowUpdateRPCTimeoutOrCancelledError as error:
         if (task := asyncio.current_task()) and task.cancelling():  # by our caller, not by the time limit
             raise asyncio.CancelledError from error
-        raise builtins.TimeoutError(f"no worker accepted the answer within {seconds:g} s") from error
+        raise builtins.TimeoutError(f"the answer was not accepted within {seconds:g} s") from error
     except RPCError as error:
         if error.status is not RPCStatusCode.NOT_FOUND:
             raise

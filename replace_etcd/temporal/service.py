@@ -184,7 +184,7 @@ async def _update(handle: ScheduleHandle, task_queue: str, every: float) -> str 
     other = await _queue_of(handle)
     if other != task_queue:
         return (
-            f"the Schedule {handle.id} belongs to the task queue {other}: name each admin cluster in"
+            f"the Schedule {handle.id} belongs to the task queue {other}: name each cluster in"
             " REPLACE_ETCD_ADMIN_CLUSTER, or delete the Schedule if no worker polls that queue any more"
         )
 

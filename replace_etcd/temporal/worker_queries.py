@@ -43,7 +43,7 @@ async def ask_worker(
     workflow_id = f"{shared_prefix}{same}" if shared_prefix else f"{id_prefix}{moment}"
     try:
         with waiting_for(
-            f"the worker ({summary})", lambda: current_step(client.get_workflow_handle(workflow_id))
+            f"the result ({summary})", lambda: current_step(client.get_workflow_handle(workflow_id))
         ):
             answer: M = await client.execute_workflow(
                 workflow_type,
@@ -58,9 +58,9 @@ async def ask_worker(
     except WorkflowFailureError as failure:
         if isinstance(failure.cause, TimeoutError):
             raise NoAnswer(
-                f"the worker did not finish its checks within {TIMEOUT.total_seconds():.0f} s;"
-                " check that the worker is running and has this version, and read its log"
+                f"the checks did not finish within {TIMEOUT.total_seconds():.0f} s;"
+                " check that the process that makes them runs and has this version, and read its log"
             ) from None
         why = getattr(failure.cause, "cause", None) or failure.cause
-        raise NoAnswer(f"the worker's checks failed: {why}") from None
+        raise NoAnswer(f"the checks failed: {why}") from None
     return answer

@@ -76,12 +76,12 @@ async def test_unknown_admin_cluster_is_refused_with_the_known_names(
     for answer, why in (
         (
             await both.post(STARTS, body | {"admin_cluster": "rome"}),
-            "rome is not an admin cluster of this API",
+            "rome is not a cluster of this API",
         ),
-        (await both.post(STARTS, body), "name the admin cluster"),
+        (await both.post(STARTS, body), "name the cluster"),
         (await both.get(f"{STARTS}?admin_cluster=rome"), "rome is not"),
         (await both.post(f"{STARTS}/{user_cluster}/abort?admin_cluster=rome"), "rome is not"),
-        (await both.get("/v1/etcd-clusters"), "name the admin cluster"),
+        (await both.get("/v1/etcd-clusters"), "name the cluster"),
     ):
         assert answer.status_code == 422, answer.text
         assert why in answer.json()["detail"]
@@ -104,7 +104,7 @@ async def test_alert_starts_a_plan_in_the_admin_cluster_of_its_label(
     acted, again = [(await both.post(ALERTS, group, "monitoring")).json()["alerts"] for _ in range(2)]
     assert [each["result"] for each in acted] == ["started", "started", "ignored", "ignored"]
     assert [each["result"] for each in again] == ["repeated", "repeated", "ignored", "ignored"]
-    assert "rome is not an admin cluster" in acted[2]["detail"]
+    assert "rome is not a cluster" in acted[2]["detail"]
     for name, each in zip(names, acted[:2], strict=False):
         (requested,) = await both.audit(each["replacement"])
         assert requested.workflow_id.startswith(f"plan-etcd.{name}.{user_cluster}.")

@@ -56,7 +56,10 @@ def test_non_default_stateful_set_is_named(labels: dict[str, str]) -> None:
             "kube-apiserver-0",
         ),
         ({"namespace": "berlin", "alertname": "KubeAPIDown", "job": "apiserver"}, "names an etcd"),
-        ({"namespace": "kube-system", "alertname": "etcdMembersDown"}, "kube-system is no user cluster"),
+        (
+            {"namespace": "kube-system", "alertname": "etcdMembersDown"},
+            "kube-system is not expected to have an etcd",
+        ),
         ({"alertname": "etcdMembersDown"}, "no label user_cluster"),
         ({"user_cluster": "berlin", "pod": "kube-scheduler-0"}, "kube-scheduler-0"),
     ],
@@ -103,7 +106,7 @@ def test_alertmanager_title_is_parsed(title: str, replica: str | None) -> None:
         ("[FIRING:4] etcdMembersDown berlin paris (kube-etcd)", "more than one"),
         (f"[FIRING:1] KubePodNotReady berlin ({SCRAPED} kube-scheduler-0)", "kube-scheduler-0"),
         (f"[FIRING:1] KubeAPIDown berlin ({SCRAPED})", "KubeAPIDown"),
-        ("the disk of a printer is full", "names no user cluster"),
+        ("the disk of a printer is full", "names no namespace"),
     ],
 )
 def test_unusable_title_is_reported_with_what_it_lacks(title: str, why: str) -> None:

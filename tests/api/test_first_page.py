@@ -12,7 +12,7 @@ from temporalio.service import RetryConfig
 from replace_etcd.api.site import health
 from replace_etcd.models.audit import EventKind
 from replace_etcd.models.result import Outcome
-from replace_etcd.models.survey import SurveyResult
+from replace_etcd.models.survey import Replacement, SurveyResult
 from tests.support.addresses import refused_address
 from tests.support.api import Api, standing, working
 from tests.support.audit_store import Run
@@ -24,7 +24,7 @@ __all__ = ["script"]
 
 
 def needs(page):
-    return page.text.partition("Needs a person")[2].partition("Not healthy")[0]
+    return page.text.partition("Needs a person")[2].partition("Recent runs")[0]
 
 
 def alert(user_cluster, status="firing"):
@@ -33,7 +33,7 @@ def alert(user_cluster, status="firing"):
 
 
 @pytest.mark.tier("all")
-async def test_first_page_has_what_waits_then_what_is_not_healthy_then_the_runs(
+async def test_first_page_has_what_is_not_healthy_then_what_waits_then_the_runs(
     client, api, script, user_cluster
 ):
     script.answers["survey_etcd"] = SurveyResult(etcds=[etcd(f"{user_cluster}-b")], seen=9)
@@ -43,7 +43,7 @@ async def test_first_page_has_what_waits_then_what_is_not_healthy_then_the_runs(
         bob = await signed_in(api, "bob")
         await bob.sees("/", "1 of 9 etcd clusters")
         page = await bob.sees("/", "waiting for approval ·")
-        order = ["Needs a person", DIAGNOSIS, "Not healthy", f"{user_cluster}-b/kube-etcd", "Recent runs"]
+        order = ["etcd now", f"{user_cluster}-b/kube-etcd", "Needs a person", DIAGNOSIS, "Recent runs"]
         order.append(f"{user_cluster}-c replaced")
         assert [page.text.index(words) for words in order] == sorted(
             page.text.index(words) for words in order
@@ -63,7 +63,7 @@ async def test_first_page_has_what_waits_then_what_is_not_healthy_then_the_runs(
         plan = await bob.press(page, "Make a plan")
         assert f"of {user_cluster}-b planned" in (await bob.sees(plan.path, "Start the replacement")).text
         await bob.press(await bob.open(path), "Decline")
-        await bob.sees("/", "Nothing waits for a person")
+        await bob.sees("/", "No run waits for an answer")
 
 
 @pytest.mark.tier("all")
@@ -75,6 +75,34 @@ async def test_plan_of_an_alert_needs_a_person_until_the_alert_is_resolved(clien
         assert f"kube-etcd-1 of {user_cluster} ready to start" in needs(await ann.open("/"))
         await api.post("/v1/webhooks/alertmanager", alert(user_cluster, "resolved"), "monitoring")
         await ann.sees("/", "Nothing waits for a person")
+
+
+@pytest.mark.tier("ci")
+async def test_lost_quorum_comes_first_and_goes_with_the_end_of_its_recovery(
+    client, api, script, monkeypatch
+):
+    monkeypatch.setattr(health, "REUSE_SECONDS", 3600)
+    monkeypatch.setattr(health, "REUSE_ERROR_SECONDS", 0)  # the worker may not be polling yet
+    script.answers["survey_etcd"] = SurveyResult(etcds=[etcd("milvus", Replacement.RESTORE)], seen=9)
+    async with working(client, script):
+        ann = await signed_in(api, "ann")
+        page = await ann.sees("/", "etcd has no quorum")
+        assert page.text.index("etcd has no quorum") < page.text.index("Needs a person")
+        assert needs(page).strip() == "The lost quorum above needs a person."
+
+        script.answers["survey_etcd"] = SurveyResult(seen=9)
+        script.block("survey_etcd")
+        script.store.append(Run(user_cluster="milvus").whole(Outcome.RECOVERED))
+        meanwhile = (await ann.open("/")).text
+        assert ("no quorum" in meanwhile, "checking again" in meanwhile) == (False, True)
+        script.release("survey_etcd")
+        await ann.sees("/", "Nothing waits for a person")
+
+        script.block("survey_etcd")
+        script.store.append(Run(user_cluster="milvus").whole(Outcome.RECOVERED))  # as an undo ends
+        meanwhile = (await ann.open("/")).text
+        assert ("Healthy:" in meanwhile, "Nothing waits" in meanwhile) == (False, False)
+        script.release("survey_etcd")
 
 
 async def test_incomplete_run_needs_a_person_until_another_run_continues_it(api, script):
@@ -105,7 +133,7 @@ async def test_first_page_does_not_wait_for_a_slow_survey(client, api, script, m
         await until(is_shown_meanwhile)
         assert "Not known" in (await ann.open("/")).text
         script.release("survey_etcd")
-        await ann.sees("/", "None of 9 etcd clusters")
+        await ann.sees("/", "Healthy: 9 of 9 etcd clusters")
 
 
 async def test_list_keeps_its_filters_and_the_calendar_leads_to_each_day(api, script):

@@ -1,6 +1,7 @@
 """The page of a run, and its buttons, with the real workflows."""
 
 import asyncio
+import re
 from datetime import UTC, datetime, timedelta
 
 import httpx
@@ -11,8 +12,9 @@ from replace_etcd.api.site import render
 from replace_etcd.models.audit import EventKind
 from replace_etcd.models.cluster_identity import ClusterIdentity
 from replace_etcd.models.plan import Check, Verdict
+from replace_etcd.models.result import EtcdNow
 from replace_etcd.models.shown_question import HAS_CHANGED
-from replace_etcd.models.steps import PreflightResult
+from replace_etcd.models.steps import PreflightResult, StepResult
 from tests.support.api import standing, working
 from tests.support.script import REFUSING
 from tests.support.scripted_recovery import script_recovery
@@ -148,13 +150,31 @@ async def test_stale_page_does_not_answer_a_newer_question(
         assert (stale.offers, "add_member went wrong" in stale.text) == ({"Retry", "Abandon"}, True)
         script.fail("promote_member")
         await bob.press(await bob.open(path), "Retry")
-        await bob.sees(path, "Why it waits promote")
+        await bob.sees(path, "Why it waits promoting the new member")
         rejected = await ann.press(stale, "Abandon")
         assert (rejected.status, HAS_CHANGED in rejected.text) == (409, True)
         await ann.press(rejected, "Abandon", comment="tomorrow")
         await standing(api, id_of(path), outcome="left_incomplete", running=False)
     kinds = [event.kind for event in await api.audit(id_of(path))]
     assert (kinds.count(EventKind.REJECTED), kinds.count(EventKind.RESOLVED)) == (1, 2)
+
+
+async def test_hold_leads_with_etcd_and_its_cause_and_so_does_the_end(client, api, script, user_cluster):
+    etcd = EtcdNow(voters=2, healthy=2, failed={"kube-etcd-1": "does not answer"})
+    script.answers["note_hold"] = script.answers["close_replacement_record"] = StepResult(etcd=etcd)
+    script.fail("add_member")
+    async with working(client, script):
+        path = await started(api, user_cluster, HELD)
+        ann = await signed_in(api, "ann")
+        held = await ann.open(path)
+        await ann.press(held, "Abandon")
+        ended = await ann.sees(path, "Ended")
+    order = [str(etcd), "kube-etcd-0 healthy", "kube-etcd-1 does not answer"]
+    order += ["adding the new member failed: add_member went wrong", "What is left to do", DIAGNOSIS]
+    for page in (held, ended):
+        assert sorted(order, key=page.text.index) == order
+        unfolded = re.sub(r"<details.*?</details>", "", page.response.text, flags=re.DOTALL)
+        assert ('<li class="error">adding the new member' in unfolded, DIAGNOSIS in unfolded) == (True, False)
 
 
 async def test_running_run_shows_its_progress_and_can_be_aborted(client, api, script, user_cluster):
@@ -252,7 +272,10 @@ async def test_recovery_is_approved_with_the_typed_name(client, api, script, use
         ]
         assert "stop_clients" not in script.calls
         await bob.press(page, "Approve", confirm="kube-etcd")
-        assert "--delete-old-data" in (await bob.sees(path, "Ended")).text
+        ended = (await bob.sees(path, "Ended")).text
+        order = ["3 of 3 voters are healthy", "kube-etcd-0 healthy", "is restored at", "restart every client"]
+        assert sorted(order, key=ended.index) == order
+        assert "--delete-old-data" not in ended
         await standing(api, id_of(path), outcome="recovered")
 
 

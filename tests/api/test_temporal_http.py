@@ -15,7 +15,7 @@ from lab.temporal_server import TemporalServer
 from tests.support.api import eventually, working
 from tests.support.script import Script
 
-GUIDE = (Path(__file__).parents[2] / "docs" / "start.md").read_text()
+GUIDE = (Path(__file__).parents[2] / "docs" / "api.md").read_text()
 
 
 def commands(server: TemporalServer, user_cluster: str) -> list[str]:

@@ -13,6 +13,7 @@ from replace_etcd.models.fleet_size import ROOM_FOR_REPLICAS, fitted, room_for, 
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.request import Approval
 from replace_etcd.models.result import Outcome
+from replace_etcd.models.situation import Situation
 from replace_etcd.models.steps import PreflightResult
 from replace_etcd.models.survey import SurveyResult
 from replace_etcd.runs.web_ui import page
@@ -60,7 +61,10 @@ def test_every_payload_fits(names, text, taken):
     for row in rows:
         row.stage = Stage.PLANNED
     assert size_of(run.progress()) < LIMIT
-    assert names is LONGEST or len(page("replace-failed-etcd.all", rows, reason="x" * 1000)) < DETAILS
+    assert (
+        names is LONGEST
+        or len(page("replace-failed-etcd.all", rows, Situation(cause="x" * 1000), [])) < DETAILS
+    )
     assert len(rows[0].reason) > 300, "the run keeps its own texts"
 
 

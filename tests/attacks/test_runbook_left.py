@@ -1,7 +1,7 @@
 """The runbook, left by a person after any of its eleven steps: the replacement goes on from what is there.
 
 Nobody tells it what was done: no record stands, the backup of the budget is in the person's own file. The failed
-replica is the highest ordinal, which the runbook as it is written does not lose the quorum with (docs/runbook.md).
+replica is the highest ordinal, which the runbook as it is written does not lose the quorum with.
 """
 
 from collections.abc import Awaitable, Callable

@@ -18,13 +18,12 @@ from replace_etcd.audit.receivers import SEVERITIES, Receivers, pagerduty
 from replace_etcd.models.notice import Notice, WaitReason
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import NoticeInput
-from replace_etcd.runs.answers import command
 from replace_etcd.settings import Settings
 from replace_etcd.toolbox import TemporalIdentity, Toolbox
 from tests.support.addresses import refused_address
 
 SECRET = "s3cret"
-RETRY = command("resolve retry", "replace-etcd.user-cluster-1")
+RETRY = "replace-etcd resolve retry run-1"
 CLIENT = "temporal-cli:ann@host"
 
 
@@ -188,17 +187,17 @@ async def test_next_run_resolves_the_alert_of_a_run_with_any_id(receiver):
         Receivers.of(settings(receiver)),
         notice(Outcome.RECOVERED, action="restore").model_copy(update={"workflow_id": "other"}),
     )
-    assert receiver.bodies("/webhook")[0]["commands"] == ["replace-etcd approve 'INC 7' --confirm NAME"]
+    assert receiver.bodies("/webhook")[0]["commands"] == ["replace-etcd approve run-1 --confirm NAME"]
     trigger, *resolutions = (each["dedup_key"] for each in receiver.bodies("/pagerduty"))
     assert trigger == "replace-etcd/recover-etcd.user-cluster-1/held"
     assert {trigger, "replace-etcd/other"} <= set(resolutions)
 
 
-async def test_notice_has_the_diagnosis_the_link_and_the_command(receiver: Receiver) -> None:
-    sent, link = notice(diagnosis="Its log is damaged."), "https://etcd.example/replacements/run-1"
+async def test_notice_has_the_link_and_the_command_of_its_run(receiver: Receiver) -> None:
+    sent, link = notice(), "https://etcd.example/replacements/run-1"
     await send(Receivers.of(settings(receiver)), sent, notify_link_url="https://etcd.example/")
     lines = receiver.bodies("/slack/T0/secret-path")[0]["text"].splitlines()
-    assert lines[1:] == ["Its log is damaged.", link, RETRY]
+    assert lines[1:] == ["Possible answers: resolve retry", link, RETRY]
     assert (
         receiver.bodies("/webhook")[0]["link"] == receiver.bodies("/pagerduty")[0]["links"][0]["href"] == link
     )

@@ -15,10 +15,12 @@ from lab.temporal_server import TemporalServer
 from replace_etcd.cli.commands import answer as command
 from replace_etcd.cli.exits import CliError, Exit
 from replace_etcd.models.request import ReplacementRequest, SignedReason
-from replace_etcd.models.steps import PreflightResult
+from replace_etcd.models.result import EtcdNow
+from replace_etcd.models.steps import PreflightResult, StepResult
 from replace_etcd.temporal import replacements
 from tests.support.script import PLAN, TARGET, Script
 from tests.support.terminal import Terminal, working
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.tier("ci")
 
@@ -146,7 +148,7 @@ async def test_answer_to_a_stopped_worker_times_out_with_a_message(
     async with working(client, script):
         run = await waiting(client, script, user_cluster, "approval", require_approval=True)
     with pytest.raises(
-        CliError, match=r"no worker accepted the answer within 0\.5 s, but a worker may still accept it"
+        CliError, match=r"the answer was not accepted within 0\.5 s, but the run may still accept it"
     ) as ended:
         await command.send_answer(user_cluster, "abort", {"by": "ann", "reason": ""})
     assert ended.value.code == Exit.FAILED
@@ -187,3 +189,32 @@ async def test_ctrl_c_is_not_reported_as_a_timeout() -> None:
     with suppress(asyncio.CancelledError):
         await sending
     assert sending.cancelled()
+
+
+async def test_command_of_a_notice_answers_only_its_own_run(client, terminal, script, user_cluster):
+    async def is_listed():
+        return await replacements.find(client, old.run_id) and await replacements.find(client, new.run_id)
+
+    async with working(client, script):
+        old = await waiting(client, script, user_cluster, "approval", require_approval=True)
+        await terminal("decline", user_cluster)
+        await replacements.ending(old)
+        new = await waiting(client, script, user_cluster, "approval", require_approval=True)
+        await until(is_listed)
+        stale = await terminal("approve", old.run_id)
+        assert (stale.code, f"replace-etcd status {old.run_id}" in stale.err) == (Exit.REFUSED, True)
+        assert (await replacements.progress(new)).waiting_for == "approval"
+        assert (await terminal("approve", new.run_id)).code == Exit.OK
+        assert (await replacements.ending(new)).outcome == "replaced"
+
+
+async def test_cancelled_run_ends_with_the_state_of_etcd(client, terminal, script, user_cluster):
+    script.answers["delete_replacement_record"] = StepResult(etcd=EtcdNow(voters=3, healthy=2))
+    draining = script.block("drain_node")
+    async with working(client, script):
+        run = await replacements.start(client, ReplacementRequest(user_cluster=user_cluster), script.queue)
+        await asyncio.wait_for(draining.wait(), 60)
+        await run.cancel()
+        ended = await terminal("watch", user_cluster)
+    order = ["one more failure would lose the quorum", "cancelled: stopped before the removal", "next: "]
+    assert sorted(order, key=ended.out.index) == order

@@ -49,7 +49,7 @@ def test_outcome_filter_offers_every_outcome() -> None:
 def test_list_shows_all_but_plans_and_takes_filters(audit: Audit) -> None:
     shown = audit("list").stdout
     assert all(
-        words in shown for words in ("aaaa1111", "bbbb2222", "no end recorded", "rolled_back", "INC-1")
+        words in shown for words in ("aaaa1111", "bbbb2222", "no end recorded", "rolled back", "INC-1")
     )
     assert "cccc3333" not in shown
     assert "cccc3333" in audit("list", "--plans").stdout
@@ -74,7 +74,7 @@ def test_output_fits_a_terminal_of_80_columns(
     if command == "list --limit 1":
         assert "next page: --cursor eeee5555" in shown
     elif command == "list":
-        assert "kube-etcd-1 of user-cluster-2: rolled_back in 3 s" in shown
+        assert "kube-etcd-1 of user-cluster-2: rolled back in 3 s" in shown
         assert "INC-1, requested by ann" in shown
     elif command == "show eeee":
         assert "a long incident " * 9 + ", requested by ann" in " ".join(shown.split())

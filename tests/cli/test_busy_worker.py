@@ -38,7 +38,7 @@ async def test_urgent_steps_run_first_and_the_others_are_reported_as_waiting(
         await _until_due(client, script, 2)
         script.release("cordon_node")
         await asyncio.gather(replacements.ending(waiting), doctor.result())
-    assert "now: preflight" in status.out
+    assert "now: checking etcd" in status.out
     assert replacements.NOT_BEGUN in status.out
     calls = [name for name in script.calls if name in ("diagnose", "preflight")]
     assert calls == ["preflight", "diagnose", "preflight"]

@@ -10,13 +10,17 @@ from replace_etcd.cli.render import diagnose as render
 from replace_etcd.errors import NotStarted
 from replace_etcd.kubernetes.client.admin_cluster import KubernetesCluster
 from replace_etcd.models.record import Record
+from replace_etcd.models.situation import Situation
 from replace_etcd.preflight.template import describe
+from replace_etcd.runs.situations import with_diagnose
 from replace_etcd.settings import Settings
 from replace_etcd.survey import all_etcds
 from replace_etcd.survey.direct import survey_directly
 from tests.support.backends.model import model_backend
 from tests.support.diagnosing import diagnose
 from tests.support.faults.nodes import ModelCluster
+from tests.support.lab.kubectl import KubectlError
+from tests.support.way_out import carries_out, paste
 
 pytestmark = pytest.mark.tier("ci")
 
@@ -31,6 +35,15 @@ async def backend(tmp_path):
 
 async def surveyed(backend):
     return (await survey_directly(str(backend.worker_kubeconfig), Settings(), None, describe)).result
+
+
+@carries_out("runs.situations.with_diagnose")
+async def test_command_at_the_end_of_a_run_says_what_etcd_needs(backend, tmp_path):
+    cluster = await backend.make("Parallel")
+    await backend.fail(cluster)
+    (advice,) = with_diagnose(Situation(), cluster.namespace).remedy
+    with pytest.raises(KubectlError, match="Next: replace kube-etcd-1"):  # the exit code says: not healthy
+        await paste(advice.commands, backend.worker_kubeconfig, tmp_path)
 
 
 async def test_a_fleet(backend, monkeypatch, capsys):

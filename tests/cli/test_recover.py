@@ -3,30 +3,36 @@
 import asyncio
 import os
 import shlex
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
 
 from replace_etcd.cli.questions import PROCEDURES
+from replace_etcd.models.notice import paragraphs
 from replace_etcd.models.phase import IRREVERSIBLE, Phase
 from replace_etcd.models.plan import Check, Verdict
-from replace_etcd.models.recovery import RecoveryRequest
+from replace_etcd.models.recovery import Action, RecoveryRequest
 from replace_etcd.models.request import ReplacementRequest
-from replace_etcd.models.result import Progress
+from replace_etcd.models.result import EtcdNow, Progress
+from replace_etcd.models.steps import StepResult
 from replace_etcd.runs.phases import Changes
 from replace_etcd.temporal import replacements
 from tests.support.command_server import COMMAND, program
 from tests.support.local_mode import person
-from tests.support.scripted_recovery import DELETE, asked, script_recovery
+from tests.support.scripted_recovery import asked, script_recovery
 from tests.support.terminal import working
 from tests.support.waiting import until
 
 QUESTION = "type the StatefulSet's name"
+LATER = datetime.now(UTC) + timedelta(days=1)
+"""The end of the last step, so that its state of etcd is printed without a time."""
 
 
 @pytest.fixture(autouse=True)
 def _recovery(script):
     script_recovery(script)
+    script.answers["delete_recovery_record"] = StepResult(finished_at=LATER)
 
 
 async def test_confirm_approves_and_the_plan_and_the_outcome_are_shown(
@@ -41,10 +47,32 @@ async def test_confirm_approves_and_the_plan_and_the_outcome_are_shown(
     assert will[0].startswith("will  restore kube-etcd-2 (revision 512")
     assert will[1] == "will  not use kube-etcd-0: its write-ahead log is damaged"
     assert "warn  lost writes: the last writes may be missing" in lines
-    assert "recovered: user-cluster-1/kube-etcd has a quorum again" in answer.out
-    assert lines[-1] == f"  {DELETE}"
-    assert [line for line in lines[:-1] if len(line) > 80 and " s  " not in line] == []
+    assert lines[-5:] == [
+        "3 of 3 voters are healthy; 1 more may fail",
+        "recovered: the data of kube-etcd-2 is restored at revision 512",
+        "left in place: the former data is kept on each volume",
+        "the snapshot of the source is /snapshots/recovery.db on worker-1",
+        "next: restart every client that caches data, also outside this cluster",
+    ]
+    assert [line for line in lines if len(line) > 80 and " s  " not in line] == []
     assert (status.json["workflow_id"], status.json["approved_by"]) == (f"recover-etcd.{user_cluster}", "ann")
+
+
+async def test_undo_says_that_the_quorum_is_lost_again(client, terminal, script, user_cluster):
+    script_recovery(script, Action.UNDO)
+    script.answers["delete_recovery_record"] = StepResult(
+        etcd=EtcdNow(voters=3, healthy=1), finished_at=LATER
+    )
+    async with working(client, script):
+        answer = await terminal("recover", user_cluster, "--undo", "--confirm", "kube-etcd")
+        status = await terminal("status", user_cluster, "--json")
+    assert (answer.code, status.json["outcome"]) == (0, "recovered")
+    assert (
+        "etcd has no quorum: 1 of 3 voters is healthy\nundone: the members have their old data" in answer.out
+    )
+    assert ("recovered" in answer.out, "--delete-old-data" in answer.out) == (False, False)
+    assert answer.out.endswith(f"  replace-etcd diagnose --user-cluster {user_cluster}\n")
+    assert "undone" in paragraphs(script.notices[-1])
 
 
 async def test_a_wrong_confirm_declines(client, terminal, script, user_cluster):

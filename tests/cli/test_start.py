@@ -14,6 +14,7 @@ from temporalio.client import Client, WorkflowExecutionStatus, WorkflowHandle
 from temporalio.service import RPCError
 
 from replace_etcd.models.plan import NOTHING_TO_REPLACE, DrainedPod
+from replace_etcd.models.step_words import doing
 from replace_etcd.models.steps import PreflightResult
 from replace_etcd.temporal import replacements
 from tests.support.script import PLAN, REFUSING, Script
@@ -60,8 +61,8 @@ async def test_a_replacement_is_followed_to_its_end(client: Client, caller: Call
     async with working(client, script):
         answer = await caller.start("--watch", "--incident", "INC-7", "--reason", "disk")
     assert (answer.code, answer.err) == (0, "")
-    assert "done   preflight" in answer.out
-    assert "done   delete_replacement_record" in answer.out
+    assert "done   checking etcd" in answer.out
+    assert "done   releasing the lock" in answer.out
     assert "replaced" in answer.out
     described = await caller.run.describe()
     assert described.status is WorkflowExecutionStatus.COMPLETED
@@ -75,7 +76,7 @@ async def test_json_is_the_result_with_its_ids(client: Client, caller: Caller, s
     assert answer.code == 0
     assert (answer.json["workflow_id"], answer.json["outcome"]) == (caller.id, "replaced")
     assert answer.json["steps"][0]["name"] == "preflight"
-    assert "done   preflight" in answer.err
+    assert "done   checking etcd" in answer.err
 
 
 async def test_plan_is_printed_and_does_not_block_a_replacement(
@@ -135,7 +136,7 @@ async def test_exit_code_matches_the_outcome(
     async with working(client, script):
         answer = await caller.start("--watch", "--json")
     assert (answer.code, answer.json["outcome"]) == (code, outcome)
-    assert f"failed {step}" in answer.err
+    assert f"failed {doing(step)}" in answer.err
 
 
 @pytest.mark.parametrize(

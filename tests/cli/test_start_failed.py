@@ -69,7 +69,7 @@ async def test_watch_shows_claims_and_volumes_then_the_step_of_each_replica(
             question = await read_until(process, "replace-etcd decline")
             status = await terminal("status", run.id, "--json")
             await run.execute_update("approve", {"approver": "ann"})
-            running = await read_until(process, f"{user_cluster}: … claim_replacement_record")
+            running = await read_until(process, f"{user_cluster}: … locking etcd")
         finally:
             process.terminate()
             await terminal.end(process)

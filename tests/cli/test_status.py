@@ -39,8 +39,8 @@ async def test_running_replacement_shows_its_steps(
         script.release("drain_node")
     assert (people.code, people.err) == (0, "")
     assert "phase: draining" in people.out
-    assert "done   cordon_node" in people.out
-    assert "now: drain_node" in people.out
+    assert "done   cordoning the node" in people.out
+    assert "now: draining the node" in people.out
     assert (programs.json["running"], programs.json["current"]) == (True, "drain_node")
     assert "1 of 3 pods gone" in people.out
     assert (programs.json["attempt"]["number"], programs.json["attempt"]["words"]) == (1, "1 of 3 pods gone")
@@ -100,8 +100,8 @@ async def test_ended_replacement_shows_its_outcome_without_a_worker(
         await terminal("status", run.id, "--json"),
     )
     assert (people.code, people.err) == (0, "")
-    assert "failed drain_node" in people.out
-    assert "rolled_back: drain_node: drain_node went wrong" in people.out
+    assert "failed draining the node" in people.out
+    assert "rolled back: draining the node failed: drain_node went wrong" in people.out
     assert (programs.json["running"], programs.json["outcome"]) == (False, "rolled_back")
 
 

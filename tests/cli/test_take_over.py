@@ -24,7 +24,7 @@ async def test_record_of_a_run_unknown_to_temporal_is_taken_over(
         answer = await terminal("take-over", user_cluster, *REASON)
     assert (answer.code, answer.err) == (0, "")
     assert "was taken over by hand while draining: its Temporal burnt down (ann)" in answer.out
-    assert "restored: restore_pod_disruption_budget" in answer.out
+    assert "done: putting the PodDisruptionBudget back" in answer.out
     assert script.inputs[TAKE]["by_hand"] == "its Temporal burnt down (ann)"
     described = await client.get_workflow_handle(f"restore-etcd.{user_cluster}").describe()
     assert await described.static_summary() == f"take over {user_cluster} by hand: its Temporal burnt down"

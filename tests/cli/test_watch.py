@@ -36,9 +36,9 @@ async def test_watch_shows_earlier_steps_and_current_progress(
         lines = [line.decode() async for line in _until(process.stdout, "2 of 5 pods gone")]
         script.release("drain_node")
         rest = await terminal.end(process)
-    assert any("done   preflight" in line for line in lines)
-    assert "failed drain_node" in rest.out
-    assert "rolled_back" in rest.out
+    assert any("done   checking etcd" in line for line in lines)
+    assert "failed draining the node" in rest.out
+    assert "rolled back: " in rest.out
     assert (rest.code, rest.err) == (4, "")
 
 
@@ -96,8 +96,8 @@ async def test_watch_shows_the_retry_of_a_step_whose_worker_was_lost(
                 script.release("drain_node")
                 rest = await terminal.end(process)
     assert any("the worker answers again" in line for line in lines)
-    assert lines[-1].endswith("attempt 2, last error: the worker stopped reporting  3 of 5 pods gone\n")
-    assert re.search(r"done   drain_node .* in 2 attempts", rest.out)
+    assert lines[-1].endswith("attempt 2, last error: the attempt stopped reporting  3 of 5 pods gone\n")
+    assert re.search(r"done   draining the node .* in 2 attempts", rest.out)
     assert (rest.code, rest.err) == (0, "")
 
 
@@ -149,7 +149,7 @@ async def test_ended_replacement_reports_its_outcome_without_a_worker(
         await asyncio.wait_for(run.result(), 60)
     people, programs = await terminal("watch", user_cluster), await terminal("watch", run.id, "--json")
     assert (people.code, people.err) == (0, "")
-    assert "done   verify_replacement" in people.out
+    assert "done   verifying etcd" in people.out
     assert programs.json["outcome"] == "replaced"
 
 

@@ -159,7 +159,7 @@ async def test_the_demo_replaces_the_member_and_reports(
     assert f"real: etcd {report['etcd']}, from " in demo.text
     assert (f"real: Kubernetes {report['kubernetes']} (" in demo.text) == (kubernetes == "real")
     assert "Web UI: http://127.0.0.1:" in demo.text
-    assert f"done   {LAST_STEP}" in demo.text
+    assert "done   releasing the lock" in demo.text
     assert "Replaced; no write lost" in demo.text
     leaves_nothing(demo)
 
@@ -175,7 +175,7 @@ async def test_the_demo_recovers_a_lost_quorum(demo: Demo) -> None:
 @pytest.mark.tier("all")
 async def test_demo_lists_its_programs_and_ctrl_c_ends_them(demo: Demo) -> None:
     await demo.start()
-    await demo.until("done   cordon_node")
+    await demo.until("done   cordoning the node")
     real = default_control_plane() == "real"
     assert any("kube-apiserver" in command for command in demo.processes()) == real
     assert ("real: Kubernetes v1." in demo.text) == real
@@ -195,7 +195,7 @@ async def test_ctrl_c_leaves_nothing_behind(demo: Demo, moment: str) -> None:
 @pytest.mark.tier("all")
 async def test_killing_the_demo_ends_its_processes(demo: Demo) -> None:
     await demo.start(*SIMULATED)
-    await demo.until("done   cordon_node")
+    await demo.until("done   cordoning the node")
     assert len(demo.processes()) > 3
     await demo.kill()
     assert demo.processes() == []
@@ -219,7 +219,7 @@ async def test_lab_can_be_inspected_until_ctrl_c(demo: Demo) -> None:
 @pytest.mark.tier("all")
 async def test_dead_worker_is_reported_with_its_last_output(demo: Demo) -> None:
     await demo.start(*SIMULATED)
-    await demo.until("done   cordon_node")
+    await demo.until("done   cordoning the node")
     (worker,) = [pid for pid, command in _running(str(demo.directory)) if "worker.py" in command]
     os.kill(worker, signal.SIGKILL)
     assert await demo.end() == 1

@@ -149,7 +149,7 @@ async def test_the_same_command_continues_after_a_kill_before_the_removal(public
         installed, old = time.monotonic(), await product.backend.member_id()
         command = ("start", "-n", NAMESPACE, "--yes")
         start = await user.begins(*command)
-        await start.shows("cordon_node")
+        await start.shows("cordoning the node")
         await user.kills(start)
         assert old in [member.id for member in await product.lab.members()]
         killed = time.monotonic()

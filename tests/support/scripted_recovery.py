@@ -27,7 +27,6 @@ SOURCE = Candidate(
 DAMAGED = [Candidate(name=pod, verdict="its write-ahead log is damaged") for pod in PODS[:2]]
 LOST_WRITES = Check(name="lost writes", verdict=Verdict.WARN, evidence="the last writes may be missing")
 SNAPSHOT = Snapshot(host="worker-1", path="/snapshots/recovery.db", size=1, sha256="0", revision=512)
-DELETE = "replace-etcd recover --user-cluster user-cluster-1 --stateful-set kube-etcd --delete-old-data"
 
 
 def _planned(action, *, lost_node=False):
@@ -80,7 +79,7 @@ def script_recovery(script, action=Action.RESTORE, *, lost_node=False, resume=No
         "keep_source_snapshot": TargetUpdated(target=kept, snapshot=SNAPSHOT),
         "restore_beside_old_data": TargetUpdated(target=kept),
         "find_switched_volumes": SwitchedVolumes(pods=[]),
-        "switch_data": LeftInPlace(left=[f"the former data is on each volume; delete it with: {DELETE}"]),
+        "switch_data": LeftInPlace(left=["the former data is kept on each volume"]),
         "verify_recovery": Verified(members=VOTERS),
     }
 

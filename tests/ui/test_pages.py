@@ -1,5 +1,7 @@
 """The API's pages in Chromium, as a phone and as a desktop, with the real workflows and scripted steps."""
 
+import re
+
 import pytest
 from playwright.async_api import expect
 from starlette.applications import Starlette
@@ -45,12 +47,12 @@ async def test_every_page_fits_a_phone_and_a_desktop(browser, site, api, script,
             lambda message, errors=errors: errors.extend([message.text] * (message.type == "error")),
         )
         await follow(page, f"{site}/", api.secrets["bob"])
-        await expect(page.get_by_role("heading")).to_have_text(
-            ["Needs a person", "Not healthy", "Recent runs"]
-        )
+        await expect(page.get_by_role("heading")).to_have_text(["etcd now", "Needs a person", "Recent runs"])
         await page.get_by_role("link").filter(has_text=DIAGNOSIS).click()
         await expect(page).to_have_url(f"{site}{path}")
-        await expect(page.locator("#story h2")).to_have_text(["Diagnosis", "Warnings", "Planned steps"])
+        await expect(page.locator("#story h2")).to_have_text(
+            [re.compile("etcd at"), "Diagnosis", "Warnings", "Planned steps"]
+        )
         assert await height_of(page) < tallest
         assert (await page.get_by_role("button", name="Approve").bounding_box())["height"] >= 44
         await expect(page.get_by_text("check 57")).to_be_hidden()

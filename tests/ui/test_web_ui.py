@@ -22,7 +22,7 @@ from tests.ui.web_ui import web_ui
 
 __all__ = ["client", "script", "user_cluster"]
 
-GUIDE = (Path(__file__).parents[2] / "docs" / "start.md").read_text()
+GUIDE = (Path(__file__).parents[2] / "docs" / "api.md").read_text()
 ID = "replace-etcd.user-cluster-1"
 DRAINED = [
     DrainedPod(namespace="kube-system", name=f"dns-{number}", uid=f"{number}", evict=True)

@@ -45,7 +45,7 @@ async def test_a_rollback_releases_the_pod_and_does_not_hide_a_lost_quorum(in_pl
 async def test_a_run_that_is_left_after_the_removal_keeps_the_pod_held(in_place):
     in_place.script.fail("run_learner")
     handle = await in_place.start()
-    await asked(handle)
+    assert "starting the member in its own pod" not in [step.words for step in (await asked(handle)).steps]
     await handle.execute_update("resolve", {"choice": "abandon", "by": "ann"})
     assert (await in_place.failure(handle))[1].outcome is Outcome.LEFT_INCOMPLETE
     assert "release_failed_pod" not in in_place.script.calls

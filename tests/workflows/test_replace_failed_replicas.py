@@ -111,9 +111,12 @@ async def test_one_approval_replaces_all(whole):
     assert result.counts == {"replaced": 2}
     told = [sentence(each) for each in whole.script.notices if each.workflow_id == run.id]
     assert told[0].startswith(
-        "2 failed replicas of node-2: waiting for approval: 2 planned; to be replaced, 5 at"
+        "node-2: 2 etcd clusters with a failed member, where one more failure may lose the quorum."
+        " 2 failed replicas of node-2: waiting for approval: 2 planned; to be replaced, 5 at"
     )
-    assert told[1:] == ["2 failed replicas of node-2: replaced: 2 replaced"]
+    assert told[1:] == [
+        "node-2: 2 etcd clusters healthy again. 2 failed replicas of node-2: replaced: 2 replaced"
+    ]
     assert {each.workflow_id for each in whole.script.notices} == {run.id}  # nobody is told of each replica
     events = [each for each in whole.script.events if each.workflow_id == run.id]
     assert [each.kind.value for each in events] == [
@@ -195,7 +198,7 @@ async def test_after_three_refusals_somebody_decides_about_the_rest(whole):
     await run.execute_update("approve", {"approver": "ann"})
     progress = await asked(run)
     assert progress.choices == ["resolve retry", "resolve abandon"]
-    assert progress.reason == "3 were refused or rolled back, so 1 more are not started"
+    assert progress.reason == "3 were refused or rolled back, so 1 more is not started"
     whole.finds()
     await run.execute_update("resolve", {"choice": "retry", "by": "ann"})
     result = await whole.failed(run)
@@ -209,7 +212,7 @@ async def test_no_replacement_starts_while_another_is_held_after_the_removal(who
     run = await whole.approved(at_once=2)
     await second.wait()
     progress = await asked(run)
-    assert progress.reason == "1 failed past the removal of the member, so 1 more are not started"
+    assert progress.reason == "1 failed past the removal of the member, so 1 more is not started"
     (held,) = [each for each in await run.query("replicas") if each["is_held"]]
     assert "add_member" in held["reason"]
     child = replacements.handle(whole.client, held["workflow_id"], held["run_id"])
@@ -246,7 +249,7 @@ async def test_abandon_leaves_the_remaining_replicas_alone(whole):
     await run.execute_update("resolve", {"choice": "abandon", "by": "ann", "reason": "the node is back"})
     result = await whole.failed(run)
     assert result.counts == {"refused": 1, "planned": 1}
-    assert result.reason.endswith("1 more are not started; abandoned by ann: the node is back")
+    assert result.reason.endswith("1 more is not started; abandoned by ann: the node is back")
 
 
 async def test_a_cancel_stops_no_replacement_that_is_running(whole):

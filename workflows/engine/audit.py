@@ -24,8 +24,10 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.recovery import RecoveryRequest
     from replace_etcd.models.request import ReplacementRequest
-    from replace_etcd.models.result import Outcome, ReplacementResult, Step
+    from replace_etcd.models.result import EtcdNow, Outcome, ReplacementResult, Step
+    from replace_etcd.models.situation import Situation
     from replace_etcd.models.steps import PreflightResult, StepResult, Undelivered
+    from replace_etcd.runs import situations
     from replace_etcd.temporal import announcements
 
 Request = ReplacementRequest | FailedReplicasRequest | RecoveryRequest
@@ -51,6 +53,8 @@ class AuditTrail:
         self._earlier_events = 0
         self.parent: Parent | None = None
         """The parent workflow, if there is one; the parent sends the notification of the outcome."""
+        self.situation: Callable[[], Situation] = Situation
+        """Returns what the run tells people at this moment."""
 
     @property
     def event_count(self) -> int:
@@ -110,8 +114,10 @@ class AuditTrail:
 
     def note_question(self, asks: WaitReason, reason: str, choices: list[str], deadline: datetime) -> None:
         """Note that the run waits for an answer, and send a notification."""
-        until = deadline.isoformat()
-        self.note(EventKind.ASKED, waiting_for=asks.value, reason=reason, choices=choices, deadline=until)
+        told: dict[str, Any] = {"reason": reason, "situation": self.situation().model_dump(mode="json")}
+        self.note(
+            EventKind.ASKED, waiting_for=asks.value, choices=choices, deadline=deadline.isoformat(), **told
+        )
         self.deliver()
         notice = self._notice(asks, reason, choices=choices, deadline=deadline)
         self._sending = asyncio.create_task(self._try_to_send(notice))
@@ -197,12 +203,13 @@ class AuditTrail:
             action=self._action,
             diagnosis=self._diagnosis,
             reason=reason,
+            situation=self.situation(),
             **self._subject,
             **fields,
         )
 
 
-def of_interrupted(restored: Restored) -> tuple[list[AuditEvent], list[Notice]]:
+def of_interrupted(restored: Restored, etcd: EtcdNow | None = None) -> tuple[list[AuditEvent], list[Notice]]:
     """Return the events and the notification that the janitor delivers on behalf of an interrupted run."""
     info, now = workflow.info(), workflow.now()
 
@@ -224,6 +231,8 @@ def of_interrupted(restored: Restored) -> tuple[list[AuditEvent], list[Notice]]:
         for number, step in enumerate(restored.steps, start=1)
     ]
     found = restored.model_dump(mode="json", exclude={"steps"})
+    told = situations.with_diagnose(Situation(cause=restored.reason), restored.user_cluster)
+    told = situations.with_health(told, etcd, now) if etcd else told
     end = event(0, EventKind.INTERRUPTED, restored.outcome, reason=restored.reason, found=found)
     notice = Notice(
         key=end.key,
@@ -234,6 +243,7 @@ def of_interrupted(restored: Restored) -> tuple[list[AuditEvent], list[Notice]]:
         user_cluster=restored.user_cluster,
         replica=None if restored.action else restored.replica,
         reason=restored.reason,
+        situation=told,
         action=restored.action or "",
     )
     return [*events, end], [notice]

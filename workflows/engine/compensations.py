@@ -91,8 +91,10 @@ class Compensations:
 
     async def _finish_hand_over(self) -> str:
         try:
-            within = UTILITY_POD_DELETION_TIMEOUT
-            await self._steps.run_compensation(InPlace.hand_over_member, within=within, only_if_begun=True)
+            words, within = "checking that no voter is without its pod", UTILITY_POD_DELETION_TIMEOUT
+            await self._steps.run_compensation(
+                InPlace.hand_over_member, words, within=within, only_if_begun=True
+            )
         except StepFailed as error:
             if error.lost_lock:
                 raise

@@ -57,11 +57,9 @@ def reason_of(error: BaseException) -> str:
 
 def _time_out(error: TimeoutError) -> str:
     report = str(error.last_heartbeat_details[-1]) if error.last_heartbeat_details else ""
-    if " " not in report:  # before a step reports anything, its heartbeat is its name
-        report = report and f"waiting to {report.replace('_', ' ')}"
-    last = f"; its last report: {report}" if report else ""
+    last = f"; its last report: {report}" if " " in report else ""  # at first, a step reports only its name
     if error.type is TimeoutType.HEARTBEAT:
-        return f"the worker stopped reporting, so it has ended, hangs or cannot reach Temporal{last}"
+        return f"the step stopped reporting: its process has ended, hangs or cannot reach Temporal{last}"
     if report or error.cause:
         return f"the step ran out of time{last}"
-    return "the step ran out of time while it waited for a worker: check that one runs"
+    return "the step ran out of time before it began: check that replace-etcd is running"

@@ -14,8 +14,11 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.audit import EventKind
     from replace_etcd.models.notice import WaitReason
     from replace_etcd.models.request import Approval, NodeDown, Resolution, SignedReason
+    from replace_etcd.models.situation import Situation
+    from replace_etcd.runs.situations import as_reason
 
 APPROVAL, HELD, NODE_DOWN = "approval", "resolve", "node"
+Why = Situation | str
 
 
 @dataclass(frozen=True)
@@ -27,6 +30,7 @@ class Question:
     since: datetime
     deadline: datetime
     why: str = ""
+    situation: Situation | None = None
 
 
 class Asker:
@@ -59,14 +63,15 @@ class Asker:
         self._audit.note_answer(EventKind.RESOLVED, resolution)
 
     async def _ask(
-        self, waiting_for: str, choices: list[str], limit: timedelta, why: str, until: Callable[[], bool]
+        self, waiting_for: str, choices: list[str], limit: timedelta, why: Why, until: Callable[[], bool]
     ) -> bool:
         """Keep the question open until the condition holds; False if it did not hold in time."""
         now = workflow.now()
-        self.open = Question(waiting_for, choices, now, now + limit, why)
+        reason, told = (why, Situation(cause=why)) if isinstance(why, str) else (as_reason(why), why)
+        self.open = Question(waiting_for, choices, now, now + limit, reason, told)
         self._changed()
         wait_reason = WaitReason.WAITING_FOR_APPROVAL if waiting_for == APPROVAL else WaitReason.HELD
-        self._audit.note_question(wait_reason, why, self.choices, self.open.deadline)
+        self._audit.note_question(wait_reason, reason, self.choices, self.open.deadline)
         summary = f"waits for: {' or '.join(self.choices)}"
         try:
             await workflow.wait_condition(until, timeout=limit, timeout_summary=summary)
@@ -126,7 +131,7 @@ class Questions(Asker):
         until = self._or_stopped(lambda: bool(self.approved or self.declined))
         return await self._ask(APPROVAL, ["approve", "decline"], limit, "", until)
 
-    async def hold(self, limit: timedelta, why: str) -> tuple[Resolution | None, bool]:
+    async def hold(self, limit: timedelta, why: Why) -> tuple[Resolution | None, bool]:
         """Wait for `resolve`, or a stop; returns the answer, and whether the wait ended before its limit."""
         until = self._or_stopped(lambda: self._resolved is not None)
         in_time = await self._ask(HELD, ["resolve retry", "resolve abandon"], limit, why, until)
@@ -134,7 +139,7 @@ class Questions(Asker):
         return resolution, in_time
 
     async def hold_for_node(
-        self, limit: timedelta, why: str, *, may_move: bool
+        self, limit: timedelta, why: Why, *, may_move: bool
     ) -> tuple[Resolution | None, NodeDown | None]:
         """Wait for a node that is not Ready; returns the answer, or the confirmation that the machine is off."""
         choices = ["resolve retry", "resolve abandon", "abort"]
@@ -146,7 +151,7 @@ class Questions(Asker):
         self._resolved = self._node_down = None
         return resolution, down
 
-    async def wait_for_node_down(self, limit: timedelta, why: str) -> NodeDown | None:
+    async def wait_for_node_down(self, limit: timedelta, why: Why) -> NodeDown | None:
         """Wait only for the confirmation that a machine is off; None after a stop, or if nobody answered in time."""
         until = self._or_stopped(lambda: self._node_down is not None)
         await self._ask(NODE_DOWN, ["confirm_node_down", "abort"], limit, why, until)

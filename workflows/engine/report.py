@@ -21,8 +21,10 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.recovery import RecoveryRequest
     from replace_etcd.models.request import ReplacementRequest
     from replace_etcd.models.result import Outcome, Overview, Progress, ReplacementResult, Snapshot
+    from replace_etcd.models.situation import Situation
     from replace_etcd.models.steps import RunReference
-    from replace_etcd.runs.web_ui import details
+    from replace_etcd.runs import situations
+    from replace_etcd.runs.web_ui import details, refusal
     from replace_etcd.temporal.search_attributes import (
         FAILED_REPLICA,
         INCIDENT,
@@ -39,6 +41,7 @@ ERROR_TYPES = {
     Outcome.ROLLED_BACK: "RolledBack",
     Outcome.LEFT_INCOMPLETE: "LeftIncomplete",
 }
+BEFORE_ANY_CHANGE = (Phase.PREFLIGHT, Phase.WAITING_FOR_APPROVAL, Phase.EXAMINING)
 
 
 class Report:
@@ -56,6 +59,8 @@ class Report:
         self.members: list[Member] = []
         self.outcome: Outcome | None = None
         self._reason = ""
+        self._ending = Situation()
+        audit.situation = self.situation
 
     def begin(self, request: ReplacementRequest | RecoveryRequest) -> None:
         """Set the search attributes by which the replacement is found, and start its audit trail."""
@@ -80,7 +85,6 @@ class Report:
     def progress(self) -> Progress:
         """Return the answer to the query `progress`."""
         steps, question = self._steps, self._questions.open
-        to_approve = self.plan if question and question.waiting_for == APPROVAL else None
         return Progress(
             phase=steps.phase,
             outcome=self.outcome,
@@ -97,29 +101,52 @@ class Report:
             verdicts=self.plan.checks if self.plan else [],
             actions=self.plan.actions if self.plan else [],
             drained=self.plan.drained if self.plan else [],
-            overview=Overview(changes=changes_of(to_approve)) if to_approve else None,
+            overview=Overview(changes=changes_of(self.plan)) if self.plan else None,
             rejected_signal=self.rejections.last,
             etcd=steps.etcd,
+            situation=self.situation(),
         )
+
+    def situation(self) -> Situation:
+        """Return how etcd is, with the open question or with the end of the run."""
+        steps, question, plan = self._steps, self._questions.open, self.plan
+        told = (question and question.situation) or self._ending
+        if steps.etcd:
+            return situations.with_health(
+                told, steps.etcd, steps.done[-1].finished_at, situations.pods_of(plan)
+            )
+        if plan is None:
+            return told
+        has_just_planned = steps.done[-1].name == "preflight" and not steps.done[-1].error
+        is_current = has_just_planned or steps.furthest in BEFORE_ANY_CHANGE
+        told = situations.with_plan(told, plan, is_current=is_current)
+        is_proposal = self.outcome is Outcome.PLANNED or (question and question.waiting_for == APPROVAL)
+        if is_proposal and plan.diagnosis and told.state != plan.diagnosis.summary:
+            return told.model_copy(update={"cause": plan.diagnosis.summary})
+        return told
 
     async def end_as_cancelled(self, what: str) -> NoReturn:
         """End the workflow as cancelled. Temporal requires a cancellation for that, so `abort` requests one here."""
         point = "switch" if isinstance(self.request, RecoveryRequest) else "removal"
-        self.finish(Outcome.CANCELLED, f"stopped before the {point}{self._questions.stopped_by}; {what}")
+        self.finish(Outcome.CANCELLED, f"stopped before the {point}{self._questions.stopped_by}", what)
         if workflow.cancellation_reason() is None:
             await request_cancellation()
             await workflow.wait_condition(lambda: workflow.cancellation_reason() is not None)
         raise asyncio.CancelledError
 
-    def fail(self, outcome: Outcome, reason: str) -> NoReturn:
+    def fail(self, outcome: Outcome, reason: str, *stays: str) -> NoReturn:
         """End the workflow as failed, with the result in the error."""
-        result = self.finish(outcome, reason)
-        message = f"{result.etcd}; {reason}" if result.etcd else reason
+        result = self.finish(outcome, reason, *stays)
+        message = f"{result.etcd}; {result.reason}" if result.etcd else result.reason
         raise ApplicationError(message, result, type=ERROR_TYPES[outcome], non_retryable=True)
 
-    def finish(self, outcome: Outcome, reason: str = "") -> ReplacementResult:
-        """Set the outcome. Only this method does, so that the result, the search attributes and the page agree."""
-        self.outcome, self._reason = outcome, reason
+    def finish(self, outcome: Outcome, reason: str = "", *stays: str) -> ReplacementResult:
+        """Set the outcome. Only this method does, so that the result, the search attributes and the page agree.
+
+        `reason` is the cause of the end, and `stays` says what the run has undone or leaves.
+        """
+        self.outcome, self._reason = outcome, "; ".join(filter(None, [reason, *stays]))
+        self._ending = self._explain(outcome, reason, stays)
         steps, approved = self._steps, self._questions.approved
         if outcome in (Outcome.REPLACED, Outcome.RECOVERED):
             steps.enter(Phase.DONE)
@@ -132,7 +159,7 @@ class Report:
             replica=target.replica if target else self.request.failed_replica,
             old_member_id=target.member_id if target else None,
             new_member_id=self.new_member_id,
-            reason=reason,
+            reason=self._reason,
             restored=steps.restored,
             left=steps.left,
             cancel_requested=steps.stop_requested,
@@ -143,11 +170,25 @@ class Report:
             resumed_from=self.plan.resume.step if self.plan and self.plan.resume else None,
             plan=self.plan,
             etcd=steps.etcd,
+            situation=self.situation(),
         )
         self._audit.note_result(result)
         if isinstance(self.request, ReplacementRequest) and self.request.dry_run:
             self._audit.announce_plan(self.request, result)
         return result
+
+    def _explain(self, outcome: Outcome, reason: str, stays: tuple[str, ...]) -> Situation:
+        plan, etcd = self.plan, self._steps.etcd
+        if plan and plan.refusals and refusal(plan) in reason:
+            rest = reason.partition(refusal(plan))[2].removeprefix("; ")
+            return situations.with_left(situations.refused(plan.refusals, rest, *stays), self._steps.left)
+        told = situations.with_left(situations.explained(reason, *stays), self._steps.left)
+        if plan and plan.recovery and outcome is Outcome.RECOVERED:
+            told = situations.after_recovery(told, plan.recovery)
+        is_whole = etcd is not None and not etcd.failed and etcd.healthy == etcd.voters
+        if outcome is Outcome.PLANNED or (is_whole and outcome is not Outcome.LEFT_INCOMPLETE):
+            return told
+        return situations.with_diagnose(told, self.request.user_cluster)
 
 
 async def request_cancellation() -> None:

@@ -12,6 +12,7 @@ from workflows.fleet.replicas import FailedReplicas
 with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.audit import EventKind
     from replace_etcd.models.failed_replicas import FailedReplica, Stage, in_words
+    from replace_etcd.models.in_words import counted
     from replace_etcd.models.request import Approval, Choice, NodeDown
 
 MAX_NAMED_REPLICAS = 20
@@ -60,7 +61,7 @@ class FleetApproval(Asker):
         nodes = self._replicas.lost_nodes()
         lost = [f"{node} is not Ready" for node in nodes[:MAX_NAMED_REPLICAS]]
         if len(nodes) > len(lost):
-            lost.append(f"{len(nodes) - len(lost)} more nodes are not Ready")
+            lost.append(f"{counted(len(nodes) - len(lost), 'more node')} not Ready")
         found = "; ".join([in_words(self._replicas.state.replicas), *self._replicas.state.not_seen, *lost])
         why = f"{found}; to be replaced, {request.at_once} at once: {named}{more}"
         why += _claims_and_volumes(planned)
@@ -102,7 +103,8 @@ class FleetApproval(Asker):
         Returns why the remaining replicas are left (empty to continue), and whether somebody answered `retry`.
         """
         limit = self._replicas.request.limits.hold
-        why = f"{why}, so {len(self._replicas.at(Stage.PLANNED))} more are not started"
+        planned = len(self._replicas.at(Stage.PLANNED))
+        why = f"{why}, so {planned} more {'is' if planned == 1 else 'are'} not started"
         in_time = await self._ask(waiting_for, RESOLVE, limit, why, lambda: self._is_answered() or until())
         resolution, self._resolved = self._resolved, None
         if not in_time:

@@ -82,11 +82,16 @@ class FailedReplicas:
         if fitting < len(rows) and versions.state_fits_a_payload():
             rows = rows[:fitting]
         self.state.replicas = rows
+        self.state.without_quorum = sum(
+            each.replacement is Replacement.RESTORE for each in etcds[: len(rows)]
+        )
         self.state.not_seen = [each[:LONGEST_NOT_SEEN] for each in found.not_seen[:MOST_NOT_SEEN]]
         if (more := len(found.not_seen) - MOST_NOT_SEEN) > 0:
             self.state.not_seen.append(f"{more} more could not be read")
         if (left_out := len(etcds) - len(rows)) > 0:
-            self.state.not_seen.append(f"{left_out} more have failed: start again for them")
+            self.state.not_seen.append(
+                f"{left_out} more {'has' if left_out == 1 else 'have'} failed: start again"
+            )
         for row in self.at(Stage.ENDED):
             self._ended(row)
 
@@ -142,7 +147,7 @@ class FailedReplicas:
         if incomplete >= self.request.max_incomplete:
             return f"{incomplete} failed past the removal of the member"
         if refused >= self.request.max_refused:
-            return f"{refused} were refused or rolled back"
+            return f"{refused} {'was' if refused == 1 else 'were'} refused or rolled back"
         return ""
 
     async def plan_all(self, rows: list[FailedReplica]) -> None:

@@ -42,5 +42,6 @@ async def carry_out(run: Run) -> str:
     await run.step(Workloads.delete_recovery_pods)
     await run.step(Departed.release_departed_pods)                # the Service
     await run.step(Record.delete_recovery_record)
+    run.note_verified()
     return f"every member is a voter again, with {', '.join(departed)}; nothing was restored, and no write was lost"
 # fmt: on

@@ -24,7 +24,7 @@ SET_ASIDE = (
 )
 WITHOUT = (
     "a majority serves the restored data, but not {}, so hashes, alarms and a write were not verified;"
-    " next: replace-etcd diagnose --user-cluster {}"
+    " see what etcd needs now: replace-etcd diagnose --user-cluster {}"
 )
 
 
@@ -102,6 +102,7 @@ async def _verify(run: Run) -> str:
                 failed = (await run.step(Members.observe_members)).failed
             if not failed:
                 raise
+    run.note_verified(failed)
     return WITHOUT.format(", ".join(failed), run.target.user_cluster) if failed else ""
 
 

@@ -60,12 +60,12 @@ async def roll_back_and_end(run: Run, error: Ended | Stopped | StepFailed) -> Re
     has_begun = bool(run.steps.to_undo & {"discard_restored_data", "start_clients", "release_departed_pods"})
     was_deleting = run.request.action is Action.DELETE_OLD_DATA and run.steps.phase is Phase.PREPARING
     if isinstance(error, StepFailed) and error.lost_lock:
-        run.report.fail(Outcome.LEFT_INCOMPLETE if has_begun else Outcome.REFUSED, f"{error}; {GIVES_UP}")
+        run.report.fail(Outcome.LEFT_INCOMPLETE if has_begun else Outcome.REFUSED, str(error), GIVES_UP)
     try:
         if run.steps.to_undo:
             await roll_back(run)
     except StepFailed as lost:
-        run.report.fail(Outcome.LEFT_INCOMPLETE, f"{error}; {lost}; {GIVES_UP}")
+        run.report.fail(Outcome.LEFT_INCOMPLETE, str(error), str(lost), GIVES_UP)
     if isinstance(error, Ended):
         if error.outcome is Outcome.PLANNED:
             return run.report.finish(Outcome.PLANNED)
@@ -73,8 +73,8 @@ async def roll_back_and_end(run: Run, error: Ended | Stopped | StepFailed) -> Re
     if isinstance(error, Stopped):
         await run.report.end_as_cancelled(PARTLY_DELETED if was_deleting else run.steps.rollback_summary)
     if not has_begun:
-        run.report.fail(Outcome.REFUSED, f"{error}; {PARTLY_DELETED if was_deleting else UNCHANGED}")
-    return run.report.fail(Outcome.ROLLED_BACK, f"{error}; {run.steps.rollback_summary}")
+        run.report.fail(Outcome.REFUSED, str(error), PARTLY_DELETED if was_deleting else UNCHANGED)
+    return run.report.fail(Outcome.ROLLED_BACK, str(error), run.steps.rollback_summary)
 
 
 async def roll_back_or_close(steps: Steps, taken: RecoveryTakenOver, ended: str) -> str:

@@ -1,6 +1,6 @@
 """One run of `RecoverEtcd`: its plan, its target so far, and the engine that runs the steps."""
 
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import Any
 
 from temporalio import workflow
@@ -18,15 +18,17 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.recovery import Action, RecoveryRequest, RecoveryTarget
     from replace_etcd.models.recovery_steps import MembersObserved, TargetUpdated
     from replace_etcd.models.request import Choice, Resolution
-    from replace_etcd.models.result import Outcome
+    from replace_etcd.models.result import EtcdNow, Outcome
+    from replace_etcd.models.situation import Situation
     from replace_etcd.models.steps import StepResult
-    from replace_etcd.runs.web_ui import held
+    from replace_etcd.models.way_out import WayOut
+    from replace_etcd.runs.situations import as_reason, held
 
 STAYS = "the clients stay stopped, and the old data is kept on each volume; do not scale etcd yourself"
-OR_NEW_VOLUME = "; a member that has lost its node or its claim gets a new volume after retry"
+OR_NEW_VOLUME = ("a member that has lost its node or its claim gets a new volume after retry",)
 OR_UNDO = (
-    "; if a majority serves, retry finishes without the other members; to return to the old data instead,"
-    " resolve abandon, and then recover with --undo"
+    "if a majority serves, retry finishes without the other members",
+    "to return to the old data instead, resolve abandon, and then recover with --undo",
 )
 
 
@@ -90,6 +92,11 @@ class Run(BaseRun[RecoveryRequest]):
         self.steps.to_undo.update(compensations, ["delete_recovery_record"])
         self.steps.enter(Phase.STOPPING)
 
+    def note_verified(self, failed: Sequence[str] = ()) -> None:
+        """Take etcd's health from the verification: every member is a healthy voter, except in these pods."""
+        voters, states = len(self.target.members), dict.fromkeys(failed, "does not serve")
+        self.steps.etcd = EtcdNow(voters=voters, healthy=voters - len(failed), failed=states)
+
     def forget_lost_nodes(self) -> None:
         """Once a volume is switched, a lost node may return, so only the nodes that still have a member count."""
         members = self.observed.members if self.observed else []
@@ -100,10 +107,9 @@ class Run(BaseRun[RecoveryRequest]):
         nodes = ", ".join(node.name for node in self.target.lost_nodes)
         if not nodes:
             return
-        why = (
-            f"not Ready: {nodes}. A member may still run there. If you know that each machine is off, confirm it;"
-            " if a node can come back, abort, because its data may be newer"
-        )
+        confirm = WayOut(sentence="if you know that each machine is off, confirm it")
+        abort = WayOut(sentence="if a node can come back, abort, because its data may be newer")
+        why = Situation(cause=f"not Ready: {nodes}. A member may still run there", remedy=[confirm, abort])
         self.steps.enter(Phase.HELD)
         if await self.questions.wait_for_node_down(self.request.limits.hold, why) is None:
             unanswered = Ended(Outcome.DECLINED, f"nobody confirmed that {nodes} is off")
@@ -147,12 +153,14 @@ class Run(BaseRun[RecoveryRequest]):
 
     async def _hold_for_nodes(self, nodes: str, pods: str) -> bool:
         """Return True if somebody confirms that the machines are off, and False after `retry`."""
-        why = (
-            f"not Ready: {nodes}. Bring each node back and resolve retry; or, if you know that each machine is off,"
-            f" confirm it, and the recovery continues without the volume of {pods}, which is kept"
+        retry = WayOut(sentence="bring each node back and resolve retry")
+        confirm = WayOut(
+            sentence="or, if you know that each machine is off, confirm it, and the recovery continues without the"
+            f" volume of {pods}, which is kept"
         )
+        why = Situation(cause=f"not Ready: {nodes}", remedy=[retry, confirm])
         self.steps.enter(Phase.HELD)
-        await self._write_into_record(why)
+        await self._write_into_record(as_reason(why))
         resolution, is_off = await self.questions.hold_for_node(self.request.limits.hold, why, may_move=True)
         if is_off is None:
             await self._end_unless_retried(resolution, f"not Ready: {nodes}")
@@ -161,25 +169,25 @@ class Run(BaseRun[RecoveryRequest]):
     async def _hold(self, error: StepFailed) -> None:
         """Ask people how to go on; returns only if somebody answers `retry`."""
         if error.lost_lock:
-            self.report.fail(Outcome.LEFT_INCOMPLETE, f"{error}; {GIVES_UP}")
+            self.report.fail(Outcome.LEFT_INCOMPLETE, str(error), GIVES_UP)
         otherwise = OR_UNDO if self.is_switched else OR_NEW_VOLUME
-        reason = held(error.why, [], STAYS + (otherwise if self.target.action is Action.RESTORE else ""))
+        question = held(str(error), [], STAYS, otherwise if self.target.action is Action.RESTORE else ())
         self.steps.enter(Phase.HELD)
-        await self._write_into_record(reason)
-        resolution, _ = await self.questions.hold(self.request.limits.hold, reason)
+        await self._write_into_record(as_reason(question))
+        resolution, _ = await self.questions.hold(self.request.limits.hold, question)
         await self._end_unless_retried(resolution, str(error))
 
     async def _end_unless_retried(self, resolution: Resolution | None, why: str) -> None:
         if resolution is None or resolution.choice is Choice.ABANDON:
-            reason = f"{why}; {STAYS}; the next recovery continues here"
-            await self._write_into_record(reason, Outcome.LEFT_INCOMPLETE)
-            self.report.fail(Outcome.LEFT_INCOMPLETE, reason)
+            stays = f"{STAYS}; the next recovery continues here"
+            await self._write_into_record(f"{why}; {stays}", Outcome.LEFT_INCOMPLETE)
+            self.report.fail(Outcome.LEFT_INCOMPLETE, why, stays)
 
     async def _write_into_record(self, reason: str, outcome: Outcome | None = None) -> None:
         try:
             await self.compensate(Record.note_recovery_reason, reason=reason, outcome=outcome)
         except StepFailed as lost:
-            self.report.fail(Outcome.LEFT_INCOMPLETE, f"{reason}; {lost}")
+            self.report.fail(Outcome.LEFT_INCOMPLETE, reason, str(lost))
 
     def _known_fields(self) -> dict[str, Any]:
         return {

@@ -26,7 +26,7 @@ async def make_plan(run: Run) -> None:
     """Check everything before the first change. If a check refuses, the run ends as refused."""
     plan = await _preflight(run)
     if plan.target is None:
-        run.report.fail(Outcome.REFUSED, f"{refusal(plan)}; {nothing_changed()}")
+        run.report.fail(Outcome.REFUSED, refusal(plan), nothing_changed())
     _adopt(run, plan, plan.target)
 
 
@@ -35,13 +35,13 @@ async def wait_for_approval(run: Run) -> None:
     approved, limit = run.target, run.request.limits.approval
     run.enter(Phase.WAITING_FOR_APPROVAL)
     if not await run.questions.wait_for_approval(limit):
-        run.report.fail(Outcome.DECLINED, f"nobody approved within {limit}; {nothing_changed()}")
+        run.report.fail(Outcome.DECLINED, f"nobody approved within {limit}", nothing_changed())
     if declined := run.questions.declined:
         run.report.fail(Outcome.DECLINED, f"declined by {declined.approver}: {declined.comment or '-'}")
     run.enter(Phase.PREFLIGHT)
     await make_plan(run)
     if not approval_holds(approved, run.target):
-        run.report.fail(Outcome.REFUSED, f"{CHANGED_SINCE_APPROVAL}; {nothing_changed()}")
+        run.report.fail(Outcome.REFUSED, CHANGED_SINCE_APPROVAL, nothing_changed())
 
 
 async def take_approval_of_parent(run: Run, parent: Parent) -> None:
@@ -56,7 +56,7 @@ async def take_approval_of_parent(run: Run, parent: Parent) -> None:
         run.may_choose = False
         await make_plan(run)
     if not is_approved():
-        run.report.fail(Outcome.REFUSED, f"{CHANGED_SINCE_APPROVAL}; {nothing_changed()}")
+        run.report.fail(Outcome.REFUSED, CHANGED_SINCE_APPROVAL, nothing_changed())
     run.questions.approve(parent.approval)
 
 

@@ -25,12 +25,12 @@ with workflow.unsafe.imports_passed_through():
     from activities.stateful_set import GuardActivities as Guard
     from replace_etcd.models.notice import WaitReason
     from replace_etcd.models.phase import Phase
-    from replace_etcd.models.plan import Check
     from replace_etcd.models.request import Choice, Limits, NodeDown, Resolution
     from replace_etcd.models.result import Outcome
+    from replace_etcd.models.situation import Situation
     from replace_etcd.models.steps import EarlierChanges
     from replace_etcd.models.target import ReplacementTarget
-    from replace_etcd.runs.web_ui import dead_node, held, what_stays
+    from replace_etcd.runs.situations import as_reason, dead_node, held, what_stays
 
 
 class Rollback:
@@ -57,7 +57,7 @@ class Rollback:
             try:
                 await steps.confirm_removal()
             except StepFailed as failed:
-                self._report.fail(Outcome.LEFT_INCOMPLETE, f"{error}; {failed}; {GIVES_UP}")
+                self._report.fail(Outcome.LEFT_INCOMPLETE, str(error), str(failed), GIVES_UP)
         return steps.can_roll_back
 
     async def roll_back(self, error: Stopped | StepFailed) -> NoReturn:
@@ -66,14 +66,14 @@ class Rollback:
         if isinstance(error, StepFailed) and error.lost_lock:
             nothing_begun = error.name == "claim_replacement_record"
             outcome = Outcome.REFUSED if nothing_begun else Outcome.LEFT_INCOMPLETE
-            self._report.fail(outcome, f"{error}; {GIVES_UP}")
+            self._report.fail(outcome, str(error), GIVES_UP)
         try:
             await self._roll_back_all_changes(str(error))
         except StepFailed as lost:
-            self._report.fail(Outcome.LEFT_INCOMPLETE, f"{lost}; {GIVES_UP}")
+            self._report.fail(Outcome.LEFT_INCOMPLETE, str(lost), GIVES_UP)
         if stopped:
             await self._report.end_as_cancelled(self._steps.rollback_summary)
-        self._report.fail(Outcome.ROLLED_BACK, f"{error}; {self._steps.rollback_summary}")
+        self._report.fail(Outcome.ROLLED_BACK, str(error), self._steps.rollback_summary)
 
     async def hold(self, error: Stopped | StepFailed, limits: Limits) -> None:
         """After the removal, restore what is safe and ask people; returns only if somebody answers `retry`."""
@@ -82,35 +82,33 @@ class Rollback:
         stays = what_stays(steps.furthest, steps.target, removed=removed)
         versions.mark_earlier_changes_inherited()
         if isinstance(error, StepFailed) and error.lost_lock:
-            self._report.fail(Outcome.LEFT_INCOMPLETE, f"{error}; {GIVES_UP}")
+            self._report.fail(Outcome.LEFT_INCOMPLETE, str(error), GIVES_UP)
         steps.enter(Phase.HELD)
         try:
             if more := await self._compensations.rest_safely(removed=removed):
                 stays = f"{stays}; {more}"
-            reason = held(*self._why(error), stays)
-            await steps.run_compensation(Guard.note_hold, reason=reason)
-            resolution, in_time = await self._ask(limits, reason)
+            is_refused = isinstance(error, StepFailed) and error.kind == "PreflightRefused"
+            question = held(
+                str(error), self._report.plan.refusals if is_refused and self._report.plan else [], stays
+            )
+            await steps.run_compensation(Guard.note_hold, reason=as_reason(question))
+            resolution, in_time = await self._ask(limits, question)
         except StepFailed as lost:
-            self._report.fail(Outcome.LEFT_INCOMPLETE, f"{error}; {lost}; {GIVES_UP}")
+            self._report.fail(Outcome.LEFT_INCOMPLETE, str(error), str(lost), GIVES_UP)
         if resolution is None:
             by = f"stopped{self._questions.stopped_by}" if in_time else "nobody answered `retry` in time"
-            await self._leave_incomplete(f"{error}; {stays}; {by}")
+            await self._leave_incomplete(str(error), stays, by)
         elif resolution.choice is Choice.ABANDON:
             by = f"abandoned by {resolution.by}: {resolution.reason or '-'}"
-            await self._leave_incomplete(f"{error}; {stays}; {by}")
+            await self._leave_incomplete(str(error), stays, by)
 
-    async def _ask(self, limits: Limits, reason: str) -> tuple[Resolution | None, bool]:
+    async def _ask(self, limits: Limits, question: Situation) -> tuple[Resolution | None, bool]:
         if self._abandoned:
             return self._abandoned, True
         if self.parent:
-            await self.parent.notify(WaitReason.HELD, reason)
+            await self.parent.notify(WaitReason.HELD, as_reason(question))
         async with self._steps.survivors_guarded():
-            return await self._questions.hold(limits.hold, reason)
-
-    def _why(self, error: Stopped | StepFailed) -> tuple[str, list[Check]]:
-        """Return the failed step's error, and the refusing checks if that step was a preflight."""
-        refused = isinstance(error, StepFailed) and error.kind == "PreflightRefused" and self._report.plan
-        return getattr(error, "why", str(error)), refused.refusals if refused else []
+            return await self._questions.hold(limits.hold, question)
 
     async def leave_dead_node(self, target: ReplacementTarget, limits: Limits) -> bool:
         """Ask people about a node that is not Ready, unless they have told the parent workflow that the node is off.
@@ -136,7 +134,7 @@ class Rollback:
         """Hold for a failed node; returns the confirmation that the machine is off, or None after `retry`."""
         steps, why = self._steps, dead_node(target)
         steps.enter(Phase.HELD)
-        await steps.run(Guard.note_hold, reason=why)
+        await steps.run(Guard.note_hold, reason=as_reason(why))
         if not steps.can_roll_back:
             versions.mark_guard_during_node_hold()
         may_move = target.volume_can_move or bool(target.volume_to_leave)
@@ -191,18 +189,16 @@ class Rollback:
         removed = earlier.is_removed
         self._steps.member_removal.note_sent(is_applied=removed)
         self._steps.enter(earlier.furthest)
-        reason = f"{why}; {what_stays(earlier.furthest, earlier.target, removed=removed)}"
-        if more := await self._compensations.rest_safely(removed=removed):
-            reason = f"{reason}; {more}"
-        await self._leave_incomplete(reason)
+        stays = what_stays(earlier.furthest, earlier.target, removed=removed)
+        await self._leave_incomplete(why, stays, await self._compensations.rest_safely(removed=removed))
 
-    async def _leave_incomplete(self, reason: str) -> NoReturn:
+    async def _leave_incomplete(self, cause: str, *stays: str) -> NoReturn:
         """Write the reason into the record and end the workflow; the next start resumes the replacement."""
-        outcome = Outcome.LEFT_INCOMPLETE
+        outcome, reason = Outcome.LEFT_INCOMPLETE, "; ".join(filter(None, [cause, *stays]))
         try:
             await self._steps.run_compensation(
                 Record.close_replacement_record, outcome=outcome, reason=reason
             )
         except StepFailed as lost:
-            reason = f"{reason}; {lost}; {GIVES_UP}"
-        self._report.fail(outcome, reason)
+            stays = (*stays, str(lost), GIVES_UP)
+        self._report.fail(outcome, cause, *stays)

@@ -2,7 +2,8 @@
 
 import asyncio
 import time
-from dataclasses import dataclass
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
 from typing import Annotated
 
 from fastapi import APIRouter, Query, Request, Response
@@ -14,6 +15,7 @@ from replace_etcd.api.problems import Problem
 from replace_etcd.api.services import InjectedServices, Services
 from replace_etcd.api.site.forms import SessionForm, validated
 from replace_etcd.api.site.render import page, redirect
+from replace_etcd.audit.views import ReplacementView
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.survey import Survey
 from replace_etcd.temporal import worker_queries
@@ -61,36 +63,42 @@ class Health:
     admin_cluster: str
     survey: Survey | None = None
     problem: str = ""
+    after: frozenset[str] = frozenset()
+    """The ids of the runs that had ended when the survey began."""
+    outdated: frozenset[str] = frozenset()
+    """The namespaces in which a run has ended since then."""
 
 
 class RecentSurveys:
     """Keeps the last survey of each admin cluster.
 
     A survey may take a minute, and reads every etcd. So the first page neither waits for it, nor starts one each time
-    that it refreshes.
+    that it refreshes, unless a run has ended since the last survey.
     """
 
     def __init__(self) -> None:
         self._running: dict[str, asyncio.Task[None]] = {}
         self._ended: dict[str, tuple[float, Health]] = {}
 
-    async def of(self, services: Services) -> Health:
+    async def of(self, services: Services, recent: Sequence[ReplacementView] = ()) -> Health:
         """The health of one admin cluster, as far as it is known within `WAIT_SECONDS`."""
         name = services.admin_cluster
+        ended = {run.run_id: run.user_cluster for run in recent if run.outcome and run.admin_cluster == name}
         age, known = self._last(name)
-        if age > (REUSE_SECONDS if known.survey else REUSE_ERROR_SECONDS):
+        if age > (REUSE_SECONDS if known.survey else REUSE_ERROR_SECONDS) or ended.keys() - known.after:
             if name not in self._running or self._running[name].done():
-                self._running[name] = asyncio.create_task(self._survey(services))
-            for ended in (await asyncio.wait([self._running[name]], timeout=WAIT_SECONDS))[0]:
-                ended.result()
+                self._running[name] = asyncio.create_task(self._survey(services, frozenset(ended)))
+            for done in (await asyncio.wait([self._running[name]], timeout=WAIT_SECONDS))[0]:
+                done.result()
             age, known = self._last(name)
-        return known if age < OUTDATED_SECONDS else Health(name)
+        outdated = frozenset(ended[run_id] for run_id in ended.keys() - known.after)
+        return replace(known, outdated=outdated) if age < OUTDATED_SECONDS else Health(name)
 
     def _last(self, name: str) -> tuple[float, Health]:
         at, known = self._ended.get(name, (float("-inf"), Health(name)))
         return time.monotonic() - at, known
 
-    async def _survey(self, services: Services) -> None:
+    async def _survey(self, services: Services, after: frozenset[str]) -> None:
         name = services.admin_cluster
         try:
             async with asyncio.timeout(2 * worker_queries.TIMEOUT.total_seconds()):
@@ -99,4 +107,4 @@ class RecentSurveys:
             found = Health(name, problem=problem.detail)
         except TimeoutError:
             found = Health(name, problem="Temporal does not answer")
-        self._ended[name] = (time.monotonic(), found)
+        self._ended[name] = (time.monotonic(), replace(found, after=after))

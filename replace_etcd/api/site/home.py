@@ -1,4 +1,4 @@
-"""`/`: what needs a person now, then the etcds that are not healthy, then the recent runs.
+"""`/`: the etcds that are not healthy, then the runs that need a person, then the recent runs.
 
 Temporal, a worker and the audit each supply one part, so that an outage of one of them hides only that part.
 """
@@ -24,6 +24,7 @@ from replace_etcd.models.audit import AuditEvent, EventKind
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovered import needs_no_replacement
 from replace_etcd.models.result import Outcome, one_line
+from replace_etcd.models.situation import Situation
 from replace_etcd.runs.answers import APPROVAL, question_of
 from replace_etcd.runs.view import title_of
 from replace_etcd.temporal import replacements, search_attributes
@@ -70,11 +71,11 @@ async def home(request: Request, services: InjectedServices, _caller: Reader) ->
     """The first page."""
     runs = Runs()
     served = [services.of(name) for name in services.task_queues] or [services]
-    health, _, _ = await asyncio.gather(
-        asyncio.gather(*(request.app.state.surveys.of(each) for each in served)),
+    await asyncio.gather(
         _noting_problems(runs, "Temporal", asyncio.gather(*(_add_running(runs, each) for each in served))),
         _noting_problems(runs, "the audit database", _add_ended(runs, services)),
     )
+    health = await asyncio.gather(*(request.app.state.surveys.of(each, runs.recent or ()) for each in served))
     runs.needs.sort(key=lambda need: (need.tone != "bad", need.since or render.now()))
     return render.page(request, "home.html", runs=runs, health=health)
 
@@ -115,7 +116,9 @@ async def _ask(run: WorkflowExecution, services: Services) -> Need | None:
     if progress.waiting_for is None:
         return None
     asked = question_of(progress.waiting_for)
-    why = one_line(progress.reason) or (progress.diagnosis.summary if progress.diagnosis else "")
+    told = progress.situation or Situation(cause=progress.reason)
+    cause = told.what_happened or (progress.diagnosis.summary if progress.diagnosis else "")
+    why = one_line(". ".join(filter(None, dict.fromkeys([told.state, cause]))))
     return Need(run.run_id, _title(run, services), asked.state, asked.tone, progress.waiting_since, why)
 
 
@@ -142,7 +145,9 @@ def _title(run: WorkflowExecution, services: Services) -> str:
         return f"{what} of {in_words(user_cluster, services.admin_cluster)}"
     _, of_node, node = run.id.partition(".node.")
     if run.workflow_type == failed_replicas.WORKFLOW_TYPE:
-        return f"the failed replicas of {in_words(node if of_node else 'the admin cluster', services.admin_cluster)}"
+        return (
+            f"the failed replicas of {in_words(node if of_node else 'the cluster', services.admin_cluster)}"
+        )
     return run.id
 
 
@@ -161,8 +166,9 @@ def _left_to_a_person(store: AuditStore) -> list[Need]:
         is_open = view.finished_at is not None and now - view.finished_at < STILL_OPEN
         if not view.dry_run:
             if is_open and view.outcome in BAD and view.where not in is_continued:
-                state = view.outcome_in_words.replace("_", " ")
-                needs.append(Need(view.run_id, title_of(view), state, "bad", view.finished_at, view.reason))
+                needs.append(
+                    Need(view.run_id, title_of(view), view.state, "bad", view.finished_at, view.reason)
+                )
             if view.outcome in (None, *GOOD, *BAD):
                 is_continued.add(view.where)
             has_newer.add(view.where)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Mapping
 from datetime import timedelta
 from typing import TYPE_CHECKING, Annotated, Literal
@@ -132,7 +133,7 @@ async def send_answer(name: str, update: str, fields: Mapping[str, object]) -> i
         is_suspended = session and attend.is_suspended(session, described)
         if session and is_suspended and await session.lock_queue(described.task_queue):
             return await _answer_and_attend(session, described, update, argument)
-        await _check_can_answer(client, described, user_cluster)
+        await _check_can_answer(client, described, name)
         namespace, context = connection.user_cluster_of_run(described), connection.settings().context
         await same_cluster.require(client, described.task_queue, namespace, context)
         await _send(client, described, update, argument)
@@ -173,7 +174,7 @@ async def _send(
         raise CliError(f"the answer was rejected: {error}", Exit.REFUSED) from None
     except TimeoutError as error:
         raise CliError(
-            f"{error}, but a worker may still accept it; check with:"
+            f"{error}, but the run may still accept it; check with:"
             f" replace-etcd status {user_cluster_of(described.id)}",
             Exit.FAILED,
         ) from None
@@ -200,15 +201,13 @@ async def _answer_and_attend(
     return report_ending(ending)
 
 
-async def _check_can_answer(
-    client: Client, described: WorkflowExecutionDescription, user_cluster: str
-) -> None:
+async def _check_can_answer(client: Client, described: WorkflowExecutionDescription, name: str) -> None:
     """Fail immediately if the run has ended, or if no worker polls its task queue."""
     if described.status is not WorkflowExecutionStatus.RUNNING:
         state = described.status.name.lower() if described.status else "closed"
         raise CliError(
             f"{described.id} has already ended ({state}), so nothing was sent;"
-            f" see how it ended with: replace-etcd status {user_cluster}",
+            f" see how it ended with: replace-etcd status {shlex.quote(name)}",
             Exit.REFUSED,
         )
     if not await replacements.has_worker(client, described.task_queue):

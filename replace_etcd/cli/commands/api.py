@@ -32,7 +32,7 @@ def serve(context: typer.Context, *, listen: Listen = None) -> None:
     """Serve the HTTP API for incident tooling until Ctrl-C or SIGTERM.
 
     The server reads REPLACE_ETCD_API_... and the settings for Temporal and the
-    audit database (docs/api.md). Exit codes: 0 stopped, 2 the server cannot start.
+    audit database. Exit codes: 0 stopped, 2 the server cannot start.
     """
     if context.invoked_subcommand is None:
         logs.start()

@@ -26,6 +26,7 @@ from replace_etcd.cli.options import AsJson, OutcomeName, Since, Text, time_opti
 from replace_etcd.cli.render.audit import print_details, print_page, print_verification, print_year
 from replace_etcd.cli.render.help import App
 from replace_etcd.cli.render.text import print_json
+from replace_etcd.models.in_words import counted
 from replace_etcd.runtime.text_file import read_text
 from replace_etcd.runtime.waiting import waiting_for
 from replace_etcd.temporal import replacements
@@ -45,7 +46,7 @@ Role = Annotated[Text, typer.Option(metavar="NAME")]
 class YearOptions:
     """The filters of `audit year`."""
 
-    user_cluster: Annotated[Text, "Only replacements in this user cluster.", "NAMESPACE"] = None
+    user_cluster: Annotated[Text, "Only replacements in this namespace.", "NAMESPACE"] = None
     replica: Annotated[Text, "Only replacements of this member.", "NAME-N"] = None
     person: Annotated[Text, "Only replacements that this person requested or answered.", "NAME"] = None
     plans: Annotated[bool, "Include plans (dry runs)."] = False
@@ -140,7 +141,7 @@ def _newest_run(store: AuditStore, name: str) -> str:
 def show(
     *,
     name: Annotated[
-        str, typer.Argument(metavar="ID", help="Run id or a prefix of it, workflow id, or user cluster.")
+        str, typer.Argument(metavar="ID", help="Run id or a prefix of it, workflow id, or namespace.")
     ],
     html: Annotated[Path | None, "Write one self-contained page for a post-mortem.", "FILE"] = None,
     as_json: AsJson = False,
@@ -253,7 +254,7 @@ def _import(store: AuditStore, text: str, encryption: Encryption) -> str:
         return f"run {run_id} is already in the audit"
     admin_cluster = connection.settings().admin_cluster
     appended = store.append([event.model_copy(update={"admin_cluster": admin_cluster}) for event in events])
-    return f"imported {appended} events of run {run_id}"
+    return f"imported {counted(appended, 'event')} of run {run_id}"
 
 
 @app.command()
@@ -278,7 +279,7 @@ def _open_store() -> Iterator[AuditStore]:
 def _url() -> str:
     url = connection.settings().audit
     if not url:
-        raise CliError("there is no audit: REPLACE_ETCD_AUDIT is empty; set it to the worker's database")
+        raise CliError("there is no audit: REPLACE_ETCD_AUDIT is empty; set it to the audit's database")
     return url
 
 

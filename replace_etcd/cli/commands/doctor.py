@@ -20,7 +20,7 @@ from replace_etcd.temporal.worker_queries import ask_worker
 async def doctor(*, user_cluster: options.UserCluster = None, as_json: options.AsJson = False) -> int:
     """Check the prerequisites of a replacement, from the worker's side too; changes nothing.
 
-    Does a worker poll? Can it reach the admin cluster? Are the search attributes
+    Does a worker poll? Can it reach the cluster? Are the search attributes
     registered, the permissions granted (with --user-cluster also in its namespace)
     and the settings complete? Exit codes: 0 no check refuses, though there may be
     warnings; 1 no worker; 3 a check refuses.
@@ -39,10 +39,12 @@ async def doctor(*, user_cluster: options.UserCluster = None, as_json: options.A
         if worker.verdict is not Verdict.REFUSE:
             await connection.check_same_cluster(client, request.user_cluster)
             about = f" and {request.user_cluster}" if request.user_cluster else ""
-            report = await ask_worker(client, task_queue, request, DoctorReport, f"check the worker{about}")
+            report = await ask_worker(client, task_queue, request, DoctorReport, f"check the setup{about}")
     checks += report.checks if report else []
     if as_json:
         json_output.print_json(json_output.doctor_report(client, task_queue, report, checks))
+    elif invocation.is_local() and report:  # this command has made the checks itself
+        print_doctor_report(None, [check for check in checks if check is not worker])
     else:
         print_doctor_report(report, checks)
     if report is None:

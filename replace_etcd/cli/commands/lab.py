@@ -45,7 +45,7 @@ TEMPORAL = "127.0.0.1:7233"
 """Where `temporal server start-dev` listens."""
 
 app = App(
-    help="Run an admin cluster with a real three-member etcd on this machine.",
+    help="Run a Kubernetes cluster with a real three-member etcd on this machine.",
     no_args_is_help=True,
 )
 

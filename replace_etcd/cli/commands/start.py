@@ -245,7 +245,8 @@ async def follow_on_shared_worker(
 
     narrator = Narrator(show.console)
     narrator.say(started(run))
-    with ProgressView(narrator, workflow_id=run.id, verbose=show.verbose) as view:
+    is_approved = bool(approver and approver.approves)
+    with ProgressView(narrator, workflow_id=run.id, verbose=show.verbose, is_approved=is_approved) as view:
         ending = await follow(run, view, approve if approver else None, only_approval=True)
     return await report(run, request, ending, show)
 

@@ -2,6 +2,7 @@
 
 from typing import Annotated
 
+import typer
 from temporalio.client import WorkflowExecutionStatus
 
 from replace_etcd.cli import attend, completion, connection, options
@@ -15,11 +16,14 @@ from replace_etcd.runs.view import FoundRun, read_run
 from replace_etcd.temporal import replacements
 
 Name = Annotated[str, options.run_name(completion.user_clusters)]
+Verbose = Annotated[
+    bool, typer.Option("--verbose", "-v", help="Show the name of each step, and every check.")
+]
 
 
 @options.with_temporal_options
 @async_command(on_interrupt="stopped watching; the replacement continues")
-async def watch(*, name: Name, as_json: options.AsJson = False) -> int:
+async def watch(*, name: Name, verbose: Verbose = False, as_json: options.AsJson = False) -> int:
     """Follow a replacement or a recovery until it ends, showing each step and any decision that it waits for.
 
     The exit code is that of the outcome: 0 replaced, recovered or planned, 2 bad input,
@@ -35,18 +39,20 @@ async def watch(*, name: Name, as_json: options.AsJson = False) -> int:
         if described.status is WorkflowExecutionStatus.RUNNING:
             await connection.warn_without_worker(client, described.task_queue)
         narrator = Narrator(new_console(stderr=as_json), began=described.start_time)
-        with ProgressView(narrator, workflow_id=run.id, workflow_type=described.workflow_type) as view:
+        with ProgressView(
+            narrator, workflow_id=run.id, workflow_type=described.workflow_type, verbose=verbose
+        ) as view:
             ending = await follow(run, view)
     if as_json:
         json_output.print_json(json_output.ended_run(run.id, run.run_id, ending))
     else:
-        print_ending(narrator.console, ending)
+        print_ending(narrator.console, ending, verbose=verbose)
     return report_ending(ending)
 
 
 @options.with_temporal_options
 @async_command()
-async def status(*, name: Name, as_json: options.AsJson = False) -> int:
+async def status(*, name: Name, verbose: Verbose = False, as_json: options.AsJson = False) -> int:
     """Show the state of a replacement or a recovery, or its outcome if it has ended; exit code 0 in both cases."""
     async with connection.connect_without_worker() as (client, session):
         described = await connection.describe(client, name)
@@ -63,7 +69,7 @@ async def status(*, name: Name, as_json: options.AsJson = False) -> int:
         if suspension:
             print_message(suspension)
     else:
-        print_status(run, described, suspension)
+        print_status(run, described, suspension, verbose=verbose)
         if run.ending:
             report_ending(run.ending)
     return Exit.OK

@@ -21,7 +21,7 @@ async def discover(*, user_cluster: options.UserCluster = None, as_json: options
     Exit codes: 0 listed; 1 no worker; 3 the worker is not permitted to read any.
     """
     request = requests.validated(DiscoveryRequest, {"user_cluster": user_cluster})
-    summary = f"look for etcd in {user_cluster or 'the admin cluster'}"
+    summary = f"look for etcd in {user_cluster or 'the cluster'}"
     found = await connection.ask_any_worker(request, Discovery, summary)
     if as_json:
         json_output.print_json({"task_queue": connection.task_queue(), **found.model_dump(mode="json")})
@@ -51,7 +51,7 @@ async def survey(
     request = requests.validated(
         SurveyRequest, {"user_cluster": user_cluster, "node": node, "failed": failed}
     )
-    summary = f"health of etcd in {user_cluster or 'the admin cluster'}"
+    summary = f"health of etcd in {user_cluster or 'the cluster'}"
     found = await connection.ask_any_worker(request, Survey, summary)
     if as_json:
         json_output.print_json({"task_queue": connection.task_queue(), **found.model_dump(mode="json")})

@@ -35,13 +35,11 @@ REFUSALS = {
 
 @options.with_temporal_options
 @async_command(
-    on_interrupt="stopped waiting; a take-over continues on a shared worker, or locally with the same command"
+    on_interrupt="stopped waiting; a take-over continues on a shared Temporal, or locally with the same command"
 )
 async def take_over(
     *,
-    user_cluster: Annotated[
-        str, typer.Argument(metavar="USER_CLUSTER", help="Namespace of the user cluster.")
-    ],
+    user_cluster: Annotated[str, typer.Argument(metavar="NAMESPACE", help="Namespace of the etcd pods.")],
     reason: Annotated[
         str,
         "How you know that the replacement no longer runs, or why it will not be finished; for the audit.",

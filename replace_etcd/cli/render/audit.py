@@ -9,18 +9,20 @@ from replace_etcd.audit.chain import Verification
 from replace_etcd.audit.timeline import lasted
 from replace_etcd.audit.views import NOT_RECORDED, Page, ReplacementDetails, ReplacementView
 from replace_etcd.audit.year import Year
-from replace_etcd.cli.render.text import new_console, print_prose, print_text, without_commands
+from replace_etcd.cli.render.text import (
+    new_console,
+    print_prose,
+    print_situation,
+    print_text,
+    without_commands,
+)
 from replace_etcd.models.audit import ANSWERS, AuditEvent
-from replace_etcd.models.notice import WaitReason
+from replace_etcd.models.in_words import counted
 
 SHORT_ID = 13
 """The number of characters of a run id that distinguishes runs started in the same minute."""
 UNLIMITED = 10_000
 COLOURS = {"good": "green", "mild": "yellow", "open": "blue", "bad": "red"}
-WAITS: dict[str, str] = {
-    WaitReason.WAITING_FOR_APPROVAL: "waits for approval",
-    WaitReason.HELD: "held, waits for a decision",
-}
 
 
 def print_page(page: Page, database: str) -> None:
@@ -40,7 +42,7 @@ def print_page(page: Page, database: str) -> None:
 
 def _wide(page: Page) -> Table:
     table = Table(
-        "started (UTC)", "took", "user cluster", "replica", "outcome", "incident", "requested by", "run"
+        "started (UTC)", "took", "namespace", "replica", "outcome", "incident", "requested by", "run"
     )
     for view in page.items:
         cells = (
@@ -48,7 +50,7 @@ def _wide(page: Page) -> Table:
             lasted(view.took.total_seconds()) if view.took else "-",
             view.where,
             view.subject or "-",
-            _state(view),
+            view.state,
             view.incident or "-",
             view.who_asked,
             view.run_id[:SHORT_ID],
@@ -97,7 +99,9 @@ def print_details(details: ReplacementDetails) -> None:
     view = details.replacement
     for line in (_summary(view), f"{view.workflow_id}, run {view.run_id}"):
         print_prose(console, line)
-    if view.reason:
+    if details.result and details.result.situation:
+        print_situation(console, details.result.situation, Text(view.state))
+    elif view.reason:
         print_text(console, view.reason)
     if view.request_reason:
         print_prose(console, f"reason of the request: {view.request_reason}")
@@ -128,15 +132,7 @@ def _summary(view: ReplacementView) -> str:
     requested = f", requested by {view.requested_by or f'somebody ({NOT_RECORDED})'}"
     approved = f", approved by {view.approved_by}" if view.approved_by else ""
     replica = view.subject or "the failed replica"
-    return f"{replica} of {view.where}: {_state(view)}{incident}{requested}{approved}"
-
-
-def _state(view: ReplacementView) -> str:
-    if view.outcome:
-        return view.outcome_in_words
-    if view.waiting_for:
-        return WAITS.get(view.waiting_for, f"waits for {view.waiting_for}")
-    return "no end recorded"
+    return f"{replica} of {view.where}: {view.state}{incident}{requested}{approved}"
 
 
 def print_verification(found: Verification) -> None:
@@ -144,6 +140,6 @@ def print_verification(found: Verification) -> None:
     console = new_console()
     for problem in found.problems:
         console.print(problem, markup=False)
-    verdict = f"{len(found.problems)} problems" if found.problems else "the chain is intact"
-    console.print(f"{found.runs} runs, {found.events} events: {verdict}", markup=False)
+    verdict = counted(len(found.problems), "problem") if found.problems else "the chain is intact"
+    console.print(f"{counted(found.runs, 'run')}, {counted(found.events, 'event')}: {verdict}", markup=False)
     console.print(f"head {found.head}", markup=False)

@@ -9,7 +9,7 @@ from replace_etcd.cli.render.text import commands_in, new_console, print_line, p
 from replace_etcd.models.discovery import Discovery, HostedEtcd, JoinMethod
 from replace_etcd.models.survey import Survey, SurveyedEtcd, SurveyedMember
 
-NONE_SEEN = "the worker sees no StatefulSet with etcd"
+NONE_SEEN = "no StatefulSet with etcd was found"
 JOIN_METHODS = {
     JoinMethod.ADDED: "has to be added",
     JoinMethod.IMAGE: "adds itself",

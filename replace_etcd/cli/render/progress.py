@@ -18,13 +18,13 @@ from rich.markup import escape
 from rich.spinner import Spinner
 from rich.text import Text
 
-from replace_etcd.cli.invocation import as_typed
+from replace_etcd.cli.invocation import as_typed, is_local
 from replace_etcd.cli.render.plan import print_plan_to_approve
 from replace_etcd.cli.render.text import (
     commands_in,
-    print_labelled,
     print_line,
     print_prose,
+    print_situation,
     print_text,
     without_commands,
 )
@@ -35,7 +35,9 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovered import news_of_step
 from replace_etcd.models.recovery import Action
 from replace_etcd.models.result import Progress, Step
-from replace_etcd.runs.answers import answers_of, command, is_recovery, question_of
+from replace_etcd.models.situation import Situation
+from replace_etcd.models.step_words import STEP_WORDS, doing
+from replace_etcd.runs.answers import APPROVAL, answers_of, command, is_recovery, question_of
 from replace_etcd.runs.phases import phases_of
 from replace_etcd.runtime.waiting import reported_by
 from replace_etcd.temporal.replacements import AttemptStatus
@@ -44,7 +46,7 @@ OVERDUE_HEARTBEAT_SECONDS = 6.0
 """A heartbeat older than this is shown as overdue; three times the heartbeat interval."""
 LONGEST_ERROR = 100
 """The error of a finished step is shortened to this many characters."""
-NO_PROGRESS = "waiting for a worker to report the progress"
+NO_PROGRESS = "waiting for the run to report its progress"
 WIDE_TERMINAL = 110
 """From this width on, a terminal shows the steps in columns, with their durations."""
 ReplicaProgress = tuple[Progress, AttemptStatus | None]
@@ -88,8 +90,13 @@ class ProgressView:
         workflow_id: str = "",
         workflow_type: str = "",
         verbose: bool = False,
+        is_approved: bool = False,
+        since: datetime | None = None,
     ) -> None:
+        """`is_approved` if an option approves the plan; steps that have ended before `since` are not printed."""
         self._narrator = narrator
+        self._is_approved = self._owes_plan = is_approved
+        self._since = since or datetime.min.replace(tzinfo=UTC)
         self._workflow_id, self._workflow_type = workflow_id, workflow_type
         self.is_of_fleet = workflow_type == FLEET_TYPE if workflow_type else workflow_id.startswith(ID_PREFIX)
         self.action: str = Action.RESTORE if is_recovery(workflow_id, workflow_type) else ""
@@ -146,10 +153,13 @@ class ProgressView:
         """Print the changes since the last update; `progress` is None if the worker does not answer."""
         if (progress is not None) != self._worker_answers:
             self._worker_answers = progress is not None
-            state = "answers again" if progress else "does not answer; the replacement waits until one does"
-            self._narrator.say(f"the worker {state}")
+            state = "answers again" if progress else "does not answer; waiting until it does"
+            self._narrator.say(f"{'the run' if is_local() else 'the worker'} {state}")
         if progress is None:
             return
+        self._print_approved_plan(progress)
+        if self._is_approved and progress.waiting_for == APPROVAL:
+            progress = progress.model_copy(update={"waiting_for": None, "phase": Phase.PREFLIGHT})
         self._progress, self._attempt = progress, attempt
         question = progress if with_answers else progress.model_copy(update={"choices": []})
         self._close_question(self._workflow_id, question)
@@ -158,12 +168,23 @@ class ProgressView:
             self._print_advice(attempt)
         self._print_question(self._workflow_id, question)
 
+    def _print_approved_plan(self, progress: Progress) -> None:
+        """Print a plan that nobody is asked about, once, after the steps that have made it."""
+        is_asked = progress.waiting_for == APPROVAL
+        has_begun = progress.phase not in (Phase.PREFLIGHT, Phase.WAITING_FOR_APPROVAL) and progress.actions
+        is_new = all(step.finished_at >= self._since for step in progress.steps)
+        if self._owes_plan and (is_asked or (has_begun and is_new and not self.action)):
+            self._owes_plan = False
+            self.finished(progress.steps if is_asked else progress.steps[:1])
+            as_asked = progress.model_copy(update={"waiting_for": APPROVAL})
+            print_plan_to_approve(self._narrator.console, as_asked, verbose=self._verbose)
+
     def finished(self, steps: list[Step]) -> None:
         """Print the steps that were not printed before."""
         console = self._narrator.console
-        for step in steps[self._printed_steps :]:
-            compact = console.is_terminal and console.width < WIDE_TERMINAL
-            self._narrator.markup(step_line(step, compact=compact), clip=True)
+        compact = console.is_terminal and console.width < WIDE_TERMINAL
+        for step in (each for each in steps[self._printed_steps :] if each.finished_at >= self._since):
+            self._narrator.markup(step_line(step, compact=compact, verbose=self._verbose), clip=True)
         self._printed_steps = max(self._printed_steps, len(steps))
 
     def _print_advice(self, attempt: AttemptStatus) -> None:
@@ -202,7 +223,7 @@ class ProgressView:
             seconds = self._seconds_in_step(progress)
             so_far = "" if seconds is None else f" ({seconds:.0f} s so far)"
             note = attempt_note(attempt, self._now())
-            self._narrator.markup(f"{about}… {_activity(progress)}{so_far}{note}")
+            self._narrator.markup(f"{about}… {_activity(progress, verbose=self._verbose)}{so_far}{note}")
 
     def _close_question(self, workflow_id: str, progress: Progress, about: str = "") -> None:
         """Say when a printed question is no longer open, so that nobody answers it again."""
@@ -245,7 +266,7 @@ class ProgressView:
         return Text.assemble(str(frame), " ", line, no_wrap=False, overflow="fold")
 
     def _activity_line(self, progress: Progress, attempt: AttemptStatus | None) -> Text:
-        line = Text.assemble((_activity(progress), "bold"))
+        line = Text.assemble((_activity(progress, verbose=self._verbose), "bold"))
         if (seconds := self._seconds_in_step(progress)) is not None:
             line.append(f"  {seconds:.1f} s")
         return line.append_text(Text.from_markup(attempt_note(attempt, self._now(), with_commands=False)))
@@ -255,7 +276,7 @@ class ProgressView:
         return None if since is None else max(0.0, (self._now() - since).total_seconds())
 
 
-def step_line(step: Step, *, compact: bool = False) -> str:
+def step_line(step: Step, *, compact: bool = False, verbose: bool = False) -> str:
     """A finished step as one line of markup; `compact` leaves more of a narrow terminal to the step's result."""
     seconds = (step.finished_at - step.started_at).total_seconds()
     news = news_of_step(step)
@@ -263,8 +284,10 @@ def step_line(step: Step, *, compact: bool = False) -> str:
     attempts = f" in {step.attempts} attempts" if step.attempts > 1 else ""
     # The full error, and any command, is printed later: as the reason for the hold or for the outcome.
     error = shorten(without_commands(step.error), LONGEST_ERROR, placeholder=" …")
-    note = _literal(news or error or without_commands(step.note) or step.summary)
-    name = step.name if compact else f"{step.name:<32}{seconds:6.2f} s"
+    summary = step.summary if verbose or step.name not in STEP_WORDS else ""
+    words = step.name if verbose else step.words
+    note = _literal(news or error or without_commands(step.note) or summary)
+    name = words if compact else f"{words:<{32 if verbose else 46}}{seconds:6.2f} s"
     return f"{state} {name}{attempts}  [{'green' if news else 'dim'}]{note}[/]"
 
 
@@ -294,10 +317,11 @@ def print_question(
     """Print the decision that the run waits for, and the command for each choice."""
     if not progress.waiting_for:
         return
-    if progress.etcd:
-        print_text(console, str(progress.etcd), "bold")
     until = f" until {progress.deadline.astimezone():%Y-%m-%d %H:%M %Z}" if progress.deadline else ""
-    print_labelled(console, Text(f"{about}{_waiting(progress)}{until}", "bold yellow"), progress.reason)
+    told = progress.situation or Situation(cause=progress.reason)
+    if progress.waiting_for == APPROVAL and progress.diagnosis:  # the plan above begins with the diagnosis
+        told = Situation(state="" if told.state == progress.diagnosis.summary else told.state)
+    print_situation(console, told, Text(f"{about}{_waiting(progress)}{until}", "bold yellow"))
     answers = answers_of(workflow_id, workflow_type)
     for choice in (each for each in progress.choices if each in answers):
         print_prose(console, f"{answers[choice].meaning}:")
@@ -326,8 +350,9 @@ def _user_cluster(workflow_id: str) -> str:
     return workflow_id.rpartition(".")[2]
 
 
-def _activity(progress: Progress) -> str:
-    return _waiting(progress) or progress.current or progress.phase.value.replace("_", " ")
+def _activity(progress: Progress, *, verbose: bool) -> str:
+    step = progress.current if verbose else doing(progress.current or "")
+    return _waiting(progress) or step or progress.phase.value.replace("_", " ")
 
 
 def _waiting(progress: Progress) -> str:

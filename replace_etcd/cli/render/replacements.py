@@ -18,19 +18,25 @@ from replace_etcd.cli.render.plan import (
     print_plan_to_approve,
 )
 from replace_etcd.cli.render.progress import attempt_note, print_question, step_line
-from replace_etcd.cli.render.text import new_console, print_labelled, print_line, print_prose, print_text
+from replace_etcd.cli.render.text import new_console, print_line, print_prose, print_situation, print_text
 from replace_etcd.models.failed_replicas import FailedReplica, Stage
 from replace_etcd.models.janitor import Restored
+from replace_etcd.models.notice import event_in_words
 from replace_etcd.models.overview import changes_of_replicas, findings_of_replicas
 from replace_etcd.models.recovered import needs_no_replacement, news_of_result, news_of_step
 from replace_etcd.models.recovery import ID_PREFIX as RECOVERY_PREFIX
-from replace_etcd.models.result import Outcome, ReplacementResult, Step, one_line
+from replace_etcd.models.recovery import Action
+from replace_etcd.models.result import Outcome, Step, one_line
+from replace_etcd.models.situation import Situation
+from replace_etcd.models.step_words import doing
 from replace_etcd.runs.answers import user_cluster_of
+from replace_etcd.runs.situations import with_left
 from replace_etcd.runs.view import RunView
 from replace_etcd.runs.web_ui import refusal
 from replace_etcd.temporal.replacements import Ending, Handle, outcome_of
 from replace_etcd.temporal.search_attributes import FAILED_REPLICA, INCIDENT, PHASE, USER_CLUSTER
 
+GOOD = (Outcome.REPLACED, Outcome.RECOVERED, Outcome.PLANNED)
 NOT_WRAPPED = 300
 """The console width for output to a file or a pipe: wide enough to keep each row of a table on one line."""
 
@@ -66,33 +72,34 @@ def _state(run: WorkflowExecution) -> str:
     return f"{state} (running)" if run.close_time is None else state
 
 
-def print_status(run: RunView, described: WorkflowExecutionDescription, suspension: str) -> None:
+def print_status(
+    run: RunView, described: WorkflowExecutionDescription, suspension: str, *, verbose: bool = False
+) -> None:
     """Print a run once: its steps, and how it has ended, or its current step and the decision that it waits for."""
     console, progress, now = new_console(), run.progress, datetime.now(UTC)
     seconds = ((described.close_time or now) - described.start_time).total_seconds()
     state = "ran" if described.close_time else "has been running"
     console.print(f"{described.id} (run {described.run_id}) {state} for {seconds:.1f} s", markup=False)
     if not run.ending:
-        limit = "" if run.is_live or suspension else "; only a worker can list the steps"
+        limit = "" if run.is_live or suspension else "; the run does not answer, so its steps are not known"
         console.print(f"phase: {run.phase or 'not started'}{limit}", markup=False)
-    print_steps(console, progress.steps)
+    print_steps(console, progress.steps, verbose=verbose)
     if progress.current:
         seconds = (now - (progress.current_since or now)).total_seconds()
-        console.print(
-            f"now: {progress.current} for {seconds:.1f} s{attempt_note(run.attempt)}", soft_wrap=True
-        )
-    print_plan_to_approve(console, progress)
+        step = progress.current if verbose else doing(progress.current)
+        console.print(f"now: {step} for {seconds:.1f} s{attempt_note(run.attempt)}", soft_wrap=True)
+    print_plan_to_approve(console, progress, verbose=verbose)
     print_question(console, described.id, progress, workflow_type=described.workflow_type)
     if suspension:
         console.print(suspension, markup=False)
     if run.ending:
-        print_ending(console, run.ending)
+        print_ending(console, run.ending, verbose=verbose)
 
 
-def print_steps(console: Console, steps: Sequence[Step]) -> None:
+def print_steps(console: Console, steps: Sequence[Step], *, verbose: bool = False) -> None:
     """Print one line for each finished step."""
     for step in steps:
-        console.print(step_line(step), soft_wrap=True)
+        console.print(step_line(step, verbose=verbose), soft_wrap=True)
 
 
 def print_ending(console: Console, ending: Ending, *, verbose: bool = False) -> None:
@@ -100,43 +107,31 @@ def print_ending(console: Console, ending: Ending, *, verbose: bool = False) -> 
     if ending.outcome is None:
         return
     result, reason = ending.result, one_line(ending.reason)
-    plan = result.plan if result and ending.outcome in (Outcome.PLANNED, Outcome.REFUSED) else None
-    if plan and (plan.refusals or ending.outcome is Outcome.PLANNED):
+    plan, told = (result.plan, result.situation) if result else (None, ending.situation)
+    if told is None:  # a run of release 0.3.0 or older, or one that was ended from outside
+        rest = reason.removeprefix(one_line(refusal(plan))).removeprefix("; ") if plan else reason
+        told = with_left(Situation(stays=[rest]), result.left if result else [])
+    if plan and (ending.outcome is Outcome.PLANNED or (ending.outcome is Outcome.REFUSED and plan.refusals)):
         print_plan(console, plan, verbose=verbose)
         if needs_no_replacement(plan) or not reason:
             return
-        reason = reason.removeprefix(one_line(refusal(plan))).removeprefix("; ")  # shown above
-    if result and result.etcd:
-        print_text(console, str(result.etcd), "bold")
-    if result and (news := news_of_result(result)):
-        print_text(console, news, "bold green")
-    elif result and result.outcome is Outcome.RECOVERED:
-        print_prose(console, reason or _recovered(result), label=Text("recovered: ", "bold green"))
-    else:
-        colour = "green" if ending.outcome in (Outcome.REPLACED, Outcome.PLANNED) else "red"
-        # The changes that are left follow below, each with its commands.
-        reason = reason.removesuffix(f" {'; '.join(result.left)}") if result and result.left else reason
-        print_labelled(console, Text(ending.outcome.value, f"bold {colour}"), reason)
-    if result is None:
-        return
-    if result.old_member_id and result.new_member_id:
-        replaced = f"member {result.old_member_id} was replaced by {result.new_member_id}"
-        print_line(console, f"{result.replica}: {replaced}")
-    if result.snapshot:
-        which = "of the source" if result.plan and result.plan.recovery else "from before the removal"
-        print_line(console, f"the snapshot {which} is {result.snapshot.path} on {result.snapshot.host}")
-    for left in result.left:
-        print_text(console, f"left on purpose: {left}")
-
-
-def _recovered(result: ReplacementResult) -> str:
-    target = result.plan.recovery if result.plan else None
-    if target is None or target.source is None:
-        return ""
-    return (
-        f"{target.user_cluster}/{target.stateful_set} has a quorum again, with the data of {target.source.name}"
-        f" at revision {target.source.revision}"
+        told = Situation(stays=told.stays)
+    action = plan.recovery.action if plan and plan.recovery else ""
+    colour = "green" if ending.outcome in GOOD else "red"
+    label = Text(
+        event_in_words(ending.outcome, action), "bold yellow" if action == Action.UNDO else f"bold {colour}"
     )
+    if result and (news := news_of_result(result)):
+        label = Text(news, "bold green")
+        told = with_left(Situation(state=told.state if result.etcd else ""), result.left)
+    if result and result.old_member_id and result.new_member_id and ending.outcome is Outcome.REPLACED:
+        replaced = f"{result.replica}: member {result.old_member_id} was replaced by {result.new_member_id}"
+        told = told.model_copy(update={"stays": [replaced, *told.stays]})
+    if result and result.snapshot:
+        which = "of the source" if action else "from before the removal"
+        kept = f"the snapshot {which} is {result.snapshot.path} on {result.snapshot.host}"
+        told = told.model_copy(update={"stays": [*told.stays, kept]})
+    print_situation(console, told, label)
 
 
 def started(run: Handle) -> str:
@@ -170,6 +165,8 @@ def print_taken_over(record: Restored) -> None:
     """Print the result of `take-over`: the objects that were restored, and those that were left in place."""
     console = new_console()
     print_text(console, record.reason)
-    for name, items in (("restored", record.restored), ("left", record.left)):
-        if items:
-            print_text(console, f"{name}: {('; ' if name == 'left' else ', ').join(items)}")
+    for words in (
+        *(f"done: {doing(name)}" for name in record.restored),
+        *(f"left: {each}" for each in record.left),
+    ):
+        print_text(console, words)

@@ -8,6 +8,7 @@ import json
 import re
 import sys
 import textwrap
+from datetime import UTC, datetime
 from typing import Any
 
 from rich.console import Console
@@ -15,6 +16,7 @@ from rich.text import Text
 
 from replace_etcd.cli.invocation import CLUSTER_COMMANDS, as_typed, current
 from replace_etcd.models.advice_text import printable
+from replace_etcd.models.situation import Situation
 
 _PROGRAM = (
     r"(?:kubectl (?:-|[a-z-]+ )|temporal (?:workflow|operator|server) |etcd[cu]tl -"
@@ -76,6 +78,18 @@ def print_labelled(console: Console, label: Text, text: str) -> None:
     first = parts.pop(0)[0] if parts and not parts[0][1] else ""
     console.print(Text.assemble(label, first and f": {printable(as_typed(first))}"), soft_wrap=True)
     _print_parts(console, parts)
+
+
+def print_situation(console: Console, told: Situation, label: Text) -> None:
+    """Print how etcd is, then `label` with what has happened, then what is left to do."""
+    print_text(console, told.state_at(datetime.now(UTC)), "bold")
+    first, *others = [*filter(None, [told.what_happened, *told.stays])] or [""]
+    print_labelled(console, label, first)
+    for words in others:
+        print_text(console, words)
+    for way_out in told.remedy:
+        print_labelled(console, Text("next", "bold cyan"), way_out.sentence + ":" * bool(way_out.commands))
+        _print_parts(console, [*((each, True) for each in way_out.commands), *_parts(way_out.afterwards)])
 
 
 def commands_in(text: str) -> list[str]:

@@ -1,4 +1,4 @@
-"""The runbook done by hand with kubectl goes right and wrong as it did on a real cluster (docs/runbook.md)."""
+"""The runbook done by hand with kubectl goes right and wrong as it did on a real cluster."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The vendor's runbook (docs/runbook.md), each of its eleven commands as it is written there: no member add, no waits.
+# The vendor's runbook, each of its eleven commands as it is written there: no member add, no waits.
 # What a person does beside them is in functions: edit a line in an editor, find an id in a table, type it once more.
 # Only --delete-local-data has its name of today: kubectl does not know the old one any more.
 set -euo pipefail

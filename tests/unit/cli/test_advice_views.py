@@ -16,7 +16,8 @@ from replace_etcd.models.plan import Check, Plan, Verdict
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import Progress, one_line
 from replace_etcd.models.way_out import WayOut
-from replace_etcd.runs.web_ui import details, held
+from replace_etcd.runs.situations import as_reason, held
+from replace_etcd.runs.web_ui import details
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 COMMANDS = [
@@ -53,7 +54,7 @@ def test_remedy_can_be_recovered_from_a_check():
 
 @pytest.mark.parametrize(("why", "refusals"), [(f"it is wrong; {WAY_OUT}", []), ("", [CHECK])])
 def test_a_hold_has_each_command_on_a_line_of_its_own(why, refusals):
-    lines = held(why, refusals, "the member is removed").splitlines()
+    lines = as_reason(held(why, refusals, "the member is removed")).splitlines()
     start = lines.index("change etcd's script:")
     assert lines[start + 1 : start + 3] == COMMANDS
 
@@ -96,12 +97,12 @@ def test_advice_has_each_command_on_its_own_line():
     assert printed(print_text, str(WAY_OUT))[1:3] == COMMANDS
 
 
-def test_the_page_leads_with_the_diagnosis_and_renders_no_log_as_markup():
-    progress = TO_APPROVE.model_copy(update={"reason": held(f"{LOG[2]}; {WAY_OUT}", [], "nothing stays")})
+def test_the_page_leads_with_the_present_and_renders_no_log_as_markup():
+    progress = TO_APPROVE.model_copy(update={"situation": held(f"{LOG[2]}; {WAY_OUT}", [], "nothing stays")})
     page = details("replace-etcd.a", ReplacementRequest(user_cluster="a"), PLAN, progress)
-    assert page.splitlines()[2].startswith("kube-etcd-1 crashes (`walpb: crc mismatch`)")
+    assert page.index("nothing stays") < page.index("kube-etcd-1 crashes (`walpb: crc mismatch`)")
     tokens = MarkdownIt().enable("table").parse(page)
     blocks = [token.content.splitlines() for token in tokens if token.type == "fence"]
-    assert blocks == [["\\x1b[2J[red]panic[/red]", *LOG[1:]], COMMANDS[:1], COMMANDS[1:], COMMANDS]
+    assert blocks == [COMMANDS, ["\\x1b[2J[red]panic[/red]", *LOG[1:]], COMMANDS]
     kinds = {child.type for token in tokens for child in token.children or []}
     assert not kinds & {"html_inline", "link_open", "image", "em_open"}

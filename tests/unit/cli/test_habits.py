@@ -195,7 +195,7 @@ def test_default_profile_of_the_temporal_cli_counts_as_configured(received, tmp_
         ("kubectl start x --request-timeout soon", "is not a duration"),
         ("kubectl start x --as 'a\nb'", "control character"),
         ("start x --local --address t:1", "--address selects a shared Temporal"),
-        ("start x --user-cluster y", "two user clusters were given, x and y"),
+        ("start x --user-cluster y", "two namespaces were given, x and y"),
         ("kubectl start -A -n x", "--user-cluster cannot be used with --all-failed"),
     ],
 )

@@ -8,6 +8,7 @@ from datetime import UTC, datetime, timedelta
 from types import SimpleNamespace
 from typing import Any
 
+import pytest
 from rich.console import Console
 from temporalio.api.common.v1 import ActivityType
 from temporalio.api.workflow.v1 import PendingActivityInfo
@@ -16,7 +17,8 @@ from temporalio.converter import DataConverter
 from replace_etcd.cli.render.progress import Narrator, ProgressView
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Check, Verdict
-from replace_etcd.models.result import Progress, Step
+from replace_etcd.models.result import Overview, Progress, Step
+from replace_etcd.runs import situations
 from replace_etcd.runtime.waiting import Silence
 from replace_etcd.temporal.replacements import AttemptStatus, attempt, progress_and_attempt
 
@@ -38,12 +40,12 @@ def step(name: str, *, attempts: int = 1, note: str = "", error: str = "") -> St
 class Screen:
     """A `ProgressView` with fake clocks, on a console that records its output."""
 
-    def __init__(self, *, terminal: bool = False) -> None:
+    def __init__(self, *, terminal: bool = False, **options) -> None:
         self.now = START
         self.file = io.StringIO()
         console = Console(file=self.file, force_terminal=terminal, width=120, highlight=False, _environ={})
         self.view = ProgressView(
-            Narrator(console, clock=lambda: 12.0), now=lambda: self.now, workflow_id=WORKFLOW_ID
+            Narrator(console, clock=lambda: 12.0), now=lambda: self.now, workflow_id=WORKFLOW_ID, **options
         )
 
     def clock(self) -> float:
@@ -61,9 +63,9 @@ def test_each_step_is_printed_once_when_it_is_done() -> None:
     second = Progress(phase=Phase.DRAINING, steps=[*first.steps, step("cordon_node", attempts=2)])
     printed = Screen().show(first, first, second).splitlines()
     assert len(printed) == 2
-    assert "done   preflight " in printed[0]
+    assert "done   checking etcd and its surroundings " in printed[0]
     assert "1.50 s  27 ok" in printed[0]
-    assert "cordon_node" in printed[1]
+    assert "cordoning the node" in printed[1]
     assert "in 2 attempts" in printed[1]
 
 
@@ -71,7 +73,7 @@ async def test_idle_worker_is_not_reported_busy_during_the_retry_backoff() -> No
     running = Progress(phase=Phase.DRAINING, current="drain_node")
     pending = PendingActivityInfo(activity_type=ActivityType(name="drain_node"), attempt=2)
     described: Any = SimpleNamespace(raw_description=SimpleNamespace(pending_activities=[pending]))
-    assert await attempt(described, running) == AttemptStatus(2, words="no worker has begun it yet")
+    assert await attempt(described, running) == AttemptStatus(2, words="has not begun yet")
     pending.next_attempt_schedule_time.GetCurrentTime()
     assert await attempt(described, running) == AttemptStatus(2, words="waits for its next attempt")
 
@@ -100,7 +102,7 @@ def test_a_step_that_failed_says_why() -> None:
     printed = Screen().show(
         Progress(phase=Phase.DRAINING, steps=[step("drain_node", error="[blocked] by x")])
     )
-    assert "failed drain_node" in printed
+    assert "failed draining the node" in printed
     assert "[blocked] by x" in printed
 
 
@@ -120,14 +122,14 @@ def test_slow_step_is_printed_with_its_last_error() -> None:
     running = Progress(phase=Phase.DRAINING, current="drain_node", current_since=START)
     assert Screen().show(running) == ""
     printed = after_a_silence(Screen(), running, running, attempt=AttemptStatus(3, "429"))
-    assert printed.count("drain_node (9 s so far)  attempt 3, last error: 429") == 1
+    assert printed.count("draining the node (9 s so far)  attempt 3, last error: 429") == 1
 
 
 def test_silence_names_a_missing_worker_but_repeats_no_question() -> None:
     waits = Progress(phase=Phase.WAITING_FOR_APPROVAL, waiting_for="approval")
     assert after_a_silence(Screen(), waits) == ""
     for states in ((), (waits, None)):
-        assert "waiting for a worker" in after_a_silence(Screen(), *states)
+        assert "waiting for the run" in after_a_silence(Screen(), *states)
 
 
 def test_silence_names_the_step_of_each_running_replacement() -> None:
@@ -135,7 +137,7 @@ def test_silence_names_the_step_of_each_running_replacement() -> None:
     running = Progress(phase=Phase.DRAINING, current="drain_node", current_since=START)
     screen.view.update_replicas({"replace-etcd.a": (running, AttemptStatus(1, words="2 of 5 pods gone"))})
     printed = after_a_silence(screen, Progress(phase=Phase.DRAINING))
-    assert "a: … drain_node (9 s so far)  2 of 5 pods gone" in printed
+    assert "a: … draining the node (9 s so far)  2 of 5 pods gone" in printed
 
 
 def test_pending_decision_is_printed() -> None:
@@ -224,8 +226,8 @@ def test_on_a_terminal_the_current_step_moves_below_the_finished_ones() -> None:
         phase=Phase.DRAINING, steps=[step("cordon_node")], current="drain_node", current_since=START
     )
     printed = screen.show(state)
-    assert "cordon_node" in printed
-    assert "drain_node" in printed
+    assert "cordoning the node" in printed
+    assert "draining the node" in printed
     assert "preflight protecting draining snapshotting▌removing cleaning" in re.sub(
         r"\x1b\[[\d;]*m", "", printed
     )
@@ -236,3 +238,52 @@ def test_a_long_note_takes_one_line_of_a_terminal() -> None:
     printed = screen.show(Progress(phase=Phase.DRAINING, steps=[step("cordon_node", note="x" * 200)]))
     assert "x" * 120 not in printed
     assert "…" in printed
+
+
+def test_step_names_are_shown_only_with_verbose():
+    restoring = Progress(phase=Phase.RESTORING, steps=[step("restore_initial_cluster_state", note="new")])
+    plain = Screen().show(restoring)
+    assert ("putting --initial-cluster-state back to new" in plain, "restore_" in plain) == (True, False)
+    assert "done   restore_initial_cluster_state" in Screen(verbose=True).show(restoring)
+
+
+PLANNED = {"actions": ["remove"], "overview": Overview(changes=["remove member b1"])}
+RUNNING = Progress(phase=Phase.DRAINING, steps=[step("preflight"), step("cordon_node")], **PLANNED)
+ASKING = Progress(
+    phase=Phase.WAITING_FOR_APPROVAL, waiting_for="approval", steps=RUNNING.steps[:1], **PLANNED
+)
+
+
+@pytest.mark.parametrize(
+    "states", [[ASKING, ASKING, RUNNING], [RUNNING, RUNNING]], ids=["asks", "does not ask"]
+)
+def test_yes_prints_the_plan_once_and_announces_no_wait(states):
+    printed = Screen(is_approved=True).show(*states)
+    assert (printed.count("will  remove member b1"), "approval" in printed) == (1, False)
+    assert printed.index("checking etcd") < printed.index("will  ") < printed.index("cordoning")
+
+
+def test_continued_run_prints_only_its_new_steps():
+    later = step("add_member").model_copy(update={"finished_at": START + timedelta(hours=2)})
+    continued = RUNNING.model_copy(update={"steps": [*RUNNING.steps, later]})
+    (line,) = Screen(is_approved=True, since=START + timedelta(hours=1)).show(continued).splitlines()
+    assert "adding the new member" in line
+
+
+def test_hold_says_how_etcd_is_then_its_cause_then_the_remedy():
+    error = "add_member: the volume is full; it has 0 bytes; enlarge it: kubectl -n a edit pvc data"
+    told = situations.held(error, [], "the member is removed").model_copy(update={"state": "2 of 2 voters"})
+    assert Screen().show(Progress(phase=Phase.HELD, waiting_for="resolve", situation=told)).splitlines() == [
+        "2 of 2 voters",
+        "held, waits for a decision: adding the new member failed: the volume is full; it has 0 bytes",
+        "meanwhile the member is removed",
+        "next: enlarge it:",
+        "  kubectl -n a edit pvc data",
+        "next: when that is repaired, resolve retry",
+    ]
+
+
+def test_local_mode_names_no_worker(monkeypatch):
+    monkeypatch.setenv("REPLACE_ETCD_LOCAL", "1")
+    printed = Screen().show(RUNNING, None, RUNNING) + after_a_silence(Screen())
+    assert ("answers again" in printed, "worker" in printed) == (True, False)

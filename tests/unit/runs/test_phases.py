@@ -1,5 +1,6 @@
 """Each procedure has a table of its phases, and a phase of a newer release is named and never continued."""
 
+from datetime import UTC, datetime
 from types import SimpleNamespace
 
 import pytest
@@ -8,6 +9,7 @@ from temporalio.common import SearchAttributePair, TypedSearchAttributes
 from replace_etcd.cli import attend
 from replace_etcd.cli.exits import CliError, Exit
 from replace_etcd.models.phase import IRREVERSIBLE, Phase
+from replace_etcd.models.result import Progress, Step
 from replace_etcd.runs import phases
 from replace_etcd.runs.phases import Changes, phases_of
 from replace_etcd.temporal.search_attributes import PHASE
@@ -42,3 +44,22 @@ def test_local_run_in_a_phase_of_a_newer_release_is_refused_with_a_message(workf
     with pytest.raises(CliError, match="phase compacting: continue it with the newer release") as refused:
         attend.require_known_phase(run)
     assert refused.value.code == Exit.REFUSED
+
+
+@pytest.mark.parametrize(
+    ("done", "words"),
+    [
+        ("add_member", "may not be a voter yet"),
+        ("add_member promote_member", "is a voter"),
+        ("add_member run_learner hand_over_member", "is a voter"),
+        (
+            "run_learner hand_over_member wait_for_voter delete_utility_pod add_member",
+            "may not be a voter yet",
+        ),
+    ],
+)
+def test_interrupt_says_whether_the_new_member_is_promoted(done, words):
+    at = datetime(2026, 1, 1, tzinfo=UTC)
+    steps = [Step(name=name, started_at=at, finished_at=at, attempts=1) for name in done.split()]
+    said = phases.REPLACEMENT.standing(Phase.REJOINING, Progress(phase=Phase.REJOINING, steps=steps)).words
+    assert (words in said, "lacks one voter" in said) == (True, False)

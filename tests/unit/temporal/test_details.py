@@ -29,8 +29,7 @@ HELD = Progress(
 
 def test_pending_question_comes_first_with_both_commands() -> None:
     page = details(ID, REQUEST, None, HELD)
-    assert page.startswith("### kube-etcd-1 of user-cluster-1\n\n**Held: a person has to decide**")
-    assert "> add_member: no quorum" in page
+    assert page.startswith("### kube-etcd-1 of user-cluster-1\n\nadd_member: no quorum\n\n**Held: a person")
     assert "\nreplace-etcd resolve retry user-cluster-1\ntemporal workflow update execute \\\n" in page
     assert '--name resolve --input \'{"choice": "retry", "by": "YOU"}\'' in page
     assert page.index("resolve abandon") < page.index("#### Steps")

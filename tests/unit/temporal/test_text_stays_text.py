@@ -11,6 +11,8 @@ from replace_etcd.models.janitor import Restored
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import Progress, Step
+from replace_etcd.models.situation import Situation
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.runs import web_ui
 from replace_etcd.temporal import replacements, text_limits
 
@@ -36,10 +38,12 @@ def test_on_every_page(text):
     request = ReplacementRequest(user_cluster="a", reason=text, incident=text, requested_by=text)
     steps = [Step(name="a", summary=text, error=text, started_at=AT, finished_at=AT, attempts=1)]
     record = Restored(user_cluster="a", replica="e-1", phase=Phase.HELD, verdict="running", reason=text)
+    remedy = [WayOut(sentence=text, afterwards=text)]
+    told = Situation(state=text, cause=text, stays=[text], remedy=remedy)
     pages = [
         replacements.static_details(request),
         web_ui.details("id", request, None, Progress(phase=Phase.DONE, reason=text, steps=steps)),
-        web_ui.page("id", [FailedReplica(user_cluster="a", stateful_set="e", reason=text)], reason=text),
+        web_ui.page("id", [FailedReplica(user_cluster="a", stateful_set="e", reason=text)], told, []),
         web_ui.restored_details([record], steps, None),
     ]
     assert [page for page in pages if not is_text(page)] == []

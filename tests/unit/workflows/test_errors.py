@@ -19,16 +19,16 @@ def time_out(kind, *heartbeat, cause=None):
     ("heartbeat", "reason"),
     [
         ([BLOCKED], f"the step ran out of time; its last report: {BLOCKED}"),
-        (["drain_node"], "the step ran out of time; its last report: waiting to drain node"),
-        ([], "the step ran out of time while it waited for a worker: check that one runs"),
+        (["drain_node"], "the step ran out of time"),
+        ([], "the step ran out of time before it began: check that replace-etcd is running"),
     ],
 )
 def test_a_time_out_says_what_the_step_waited_for(kind, heartbeat, reason):
     assert reason_of(time_out(kind, *heartbeat)) == reason
 
 
-def test_a_missing_heartbeat_is_blamed_on_the_worker():
-    assert reason_of(time_out(TimeoutType.HEARTBEAT, BLOCKED)).startswith("the worker stopped reporting")
+def test_a_missing_heartbeat_is_blamed_on_the_process():
+    assert reason_of(time_out(TimeoutType.HEARTBEAT, BLOCKED)).startswith("the step stopped reporting")
 
 
 @pytest.mark.parametrize("earlier", list(TimeoutType))

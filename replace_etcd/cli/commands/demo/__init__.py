@@ -35,7 +35,7 @@ async def demo(
 ) -> int:
     """Destroy an etcd member of a lab and replace it, while a client keeps writing.
 
-    Starts a Temporal server, an admin cluster with three nodes and a real
+    Starts a Temporal server, a Kubernetes cluster with three nodes and a real
     three-member etcd, and the worker; writes continuously, destroys one
     member, runs the workflow, and checks the result.
 

@@ -1,0 +1,35 @@
+"""What a run tells a person when it waits or ends. The terminal, the pages and the notices all render this. No I/O."""
+
+from datetime import datetime, timedelta
+
+from replace_etcd.models import Message
+from replace_etcd.models.step_words import doing
+from replace_etcd.models.way_out import WayOut
+
+STILL_CURRENT = timedelta(minutes=2)
+
+
+class Situation(Message):
+    """How etcd is, what has happened, and what is left to do; every medium keeps this order."""
+
+    state: str = ""
+    """How etcd was at `seen_at`; empty while the steps change etcd."""
+    members: dict[str, str] = {}
+    """The state of each pod's member at `seen_at`."""
+    seen_at: datetime | None = None
+    step: str = ""
+    """The name of the step that has failed."""
+    cause: str = ""
+    stays: list[str] = []
+    """What the run has undone, and what it leaves in place."""
+    remedy: list[WayOut] = []
+
+    @property
+    def what_happened(self) -> str:
+        """The cause, after the step that has failed."""
+        return f"{doing(self.step)} failed: {self.cause}" if self.step else self.cause
+
+    def state_at(self, now: datetime) -> str:
+        """The state, with its time if it is no longer current."""
+        is_old = self.state and self.seen_at and now - self.seen_at > STILL_CURRENT
+        return f"{self.state} (as of {self.seen_at:%Y-%m-%d %H:%M} UTC)" if is_old else self.state

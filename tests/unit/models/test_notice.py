@@ -1,0 +1,49 @@
+"""A notice says how etcd is, then what has happened, then what is left to do."""
+
+from datetime import UTC, datetime, timedelta
+
+from replace_etcd.models.notice import Notice, paragraphs, sentence
+from replace_etcd.models.situation import Situation
+from replace_etcd.models.way_out import WayOut
+
+AT = datetime(2026, 3, 1, 3, tzinfo=UTC)
+RECOVERED = Notice(
+    key="1",
+    event="recovered",
+    at=AT,
+    workflow_id="recover-etcd.milvus",
+    run_id="run-1",
+    user_cluster="milvus",
+    action="restore",
+    diagnosis="the quorum is lost",
+    commands=["replace-etcd status run-1"],
+    situation=Situation(
+        state="3 of 3 voters are healthy",
+        seen_at=AT,
+        cause="nothing is lost",
+        stays=["the old data is kept"],
+        remedy=[WayOut(sentence="restart the clients", commands=["kubectl rollout restart deploy/a"])],
+    ),
+)
+
+
+def test_notice_leads_with_the_present_and_omits_the_old_diagnosis():
+    assert paragraphs(RECOVERED).splitlines() == [
+        "milvus: 3 of 3 voters are healthy",
+        "the recovery of milvus: recovered: nothing is lost",
+        "the old data is kept",
+        "Next: restart the clients:",
+        "kubectl rollout restart deploy/a",
+        "replace-etcd status run-1",
+    ]
+    assert sentence(RECOVERED).startswith("milvus: 3 of 3 voters are healthy. the recovery of")
+
+
+def test_state_that_is_no_longer_current_has_its_time():
+    late = RECOVERED.model_copy(update={"at": AT + timedelta(hours=5)})
+    assert "healthy (as of 2026-03-01 03:00 UTC)" in sentence(late)
+
+
+def test_notice_of_an_earlier_release_has_its_reason():
+    old = RECOVERED.model_copy(update={"situation": None, "reason": "why", "action": "undo"})
+    assert sentence(old) == "the undoing of the recovery of milvus: undone: why"
