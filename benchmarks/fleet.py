@@ -21,9 +21,9 @@ from temporalio.client import Client, WorkflowHistory
 from benchmarks.models import Machine, Model, Spread, machine, save, spread
 from benchmarks.processes import busy_seconds, cpu_seconds, memory_mib
 from benchmarks.say import say
+from lab.demo.system import worker_process
 from lab.processes import Component
 from lab.temporal_server import TemporalServer
-from replace_etcd.cli.commands.demo.system import worker_process
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.survey import Survey, SurveyRequest

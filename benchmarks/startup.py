@@ -19,10 +19,10 @@ from benchmarks.models import Machine, Model, Spread, machine, save, spread
 from benchmarks.processes import memory_mib
 from benchmarks.say import say
 from lab.control_plane.simulated import SimulatedControlPlane
+from lab.demo.system import worker_process
 from lab.pki import AdminPki
 from lab.processes import Component
 from lab.temporal_server import running_temporal
-from replace_etcd.cli.commands.demo.system import worker_process
 
 PACKAGES = ("replace_etcd", "replace_etcd.cli", "activities", "workflows", "worker", "lab.client")
 MODULES = {"activities": "activities.preflight", "workflows": "workflows.replace_etcd_replica"}

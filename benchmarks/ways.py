@@ -20,11 +20,11 @@ from benchmarks.noop import seconds_of_one
 from benchmarks.witness import Witness
 from lab.binaries import control_plane_folder
 from lab.client import LabClient
+from lab.demo.system import DemoSystem, running_system
 from lab.fixture.names import NAMESPACE, REPLICAS, USER_CLUSTER, node_of
 from lab.models import Fault
 from lab.options import LabOptions
 from lab.runner import running_lab
-from replace_etcd.cli.commands.demo.system import DemoSystem, running_system
 from replace_etcd.cli.render.progress import Narrator
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.temporal import replacements

@@ -18,7 +18,6 @@ REFILED = {
     },
     "replace_etcd.by_hand": {"record.by_hand": "names shell steps"},
     "replace_etcd.cli": {"cli.commands": "api audit demo lab"},
-    "replace_etcd.cli.demo": {"cli.commands.demo": "report system"},
     "replace_etcd.kubernetes": {
         "kubernetes.client": (
             "admin_access admin_cluster api_server connection credentials exec_plugin identity kubeconfig"
@@ -105,12 +104,17 @@ MOVED = {
     "replace_etcd.cli.ask_worker": "replace_etcd.cli.connection",
     "replace_etcd.cli.audit_commands": "replace_etcd.cli.commands.audit",
     "replace_etcd.cli.commands.audit_tables": "replace_etcd.cli.render.audit",
+    "replace_etcd.cli.commands.demo.report": "lab.demo.report",
+    "replace_etcd.cli.commands.demo.run": "lab.demo.run",
+    "replace_etcd.cli.commands.demo.system": "lab.demo.system",
     "replace_etcd.cli.commands.follow": "replace_etcd.cli.follow",
     "replace_etcd.cli.commands.start_failed": "replace_etcd.cli.commands.start",
     "replace_etcd.cli.completing": "replace_etcd.cli.completion",
-    "replace_etcd.cli.demo.play": "replace_etcd.cli.commands.demo.run",
-    "replace_etcd.cli.demo.stage": "replace_etcd.cli.commands.demo.system",
-    "replace_etcd.cli.demo.worker": "replace_etcd.cli.commands.demo.system",
+    "replace_etcd.cli.demo.play": "lab.demo.run",
+    "replace_etcd.cli.demo.report": "lab.demo.report",
+    "replace_etcd.cli.demo.stage": "lab.demo.system",
+    "replace_etcd.cli.demo.system": "lab.demo.system",
+    "replace_etcd.cli.demo.worker": "lab.demo.system",
     "replace_etcd.cli.examining": "replace_etcd.cli.commands.doctor",
     "replace_etcd.cli.json_output": "replace_etcd.cli.render.json_output",
     "replace_etcd.cli.lab_commands": "replace_etcd.cli.commands.lab",

@@ -77,7 +77,7 @@ def _members(kind):
     """Read from the source, since a class does not know the fields that its instances are given."""
     names = set()
     for base in kind.__mro__:
-        if base.__module__.partition(".")[0] in PACKAGES:
+        if base.__module__.partition(".")[0] in (*PACKAGES, "lab"):  # the classes of the demo
             names |= _definitions(base.__module__).get(base.__name__, set())
     return _public(names)
 

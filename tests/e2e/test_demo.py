@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from lab.binaries import default_control_plane
-from tests.support.demo_report import LAST_STEP, holds
+from tests.support.demo_report import holds
 
 pytestmark = pytest.mark.timeout(600)
 WITHIN = 480.0

@@ -8,8 +8,8 @@ from pathlib import Path
 
 from rich.console import Console
 
+from lab.demo.system import running_system
 from lab.options import LabOptions
-from replace_etcd.cli.commands.demo.system import running_system
 from replace_etcd.cli.render.progress import Narrator
 from replace_etcd.temporal import replacements
 from tests.ui.web_ui import web_ui

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 from rich.console import Console
 
+from lab.demo import report, run
 from lab.models import Judgement, LabReport, Member, ObjectsView, TrafficReport
-from replace_etcd.cli.commands.demo import report, run
 from replace_etcd.models.result import Outcome
 from replace_etcd.temporal.replacements import Ending
 

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from replace_etcd.cli.commands.demo.system import worker_process
+from lab.demo.system import worker_process
 
 
 @pytest.fixture

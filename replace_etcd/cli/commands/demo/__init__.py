@@ -44,7 +44,7 @@ async def demo(
     """
     require_lab()
     from lab.binaries import default_control_plane  # noqa: PLC0415 - only now importable
-    from replace_etcd.cli.commands.demo import run  # noqa: PLC0415 - it imports the lab
+    from lab.demo import run  # noqa: PLC0415
 
     usual: options.FaultName = "hang" if lab.shape == "bitnami" else "corrupt-wal"
     chosen = run.DemoOptions(

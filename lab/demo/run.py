@@ -11,13 +11,13 @@ from rich.console import Console
 from rich.markup import escape
 
 from lab.binaries import fallbacks, temporal_program
+from lab.demo import report
+from lab.demo.system import DemoSystem, audit_url, describe_programs, running_system
 from lab.fixture import facts_of
 from lab.fixture.names import USER_CLUSTER
 from lab.models import LabReport
 from lab.options import LabOptions
 from replace_etcd.cli import connection, requests
-from replace_etcd.cli.commands.demo import report
-from replace_etcd.cli.commands.demo.system import DemoSystem, audit_url, describe_programs, running_system
 from replace_etcd.cli.commands.lab import lab_errors, lab_options
 from replace_etcd.cli.exits import CliError, Exit, exit_code
 from replace_etcd.cli.follow import OnProgress, follow
