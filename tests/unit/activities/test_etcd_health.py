@@ -196,7 +196,7 @@ async def test_truncated_result_is_reported(monkeypatch: pytest.MonkeyPatch) -> 
     monkeypatch.setattr(survey, "truncate_to_payload", lambda _: [])
     found = await surveyed(FakeAdminCluster())
     assert (found.etcds, found.seen) == ([], 1)
-    assert found.not_seen[0].startswith("1 more are not listed, the least endangered")
+    assert found.not_seen[0].startswith("1 more not listed, the least endangered")
 
 
 async def test_a_large_collection_is_read_in_pages() -> None:
