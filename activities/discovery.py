@@ -19,7 +19,7 @@ class DiscoveryActivities(Activities):
         """List the etcd StatefulSets, and report where the worker lacks the permission to search."""
         found, not_seen = await find_etcds(self._tools, request.user_cluster, describe)
         if len(found) > MOST:
-            not_seen.append(f"{len(found) - MOST} more are not listed: name a namespace with --user-cluster")
+            not_seen.append(f"{len(found) - MOST} more not listed: name a namespace with --user-cluster")
         cluster = await identify(self._tools.cluster, self._tools.settings.admin_cluster)
         compared = found[:MOST_TO_COMPARE]
         uids = {f"{etcd.namespace}/{etcd.name}": one["metadata"]["uid"] for etcd, one in compared}

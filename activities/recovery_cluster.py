@@ -296,7 +296,7 @@ class RecoveryMemberActivities(RecoveryActivities):
             return [member.pod for member in target.members if member.pod not in serving]
         if lost:
             raise NotYet(
-                f"{len(serving)} of the members besides {lost} follow a leader, and {needed} are needed"
+                f"besides {lost}, only {len(serving)} of the {needed} needed members follow a leader"
             )
         return []
 

@@ -138,10 +138,10 @@ class RecoverySourceActivities(RecoveryActivities):
         planned = {each.name for each in target.candidates if each.reading is Reading.SERVING}
         newest = max((status.revision for status in serving.values()), default=0)
         if serving and target.overrides_quorum:
-            return StepResult(note=f"{', '.join(serving)} have a quorum, and give way to the named source")
+            return StepResult(note=f"the quorum in {', '.join(serving)} gives way to the named source")
         if serving and (set(serving) - planned or target.source is None or newest >= target.source.revision):
             raise PreconditionFailed(
-                f"{', '.join(serving)} have a quorum now, and a restore would lose their writes"
+                f"etcd has a quorum now, in {', '.join(serving)}, and a restore would lose its writes"
             )
         return StepResult(
             note="only the wiped members have a quorum" if serving else "no member follows a leader"

@@ -164,7 +164,7 @@ async def receive(services: Services, caller: Caller, group: AlertGroup) -> Aler
     await gather(*(handle_some() for _ in range(USER_CLUSTERS_AT_ONCE)))
     if left:
         done = f"{len(handled)} of {len(incidents)} namespaces"
-        raise unavailable(f"only {done} were handled in time; send the same alerts again for the others")
+        raise unavailable(f"the time sufficed for only {done}; send the same alerts again for the others")
     for identity, incident in incidents.items():
         results |= zip([*incident.firing, *incident.resolved], handled[identity], strict=True)
     return AlertResults(alerts=[results[number] for number in range(len(group.alerts))])

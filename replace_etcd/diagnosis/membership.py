@@ -68,8 +68,8 @@ def after_members_left(observed: Observation, left: list[str]) -> EtcdDiagnosis:
     """Return the diagnosis of a cluster that these pods' members have left."""
     rest = ", ".join(member.name for member in observed.members if member.name not in left)
     summary = (
-        f"{', '.join(left)} are no voting members of the cluster. Its only voters run in {rest}, have a quorum, and"
-        " accept writes. A replacement needs a majority of the pods, so it does not cure this yet."
+        f"etcd has a quorum in {rest}, and accepts writes, but has no voting member in {', '.join(left)}."
+        " A replacement needs a majority of the pods, so it does not cure this yet."
     )
     finding = "has no voting member in the cluster"
     failed = [MemberDiagnosis(pod=pod, cause=Cause.REMOVED, finding=finding) for pod in left]

@@ -35,9 +35,7 @@ def refuse_members_left(state: PreflightState, left: list[str], *, has_known_scr
         way_out = state.advice
     elif has_known_scripts and state.failed_member.peer_urls:
         way_out = _add_as_learner(state, is_listed=bool(begun))
-    evidence = (
-        f"{', '.join(left)} have no voting member; the voters in {', '.join(state.statuses)} have a quorum"
-    )
+    evidence = f"etcd has a quorum in {', '.join(state.statuses)}, but no voting member in {', '.join(left)}"
     state.findings.refuse(NAME, evidence, way_out, fatal=True)
 
 

@@ -91,7 +91,7 @@ def with_verdict(candidate: Candidate, cluster_id: str, revision: int) -> Candid
 def check_data(findings: Findings, target: RecoveryTarget) -> None:
     """Refuse if a volume has data that the voters lack, unless the request has chosen the voters' data."""
     addition, revision = addition_of(target), target.serving_revision
-    voters = f"the voters in {', '.join(addition.voters)} have a quorum, at revision {revision}"
+    voters = f"etcd has a quorum in {', '.join(addition.voters)}, at revision {revision}"
     doubts = {each.name: doubt_about(each, addition.cluster_id, revision) for each in target.candidates}
     if not (said := "; ".join(f"{pod}: {doubt}" for pod, doubt in doubts.items() if doubt)):
         findings.ok("which data", f"{voters}, and no volume has newer data")

@@ -162,9 +162,7 @@ def _warn_of_losses(findings: Findings, target: RecoveryTarget, serving: list[st
         if loss and each[0].name in loss.set_aside:
             findings.warn("data that is given up", choice.describe_history(each), "--undo returns to it")
     if serving:
-        evidence = (
-            f"{', '.join(serving)} have a quorum, and are stopped; a snapshot of their data is saved first"
-        )
+        evidence = f"the quorum in {', '.join(serving)} is stopped; a snapshot of its data is saved first"
         findings.warn("running cluster", evidence)
     if unread := [each.pod for each in target.members if each.lost_node and each.needs_volume]:
         evidence = f"the data of {', '.join(unread)} is on a lost node, and may be newer"

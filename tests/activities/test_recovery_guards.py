@@ -129,7 +129,7 @@ async def test_cluster_that_has_regained_its_quorum_is_not_stopped(product):
         handle = await planned_before_a_write(product, "with a quorum")
         await approve(handle, STATEFUL_SET)
         result = await product.result(handle)
-        assert (result.outcome, "have a quorum now" in result.reason) == ("rolled_back", True), result.reason
+        assert (result.outcome, "has a quorum now" in result.reason) == ("rolled_back", True), result.reason
     await every_member_serves(product, "with a quorum")
 
 

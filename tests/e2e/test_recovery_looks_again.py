@@ -98,7 +98,7 @@ async def test_quorum_that_returns_during_the_hold_keeps_its_writes(tmp_path):
         await handle.execute_update("resolve", {"choice": "retry", "by": "ann"})
         result = await product.result(handle)
 
-        assert (result.outcome, "have a quorum now" in result.reason) == ("rolled_back", True), result.reason
+        assert (result.outcome, "has a quorum now" in result.reason) == ("rolled_back", True), result.reason
         await all_serve(product, "during the hold")
         for pod, uid in pods.items():
             assert (await product.kube.get("pods", pod, NAMESPACE))["metadata"]["uid"] == uid

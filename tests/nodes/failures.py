@@ -342,7 +342,7 @@ ON_A_NEW_CLUSTER = [
         "forced-a-new-cluster",
         forced_a_new_cluster,
         "refused",
-        ("are no voting members", "restore nothing"),
+        ("has no voting member in", "restore nothing"),
         writes=False,
         also_failed=OTHERS,
     ),

@@ -88,4 +88,4 @@ async def test_list_is_truncated_to_fit_a_temporal_result(monkeypatch: pytest.Mo
     monkeypatch.setattr(discovery, "MOST", 1)
     found = await discovered(may_list=(None,))
     assert len(found.etcds) == 1
-    assert found.not_seen == ["1 more are not listed: name a namespace with --user-cluster"]
+    assert found.not_seen == ["1 more not listed: name a namespace with --user-cluster"]
