@@ -4,6 +4,7 @@ import pytest
 
 from tests.support.backends.model import model_backend
 from tests.support.faults.nodes import ModelCluster
+from tests.support.faults.proxy import Rule, answers, on
 from tests.support.local_mode import hold, person
 
 
@@ -16,6 +17,12 @@ class Etcd:
 
     def hold(self, words):
         return hold(self._rules, words)
+
+    def forbid(self, path):
+        self._rules.append(Rule(on(path=path), answers(403), times=None))
+
+    def allow_all(self):
+        self._rules.clear()
 
     async def is_replaced(self):
         now = await self._is_restored()

@@ -82,6 +82,21 @@ async def test_after_a_kill_past_the_removal_only_start_continues_and_no_write_i
 
 
 @pytest.mark.tier("all")
+async def test_status_of_a_suspended_hold_has_the_state_the_cause_and_the_answers(ann, etcd):
+    etcd.forbid(r"member(&command=|\+)add")
+    usual = ann.program
+    ann.program = [sys.executable, "-c", WITH_SHORT_LIMIT.format(step="add_member", seconds=5)]
+    await ann.runs("start", "-n", etcd.namespace, "--yes", code=Exit.INCOMPLETE)
+    ann.program = usual
+    text = (await ann.runs("status", "-n", etcd.namespace)).text
+    told = ("voters are healthy", "adding the new member failed", f"resolve retry {etcd.namespace}")
+    assert sorted(told, key=text.index) == list(told)
+    etcd.allow_all()
+    await ann.runs("resolve", "retry", "-n", etcd.namespace)
+    await etcd.is_replaced()
+
+
+@pytest.mark.tier("all")
 async def test_abort_rolls_a_suspended_run_back(ann, etcd):
     await killed(ann, etcd, BEFORE)
     await ann.runs("abort", "-n", etcd.namespace, code=Exit.CANCELLED)

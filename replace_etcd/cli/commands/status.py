@@ -1,10 +1,13 @@
 """`replace-etcd watch` and `status`: the progress of a running replacement, or the outcome of an ended one."""
 
+from contextlib import closing
+from dataclasses import replace
 from typing import Annotated
 
 import typer
 from temporalio.client import WorkflowExecutionStatus
 
+from replace_etcd.audit.views import ReplacementDetails
 from replace_etcd.cli import attend, completion, connection, options
 from replace_etcd.cli.exits import CliError, Exit, async_command, print_message
 from replace_etcd.cli.follow import follow, report_ending
@@ -12,8 +15,10 @@ from replace_etcd.cli.render import json_output
 from replace_etcd.cli.render.progress import Narrator, ProgressView
 from replace_etcd.cli.render.replacements import print_ending, print_status
 from replace_etcd.cli.render.text import new_console
+from replace_etcd.models.phase import Phase
 from replace_etcd.runs.view import FoundRun, read_run
 from replace_etcd.temporal import replacements
+from replace_etcd.temporal.search_attributes import PHASE
 
 Name = Annotated[str, options.run_name(completion.user_clusters)]
 Verbose = Annotated[
@@ -61,6 +66,8 @@ async def status(*, name: Name, verbose: Verbose = False, as_json: options.AsJso
         suspension, has_worker = "", False
         if session and attend.is_suspended(session, described):
             suspension = attend.suspension(described)
+            if described.typed_search_attributes.get(PHASE) == Phase.HELD:
+                found = replace(found, details=_audited(session.state.audit, found.run_id))
         elif found.is_running:
             has_worker = await connection.warn_without_worker(client, described.task_queue)
         run = await read_run(client, found, has_worker=has_worker)
@@ -73,3 +80,15 @@ async def status(*, name: Name, verbose: Verbose = False, as_json: options.AsJso
         if run.ending:
             report_ending(run.ending)
     return Exit.OK
+
+
+def _audited(url: str, run_id: str) -> ReplacementDetails | None:
+    """The audit has the question of a held run that no worker can be asked about."""
+    from replace_etcd.audit.store import AuditStore, AuditUnavailable  # noqa: PLC0415 - slow to import
+
+    try:
+        with closing(AuditStore.open(url)) as store:
+            return store.show(run_id)
+    except AuditUnavailable as error:
+        print_message(f"the cause of the hold cannot be read: {error}")
+        return None
