@@ -113,7 +113,7 @@ def _compared(candidate: Candidate, source: Candidate) -> str:
     if source.history and candidate.history not in (0, source.history):
         return "it has another history"
     if candidate.revision == source.revision:
-        return "it has no write that the source lacks"
+        return "it has no readable write that the source lacks"
     count = abs(candidate.revision - source.revision)
     side = "AHEAD of" if candidate.revision > source.revision else "behind"
     return f"it is {counted(count, 'revision')} {side} the source"

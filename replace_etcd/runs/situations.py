@@ -8,7 +8,7 @@ from replace_etcd.models.etcd_diagnosis import Cure
 from replace_etcd.models.phase import JOINING, REJOINED, Phase
 from replace_etcd.models.plan import Check, Plan
 from replace_etcd.models.recovery import Action, RecoveryTarget
-from replace_etcd.models.result import EtcdNow
+from replace_etcd.models.result import EtcdNow, Step
 from replace_etcd.models.situation import Situation
 from replace_etcd.models.step_words import STEP_WORDS
 from replace_etcd.models.target import ReplacementTarget
@@ -152,9 +152,15 @@ def dead_node(target: ReplacementTarget) -> Situation:
     return Situation(cause=problem, remedy=[WayOut(sentence=each) for each in remedy])
 
 
-def what_stays(phase: Phase, target: ReplacementTarget, *, removed: bool) -> str:
+def what_stays(phase: Phase, target: ReplacementTarget, *, removed: bool, steps: Sequence[Step] = ()) -> str:
     """Describe the state that an unfinished replacement leaves. `removed` means the survivors confirmed the removal."""
     if target.in_place:
+        last = [step.name for step in steps if step.name in ("add_member", "run_learner", "wait_for_voter")][
+            -1:
+        ]
+        image_adds = phase in JOINING and not target.joining.workflow_adds_member
+        if phase in REJOINED or image_adds or last == ["wait_for_voter"]:
+            return f"the old member is removed, and {target.replica} is handed back to the StatefulSet"
         member = "the member is removed" if removed else "nobody can tell whether the member is removed"
         return f"{member}; until its successor is a voter, a finalizer keeps {', '.join(target.replicas)} stopped"
     if phase in REJOINED:

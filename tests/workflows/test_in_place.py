@@ -50,3 +50,15 @@ async def test_a_run_that_is_left_after_the_removal_keeps_the_pod_held(in_place)
     assert (await in_place.failure(handle))[1].outcome is Outcome.LEFT_INCOMPLETE
     assert "release_failed_pod" not in in_place.script.calls
     assert in_place.script.inputs["hand_over_member"]["only_if_begun"]
+
+
+@pytest.mark.parametrize(
+    ("step", "is_held"), [("run_learner", True), ("wait_for_voter", False), ("verify_replacement", False)]
+)
+async def test_a_hold_names_the_finalizer_only_before_the_hand_over(in_place, step, is_held):
+    in_place.script.fail(step)
+    handle = await in_place.start()
+    (stays,) = (await asked(handle)).situation.stays
+    assert ("a finalizer keeps" in stays, "handed back" in stays) == (is_held, not is_held)
+    await handle.execute_update("resolve", {"choice": "abandon", "by": "ann"})
+    await in_place.failure(handle)

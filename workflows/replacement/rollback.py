@@ -79,7 +79,7 @@ class Rollback:
         """After the removal, restore what is safe and ask people; returns only if somebody answers `retry`."""
         steps = self._steps
         removed = steps.member_removal.has_removed_a_member
-        stays = what_stays(steps.furthest, steps.target, removed=removed)
+        stays = what_stays(steps.furthest, steps.target, removed=removed, steps=steps.done)
         versions.mark_earlier_changes_inherited()
         if isinstance(error, StepFailed) and error.lost_lock:
             self._report.fail(Outcome.LEFT_INCOMPLETE, str(error), GIVES_UP)

@@ -111,6 +111,7 @@ class ProgressView:
         self._printed_advice: set[tuple[str, ...]] = set()
         self._replicas: dict[str, ReplicaProgress] = {}
         self._replica_steps: dict[str, object] = {}
+        self._notes: dict[str, object] = {}
         self._entered = ExitStack()
         self._spinner = Spinner("line")
         self._live = self._new_live() if narrator.console.is_terminal else None
@@ -223,7 +224,9 @@ class ProgressView:
             seconds = self._seconds_in_step(progress)
             so_far = "" if seconds is None else f" ({seconds:.0f} s so far)"
             note = attempt_note(attempt, self._now())
-            self._narrator.markup(f"{about}… {_activity(progress, verbose=self._verbose)}{so_far}{note}")
+            news = "" if self._notes.get(about) == (progress.current_since, note) else note
+            self._notes[about] = (progress.current_since, note)
+            self._narrator.markup(f"{about}… {_activity(progress, verbose=self._verbose)}{so_far}{news}")
 
     def _close_question(self, workflow_id: str, progress: Progress, about: str = "") -> None:
         """Say when a printed question is no longer open, so that nobody answers it again."""
