@@ -168,7 +168,8 @@ def _with_majority(observed: Observation, failed: list[MemberDiagnosis]) -> Etcd
         conclusion = "A replacement may cure this; the old data is deleted with the pod."
     if len(failed) > 1 and cure is Cure.REPLACE:
         conclusion = "They form a quorum, so new members cure this."
-    others = f"The other {_number(healthy)} {'answer' if doubts else 'are healthy'}."
+    one, several = ("answers", "answer") if doubts else ("is healthy", "are healthy")
+    others = f"The other {_number(healthy)} {one if healthy == 1 else several}."
     summary = " ".join([*_sentences(failed), others, *named, conclusion])
     return EtcdDiagnosis(cure=cure, summary=summary, failed=failed, way_out=worst.way_out, doubts=doubts)
 

@@ -1,11 +1,13 @@
 """Diagnoses many etcd clusters from a single listing of pods and nodes.
 
-An exec takes CPU from the member, and hashing reads the whole database. So the survey queries only the members whose
-pods are running but not Ready, and reads logs and Events only for failed members. A cluster is examined as in the
-preflight, with alarms and hashes, if the survey covers only its namespace or if a member reports an alarm.
+An exec takes CPU from the member, and hashing reads the whole database. So the survey queries only a cluster with a
+pod that is not Ready: the running members among those, and one Ready member. It reads logs and Events only for failed
+members. A cluster is examined as in the preflight, with alarms and hashes, if the survey covers only its namespace, if
+a member reports an alarm, or if the Ready member is no healthy voter.
 """
 
 import asyncio
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
@@ -151,7 +153,9 @@ class EtcdSurvey:
             if members[0].name in observed.health.healthy_voters:
                 return observed
         elif not thoroughly and trusts_ready:
-            observed = await self._asking(listed)
+            # A pod can be Ready without a quorum, and as a learner, so one Ready member is asked as well.
+            witness = [member.name for member in members if member.is_only_ready][:1]
+            observed = await self._asking(listed, also=witness)
         if thoroughly or not trusts_ready or _needs_examination(observed):
             observed = await self._in_full(stateful_set) or (
                 await self._asking(listed) if observed is listed else observed
@@ -167,10 +171,12 @@ class EtcdSurvey:
         node = NodeEvidence(pod.node, nodes.get(pod.node, False), is_deleted=pod.node not in nodes)
         return MemberEvidence(name, etcd.container, pod.pod, node=node)
 
-    async def _asking(self, listed: Observation, only: list[str] | None = None) -> Observation:
-        """Ask the running members that are not Ready, or `only` these. After the deadline, the listing has to do."""
+    async def _asking(self, listed: Observation, also: Sequence[str] = ()) -> Observation:
+        """Ask the running members that are not Ready, and `also` these. After the deadline, the listing has to do."""
         pods = {each.name: self._pods.pods.get((listed.namespace, each.name)) for each in listed.members}
-        only = only or [name for name, pod in pods.items() if conclusions.can_be_asked(pod, self._nodes)]
+        only = [
+            name for name, pod in pods.items() if name in also or conclusions.can_be_asked(pod, self._nodes)
+        ]
         try:
             async with asyncio.timeout_at(self._deadline), self._at_once:
                 objects = await read_objects(self._tools, listed.stateful_set, pods=[])
@@ -193,7 +199,11 @@ def _needs_examination(observed: Observation) -> bool:
         is_new = not observed.statuses and any(map(has_no_history, observed.members))
         has_ready_pod = any(member.is_only_ready for member in observed.members)
         return is_new or has_ready_pod or len(observed.members) < FEWEST
-    return len(diagnosis.failed) > 1 or any(map(alarms_in, observed.statuses.values()))
+    is_in_doubt = any(
+        member.status and is_ready(member.pod) and member.name not in observed.health.healthy_voters
+        for member in observed.members
+    )
+    return is_in_doubt or len(diagnosis.failed) > 1 or any(map(alarms_in, observed.statuses.values()))
 
 
 def _trusting_readiness(observed: Observation) -> Observation:

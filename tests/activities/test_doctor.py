@@ -107,4 +107,4 @@ async def test_the_only_etcd_is_found_under_other_names(
 async def test_a_namespace_without_etcd_is_named(harness: ActivityHarness, scratch: ScratchNamespace) -> None:
     seen = await diagnosed(harness, harness.cluster, "default")
     assert seen["etcd"].verdict is Verdict.REFUSE
-    assert "namespace of the user cluster" in seen["etcd"].way_out
+    assert "check the namespace" in seen["etcd"].way_out

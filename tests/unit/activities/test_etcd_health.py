@@ -22,9 +22,10 @@ from tests.support.activity_harness import ScriptedRuns
 from tests.support.stateful_sets import FLAGS, KUBECEPTION, POD_NAME, stateful_set
 
 HEADER = {"member_id": 1, "cluster_id": 2}
-STATUS = json.dumps([{"Status": {"header": HEADER, "version": "3.5.1", "leader": 1}}])
+STATUS = json.dumps([{"Status": {"header": HEADER, "version": "3.5.1", "leader": 10}}])
 NO_LEADER = json.dumps([{"Status": {"header": HEADER, "version": "3.5.1", "leader": 0}}])
 FATAL = '{"level":"fatal","caller":"etcdmain/etcd.go:1","msg":"discovery failed","error":"%s"}'
+CRASHED = {"state": {"waiting": {"reason": "CrashLoopBackOff"}}, "lastState": {"terminated": {"exitCode": 1}}}
 SILENT = CommandResult("", "context deadline exceeded", 1)
 
 
@@ -47,6 +48,7 @@ class FakeAdminCluster:
         ready = {"type": "Ready", "status": "True"}
         self.nodes: list[Object] = [{"metadata": {"name": "n"}, "status": {"conditions": [ready]}}]
         self.log: str | Exception = ""
+        self.ready_status = STATUS
         self.asked: list[str] = []
         self._answer = answer
         self._forbidden = forbidden
@@ -59,13 +61,17 @@ class FakeAdminCluster:
             NODE: self.nodes,
         }.get(kind, [self._etcd])
 
-    async def get(self, kind: Kind, name: str, *_: str) -> Object:
+    async def get(self, kind: Kind, name: str, *_: str) -> Object | None:
+        if name.endswith("-3"):
+            return None
+        if kind is POD:
+            return self.last if name == "kube-etcd-2" else pod(int(name[-1]), "True")
         on = {"key": "kubernetes.io/hostname", "operator": "In", "values": ["gone"]}
         affinity = {"required": {"nodeSelectorTerms": [{"matchExpressions": [on]}]}}
         return {
             CLAIM: {"metadata": {"name": name}, "spec": {"volumeName": "pv"}},
             VOLUME: {"metadata": {"name": name}, "spec": {"nodeAffinity": affinity}},
-        }[kind]
+        }.get(kind, self._etcd)
 
     async def find(self, *_: Any, **__: Any) -> list[Object]:
         return []
@@ -82,6 +88,10 @@ class FakeAdminCluster:
         self.asked.append(name)
         if callable(self._answer):
             return self._answer(*__)
+        if name != "kube-etcd-2":
+            return CommandResult(
+                self.ready_status.replace('"member_id": 1', f'"member_id": 1{name[-1]}'), "", 0
+            )
         if isinstance(self._answer, Exception):
             raise self._answer
         answer: CommandResult = self._answer
@@ -105,14 +115,34 @@ async def surveyed(cluster: FakeAdminCluster, **wanted: Any) -> SurveyResult:
         (Unreachable("no answer"), Health.UNKNOWN, Replacement.UNCLEAR),
     ],
 )
-async def test_only_running_members_that_are_not_ready_are_queried(
+async def test_the_members_that_are_not_ready_and_one_ready_member_are_queried(
     answer: Any, health: Health, replacement: Replacement
 ) -> None:
     cluster = FakeAdminCluster(answer)
     (etcd,) = (await surveyed(cluster)).etcds
-    assert cluster.asked == ["kube-etcd-2"]
+    assert sorted(cluster.asked) == ["kube-etcd-0", "kube-etcd-2"]
     assert [member.health for member in etcd.members] == [Health.READY, Health.READY, health]
     assert etcd.replacement is replacement
+
+
+LEARNER = json.dumps([{"Status": {"header": HEADER, "version": "3.5.1", "leader": 3, "isLearner": True}}])
+
+
+@pytest.mark.parametrize("status", [NO_LEADER, LEARNER], ids=["no leader", "learner"])
+async def test_ready_pods_beside_a_failed_member_do_not_prove_a_quorum(status, monkeypatch) -> None:
+    """A readiness probe may be serializable, which a learner and a member without a leader pass."""
+
+    async def pods_of(*_: Any) -> list[Object]:
+        return [pod(0, "True"), pod(1, "True"), cluster.last]
+
+    monkeypatch.setattr("replace_etcd.observation.observe.pods_of", pods_of)
+    cluster = FakeAdminCluster(CommandResult("", "connection refused", 1))
+    cluster.last["status"]["containerStatuses"][0] |= CRASHED
+    cluster.ready_status = status
+    (etcd,) = (await surveyed(cluster)).etcds
+    assert "kube-etcd-1" in cluster.asked
+    assert not any(member.is_healthy for member in etcd.members)
+    assert etcd.replacement is not Replacement.POSSIBLE
 
 
 @pytest.mark.parametrize(
@@ -130,14 +160,10 @@ async def test_only_running_members_that_are_not_ready_are_queried(
 async def test_log_of_a_crashing_member_decides_whether_it_can_be_replaced(log, replacement, words) -> None:
     cluster = FakeAdminCluster()
     cluster.log = log
-    crashed = {
-        "state": {"waiting": {"reason": "CrashLoopBackOff"}},
-        "lastState": {"terminated": {"exitCode": 1}},
-    }
-    cluster.last["status"]["containerStatuses"][0] |= crashed
+    cluster.last["status"]["containerStatuses"][0] |= CRASHED
     found = await surveyed(cluster)
     (etcd,) = found.etcds
-    assert (etcd.replacement, cluster.asked) == (replacement, [])
+    assert (etcd.replacement, cluster.asked) == (replacement, ["kube-etcd-0"])
     assert ("CrashLoopBackOff" if isinstance(log, Forbidden) else words) in etcd.members[2].why
     assert words in etcd.diagnosis.summary
     assert any("get on pods/log" in note for note in found.not_seen) is isinstance(log, Forbidden)
@@ -147,7 +173,7 @@ async def test_member_is_queried_by_the_name_in_its_certificate() -> None:
     """The certificate of kcp's etcd lists neither 127.0.0.1 nor localhost."""
 
     def answer(_: str, command: list[str]) -> CommandResult:
-        if "--endpoints=https://kube-etcd-2:2379" in command:
+        if any(word.startswith("--endpoints=https://kube-etcd-") for word in command):
             return CommandResult(STATUS, "", 0)
         return CommandResult("", "x509: cannot validate certificate for 127.0.0.1", 1)
 
