@@ -148,7 +148,7 @@ async def test_group_of_any_size_is_accepted(
         hurried.setattr(alertmanager, "TIME_LIMIT_FRACTION", 0)
         answer = await api.post(ALERTS, group(*lost, *others), "monitoring")
     assert (answer.status_code, answer.headers["retry-after"]) == (503, "5")
-    assert "0 of 10 user clusters" in answer.json()["detail"]
+    assert "0 of 10 namespaces" in answer.json()["detail"]
     acted = await send(api, *lost, *others)
     assert results(acted) == ["started"] * 10 + ["ignored"] * 2000
     assert len({each["replacement"] for each in acted[:10]}) == 10
@@ -186,7 +186,7 @@ async def test_more_user_clusters_than_can_be_handled_are_refused_at_once(
     alerts = [alert("etcdMembersDown", f"{user_cluster}-{n}") for n in range(3)]
     answer = await api.post(ALERTS, group(*alerts), "monitoring")
     assert (answer.status_code, answer.json()["type"]) == (413, "urn:replace-etcd:too-large")
-    assert "about 3 user clusters" in answer.json()["detail"]
+    assert "about 3 namespaces" in answer.json()["detail"]
     assert "group_by: [namespace]" in answer.json()["detail"]
 
 

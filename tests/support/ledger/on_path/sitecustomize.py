@@ -9,6 +9,8 @@ import sys
 from importlib.machinery import PathFinder
 
 MODULE = "replace_etcd.models.way_out"
+OPEN = open
+"""Temporal's sandbox replaces the built-in, and a workflow builds remedies, too."""
 
 
 def trace(way_out, ledger):
@@ -23,7 +25,7 @@ def trace(way_out, ledger):
             if caller.f_code.co_name == "way_to_edit":
                 caller = caller.f_back
             module = caller.f_globals["__name__"].removeprefix("replace_etcd.")
-            with open(ledger, "a") as file:
+            with OPEN(ledger, "a") as file:
                 file.write(json.dumps(["built", f"{module}.{caller.f_code.co_name}", self.commands]) + "\n")
 
     way_out.__init__ = noted
