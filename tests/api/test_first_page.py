@@ -211,7 +211,7 @@ async def test_without_temporal_the_pages_show_what_the_audit_has(server, api, s
         first, page, unknown, survey = await asyncio.gather(*map(ann.open, paths))
     assert ("This page is incomplete: Temporal" in first.text, "Nothing waits" in first.text) == (True, False)
     assert "user-cluster-1 waiting for approval" in first.text
-    for words in ("last recorded state: Temporal", "person for 17.", "replace-etcd approve user-cluster-1"):
+    for words in ("last recorded state: Temporal", "person for 17.", f"replace-etcd approve {run.run_id}"):
         assert words in page.text
     assert page.offers == set()
     for each in (unknown, survey):

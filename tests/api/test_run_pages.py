@@ -46,7 +46,7 @@ async def test_waiting_run_shows_the_time_the_commands_and_the_buttons(
             later.setattr(render, "now", lambda: datetime.now(UTC) + timedelta(hours=17))
             page = await bob.open(path)
         order = ["waiting for approval", "In cluster berlin", "person for 17.", DIAGNOSIS, "no snapshot will"]
-        order += ["remove member b1", "58 checks passed", f"replace-etcd approve {user_cluster}"]
+        order += ["remove member b1", "58 checks passed", f"replace-etcd approve {id_of(path)}"]
         assert [page.text.index(words) for words in order] == sorted(
             page.text.index(words) for words in order
         )

@@ -64,7 +64,7 @@ def _offers_abort(run: RunView, caller: Caller) -> bool:
 
 def _button(run: RunView, caller: Caller, choice: str) -> Button:
     kind = KINDS[choice]
-    named = run.found.workflow_id, recovery.WORKFLOW_TYPE if run.found.is_recovery else replacements.WORKFLOW
+    named = run.view.run_id, recovery.WORKFLOW_TYPE if run.found.is_recovery else replacements.WORKFLOW
     meaning = ABORT_MEANS if choice == "abort" else answers_of(*named)[choice].meaning
     obstacle = missing_role(caller, *kind.roles)
     if choice == "approve" and run.view.requested_by == caller.name:
