@@ -156,7 +156,7 @@ class EtcdSurvey:
             # A pod can be Ready without a quorum, and as a learner, so one Ready member is asked as well.
             witness = [member.name for member in members if member.is_only_ready][:1]
             observed = await self._asking(listed, also=witness)
-        if thoroughly or not trusts_ready or _needs_examination(observed):
+        if thoroughly or not trusts_ready or _needs_examination(_trusting_readiness(observed)):
             observed = await self._in_full(stateful_set) or (
                 await self._asking(listed) if observed is listed else observed
             )

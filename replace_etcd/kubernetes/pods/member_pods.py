@@ -40,7 +40,7 @@ class MemberPod:
     since: datetime | None
     revision: str
     pod: Object | None = None
-    """The whole pod if it is not Ready, since a diagnosis needs it; otherwise only its name, node and readiness."""
+    """The whole pod if it is not Ready, since a diagnosis needs it; otherwise only its name, node and state."""
 
 
 MISSING = MemberPod(node="", ready=False, running=False, why="it has no pod", since=None, revision="")
@@ -159,14 +159,15 @@ def _read_pod(pod: Object, container: str) -> MemberPod:
         why="" if ready else _why_not_ready(pod, state, conditions)[:LONGEST_REASON],
         since=datetime.fromisoformat(since) if since and not ready else None,
         revision=labels_of(pod).get("controller-revision-hash", ""),
-        pod=_trimmed_pod(pod, conditions["Ready"]) if ready else pod,
+        pod=_trimmed_pod(pod, conditions["Ready"], {"name": container, "state": state}) if ready else pod,
     )
 
 
-def _trimmed_pod(pod: Object, ready: Object) -> Object:
+def _trimmed_pod(pod: Object, ready: Object, container_status: Object) -> Object:
     metadata = {key: pod["metadata"].get(key) for key in ("name", "uid")}
     spec = {"nodeName": pod["spec"].get("nodeName")}
-    return {"metadata": metadata, "spec": spec, "status": {"conditions": [ready]}}
+    status = {"conditions": [ready], "containerStatuses": [container_status]}
+    return {"metadata": metadata, "spec": spec, "status": status}
 
 
 def _why_not_ready(pod: Object, state: Object, conditions: Object) -> str:

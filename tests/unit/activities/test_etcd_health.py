@@ -125,6 +125,17 @@ async def test_the_members_that_are_not_ready_and_one_ready_member_are_queried(
     assert etcd.replacement is replacement
 
 
+async def test_ready_member_that_cannot_be_asked_counts_as_ready() -> None:
+    def refuse(*_: Any) -> CommandResult:
+        raise Unreachable("no answer")
+
+    cluster = FakeAdminCluster(refuse)
+    cluster.last["status"]["containerStatuses"][0] |= CRASHED
+    (etcd,) = (await surveyed(cluster)).etcds
+    assert cluster.asked == ["kube-etcd-0"]
+    assert [member.health for member in etcd.members] == [Health.READY, Health.READY, Health.FAILED]
+
+
 LEARNER = json.dumps([{"Status": {"header": HEADER, "version": "3.5.1", "leader": 3, "isLearner": True}}])
 
 
