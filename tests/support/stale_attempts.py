@@ -9,9 +9,8 @@ from dataclasses import dataclass
 from aiohttp import web
 
 from replace_etcd.cluster import POD, CommandResult
-from replace_etcd.kubernetes.pods.utility_pod import CONTAINER, utility_pod
+from replace_etcd.kubernetes.pods.utility_pod import CONTAINER, has_started, utility_pod
 from replace_etcd.kubernetes.pods.wipe import WIPE
-from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.steps import UtilityPodInput
 from tests.support.faults.proxy import Call, Held, Passage
 from tests.support.product import NAMESPACE, SETTINGS, WITHIN, ProductHarness
@@ -82,9 +81,9 @@ class StaleUtilityPod:
 
 
 async def recreate_utility_pod(product: ProductHarness, input: UtilityPodInput) -> StaleUtilityPod:
-    """Create the utility Pod of an earlier step again, and wait until it is Ready."""
+    """Create the utility Pod of an earlier step again, and wait until it has started."""
     run = input.fence.first_run_id
     manifest = utility_pod(input.target, SETTINGS, run, input.fence.generation)
     made = await product.cluster.create(POD, manifest, NAMESPACE)
-    await product.cluster.wait_for(POD, UTILITY, NAMESPACE, is_ready, seconds=60)
+    await product.cluster.wait_for(POD, UTILITY, NAMESPACE, has_started, seconds=60)
     return StaleUtilityPod(product, made["metadata"]["uid"], run)
