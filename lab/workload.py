@@ -113,7 +113,7 @@ class Workload:
     async def _write_on(self, number: int) -> None:
         first = number % len(self._replicas)
         members = itertools.cycle(self._replicas[first:] + self._replicas[:first])
-        while True:
+        while self.running:  # a request that fails while it is being cancelled hides the cancellation
             began = self._clock()
             await self._write(self._next_member(members))
             await asyncio.sleep(max(0.0, PERIOD - (self._clock() - began)))
@@ -147,9 +147,9 @@ class Workload:
             self._left_out[member] = asyncio.create_task(self._until_it_serves(member))
 
     async def _until_it_serves(self, member: str) -> None:
-        while not await self._gateway.serves(member):  # noqa: ASYNC110 - there is no event to wait for
+        while self.running and not await self._gateway.serves(member):  # noqa: ASYNC110 - no event tells
             await asyncio.sleep(TRY_AGAIN)
-        del self._left_out[member]
+        self._left_out.pop(member, None)
 
     async def fill(self, size: int) -> None:
         """Grow the database to about this size, to resemble a long-running cluster."""

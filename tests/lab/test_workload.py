@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
 import threading
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Any
 
 import pytest
@@ -156,3 +158,29 @@ async def test_writers_continue_while_the_lab_loop_is_busy() -> None:
         report = await writers.stop()
     assert report.acknowledged >= 3
     assert etcd.closed
+
+
+async def test_stop_ends_requests_that_hide_their_cancellation() -> None:
+    waiting = set()
+
+    class Hiding:
+        async def put(self, replica, *_, **__):
+            if replica == REPLICAS[0]:
+                raise NotSent(replica)
+            await self.serves(replica)
+            raise Unreachable(replica)
+
+        async def serves(self, replica):
+            waiting.add(replica)
+            with suppress(asyncio.CancelledError):
+                await asyncio.Event().wait()
+            return False
+
+    async def both_wait():
+        return len(waiting) == 2
+
+    workload = Workload(Hiding(), REPLICAS)
+    workload.start()
+    await until(both_wait)
+    async with asyncio.timeout(60):
+        assert (await workload.stop()).unknown == 1
