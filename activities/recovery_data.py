@@ -85,7 +85,8 @@ class RecoverySourceActivities(RecoveryActivities):
             unreadable = {pod: files.problem for pod, files in found.reader.files.items() if files.problem}
             target = await with_usable_volumes(tools, findings, target, volumes, unreadable)
             target = await self._with_choice(target, input.request, found, is_planning=is_planning)
-            check_need(findings, target, input.request, input.unsound, await self._next_action(target))
+            no_vote = [*input.unsound, *(pod for pod, status in statuses.items() if status.learner)]
+            check_need(findings, target, input.request, no_vote, await self._next_action(target))
             with_v2_keys = [pod for pod, files in found.reader.files.items() if files.log.has_v2_keys]
             check_v2_keys(findings, with_v2_keys)
             if target.source and not findings.refused:

@@ -100,7 +100,8 @@ class Survivors(EtcdClient):
             pods, size, down = [*target.replicas, *pods_of_survivors(target)], target.voters, target.replicas
         health = await read_statuses(self, target, pods, seconds=PROBE_SECONDS)
         following = {pod: each for pod, each in health.statuses.items() if each.leader_id != NOBODY}
-        listed = await answer_of(partial(self.members_by, target, max(following))) if following else None
+        asked = max((pod for pod, each in following.items() if not each.learner), default=None)
+        listed = await answer_of(partial(self.members_by, target, asked)) if asked else None
         members = listed.value if listed else None
         voters = {each.id for each in members or [] if not each.learner}
         failed = dict.fromkeys(pods, "does not answer") | dict.fromkeys(health.statuses, "has no leader")

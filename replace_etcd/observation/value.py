@@ -350,9 +350,13 @@ def of_objects(
 
 
 def largest_group_with_leader(statuses: Mapping[str, MemberStatus]) -> dict[str, MemberStatus]:
-    """Return, by pod, the largest group of members that follow the same leader in the same cluster."""
+    """Return, by pod, the largest group of members that follow the same leader in the same cluster.
+
+    Learners alone are no such group: a learner has no election timeout, and so names its last leader for ever.
+    """
     groups: dict[tuple[str, str], dict[str, MemberStatus]] = defaultdict(dict)
     for pod, status in statuses.items():
         if status.leader_id != NOBODY:
             groups[status.cluster_id, status.leader_id][pod] = status
-    return max(groups.values(), key=len, default={})
+    with_voter = (group for group in groups.values() if not all(each.learner for each in group.values()))
+    return max(with_voter, key=len, default={})

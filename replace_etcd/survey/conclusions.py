@@ -38,8 +38,9 @@ def as_diagnosed(
 ) -> SurveyedMember:
     """Correct a member's health with the diagnosis: a Ready pod may have failed, and an unready pod may be healthy."""
     found = diagnosis.of(member.pod)
-    if found is None and evidence.status is not None and evidence.status.leader_id == NOBODY:
-        return member.model_copy(update={"health": Health.FAILED, "why": "it follows no leader"})
+    if found is None and (status := evidence.status) and (status.learner or status.leader_id == NOBODY):
+        why = "it is a learner, which has no vote" if status.learner else "it follows no leader"
+        return member.model_copy(update={"health": Health.FAILED, "why": why})
     if found is None:
         return member if member.is_healthy else member.model_copy(update={"health": Health.ANSWERS})
     health = (

@@ -10,7 +10,7 @@ from lab.binaries import temporal_program
 from replace_etcd.diagnosis.judge import WHOSE_DATA
 from replace_etcd.models.result import Outcome, ReplacementResult
 from tests.support.diagnosing import diagnosed_when, has_problem
-from tests.support.faults.proxy import Held, Rule, on
+from tests.support.faults.proxy import Held, Rule, answers, on
 from tests.support.janitor import restore
 from tests.support.meddling import asked, etcd_35, into_the_window, let_it_start, nothing_left
 from tests.support.product import NAMESPACE, WITHIN, product_behind_proxy, product_in_lab, until
@@ -80,6 +80,32 @@ async def test_with_a_quorum_the_printed_commands_finish_the_replacement(tmp_pat
         await let_it_start(product)
         await typed(product, f"replace-etcd start --user-cluster {NAMESPACE}", "--watch")
         await nothing_left(product)
+
+
+async def test_learner_of_a_held_replacement_does_not_pass_for_a_quorum(tmp_path):
+    """A learner names its last leader for ever, and its sound data is no vote. That data can be the source."""
+    settings = {"REPLACE_ETCD_SNAPSHOT_DIR": str(tmp_path)}
+    async with product_behind_proxy(tmp_path, etcd_35("simulated"), **settings) as product:
+        await product.destroy()
+        product.set_proxy_rules(Rule(on(path="command=member&command=promote"), answers(500), times=None))
+        replacement = await product.start(limits={"rejoin": "PT15S"})
+        await asked(product, replacement)
+        product.set_proxy_rules()
+        assert (await product.etcdctl("kube-etcd-2", "put", "before", "yes")).exit_code == 0
+        (status,) = json.loads((await product.etcdctl("kube-etcd-0", "endpoint", "status", "-wjson")).stdout)
+        leads = status["Status"]["leader"] == status["Status"]["header"]["member_id"]
+        await product.lab.destroy("kube-etcd-0" if leads else "kube-etcd-2", "corrupt-wal")
+
+        etcd = await diagnosed_when(
+            product.lab.kubeconfig, NAMESPACE, lambda etcd: etcd["diagnosis"]["cure"] == "restore"
+        )
+        assert [member["health"] for member in etcd["members"]] == ["failed"] * 3
+        planned = await product.result(await recovery(product))
+        assert planned.outcome is Outcome.PLANNED, planned.reason
+        result = await recover(product, "kube-etcd", source="kube-etcd-1")
+        assert result.outcome == "recovered", result.reason
+        assert "yes" in (await product.etcdctl("kube-etcd-0", "get", "before")).stdout
+        assert [member.healthy for member in (await product.judgement()).members] == [True] * 3
 
 
 @carries_out("record.unfinished_recovery.how_to_continue")

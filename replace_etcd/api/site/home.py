@@ -118,7 +118,8 @@ async def _ask(run: WorkflowExecution, services: Services) -> Need | None:
     asked = question_of(progress.waiting_for)
     told = progress.situation or Situation(cause=progress.reason)
     cause = told.what_happened or (progress.diagnosis.summary if progress.diagnosis else "")
-    why = one_line(". ".join(filter(None, dict.fromkeys([told.state_at(render.now()), cause]))))
+    # The state that the run has seen may be older than the survey at the top of the page.
+    why = one_line(cause or told.state_at(render.now()))
     return Need(run.run_id, _title(run, services), asked.state, asked.tone, progress.waiting_since, why)
 
 

@@ -237,6 +237,10 @@ def test_member_has_wrong_data_only_if_a_majority_agrees_on_other_data(changed, 
         ((answering(0), crashed(DAMAGED), crashed(DAMAGED, ordinal=2)), Cure.RESTORE),
         ((crashed(DAMAGED), silent(pod(running()), 2, answer=REFUSED_EXEC)), Cure.UNKNOWN),
         ((silent(pod(running()), 0), silent(pod(running()), 1)), Cure.UNKNOWN),  # etcd-2 follows etcd-0
+        (
+            (crashed(DAMAGED, ordinal=0), answering(1, learner=True), answering(2, leader_id="0")),
+            Cure.RESTORE,
+        ),
     ],
 )
 def test_the_quorum_is_lost_only_if_no_majority_can_follow_one_leader(changed, cure):
