@@ -16,8 +16,7 @@ from replace_etcd.kubernetes.edits import held_pod
 from replace_etcd.kubernetes.edits.flag_copy import ensure_flag_copy
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods, restore_headless_service
 from replace_etcd.kubernetes.edits.stateful_set import read_stateful_set
-from replace_etcd.kubernetes.pods.new_pod import new_pod
-from replace_etcd.kubernetes.shapes.pod_template import in_pod, write_pointer
+from replace_etcd.kubernetes.pods.learner_pod import with_flag_copy
 from replace_etcd.models.steps import HandOverInput, NewMemberInput, StepInput, StepResult, WatchInput
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.preflight.recheck import Moment, recheck_before_change
@@ -89,9 +88,7 @@ class InPlaceActivities(Activities):
         target, new_id = input.target, input.new_member_id
         async with fenced(self._tools, input) as attempt:
             learner = self._learner(attempt, target)
-            own = new_pod(await read_stateful_set(self._tools, target), target.replica)
-            if target.flag.original != target.flag.existing:  # a config file, of which the Pod mounts a copy
-                write_pointer(own, in_pod(target.flag), target.flag.existing)
+            own = with_flag_copy(await read_stateful_set(self._tools, target), target)
 
             async def votes(progress: Progress) -> bool:
                 members, *_ = await gather(

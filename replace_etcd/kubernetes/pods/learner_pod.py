@@ -5,16 +5,18 @@ It is never Ready: a learner passes `/health`, and a PodDisruptionBudget would t
 and no hooks, which could kill or remove the member.
 """
 
+import copy
 import json
 import re
 
 from replace_etcd.cluster import POD, Object
-from replace_etcd.kubernetes.pods.new_pod import all_containers
+from replace_etcd.kubernetes.pods.new_pod import all_containers, new_pod
 from replace_etcd.kubernetes.pods.utility_pod import pod_manifest
 from replace_etcd.kubernetes.shapes.known_shapes import MEMBER_ID_FILE, RUN_ETCD
-from replace_etcd.kubernetes.shapes.pod_template import container_in, option, owner_reference
+from replace_etcd.kubernetes.shapes.pod_template import container_in, option, owner_reference, write_pointer
 from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import Target
+from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.settings import Settings
 
 LABEL = "replace-etcd/learner"
@@ -33,6 +35,17 @@ _VALUE = rf"""(?:"(?:{_COMPUTED}|[^"\n])*"|'[^'\n]*'|(?:{_COMPUTED}|[^\s"';&|])+
 def learner_pod_name(replica: str) -> str:
     """Return the Pod's name. It does not end with a number, so no StatefulSet adopts the Pod."""
     return f"{replica}-learner"
+
+
+def with_flag_copy(stateful_set: Object, target: ReplacementTarget) -> Object:
+    """Return the replica's next pod, which mounts the copy of its config file if the flag is in such a file.
+
+    The flag's pointer holds only in the template: a pod has the volumes of its claims before the others.
+    """
+    edited = copy.deepcopy(stateful_set)
+    if target.flag.original != target.flag.existing:
+        write_pointer(edited, target.flag.path, target.flag.existing)
+    return new_pod(edited, target.replica)
 
 
 def learner_pod(
