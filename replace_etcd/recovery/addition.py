@@ -2,19 +2,24 @@
 
 from dataclasses import replace
 
+from replace_etcd.cluster import NODE, Object
 from replace_etcd.diagnosis import membership
 from replace_etcd.diagnosis.etcd_start import check_etcd_start
-from replace_etcd.errors import PreconditionFailed
+from replace_etcd.errors import Forbidden, PreconditionFailed
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.etcdctl import LEARNERS_SINCE, belongs_to, is_address, joins_as_learner, version_tuple
 from replace_etcd.etcd.health import ClusterHealth
+from replace_etcd.kubernetes.kubectl_commands import kubectl
 from replace_etcd.kubernetes.ordinals import ordinal_of
+from replace_etcd.kubernetes.placement.scheduling import CORDON, untolerated_taints
+from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.shapes.known_shapes import has_start_scripts
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.in_words import counted
 from replace_etcd.models.plan import Findings
 from replace_etcd.models.recovery import Action, Addition, Candidate, Reading, RecoveryRequest, RecoveryTarget
 from replace_etcd.models.variants import joining_for
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.access import ReachedBy
 from replace_etcd.observation.files import NotRead, read_entrypoint
 from replace_etcd.observation.value import Observation
@@ -129,11 +134,31 @@ async def check_learners(
             evidence = f"{member.pod} cannot start, because {member.lost_node.name} is not Ready"
             way_out = "bring the node back; or, once the machine is off, delete the pod's claim and the pod"
             findings.refuse("nodes", evidence, way_out)
+        elif member.node:
+            pod = objects.pods.get(member.pod) or new_pod(objects.stateful_set, member.pod)
+            await _check_taints(tools, findings, pod, member.node)
     # A preStop hook does no harm here: a recovery stops only pods that have no member.
     by_us = joining_for(joins_by_itself=False, flag=FlagPlace(pointer="", original="", existing=""))
     check_etcd_start(findings, observed, by_us, allowed="the preStop hook")
     addition = addition.model_copy(update={"skips_scripts": await _has_scripts(tools, observed, findings)})
     return target.model_copy(update={"addition": addition, "clients": []})
+
+
+async def _check_taints(tools: Toolbox, findings: Findings, pod: Object, name: str) -> None:
+    """The learner Pod bypasses the scheduler, but the own pod does not: a voter would be left without a pod."""
+    try:
+        node = await tools.cluster.get(NODE, name)
+    except Forbidden:
+        return
+    if node is None or not (taints := [taint["key"] for taint in untolerated_taints(pod, node)]):
+        return
+    evidence = f"the next pod {pod['metadata']['name']} does not tolerate {', '.join(taints)} on {name}"
+    way_out = WayOut(
+        sentence=f"let {name} accept the pod",
+        commands=[kubectl("", "uncordon", name)] if CORDON in taints else [],
+        afterwards="then start again",
+    )
+    findings.refuse(f"scheduling on {name}", evidence, way_out)
 
 
 def _check_voters(findings: Findings, health: ClusterHealth) -> None:

@@ -6,9 +6,11 @@ import pytest
 
 from lab.real_nodes.models import Reset
 from tests.nodes.chart import PODS, Chart, exclusive
+from tests.support.admission import admit_again, deny
 from tests.support.backends.real_nodes import ON_REAL_NODES, probe, reset
 from tests.support.members_left import all_vote, leave, undisturbed
 from tests.support.recovery import recover
+from tests.support.way_out import carries_out, carry_out
 
 pytestmark = [*ON_REAL_NODES, pytest.mark.tier("all")]
 
@@ -40,16 +42,22 @@ async def are_back(chart):
     assert await chart._survivor() == chart.first_pod
 
 
+@carries_out("recovery.addition._check_taints")
 async def test_a_learner_that_cannot_start_is_rolled_back_and_the_next_run_adds_it(product):
     chart = await left_by_the_hook(product)
     await chart.kubectl("cordon", "node-3")
-    result = await recover(product, "vault", "vault", limits={"rejoin": "PT40S"})
-    assert (result.outcome, "the new voters stay: vault-1" in result.reason) == ("rolled_back", True), (
-        result.reason
-    )
-    assert (len(await chart.members()), await chart.spec()) == (2, chart.before)
+    refused = await recover(product, "vault", "vault")
+    await carry_out(refused.plan, "scheduling on node-3", product.lab.kubeconfig, product.directory)
 
-    await chart.kubectl("uncordon", "node-3")
+    others = "object.metadata.name != 'vault-2-learner'"
+    await deny(product.kube, "no-learner", "CREATE", "pods", but=others, message="not this learner")
+    try:
+        result = await recover(product, "vault", "vault", limits={"rejoin": "PT40S"})
+    finally:
+        await admit_again(product.kube, "no-learner")
+    assert (result.outcome, "not this learner" in result.reason) == ("rolled_back", True), result.reason
+    assert (len(await chart.members()), await chart.spec()) == (1, chart.before)
+
     result = await recover(product, "vault", "vault")
     assert result.outcome == "recovered", result.reason
     await are_back(chart)
