@@ -34,7 +34,7 @@ def choose_by_manifest(state: PreflightState) -> bool:
     elif wanted is Procedure.RUNBOOK:
         _choose(state, "requested with --procedure runbook, --drain node or --pdb delete", in_place=False)
     elif wanted is Procedure.AUTO and state.is_vendors:
-        _choose(state, "the default for GKE on-prem; --procedure in-place edits nothing", in_place=False)
+        _choose(state, "GKE on-prem's default; --procedure in-place edits nothing", in_place=False)
     elif (why := why_not_in_place(state.stateful_set, state.container, state.config_maps)) or not state.pods:
         _choose_unless(state, why)
     else:

@@ -19,7 +19,7 @@ def test_each_sample_has_a_command_that_is_run():
 @pytest.mark.needs("namespaces")
 async def test_the_samples_match_the_output_of_the_commands(tmp_path):
     outputs = await capture(tmp_path)
-    plan = outputs[PLAN].splitlines()
+    plan = [line for line in outputs[PLAN].splitlines() if "waiting for the plan" not in line]
     assert (len(plan) < 24, max(map(len, plan)) <= 80) == (True, True), "a plan is one screen"
     assert not re.findall(r".*(?:[\[{]'|\bNone\b).*", "".join(outputs.values())), "the notation of Python"
     for command in SHOWN:

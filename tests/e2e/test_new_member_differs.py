@@ -36,9 +36,8 @@ async def test_run_holds_and_replaces_the_member_again_after_its_removal(tmp_pat
     async with product_behind_proxy(tmp_path, newer_etcd(kubernetes="simulated")) as product:
         assert (await product.etcdctl(FAILED, "put", "damaged", "as-written")).exit_code == 0
         last_change = Held()
-        product.set_proxy_rules(
-            Rule(on(method="PATCH", path="poddisruptionbudgets"), last_change, times=None)
-        )
+        restores_budget = on(method="PATCH", path="poddisruptionbudgets", nth=2)
+        product.set_proxy_rules(Rule(restores_budget, last_change, times=None))
         await product.destroy()
         handle = await product.start()
         await arrived(last_change)
