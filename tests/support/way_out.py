@@ -63,4 +63,6 @@ async def paste(commands, kubeconfig: Path, home: Path, **environment):
 
 async def carry_out(plan, name, kubeconfig: Path, home: Path, **environment):
     """Run the commands of one check's remedy."""
-    await paste(check_of(plan, name).commands, kubeconfig, home, **environment)
+    check = check_of(plan, name)
+    assert check.commands, f"{check!r} has no commands; the refusals: {plan.refusals}"
+    await paste(check.commands, kubeconfig, home, **environment)
