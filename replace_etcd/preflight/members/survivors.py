@@ -206,9 +206,8 @@ def check_starts(state: PreflightState) -> None:
         sentence="find out why",
         commands=[_logs_command(state.namespace, pod, container, restarts=starts[pod][1]) for pod in recent],
         afterwards=(
-            '`"member-initialized":false` in the log means that the survivor started without data:'
-            f" unless the cluster is new, {state.replica} may have the only copy of acknowledged writes, so copy its"
-            " volume first"
+            '`"member-initialized":false` shows a start without data: unless etcd is new,'
+            f" {state.replica} may have the only copy of writes; save its volume first"
         ),
     )
     state.findings.warn(LAST_START, "; ".join(listed), way_out)
