@@ -206,8 +206,9 @@ def _without_majority(observed: Observation) -> EtcdDiagnosis:
 
 
 def may_regain_quorum(observed: Observation, failed: list[MemberDiagnosis]) -> bool:
-    """Whether the members of one cluster that answer, and those whose failure has a remedy, would be a quorum."""
-    answering = max(Counter(status.cluster_id for status in observed.statuses.values()).values(), default=0)
+    """Whether the voters of one cluster that answer, and those whose failure has a remedy, would be a quorum."""
+    clusters = Counter(status.cluster_id for status in observed.statuses.values() if not status.learner)
+    answering = max(clusters.values(), default=0)
     return answering + sum(member.way_out is not None for member in failed) >= observed.quorum
 
 

@@ -249,6 +249,13 @@ def test_the_quorum_is_lost_only_if_no_majority_can_follow_one_leader(changed, c
     assert ("the quorum is lost" in diagnosis.summary) is (cure is Cure.RESTORE)
 
 
+def test_a_learner_that_answers_does_not_bring_a_quorum_back():
+    diagnosis = diagnosed(
+        crashed(DAMAGED, ordinal=0), answering(1, learner=True), answering(2, leader_id="0")
+    )
+    assert diagnosis.way_out.sentence.startswith("a member cannot be replaced without a quorum")
+
+
 def test_repair_is_advised_before_a_restore_if_the_pods_only_lack_their_image():
     no_image = pod({"waiting": {"reason": "ImagePullBackOff"}})
     diagnosis = diagnosed(answering(0, leader_id="0"), silent(no_image), silent(no_image, 2))
