@@ -174,7 +174,15 @@ async def _run_row(context, row):
     if row.only_reads:
         return
     await context.pod_has_crashed(context.failed)
-    again, _ = await _plan(context, row)
+    plans = []
+
+    async def has_crashed_since():
+        """The last crash may have been caused by the options that the remedy has corrected."""
+        plans.append((await _plan(context, row))[0])
+        return not any("rejects its configuration" in each.evidence for each in plans[-1].refusals)
+
+    await until(has_crashed_since)
+    again = plans[-1]
     assert again.target is not None, again.refusals
     assert check.verdict is Verdict.REFUSE or check_of(again, row.check).verdict is Verdict.OK
 
