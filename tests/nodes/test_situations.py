@@ -17,7 +17,7 @@ from tests.nodes.situation import (
 from tests.support.backends.real_nodes import FAILED, ON_REAL_NODES, eventually
 from tests.support.other_objects import named
 from tests.support.records import record
-from tests.support.way_out import carries_out, carry_out
+from tests.support.way_out import carries_out, carry_out, check_of
 
 pytestmark = ON_REAL_NODES
 
@@ -64,14 +64,14 @@ async def test_the_record_of_an_interrupted_run_is_closed_once_the_hung_member_h
             "configmaps", named("kube-etcd-replacement") | {"data": left.to_data()}, NAMESPACE
         )
         await product.lab.signal_member(FAILED, "cont")
-        await eventually(
-            lambda: product.backend.etcdctl("get", "key", "--write-out=json", member=FAILED),
-            "the member to recover",
-        )
-        address = product.temporal.address
         check, kubeconfig = "exactly one failed member", product.lab.kubeconfig
-        await carry_out(
-            await plan_of(product), check, kubeconfig, product.directory, TEMPORAL_ADDRESS=address
-        )
+
+        async def without_failed_member():
+            """With a record, a plan does not wait for the failed member, so the test has to."""
+            plan = await plan_of(product)
+            return plan if check_of(plan, check).evidence.startswith("failed: none") else None
+
+        plan = await eventually(without_failed_member, "a plan that finds the member recovered")
+        await carry_out(plan, check, kubeconfig, product.directory, TEMPORAL_ADDRESS=product.temporal.address)
         await until_nothing_is_to_be_replaced(product)
         await assert_promises_kept(product, situation, played, before)
