@@ -167,6 +167,8 @@ async def test_hold_leads_with_etcd_and_its_cause_and_so_does_the_end(client, ap
         path = await started(api, user_cluster, HELD)
         ann = await signed_in(api, "ann")
         held = await ann.open(path)
+        first = await ann.sees("/", "add_member went wrong")
+        assert str(etcd) not in first.text, "on the first page, only the survey says how etcd is"
         await ann.press(held, "Abandon")
         ended = await ann.sees(path, "Ended")
     order = [str(etcd), "kube-etcd-0 healthy", "kube-etcd-1 does not answer"]

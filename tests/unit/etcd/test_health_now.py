@@ -1,0 +1,13 @@
+"""How etcd is when a run holds or ends."""
+
+from replace_etcd.etcd.survivors import Survivors
+from tests.support.script import TARGET
+from tests.support.scripted_etcd import ScriptedEtcd
+
+
+async def test_a_voter_is_asked_for_the_member_list_because_a_learner_refuses_it():
+    etcd = ScriptedEtcd()
+    etcd.members[1].answers = etcd.members[2].learner = True
+    now = await Survivors(etcd.tools()).health_now(TARGET)
+    assert (now.voters, now.healthy, now.failed) == (2, 2, {"kube-etcd-2": "is not a voter"})
+    assert [each for each in etcd.asked if "member list" in each] == ["kube-etcd-1 member list"]
