@@ -1,0 +1,46 @@
+"""Describes a history for a person who has to choose between two, in the same words for every command. No I/O."""
+
+import re
+from collections import Counter
+from collections.abc import Iterable
+
+from replace_etcd.models.in_words import counted
+
+LIST_KEYS = ["get", "", "--prefix", "--keys-only", "--consistency=s"]
+MOST_PREFIXES = 10_000
+_PREFIX = re.compile(rb"^(?:/[^/]{1,60}/)?[^/]{0,60}/?")
+
+
+class KeyCounts:
+    """Counts keys by their prefixes, in bounded memory."""
+
+    def __init__(self, keys: Iterable[bytes] = ()) -> None:
+        self._prefixes = Counter[bytes]()
+        self._rest = b""
+        self._count(keys)
+
+    async def read(self, chunk: bytes) -> None:
+        """Take the next part of the output of `LIST_KEYS`."""
+        *keys, self._rest = (self._rest + chunk).split(b"\n")
+        self._count(filter(None, keys))
+
+    def _count(self, keys: Iterable[bytes]) -> None:
+        for key in keys:
+            prefix = _PREFIX.findall(key)[0]
+            is_counted = prefix in self._prefixes or len(self._prefixes) < MOST_PREFIXES
+            self._prefixes[prefix if is_counted else b""] += 1
+
+    def __str__(self) -> str:
+        largest = [
+            f"{name.decode(errors='replace')!r} {size}"
+            for name, size in self._prefixes.most_common(3)
+            if name
+        ]
+        keys = counted(self._prefixes.total(), "key")
+        return f"{keys} ({', '.join(largest)})" if largest else keys
+
+
+def describe_data(name: str, cluster_id: str, *facts: str) -> str:
+    """Return `etcd-0 (cluster 1f; revision 51; members etcd-0; 50 keys ('/routes/' 50))`."""
+    cluster = f"cluster {cluster_id}" if cluster_id else ""
+    return f"{name} ({'; '.join(filter(None, [cluster, *facts]))})"

@@ -1,0 +1,54 @@
+"""The entries of a Raft log, reduced to what compares and orders logs. No I/O."""
+
+from array import array
+from dataclasses import dataclass, field
+
+
+@dataclass(eq=False)
+class Entries:
+    """Consecutive entries of one log, with no damage between them."""
+
+    source: str
+    """The name of the data that the log belongs to."""
+    first: int
+    terms: "array[int]" = field(default_factory=lambda: array("Q"))
+    digests: "array[int]" = field(default_factory=lambda: array("L"))
+    """The checksum of each entry's request, which has a unique ID; 0 without a request."""
+    places: "array[int]" = field(default_factory=lambda: array("Q"))
+    """The number of each entry's file in the upper half, and its offset in the lower half."""
+    committed: int = 0
+    """The last of these entries that is known to be committed. A later leader may have overwritten those after it."""
+    begins_empty: bool = False
+    """Whether these are the first entries of a cluster that was not restored from a snapshot."""
+
+    @property
+    def last(self) -> int:
+        """The index of the last entry."""
+        return self.first + len(self.terms) - 1
+
+    @property
+    def end(self) -> tuple[int, int]:
+        """The term and the index of the last entry, by which Raft orders logs."""
+        return self.terms[-1], self.last
+
+    def term_at(self, index: int) -> int:
+        """Return the term of an entry; 0 if the index is outside."""
+        return self.terms[index - self.first] if self.first <= index <= self.last else 0
+
+    def agrees_with(self, other: "Entries") -> bool | None:
+        """Whether both are parts of one Raft log; None if no entry that both have can tell.
+
+        Logs with the same entry at an index agree up to there. The entries of term 1 follow from the flags, and a
+        leader's first entry is empty, so those prove nothing.
+        """
+        for index in range(min(self.last, other.last), max(self.first, other.first) - 1, -1):
+            term = self.term_at(index)
+            digest = self.digests[index - self.first]
+            if term != other.term_at(index):
+                if index <= min(self.committed, other.committed):
+                    return False
+            elif digest != other.digests[index - other.first]:
+                return False
+            elif digest and term > 1:
+                return True
+        return None
