@@ -1,5 +1,6 @@
-"""The power-cut explorer: `python -m tests.robustness.power_cut --seeds 300`, or `--seed 7` to repeat one seed.
+"""The power-cut explorer: `python -m tests.robustness.power_cut --seeds 200`, or `--seed 7` to repeat one seed.
 
-`recording` writes to a real cluster and cuts its power, `fates` damages each member's directory, `recovery` runs the
-product on those directories, and `judge` compares the result with what the spared files can give.
+`life` gives a real `cluster` a past and cuts its power, `fates` damages each member's directory, and `recovery` runs
+the product on those directories. `judge` compares the result with the `truth` and with the `evidence` that the files
+still have; these three read the files with `formats`, and use no code of the product. `test_cases` has scripted lives.
 """

@@ -1,69 +1,263 @@
-"""Judges a recovery by the acknowledged writes and by the files that were spared. It uses no code of the product."""
+"""Judges a recovery by the truth and by what the files still have. It takes no excuse from the product."""
 
-import json
-import re
-import shutil
-import subprocess
+from dataclasses import dataclass, field
+from itertools import combinations
+from typing import NamedTuple
 
-from tests.robustness.power_cut.recording import used_part
+from tests.robustness.power_cut.evidence import usable_revision
+from tests.robustness.power_cut.formats import Database
+from tests.robustness.power_cut.truth import History, Line, keys_of
 
-MARKER = re.compile(rb"<(?:main|own) \d+>")
-
-
-def writes_in(files, history):
-    """Return the numbers of the history's writes whose markers are in these files."""
-    found = {marker for file in files for marker in MARKER.findall(used_part(file))}
-    return {number for number, (marker, _) in enumerate(history.writes, start=1) if marker.encode() in found}
-
-
-def applied_in(volume, release):
-    """Return how many writes a spared database has, as etcd's own tool says."""
-    copy = shutil.copyfile(volume.database, volume.data.parent.parent / "judged.db")
-    command = [release / "etcdutl", "snapshot", "status", copy, "-w", "json"]
-    status = json.loads(subprocess.run(command, capture_output=True, check=True, timeout=60).stdout)
-    return max(0, status["revision"] - 1)
+SPARE_ENTRIES = 100
+"""About as many of the smallest entries as fit into a destroyed page of a log."""
+ASKED = {
+    "histories": "asked: two histories",
+    "incomparable": "asked: cannot be compared",
+    "damage": "asked: damaged or older data",
+}
 
 
-def spared_writes(volumes, history, release):
-    """Return up to which write the spared databases and logs of a history reach without a gap."""
-    own = [each for each in volumes if each.history is history]
-    databases = [applied_in(each, release) for each in own if each.spares_database and each.database.exists()]
-    logs = [writes_in(each.log, history) for each in own if each.spares_log]
-    reached = max(databases, default=0)
-    for log in sorted(filter(None, logs), key=min):
-        if min(log) <= max(reached, 1):
-            reached = max(reached, *log)
-    return reached
+@dataclass
+class Stated:
+    """The loss that a plan states."""
+
+    writes: int = 0
+    uncounted: list = field(default_factory=list)
+    unread: list = field(default_factory=list)
+    emptied: list = field(default_factory=list)
+    set_aside: list = field(default_factory=list)
+    damaged: str = ""
 
 
-def restored_writes(keys, history):
-    """Return how many writes of the history the keys have; None if they never were its keys."""
-    return next((count for count, state in enumerate(history.states()) if state == keys), None)
+@dataclass
+class Restore:
+    pod: str
+    loss: Stated
+    database: Database | None
+    """What the restore has put on a volume; None if its structure is broken, or if etcd serves something else."""
 
 
-def _cannot_be_noticed(volumes, history, keys):
-    """A database has no checksums, so only a spared file with the right value can show that a value is wrong."""
-    state = min(history.states(), key=lambda each: len(each.items() ^ keys.items()))
-    right = {marker for _, value in state.items() - keys.items() for marker in MARKER.findall(value.encode())}
-    spared = [each.database for each in volumes if each.spares_database and each.database.exists()]
-    spared += [file for each in volumes if each.spares_log for file in each.log]
-    return bool(right) and not any(right & {*MARKER.findall(used_part(file))} for file in spared)
+@dataclass
+class Outcome:
+    """What the product did. After a question, `restores` has the result of each choice."""
+
+    restores: list = field(default_factory=list)
+    question: str = ""
+    offered: list = field(default_factory=list)
+    """The pod of each choice."""
+    damaged: list = field(default_factory=list)
+    """The pods whose data is called damaged."""
+    sound: list = field(default_factory=list)
+    """The pods that are said to need no restore."""
+    account: str = ""
 
 
-def problems_of(volumes, history, spared, keys, loss):
-    """Return what is wrong with the keys that were restored from a history, and with the loss that the plan states."""
-    if keys is None:
-        return [f"nothing was restored, but the spared files have {spared} writes"] if spared else []
-    if (restored := restored_writes(keys, history)) is None:
-        is_stated = loss.damaged and not spared
-        return [] if is_stated or _cannot_be_noticed(volumes, history, keys) else ["a value is wrong"]
-    problems = [f"{restored} writes were restored, but the spared files have {spared}"] * (restored < spared)
-    missing = set(range(restored + 1, history.acknowledged + 1))
-    if loss.unread or loss.emptied or loss.set_aside:  # the number covers only what the other volumes have
-        read = [each for each in volumes if each.pod not in (*loss.unread, *loss.set_aside)]
-        missing &= writes_in(
-            [file for each in read for file in each.data.rglob("*") if file.is_file()], history
+class Problem(NamedTuple):
+    kind: str
+    detail: str
+
+
+class Match(NamedTuple):
+    """The place in the truth that is nearest to restored data."""
+
+    history: History
+    line: Line
+    revision: int
+    wrong_keys: set
+
+    @property
+    def reached(self):
+        """The last revision of the history that the data has."""
+        return min(self.revision, self.history.shared_revision(self.line))
+
+
+class Judge:
+    def __init__(self, remains):
+        self._remains = {each.pod: each for each in remains}
+        self._quorum = len(remains) // 2 + 1
+        self._usable = {each.history: usable_revision(each.history, remains) for each in remains}
+
+    def problems(self, outcome):
+        found = [*self._of_damage(outcome), *self._of_majority(outcome), *self._of_question(outcome)]
+        found += self._of_completeness(outcome)
+        for restore in outcome.restores:
+            if restore.database is None:
+                found.append(Problem("unusable result", f"the restore from {restore.pod}"))
+                continue
+            match = self._match(restore.database, restore.pod)
+            found += [*self._of_values(restore, match), *self._of_loss(restore, match, outcome)]
+            found += self._of_warnings(restore)
+            if not outcome.question:
+                found += self._of_silent_choice(restore, match)
+        return [*dict.fromkeys(found)]
+
+    def verdict(self, outcome):
+        if outcome.question:
+            return ASKED[outcome.question]
+        if not outcome.restores or outcome.restores[0].database is None:
+            return "no data is left"
+        restore = outcome.restores[0]
+        match = self._match(restore.database, restore.pod)
+        if match.wrong_keys:
+            return "damaged, as stated" if restore.loss.damaged else "damaged, which no file could show"
+        if len(outcome.sound) >= self._quorum:
+            return "a majority is sound"
+        return "with a stated loss" if match.history.acknowledged_after(match.reached) else "recovered whole"
+
+    def _of(self, history):
+        return [each for each in self._remains.values() if each.history is history]
+
+    def _match(self, database, pod):
+        keys, matches = keys_of(database.rows), []
+        for history in sorted(self._usable, key=lambda each: each is not self._remains[pod].history):
+            for line in history.lines:
+                revision = min(database.revision, max(line.revision_at.values()))
+                wrong = {key for key, _ in keys.items() ^ keys_of(line.rows, revision).items()}
+                leased = [row for row in keys.values() if row.lease]
+                wrong |= {
+                    row.key for row in leased if database.leases.get(row.lease) != line.granted.get(row.lease)
+                }
+                matches.append(Match(history, line, revision, wrong))
+        return min(matches, key=lambda each: len(each.wrong_keys))
+
+    def _of_damage(self, outcome):
+        for each in map(self._remains.get, outcome.damaged):
+            is_harmed = any(harm.startswith("database") and harm != "database old" for harm in each.harms)
+            if each.has_sound_database and not is_harmed:
+                yield Problem('false "damaged"', f"the database of {each.pod} has the true rows")
+
+    def _of_majority(self, outcome):
+        intact = [each.pod for each in self._remains.values() if not each.harms]
+        if len(outcome.sound) < self._quorum:
+            if len(intact) >= self._quorum and len(self._usable) == 1 and outcome.question != "incomparable":
+                yield Problem("restore although a majority is sound", f"{intact} are intact")
+            return
+        called = [self._remains[pod] for pod in outcome.sound]
+        unsound = {each.pod: reason for each in called if (reason := self._why_unsound(each))}
+        if len(called) - len(unsound) < self._quorum:
+            yield Problem('false "sound"', str(unsound))
+        history = called[0].history
+        end = min(max(each.log_end for each in called), max(history.line.revision_at))
+        if history.line.revision_at[end] < self._usable[history]:
+            yield Problem('false "sound"', f"the logs of {outcome.sound} lack writes that a volume has")
+
+    def _why_unsound(self, remains):
+        if remains.current is None:
+            return ""
+        if remains.log_end < remains.current.index:
+            return "its log ends before its database"
+        match = self._match(remains.current, remains.pod)
+        return "its database has a wrong value that a file shows" if self._is_shown(match) else ""
+
+    def _of_question(self, outcome):
+        if outcome.question == "histories" and len(self._usable) == 1:
+            yield Problem('false "two histories"', "all volumes have one history")
+        if (
+            outcome.question == "damage"
+            and all(each.has_sound_database or not each.harms for each in self._remains.values())
+            and not any(harm.startswith("database") for each in self._remains.values() for harm in each.harms)
+        ):
+            yield Problem('false "damaged"', "the person is asked, but no database is damaged")
+        if outcome.question == "incomparable":
+            pairs = combinations(map(self._remains.get, dict.fromkeys(outcome.offered)), 2)
+            if all(self._are_comparable(*pair) for pair in pairs):
+                yield Problem('false "cannot be compared"', f"the files of {outcome.offered} overlap")
+
+    def _are_comparable(self, one, other):
+        if one.history is not other.history:
+            return one.contradicts(other)
+        linked = [one]
+        for each in linked:
+            linked += [
+                new for new in self._of(one.history) if new not in linked and new.shares_a_past_with(each)
+            ]
+        return other in linked
+
+    def _of_completeness(self, outcome):
+        """Some restore has each usable write: the only restore, or one of the choices."""
+        results = [(each, self._match(each.database, each.pod)) for each in outcome.restores if each.database]
+        right = [match for restore, match in results if not (match.wrong_keys and restore.loss.damaged)]
+        for history, usable in self._usable.items():
+            if results and not outcome.question and history is not results[0][1].history:
+                continue  # `_of_silent_choice` judges this history
+            reached = max(
+                (min(each.revision, history.shared_revision(each.line)) for each in right), default=0
+            )
+            if reached < usable:
+                detail = (
+                    f"the files have revision {usable} of {history.name}, sound restored data has {reached}"
+                )
+                yield Problem("usable write missing", detail)
+
+    def _of_values(self, restore, match):
+        true_keys, keys = keys_of(match.line.rows, match.revision), keys_of(restore.database.rows)
+        deleted = {
+            row.key
+            for at, row in restore.database.rows.items()
+            if not row.version and match.line.rows.get(at) != row
+        }
+        vanished = sorted(key for key in deleted - keys.keys() if key in true_keys and true_keys[key].lease)
+        if vanished and not restore.loss.damaged:
+            yield Problem("leased keys vanished", f"{len(vanished)}, such as {vanished[0]}")
+        elif match.wrong_keys and not restore.loss.damaged:
+            source = self._remains[restore.pod]
+            is_inherited = any(each.has_wrong_rows for each in self._remains.values()) or any(
+                harm.startswith("database") for harm in source.harms
+            )
+            if self._is_shown(match) or not is_inherited:
+                yield Problem(
+                    "wrong value",
+                    f"{len(match.wrong_keys)} from {source.pod}, such as {min(match.wrong_keys)}",
+                )
+
+    def _is_shown(self, match):
+        """Whether a log or a sound database has the true last change of a wrong key."""
+        last = {row.key: at for at, row in match.line.rows.items() if at[0] <= match.revision}
+        changes = [last[key] for key in match.wrong_keys if key in last]
+        return any(
+            match.line.writes.get(at[0]) in each.entries or any(at in state.rows for state in each.sound)
+            for each in self._of(match.history)
+            for at in changes
         )
-    return problems + [f"{len(missing)} writes are missing, but the plan says: {loss}"] * (
-        len(missing) > loss.writes
-    )
+
+    def _of_loss(self, restore, match, outcome):
+        loss, history = restore.loss, match.history
+        lost = history.acknowledged_after(match.reached)
+        aside = loss.set_aside if outcome.question else []
+        shown = lost & set().union(*(each.writes for each in self._of(history) if each.pod not in aside))
+        has_warning = loss.unread or loss.emptied or loss.set_aside
+        if not loss.uncounted and len(shown if has_warning else lost) > loss.writes:
+            detail = f"{len(lost)} writes are lost, the volumes show {len(shown)}, and the plan says {loss}"
+            yield Problem("loss larger than stated", detail)
+        index = history.line.writes[match.reached].index if match.reached in history.line.writes else 0
+        entries = max(max(line.revision_at) for line in history.lines) - index
+        if loss.writes > 2 * entries + SPARE_ENTRIES:
+            yield Problem(
+                "number far too large", f"{loss.writes} are stated, but only {entries} entries follow"
+            )
+
+    def _of_warnings(self, restore):
+        """A warning is right only where files are gone or destroyed."""
+        loss, history = restore.loss, self._remains[restore.pod].history
+        intact = [each.pod for each in self._of(history) if not each.harms]
+        if blamed := [pod for pod in (*loss.unread, *loss.emptied) if pod in intact]:
+            yield Problem("false warning", f"the files of {blamed} are intact")
+        if loss.uncounted and len(intact) >= self._quorum:
+            yield Problem("false warning", f"the loss can be counted, since {intact} are intact")
+
+    def _of_silent_choice(self, restore, match):
+        loss = restore.loss
+        for history, usable in self._usable.items():
+            if history is match.history:
+                continue
+            shared = min(match.revision, history.shared_revision(match.line))
+            holders = [each.pod for each in self._of(history) if max(each.writes, default=0) > shared]
+            is_named = loss.uncounted or {*holders} <= {*loss.set_aside, *loss.unread}
+            if usable > shared or not is_named:
+                yield Problem("history set aside without a question", f"{history.name}, on {holders}")
+        for each in self._of(match.history):
+            if each.has_wrong_rows and match.reached < min(each.current.revision, match.history.acknowledged):
+                detail = (
+                    f"{each.pod} has revision {each.current.revision}, the restored data has {match.reached}"
+                )
+                yield Problem("older data without a question", detail)

@@ -1,44 +1,103 @@
-"""Runs the product's own reading, choice and restore on directories, in place of recovery Pods."""
+"""Runs the product's own reading, choice and restore on directories, in place of recovery Pods.
+
+No other file of the explorer knows the product.
+"""
 
 import asyncio
+import shutil
 from contextlib import AsyncExitStack, suppress
+from dataclasses import fields
 
 from replace_etcd.errors import NotYet
 from replace_etcd.models.plan import Findings
+from replace_etcd.recovery import choice
 from replace_etcd.recovery.examination import Examination
 from replace_etcd.recovery.opened_copy import delete_copies
 from replace_etcd.recovery.source import Reader
 from replace_etcd.recovery.source_snapshot import save_source
 from replace_etcd.recovery.volume import SOURCE, MemberVolume
-from tests.robustness.power_cut.recording import Cluster
+from tests.robustness.power_cut.cluster import cluster_of
+from tests.robustness.power_cut.formats import read_database
+from tests.robustness.power_cut.judge import Outcome, Restore, Stated
+from tests.robustness.power_cut.truth import keys_of
 from tests.support.volume_directories import member_volumes
 
 
-async def recover(release, directory, size, session, wanted=None):
-    """Return the examination and, if it has a source, the keys that a restored member serves."""
+async def recover(release, directory, size, *, open_seconds=0):
+    """Recover the volumes below a directory. If the person is asked, try each choice."""
+    found, restore = await _recover(release, directory, size, None, open_seconds)
+    candidates = [*found.candidates.values()]
+    histories = choice.histories(candidates)
+    outcome = Outcome(
+        damaged=[each.name for each in candidates if each.is_damaged or each.has_other_history],
+        account="".join(f"\n  {each!r}" for each in candidates),
+    )
+    if restore:
+        outcome.restores.append(restore)
+        outcome.sound = choice.sound_members(candidates, found.source, [])
+    elif len(histories) > 1:
+        outcome.question = "histories"
+        outcome.offered = [each.name for each in map(choice.newest_of, histories) if each]
+        for name in outcome.offered:
+            _, restore = await _recover(release, directory, size, name, open_seconds)
+            outcome.restores.append(restore or Restore(name, Stated(), None))
+    return outcome
+
+
+async def refusal_of_snapshot(release, directory, file):
+    """Return why a file is refused as `--from-snapshot`; empty if it is accepted."""
+    (directory / "etcd-0/volume/data").mkdir(parents=True)
+    tools, target, volumes = member_volumes(release, directory, 1)
+    async with AsyncExitStack() as stack:
+        await delete_copies(volumes[0])
+        candidate = await Reader(target, tools.settings, stack).read_file(
+            volumes[0], file, file.stat().st_size
+        )
+    return "" if choice.can_be_source(candidate) else candidate.problem
+
+
+def _stated(loss):
+    return Stated(**loss.model_dump(include={each.name for each in fields(Stated)}))
+
+
+async def _recover(*arguments):
     with suppress(NotYet):  # a port was taken, and Temporal would try again
-        return await _attempt(release, directory, size, session, wanted)
-    return await _attempt(release, directory, size, session, wanted)
+        return await _attempt(*arguments)
+    return await _attempt(*arguments)
 
 
-async def _attempt(release, directory, size, session, wanted):
+async def _attempt(release, directory, size, wanted, open_seconds):
     tools, target, volumes = member_volumes(release, directory, size)
     async with AsyncExitStack() as stack:
         await asyncio.gather(*map(delete_copies, volumes))
-        found = Examination(
-            Reader(target, tools.settings, stack), [each.pod for each in target.members], wanted
-        )
+        pods = [each.pod for each in target.members]
+        found = Examination(Reader(target, tools.settings, stack), pods, wanted)
         await found.read(volumes, {})
-        if found.source is None:
+        if wanted is None:
+            await found.confirm_soundness([])
+        if (source := found.source) is None:
             return found, None
-        target = target.model_copy(
-            update={"candidates": [*found.candidates.values()], "source": found.source}
-        )
-        target = await save_source(target, found.reader.copies[found.source.name], Findings())
-    volume = MemberVolume(tools, target, target.member(found.source.name))
+        loss = _stated(found.loss(source))
+        await asyncio.sleep(open_seconds)  # a slow examination, during which nothing must happen
+        target = target.model_copy(update={"candidates": [*found.candidates.values()], "source": source})
+        target = await save_source(target, found.reader.copies[source.name], Findings())
+    volume = MemberVolume(tools, target, target.member(target.source_pod))
     await volume.prepare("attempt", await volume.size_of(SOURCE))
-    restored = (
-        directory / f"{volume.member.pod}/volume/.replace-etcd-recovery-{volume.member.pod}/restored/new"
-    )
-    async with Cluster(release, 1, session).running({0: restored}, "--force-new-cluster") as cluster:
-        return found, await cluster.keys()
+    work = directory / f"{target.source_pod}/volume/.replace-etcd-recovery-{target.source_pod}"
+    database = await _served(release, work / "restored/new")
+    shutil.rmtree(work)
+    return found, Restore(source.name, loss, database)
+
+
+async def _served(release, data):
+    """Return a restored database, if etcd serves its keys. The file is read first, before a lease can expire."""
+    database = read_database(data / "member/snap/db")[0]
+    async with cluster_of(release, 1, data.parent) as cluster:
+        await cluster.launch(
+            0, "--force-new-cluster", "--heartbeat-interval=10", "--election-timeout=50", data=data
+        )
+        _, served = await cluster.keys()
+    if database is None:
+        return None
+    differing = served.items() ^ keys_of(database.rows).items()
+    return database if all(row.lease for _, row in differing) else None

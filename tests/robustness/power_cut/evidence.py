@@ -1,0 +1,95 @@
+"""What the damaged files still have, measured against the truth."""
+
+from dataclasses import dataclass
+
+from tests.robustness.power_cut.formats import Database, read_database, read_log
+from tests.robustness.power_cut.truth import History
+
+
+@dataclass
+class Remains:
+    """What is left on one volume."""
+
+    pod: str
+    history: History
+    entries: set
+    """The entries with a right checksum, in `.wal.broken` too."""
+    log_end: int
+    """The last index that etcd itself would find in the log."""
+    current: Database | None
+    """The state that etcd would open, if its structure is whole."""
+    sound: list
+    """The states of all database files, the previous states too, that have exactly the true rows."""
+    harms: list
+
+    @property
+    def has_sound_database(self):
+        return any(each is self.current for each in self.sound)
+
+    @property
+    def has_wrong_rows(self):
+        return self.current is not None and not self.has_sound_database
+
+    @property
+    def rows(self):
+        return {at: row for each in self.sound for at, row in each.rows.items()}
+
+    @property
+    def writes(self):
+        """The revisions of the history's writes that the volume shows, whether they are usable or not."""
+        line = self.history.line
+        in_log = {revision for revision, entry in line.writes.items() if entry in self.entries}
+        return in_log | {at[0] for at, row in self.rows.items() if row.key and line.rows.get(at) == row}
+
+    def shares_a_past_with(self, other):
+        requests = {each for each in self.entries & other.entries if each.data and each.term > 1}
+        return bool(requests or self.rows.items() & other.rows.items())
+
+    def contradicts(self, other):
+        own_entries = {(each.term, each.index): each for each in self.entries}
+        own_rows = self.rows
+        in_logs = any(own_entries.get((each.term, each.index), each) != each for each in other.entries)
+        return in_logs or any(own_rows.get(at, row) != row for at, row in other.rows.items())
+
+
+def remains_of(volumes):
+    """Read the volumes. A single member that has started on its damage may have continued its history."""
+    logs = {each.pod: read_log(each.log) for each in volumes}
+    histories = {
+        history: history.continued_by(
+            logs[each.pod]
+            for each in volumes
+            if each.history is history and each.starts and len(volumes) == 1
+        )
+        for history in {each.history for each in volumes}
+    }
+    return [_read(each, histories[each.history], logs[each.pod]) for each in volumes]
+
+
+def _read(volume, history, log):
+    broken = read_log(sorted(volume.data.glob("member/wal/*.broken")))
+    states = read_database(volume.database) if volume.database.exists() else []
+    received = [
+        state for file in volume.data.glob("member/snap/*.snap.db") for state in read_database(file)[:1]
+    ]
+    sound = [
+        each for each in (*states, *received) if each and any(line.explains(each) for line in history.lines)
+    ]
+    entries = {*log.parents, *broken.parents}
+    return Remains(volume.pod, history, entries, log.end, next(iter(states), None), sound, volume.harms)
+
+
+def usable_revision(history, remains):
+    """Return up to which write a sound database, or none, and the entries that follow it without a gap reach."""
+    line = history.line
+    own = [each for each in remains if each.history is history]
+    entries = set().union(*(each.entries for each in own))
+    starts = {state.index for each in own for state in each.sound if state.rows and line.explains(state)}
+    if not history.base.rows:
+        starts.add(0)
+    if not starts:
+        return 0
+    index = max(starts)
+    while line.entries.get(index + 1) in entries:
+        index += 1
+    return min(line.revision_at[index], history.acknowledged)

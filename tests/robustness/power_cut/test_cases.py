@@ -1,0 +1,247 @@
+"""Scripted lives with scripted damage, before the judge of the explorer."""
+
+import subprocess
+from contextlib import AsyncExitStack
+
+import pytest
+
+from lab.binaries import etcd_assets
+from tests.robustness.power_cut.cluster import cluster_of, run
+from tests.robustness.power_cut.fates import volume_of
+from tests.robustness.power_cut.formats import PAGE, records, used_part
+from tests.robustness.power_cut.recovery import refusal_of_snapshot
+from tests.robustness.power_cut.trial import try_recovery
+
+pytestmark = [pytest.mark.tier("ci"), pytest.mark.timeout(600), pytest.mark.needs("etcd-3.5", "etcd-3.6")]
+WHOLE = "recovered whole"
+LEASE_SECONDS = 5
+CHECKSUM_BYTES = 32
+
+
+class Case:
+    def __init__(self, series, directory, stack):
+        self.release = [each for each in etcd_assets() if each.name.startswith(f"{series}.")][-1]
+        self.directory = directory
+        self._stack = stack
+
+    async def start(self, size=3, *, snapshot_count=None):
+        cluster = cluster_of(self.release, size, self.directory / "recording")
+        self.cluster = await self._stack.enter_async_context(cluster)
+        self.cluster.snapshot_count = snapshot_count or self.cluster.snapshot_count
+        await self.cluster.start()
+        return self.cluster
+
+    async def cut(self, last_writes=10, *, wiped=()):
+        """Cut the power when both states of each database have the life so far, and return the volumes."""
+        cluster = self.cluster
+        for number in range(2 if last_writes else 0):
+            await cluster.put(f"/flushed/{number}", "yes")
+            await cluster.flush()
+        history = await cluster.cut(last_writes)
+        self.volumes = [volume_of(cluster, history, each, self.directory) for each in range(cluster.size)]
+        for member in wiped:
+            self.volumes[member].wipe()
+        return self.volumes
+
+    async def ends(self, *verdicts, open_seconds=0):
+        trial = await try_recovery(self.release, self.volumes, self.directory, open_seconds=open_seconds)
+        assert not trial.problems, str(trial)
+        assert trial.verdict in verdicts, str(trial) + trial.outcome.account
+        return trial.outcome
+
+
+@pytest.fixture(params=["3.6", pytest.param("3.5", marks=pytest.mark.tier("all"))])
+async def case(request, tmp_path):
+    async with AsyncExitStack() as stack:
+        yield Case(request.param, tmp_path, stack)
+
+
+async def die(cluster, member):
+    await cluster.flush()
+    await cluster.kill(member)
+
+
+async def test_one_intact_volume_has_everything(case):
+    cluster = await case.start()
+    await cluster.fill("/config", 50)
+    await cluster.settle()
+    await case.cut(0, wiped=[1, 2])
+    await case.ends(WHOLE)
+
+
+async def test_member_that_died_earlier_does_not_hide_a_sound_majority(case):
+    cluster = await case.start()
+    await cluster.purge()
+    await cluster.fill("/config", 20)
+    await die(cluster, 2)
+    await cluster.fill("/routes", 20)
+    await cluster.heartbeats(1500)
+    await cluster.compact()
+    await case.cut()
+    await case.ends("a majority is sound")
+
+
+async def test_repeated_create_does_not_make_a_database_damaged(case):
+    cluster = await case.start()
+    await cluster.create("/schema", "1")
+    await cluster.fill("/config", 20)
+    await die(cluster, 2)
+    await cluster.purge()
+    await cluster.fill("/routes", 200)
+    await cluster.heartbeats(1100)
+    await cluster.create("/schema", "1")
+    await cluster.heartbeats(20)
+    await cluster.compact()
+    await case.cut(wiped=[1])
+    await case.ends("a majority is sound")
+
+
+async def test_overwritten_entries_of_a_deposed_leader_are_not_applied(case):
+    cluster = await case.start(snapshot_count=10_000)
+    await cluster.fill("/config", 20)
+    deposed = await cluster.depose_leader()
+    await cluster.fill("/routes", 5)
+    await cluster.start(deposed)
+    volumes = await case.cut(0, wiped={0, 1, 2} - {deposed})
+    volumes[deposed].delete(volumes[deposed].database)
+    await case.ends(WHOLE)
+
+
+async def test_deposed_leader_that_stays_down_is_no_second_history(case):
+    cluster = await case.start()
+    await cluster.purge()
+    await cluster.fill("/config", 20)
+    await cluster.depose_leader()
+    await cluster.fill("/routes", 200)
+    await case.cut(wiped=[max(cluster.running)])
+    await case.ends("a majority is sound")
+
+
+async def test_volumes_without_a_common_past_are_no_two_histories(case):
+    cluster = await case.start()
+    await cluster.heartbeats(50)
+    await die(cluster, 2)
+    await cluster.purge()
+    await cluster.compact()
+    await case.cut(wiped=[1])
+    await case.ends("a majority is sound", "asked: cannot be compared")
+
+
+async def test_wrong_value_is_taken_from_a_log_of_two_files(case):
+    cluster = await case.start(1, snapshot_count=10_000)
+    await cluster.fill_segment()
+    await cluster.put("/large", "v" * 20_000)
+    await cluster.put_all((f"/pods/{n}", f"{n}".ljust(2000, "p")) for n in range(150))
+    (volume,) = await case.cut()
+    content = volume.database.read_bytes()
+    for at in range(0, len(content), PAGE):
+        if content[at : at + PAGE] == b"v" * PAGE:
+            volume.overwrite(volume.database, at, bytes(PAGE))
+    assert volume.harms
+    await case.ends(WHOLE)
+
+
+async def test_wrong_value_that_only_a_purged_log_shows_is_not_restored_in_silence(case):
+    cluster = await case.start(1)
+    await cluster.purge()
+    await cluster.put("/password", "the value that was written")
+    await cluster.put_all((f"/pods/{n}", f"{n}".ljust(2000, "p")) for n in range(150))
+    (volume,) = await case.cut()
+    volume.change_value(b"the value that was written")
+    await case.ends(WHOLE, "damaged, as stated")
+
+
+async def test_person_chooses_between_damaged_and_older_data(case):
+    cluster = await case.start()
+    await cluster.put("/password", "the value that was written")
+    await cluster.fill("/config", 20)
+    await die(cluster, 2)
+    await cluster.purge()
+    await cluster.fill("/routes", 50)
+    volumes = await case.cut(wiped=[1])
+    volumes[0].change_value(b"the value that was written")
+    outcome = await case.ends("asked: damaged or older data")
+    assert {each.pod: bool(each.loss.damaged) for each in outcome.restores} == {
+        "etcd-0": True,
+        "etcd-2": False,
+    }
+
+
+async def test_empty_newest_log_file_is_stated(case):
+    cluster = await case.start(1, snapshot_count=10_000)
+    await cluster.fill("/config", 20)
+    await cluster.fill_segment()
+    await cluster.fill("/routes", 200)
+    (volume,) = await case.cut()
+    volume.truncate(volume.database, 0)
+    volume.truncate(volume.log[-1], 0)
+    await case.ends("with a stated loss")
+
+
+async def test_logs_that_etcd_has_cut_at_a_start_are_read_whole(case):
+    cluster = await case.start(snapshot_count=10_000)
+    for number in range(100):
+        await cluster.put(f"/config/{number}", f"<{number}>".ljust(2000, "c"))
+    await cluster.settle()
+    volumes = await case.cut(0, wiped=[2])
+    for volume, marker in zip(volumes, (b"<30>", b"<60>"), strict=False):
+        (file,) = volume.log
+        volume.overwrite(file, used_part(file).index(marker) // 512 * 512 + 512, bytes(512))
+        volume.truncate(volume.database, 0)
+        await volume.start(cluster)
+        assert file.with_suffix(".wal.broken").exists()
+    await case.ends(WHOLE)
+
+
+async def test_stray_byte_after_the_log_is_not_counted_as_writes(case):
+    await case.start()
+    volumes = await case.cut(3, wiped=[1, 2])
+    volumes[0].overwrite(volumes[0].log[0], 60_000_000, b"\x01")
+    await case.ends(WHOLE)
+
+
+async def test_leases_do_not_expire_while_the_copy_is_open(case):
+    cluster = await case.start()
+    await cluster.fill("/config", 20)
+    for number in range(10):
+        await cluster.put(f"/leased/{number}", "alive", lease=await cluster.grant(LEASE_SECONDS))
+    await case.cut(wiped=[1, 2])
+    await case.ends(WHOLE, open_seconds=2 * LEASE_SECONDS)
+
+
+@pytest.mark.parametrize("starts", [0, 2])
+async def test_single_member_whose_log_ends_before_its_database_is_restored(case, starts):
+    cluster = await case.start(1, snapshot_count=10_000)
+    await cluster.fill("/config", 300)
+    await cluster.flush()
+    (volume,) = await case.cut(0)
+    (file,) = volume.log
+    offsets = [each.start for each in records(file)]
+    middle = offsets[len(offsets) // 2]
+    volume.overwrite(file, middle, bytes(len(used_part(file)) - middle))
+    for _ in range(starts):
+        await volume.start(cluster)
+    outcome = await case.ends(WHOLE)
+    assert not outcome.sound
+
+
+async def test_snapshot_that_etcdutl_rejects_is_refused_although_etcd_starts_on_it(case, tmp_path):
+    cluster = await case.start(1)
+    await cluster.fill("/config", 100)
+    whole, damaged = tmp_path / "whole.db", tmp_path / "damaged.db"
+    await cluster.save_snapshot(whole)
+    await cluster.kill()
+    content = whole.read_bytes()
+    damaged.write_bytes(content[:PAGE] + bytes(PAGE) + content[2 * PAGE : -CHECKSUM_BYTES])
+
+    with pytest.raises(subprocess.CalledProcessError):
+        await run(case.release / "etcdutl", "snapshot", "status", damaged)
+    data = tmp_path / "restored"
+    await run(
+        case.release / "etcdutl", "snapshot", "restore", damaged, "--skip-hash-check", f"--data-dir={data}"
+    )
+    await cluster.launch(0, data=data)
+    assert len((await cluster.keys())[1]) == 100
+
+    assert not await refusal_of_snapshot(case.release, tmp_path / "first", whole)
+    assert await refusal_of_snapshot(case.release, tmp_path / "second", damaged)

@@ -1,0 +1,204 @@
+"""The judge of the power-cut explorer fails on each kind of wrong result, and on no right one."""
+
+import pytest
+
+from tests.robustness.power_cut.evidence import Remains
+from tests.robustness.power_cut.formats import Database, Entry, Row
+from tests.robustness.power_cut.judge import Judge, Outcome, Restore, Stated
+from tests.robustness.power_cut.truth import History
+
+WRITES = 6
+LEASE = 7
+
+
+def field(number, value):
+    """Return a protobuf field; each number and length in this file fits into one byte."""
+    if isinstance(value, int):
+        return bytes([number << 3, value])
+    return bytes([number << 3 | 2, len(value)]) + value
+
+
+def history_of(name):
+    """Entry 1 grants a lease. Entry n puts key n at revision n, and only key 2 has the lease."""
+    header = b"\xa2\x06\x00"
+    requests = [field(8, field(1, 5) + field(2, LEASE))]
+    for number in range(2, WRITES + 2):
+        lease = field(3, LEASE) if number == 2 else b""
+        requests.append(field(4, field(1, b"%d" % number) + field(2, name.encode()) + lease))
+    entries = [Entry(index, 2, 0, each + header) for index, each in enumerate(requests, start=1)]
+    return History(name, parents=dict(zip(entries, [None, *entries], strict=False)), acknowledged=WRITES + 1)
+
+
+MAIN = history_of("main")
+OTHER = history_of("other")
+LAST = MAIN.acknowledged
+
+
+def database(revision=LAST, *, wrong=None, history=MAIN, compacted=0):
+    rows = {at: row for at, row in history.line.rows.items() if compacted < at[0] <= revision}
+    if wrong:
+        rows[wrong, 0] = rows[wrong, 0]._replace(value=b"wrong")
+    return Database(revision, rows, {LEASE: 5}, compacted)
+
+
+def volume(state=None, log=(), harms=("log overwritten",), history=MAIN):
+    sound = [state] if state and state.rows.items() <= history.line.rows.items() else []
+    entries = {history.line.entries[index] for index in log}
+    return Remains("", history, entries, max(log, default=0), state, sound, [*harms])
+
+
+def intact(revision=LAST, history=MAIN):
+    return volume(database(revision, history=history), range(1, revision + 1), (), history)
+
+
+def wiped():
+    return volume(harms=["wiped"])
+
+
+def wrong(log=()):
+    return volume(database(wrong=3), log, ["database with a wrong value"])
+
+
+def restore(state, pod="etcd-0", **loss):
+    return Restore(pod, Stated(**loss), state)
+
+
+def restored(state, **loss):
+    return Outcome([restore(state, **loss)])
+
+
+def asked(question, *restores):
+    return Outcome([*restores], question, [each.pod for each in restores])
+
+
+def expired():
+    state = database()
+    state.rows[LAST + 1, 0] = Row(b"2")
+    return state
+
+
+HOLE = (1, 2, 3, 5, 6, 7)
+NEWER = restore(database(wrong=3), damaged="etcd-0")
+OLDER = restore(database(4), "etcd-1", writes=3)
+OF_OTHER = restore(database(history=OTHER), "etcd-1")
+CASES = {
+    "everything is restored": ([intact()], Outcome([restore(database())], sound=["etcd-0"]), None),
+    "a database and another volume's log": (
+        [volume(database(3)), volume(log=range(4, 8)), wiped()],
+        restored(database(3), writes=4),
+        "usable write missing",
+    ),
+    "a warning excuses no usable write": (
+        [volume(database(3), range(1, 8))],
+        restored(database(3), uncounted=["the log"]),
+        "usable write missing",
+    ),
+    "nothing is restored": ([volume(log=(1, 2))], Outcome(), "usable write missing"),
+    "nothing is usable": ([volume(log=(3, 4))], Outcome(), None),
+    "writes after a hole are stated": ([volume(log=HOLE)], restored(database(3), writes=4), None),
+    "too few are stated": ([volume(log=HOLE)], restored(database(3), writes=3), "loss larger than stated"),
+    "unread is no waiver": (
+        [volume(log=HOLE)],
+        restored(database(3), unread=["etcd-0"]),
+        "loss larger than stated",
+    ),
+    "a loss in silence": ([volume(log=(1, 2, 3))], restored(database(3)), "loss larger than stated"),
+    "a loss that cannot be counted": (
+        [volume(log=(1, 2, 3))],
+        restored(database(3), uncounted=["log"]),
+        None,
+    ),
+    "a huge number": ([volume(log=HOLE)], restored(database(3), writes=5000), "number far too large"),
+    "a warning about intact files": (
+        [intact(), wiped(), wiped()],
+        restored(database(), unread=["etcd-0"]),
+        "false warning",
+    ),
+    "a wrong value that a log shows": ([wrong(log=[3])], restored(database(wrong=3)), "wrong value"),
+    "a wrong value that nothing shows": ([wrong(log=[4])], restored(database(wrong=3)), None),
+    "a wrong value that is stated": ([wrong(log=[3])], Outcome([NEWER]), None),
+    "a wrong value that the log repairs": (
+        [wrong(log=range(1, 8))],
+        Outcome([NEWER]),
+        "usable write missing",
+    ),
+    "a wrong value from the restore": ([volume(database())], restored(database(wrong=3)), "wrong value"),
+    "a lease expires": ([volume(database())], restored(expired()), "leased keys vanished"),
+    "a broken result": ([wiped()], restored(None), "unusable result"),
+    "a sound database is blamed": (
+        [intact(), wiped(), wiped()],
+        Outcome([restore(database())], damaged=["etcd-0"]),
+        'false "damaged"',
+    ),
+    "a sound majority": (
+        [intact(), intact(4), wiped()],
+        restored(database()),
+        "restore although a majority is sound",
+    ),
+    "a log that ends before its database": (
+        [volume(database(), (1, 2))],
+        Outcome([restore(database())], sound=["etcd-0"]),
+        'false "sound"',
+    ),
+    "one history": (
+        [intact(), volume(database(4)), wiped()],
+        asked("histories", restore(database()), OLDER),
+        'false "two histories"',
+    ),
+    "two histories": (
+        [intact(), intact(history=OTHER)],
+        asked("histories", restore(database()), OF_OTHER),
+        None,
+    ),
+    "a history is not offered": (
+        [intact(), intact(history=OTHER)],
+        asked("histories", OF_OTHER),
+        "usable write missing",
+    ),
+    "a history is set aside": (
+        [intact(), intact(history=OTHER)],
+        restored(database(), set_aside=["etcd-1"]),
+        "history set aside without a question",
+    ),
+    "a common past": (
+        [intact(), volume(database(4)), wiped()],
+        asked("incomparable", restore(database()), OLDER),
+        'false "cannot be compared"',
+    ),
+    "a contradiction": (
+        [intact(), intact(history=OTHER)],
+        asked("incomparable", restore(database()), OF_OTHER),
+        'false "cannot be compared"',
+    ),
+    "no common past": (
+        [volume(database(), [7]), volume(log=range(1, 5)), wiped()],
+        asked("incomparable", restore(database()), OLDER),
+        None,
+    ),
+    "older data in silence": (
+        [wrong(), intact(4), wiped()],
+        Outcome([OLDER]),
+        "older data without a question",
+    ),
+    "damaged or older data": ([wrong(), intact(4), wiped()], asked("damage", NEWER, OLDER), None),
+    "a choice breaks its promise": (
+        [wrong(), intact(4), wiped()],
+        asked("damage", restore(database(wrong=3)), OLDER),
+        "wrong value",
+    ),
+}
+
+
+@pytest.mark.parametrize(("remains", "outcome", "kind"), CASES.values(), ids=CASES)
+def test_judge_finds_exactly_the_problem(remains, outcome, kind):
+    for number, each in enumerate(remains):
+        each.pod = f"etcd-{number}"
+    assert {each.kind for each in Judge(remains).problems(outcome)} == {kind} - {None}
+
+
+def test_database_is_sound_only_with_the_true_rows_up_to_its_index():
+    with_gap, too_far = database(), database(4)
+    del with_gap.rows[4, 0]
+    too_far.index += 1
+    assert MAIN.line.explains(database(4))
+    assert not any(map(MAIN.line.explains, (database(wrong=3), with_gap, too_far, database(compacted=3))))
