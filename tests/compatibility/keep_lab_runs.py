@@ -3,7 +3,7 @@
     python -m tests.compatibility.keep_lab_runs VERSION HISTORIES [SCENARIO ...]
 
 These runs fill the optional fields, which the model of etcd in `keep_state` cannot: other products, a copy of a
-ConfigMap, a new volume, encryption and compression. Their histories go into the folder HISTORIES.
+ConfigMap, a new volume, two members at once, old data that stays, encryption and compression. Their histories go into the folder HISTORIES.
 """
 
 import asyncio
@@ -12,9 +12,11 @@ import lzma
 import sys
 import tempfile
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 from lab.fixture import facts_of
+from lab.fixture.names import REPLICAS
 from lab.kube_client import KubeClient
 from lab.options import LabOptions
 from replace_etcd.models.record import RECORD
@@ -23,6 +25,7 @@ from tests.compatibility.record_histories import record, record_closed
 from tests.support.deleted_node import delete_node
 from tests.support.encryption import encrypting
 from tests.support.product import NAMESPACE, product_in_lab, until
+from tests.support.recovery import write
 
 NODE = "node-2"
 OWN = "replace-etcd"
@@ -37,7 +40,7 @@ async def start(product, workflow_type, workflow_id, request):
     )
 
 
-async def replace(product, options):
+async def replace(product, options, **fields):
     """Look at a destroyed member with each read-only workflow, then replace the member."""
     _, failed, *_ = facts_of(options).replicas(options.members)
     # Bitnami's image itself replaces a member that ends with an error, and the lab finds no log that is elsewhere.
@@ -47,7 +50,30 @@ async def replace(product, options):
     looking = [await start(product, name, name, {"user_cluster": NAMESPACE}) for name in names]
     for run in looking:
         await run.result()
-    return [*looking, await product.start(requested_by="ann")]
+    return [*looking, await product.start(requested_by="ann", **fields)]
+
+
+async def replace_two(product, options):
+    """Two of five members have failed, and one run replaces both in place."""
+    replicas = facts_of(options).replicas(options.members)
+    await product.destroy(replicas[1])
+    await product.lab.destroy(replicas[3], "corrupt-wal")
+    return [await product.start(requested_by="ann")]
+
+
+async def replace_only_copy(product, _options):
+    """Two wiped members have formed a new cluster, so the old data of the third member stays on its volume."""
+    first, *others = REPLICAS
+    await write(product, first, "real")
+    await product.etcdctl(first, "defrag")  # the write reaches the database file
+    for pod in REPLICAS:
+        await product.lab.destroy(pod, "hang")
+    await product.lab.destroy(first, "corrupt-wal")
+    for pod in others:
+        await product.lab.destroy(pod, "wipe")
+    for number in range(10):
+        await write(product, others[0], f"heartbeat-{number}")
+    return [await product.start(failed_replica=first, procedure="in-place", requested_by="ann")]
 
 
 async def replace_behind_narrow_service(product, options):
@@ -56,7 +82,7 @@ async def replace_behind_narrow_service(product, options):
         for service in await admin.list("services", NAMESPACE):
             only_ready = {"spec": {"publishNotReadyAddresses": None}}
             await admin.patch("services", service["metadata"]["name"], only_ready, NAMESPACE)
-    return await replace(product, options)
+    return await replace(product, options, procedure="runbook")
 
 
 async def move_to_new_volume(product, _options):
@@ -93,12 +119,19 @@ async def answer(run, update, content):
 
 
 SCENARIOS = {
+    "only_copy": (
+        replace_only_copy,
+        LabOptions(kubernetes="simulated", pod_management="Parallel", shapes=("on-delete",)),
+        {},
+    ),
+    "two_members": (replace_two, LabOptions(shape="kamaji", members=5), {}),
     "new_volume": (move_to_new_volume, LabOptions(spare_nodes=1), {}),
     "new_volume_for_a_node": (replace_all_of_node, LabOptions(spare_nodes=1), {}),
     "config_map_copy_encrypted": (replace, LabOptions(shapes=("options-in-config-map",)), COMPRESSED),
     "log_elsewhere_compressed": (replace, LabOptions(shapes=("log-elsewhere",)), COMPRESSED),
     "k0smotron_narrow_service": (replace_behind_narrow_service, LabOptions(shape="k0smotron"), {}),
     **{shape: (replace, LabOptions(shape=shape), {}) for shape in PRODUCTS},
+    "kubermatic_runbook": (partial(replace, procedure="runbook"), LabOptions(shape="kubermatic"), {}),
 }
 
 
@@ -128,7 +161,7 @@ async def marked_objects(admin):
 
 
 async def run_scenario(name, directory, histories):
-    """Return what the cluster had stored in each phase."""
+    """Return what the cluster had stored in each phase, and for the last phase the names of the files that remain."""
     begin, options, settings = SCENARIOS[name]
     settings = settings | {"REPLACE_ETCD_JANITOR_INTERVAL_SECONDS": "0"}
     keys, phases = directory / "keys", {}
@@ -150,6 +183,7 @@ async def run_scenario(name, directory, histories):
         following.cancel()
         with suppress(asyncio.CancelledError):
             await following
+        [*phases.values()][-1]["files"] = sorted(await product.lab.files())
     return phases
 
 

@@ -33,14 +33,29 @@ INTERRUPTIONS = {
     "uc-restoring": ("restoring", "PUT .* verifying"),
     "uc-verifying": ("verifying", "DELETE .*/configmaps/"),
     "uc-rolling-back": ("rolling_back", "PATCH .*/statefulsets/"),
+    "in-place-draining": ("draining", "PUT .* snapshotting"),
+    "in-place-snapshotting": ("snapshotting", "PUT .* removing"),
+    "in-place-not-removed": ("removing", "GET .*/exec.*command=remove"),
+    "in-place-removed": ("removing", "PUT .* cleaning"),
+    "in-place-cleaning": ("cleaning", "PUT .* adding"),
+    "in-place-adding": ("adding", "PUT .* rejoining"),
+    "in-place-learning": ("rejoining", "PATCH .*/pods/"),
+    "in-place-rejoining": ("rejoining", "PUT .* verifying"),
+    "in-place-verifying": ("verifying", "DELETE .*/configmaps/"),
+    "in-place-rolling-back": ("rolling_back", "PATCH .*/pods/"),
 }
 """By user cluster: the phase in the record, and the first request that is lost then.
 
 A request is given by its method, its path and, where it writes the record, the phase that it writes.
 """
 WITH_NEW_VOLUME = ("uc-volume-to-leave", "uc-volume-left")
+IN_PLACE = "in-place-"
+"""Begins the name of each user cluster whose member is replaced in place."""
 INTERRUPTED = "interrupted"
-COMMANDS = ("list", "status uc-ended", "audit list --plans", "audit show uc-ended", "audit verify")
+COMMANDS = (
+    *("list", "status uc-ended", "audit list --plans", "audit show uc-ended", "audit verify"),
+    "audit show uc-left-incomplete",  # its result has a `situation`
+)
 
 
 class Interruption:
@@ -80,6 +95,7 @@ class Replacements:
             *(self._interrupt(name, Interruption(*at)) for name, at in INTERRUPTIONS.items())
         )
         await (await self._hold("uc-held")).terminate("a test")
+        await (await self._hold("in-place-held")).terminate("a test")
         left = await self._hold("uc-left-incomplete")
         await self._command("resolve", "abandon", "uc-left-incomplete", "--reason", "tomorrow")
         await until(lambda: has_ended(left))
@@ -101,7 +117,7 @@ class Replacements:
             await confirm_node_down(run)
         else:
             run = await self._start(namespace)
-        if namespace == "uc-rolling-back":
+        if namespace.endswith("-rolling-back"):
             await interruption.reaches("snapshotting")
             await run.cancel()
         await interruption.reaches(INTERRUPTED)
@@ -140,6 +156,8 @@ class Replacements:
 
     async def _start(self, namespace, **fields):
         request = {"user_cluster": namespace, "requested_by": "ann", "incident": "INC-77", **fields}
+        if namespace.startswith(IN_PLACE):
+            request["procedure"] = "in-place"
         return await self._product.client.start_workflow(
             "ReplaceEtcdReplica", request, id=f"replace-etcd.{namespace}", task_queue="replace-etcd"
         )
