@@ -544,6 +544,7 @@ MEMBERS: dict[str, dict[str, Member]] = {
     "replace_etcd.models.janitor.TakenOver": {"pins": "target"},
     "replace_etcd.models.plan.Plan": {"pins": "target"},
     "replace_etcd.models.record.Record": {"pins": "target"},
+    "replace_etcd.models.request.ReplacementRequest": {"drain_mode": "drain"},
     "replace_etcd.models.steps.EarlierChanges": {"pins": "target", "way_back": "can_roll_back"},
     "replace_etcd.models.steps.Fence": {
         "every_way_back": "restores_all_changes",

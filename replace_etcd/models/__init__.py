@@ -6,6 +6,9 @@ Names); `shown.py` also accepts their unknown values, for display. A model is bu
 needs only a few of them.
 """
 
+import builtins
+from typing import Any
+
 from pydantic import BaseModel, ConfigDict, Field
 
 
@@ -13,6 +16,10 @@ class Input(BaseModel):
     """The base of models that a person or a tool sends. Unknown fields are rejected."""
 
     model_config = ConfigDict(extra="forbid", frozen=True, defer_build=True)
+
+    def dict(self, **options: Any) -> builtins.dict[str, Any]:
+        """Return the fields as JSON values: Temporal's default converter calls this, and cannot encode a duration."""
+        return self.model_dump(mode="json", **options)
 
 
 class Message(BaseModel):

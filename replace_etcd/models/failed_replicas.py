@@ -9,7 +9,7 @@ from typing import Annotated
 
 from pydantic import ConfigDict, Field
 
-from replace_etcd.models import Input, Message
+from replace_etcd.models import Message
 from replace_etcd.models.cluster_identity import ClusterIdentity
 from replace_etcd.models.free_volumes import VolumeDemand
 from replace_etcd.models.in_words import counted
@@ -24,8 +24,8 @@ from replace_etcd.models.request import (
     Limits,
     NodeDown,
     NodeName,
-    PdbMode,
     ReplacementRequest,
+    WithPdbMode,
 )
 from replace_etcd.models.result import Outcome, ReplacementResult, Step
 from replace_etcd.models.steps import LONG_AGO, StepResult
@@ -41,8 +41,8 @@ GOOD = (Outcome.PLANNED, Outcome.REPLACED)
 AtLeastOne = Annotated[int, Field(ge=1, le=10_000)]
 
 
-class FailedReplicasRequest(Input):
-    """The input of `ReplaceFailedReplicas`. The fields after `dry_run` are passed on to each replacement."""
+class FailedReplicasRequest(WithPdbMode):
+    """The input of `ReplaceFailedReplicas`. Each replacement gets the fields that it has too, but `node`."""
 
     node: NodeName | None = Field(default=None, description="only replicas on this node")
     at_once: int = Field(default=5, ge=1, le=100, description="how many replacements run at the same time")
@@ -57,7 +57,6 @@ class FailedReplicasRequest(Input):
     requested_by: FreeText | None = None
     reason: FreeText | None = None
     join_as: JoinAs = JoinAs.AUTO
-    pod_disruption_budget: PdbMode = PdbMode.DELETE
     drain: DrainMode = DrainMode.REPLICA  # a drain of the node would evict other user clusters' replicas
     limits: Limits = Limits()
     delete_emptydir_data: bool = True

@@ -5,7 +5,16 @@ from datetime import timedelta
 from enum import StrEnum
 from typing import Annotated
 
-from pydantic import AliasChoices, BeforeValidator, ConfigDict, Field, StringConstraints
+from pydantic import (
+    AliasChoices,
+    BeforeValidator,
+    ConfigDict,
+    Field,
+    SerializationInfo,
+    SerializerFunctionWrapHandler,
+    StringConstraints,
+    model_serializer,
+)
 
 from replace_etcd.models import Input
 from replace_etcd.models.durations import WithUnits
@@ -72,7 +81,8 @@ class Procedure(StrEnum):
 ChosenProcedure = Annotated[
     Procedure | None,
     Field(
-        description="in-place edits nothing that others own; by default auto, or runbook for an option of the runbook",
+        description="in-place edits nothing that others own; auto is runbook with an option of the runbook",
+        json_schema_extra={"default": "auto"},  # only the preflight tells None from auto
         exclude_if=lambda name: name is None,  # workers of release 0.3.0 refuse the field
     ),
 ]
@@ -87,7 +97,34 @@ class Limits(Input):
     rejoin: Limit = timedelta(minutes=30)
 
 
-class ReplacementRequest(Input):
+class WithPdbMode(Input):
+    """The base of requests with `pod_disruption_budget`, the one field that means more if it is given.
+
+    An explicit `delete` selects the runbook, yet `delete` is also what the runbook does by default. So the field is
+    serialised only if it was given, and its schema has no default that a generated client would send.
+    """
+
+    pod_disruption_budget: PdbMode = Field(
+        default_factory=lambda: PdbMode.DELETE,
+        description="delete selects the runbook; if it is not given, the runbook acts as with delete",
+    )
+
+    @property
+    def _names_pdb_mode(self) -> bool:
+        return "pod_disruption_budget" in self.model_fields_set
+
+    # A return type would replace the model's JSON schema.
+    @model_serializer(mode="wrap")
+    def _serialise(self, handler: SerializerFunctionWrapHandler, info: SerializationInfo):  # type: ignore[no-untyped-def]
+        fields = handler(self)
+        if not self._names_pdb_mode:
+            fields.pop("pod_disruption_budget", None)
+        elif info.exclude_defaults:
+            fields["pod_disruption_budget"] = self.pod_disruption_budget
+        return fields
+
+
+class ReplacementRequest(WithPdbMode):
     """The input of `ReplaceEtcdReplica`.
 
     Without `failed_replica`, the preflight finds the failed member, and refuses unless there is exactly one. Without
@@ -115,10 +152,9 @@ class ReplacementRequest(Input):
     dry_run: bool = False
     require_approval: bool = False
     join_as: JoinAs = JoinAs.AUTO
-    pod_disruption_budget: PdbMode = PdbMode.DELETE
     drain: DrainMode = Field(
-        default=DrainMode.NODE,
-        description="if it is not given, node for the runbook's etcd, replica for others",
+        default=DrainMode.AUTO,
+        description="node selects the runbook; with auto, the runbook drains the node only for GKE on-prem",
         exclude_if=lambda mode: mode is DrainMode.AUTO,  # workers of the first release do not know it
     )
     limits: Limits = Limits()
@@ -143,17 +179,10 @@ class ReplacementRequest(Input):
     @property
     def wanted_procedure(self) -> Procedure:
         """The procedure that the request names, or that its options imply."""
-        deletes_budget = (
-            "pod_disruption_budget" in self.model_fields_set and self.pod_disruption_budget is PdbMode.DELETE
-        )
-        if self.procedure in (None, Procedure.AUTO) and (deletes_budget or self.drain_mode is DrainMode.NODE):
+        deletes_budget = self._names_pdb_mode and self.pod_disruption_budget is PdbMode.DELETE
+        if self.procedure in (None, Procedure.AUTO) and (deletes_budget or self.drain is DrainMode.NODE):
             return Procedure.RUNBOOK
         return self.procedure or Procedure.AUTO
-
-    @property
-    def drain_mode(self) -> DrainMode:
-        """The effective drain mode: `auto` unless the request sets `drain`, whose schema keeps its released default."""
-        return self.drain if "drain" in self.model_fields_set else DrainMode.AUTO
 
 
 class Approval(Input):

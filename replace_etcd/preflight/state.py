@@ -264,7 +264,7 @@ class PreflightState:
         """Whether the whole node is drained, not only the failed pod evicted. Never if no pod is evicted."""
         if self.volume_to_leave or self.pod_volume or self.in_place:
             return False
-        mode = self.request.drain_mode
+        mode = self.request.drain
         return self.is_vendors if mode is DrainMode.AUTO else mode is DrainMode.NODE
 
     @property

@@ -3,7 +3,8 @@
     python -m tests.compatibility.keep_lab_runs VERSION HISTORIES [SCENARIO ...]
 
 These runs fill the optional fields, which the model of etcd in `keep_state` cannot: other products, a copy of a
-ConfigMap, a new volume, two members at once, old data that stays, encryption and compression. Their histories go into the folder HISTORIES.
+ConfigMap, a new volume, two members at once, old data that stays, encryption and compression. Their histories
+go into the folder HISTORIES.
 """
 
 import asyncio

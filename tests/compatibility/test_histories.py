@@ -152,9 +152,10 @@ def changed_inputs(history, replay, codec):
 
 
 def needed(name, given):
-    """What a released activity was given, without a `drain` that it takes for granted if it is left out."""
-    if name == "preflight" and given[0].get("drain") == "node":
-        return [{field: value for field, value in given[0].items() if field != "drain"}]
+    """What a released activity was given, without the values that it takes for granted if they are left out."""
+    if name == "preflight":
+        granted = [("drain", "node"), ("pod_disruption_budget", "delete")]
+        return [{field: value for field, value in given[0].items() if (field, value) not in granted}]
     return given
 
 

@@ -18,6 +18,8 @@ RELEASED = {
     release: {path.stem: json.loads(path.read_text()) for path in (SURFACE / release).iterdir()}
     for release in RELEASES
 }
+CORRECTED = ('> drain > by default "node"', '> pod_disruption_budget > by default "delete"')
+"""Defaults that the schemas up to 0.4.0 state wrongly: a request with such a value differs from one without it."""
 
 
 @pytest.fixture(scope="module")
@@ -32,7 +34,7 @@ def differences(part, described, release=RELEASES[0]):
 @pytest.mark.parametrize("release", RELEASES)
 @pytest.mark.parametrize("part", flatten.OF)
 def test_nothing_is_removed_and_nothing_more_is_required(part, release, now):
-    assert differences(part, now[part], release) == []
+    assert [each for each in differences(part, now[part], release) if not each.endswith(CORRECTED)] == []
 
 
 @pytest.mark.parametrize("release", RELEASES)

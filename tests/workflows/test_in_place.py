@@ -2,10 +2,13 @@
 
 import pytest
 
+from replace_etcd.models.failed_replicas import FailedReplicasRequest
+from replace_etcd.models.request import Approval, ReplacementRequest
 from replace_etcd.models.result import EtcdNow, Outcome
 from replace_etcd.models.steps import PreflightResult, StepResult
-from tests.support.holds import asked
+from tests.support.holds import asked, waiting
 from tests.support.script import PLAN, TARGET
+from tests.support.whole_node import has_failed, replacing
 
 STEPS = [
     *("preflight", "claim_replacement_record", "hold_failed_pod", "create_utility_pod", "take_snapshot"),
@@ -62,3 +65,27 @@ async def test_a_hold_names_the_finalizer_only_before_the_hand_over(in_place, st
     assert ("a finalizer keeps" in stays, "handed back" in stays) == (is_held, not is_held)
     await handle.execute_update("resolve", {"choice": "abandon", "by": "ann"})
     await in_place.failure(handle)
+
+
+@pytest.mark.parametrize(
+    ("fields", "procedure"),
+    [({}, "auto"), ({"pod_disruption_budget": "delete"}, "runbook"), ({"drain": "node"}, "runbook")],
+)
+async def test_model_sent_by_the_sdk_plans_one_member_and_a_whole_node_alike(scripted, fields, procedure):
+    script = scripted.script
+    await scripted.run(ReplacementRequest(user_cluster="cluster-a", dry_run=True, **fields))
+    planned = script.inputs.pop("preflight")
+    assert (planned["procedure"], planned.get("drain")) == (procedure, fields.get("drain"))
+
+    has_failed(script, "cluster-a")
+    queue = f"{scripted.queue}-whole"
+    async with replacing(scripted.client, script, queue):
+        request = FailedReplicasRequest(node="node-2", **fields)
+        run = await scripted.client.start_workflow(
+            "ReplaceFailedReplicas", request, id=queue, task_queue=queue
+        )
+        await waiting(run)
+        of_parent = script.inputs.pop("preflight")
+        await run.execute_update("approve", Approval(approver="ann"))
+        await run.result()
+    assert (of_parent["procedure"], script.inputs["preflight"]["procedure"]) == (procedure, procedure)

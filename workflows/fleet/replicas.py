@@ -177,7 +177,10 @@ class FailedReplicas:
 
         A replica whose plan is refused ends here.
         """
-        request = self.request.replacement_of(row).model_copy(update={"dry_run": self.request.dry_run})
+        request = self.request.replacement_of(row)
+        request = request.model_copy(
+            update={"dry_run": self.request.dry_run, "procedure": request.wanted_procedure}
+        )
         summary = f"preflight for {row.replica or 'the failed replica'} of {row.user_cluster}"
         try:
             plan = (await start(PreflightActivities.preflight, request, summary)).plan

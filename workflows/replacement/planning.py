@@ -52,7 +52,7 @@ async def take_approval_of_parent(run: Run, parent: Parent) -> None:
             map(parent.has_approved, (run.target, run.target.model_copy(update={"keeps_old_data": False})))
         )
 
-    if not is_approved() and run.target.in_place:  # release 0.3.0 may have made the approved plan
+    if not is_approved() and run.target.in_place:  # a release up to 0.4.0 may have made the approved plan
         run.may_choose = False
         await make_plan(run)
     if not is_approved():
@@ -91,9 +91,7 @@ async def _preflight(run: Run) -> Plan:
     # The preflight lists the volume's files with a trial Pod, but only for a plan that a person still has to approve.
     awaits_approval = run.request.require_approval and not run.questions.approved
     procedure = run.request.wanted_procedure if run.may_choose and versions.procedure_is_chosen() else None
-    request = run.request.model_copy(
-        update={"drain": run.request.drain_mode, "require_approval": awaits_approval, "procedure": procedure}
-    )
+    request = run.request.model_copy(update={"require_approval": awaits_approval, "procedure": procedure})
     summary = f"preflight for {request.failed_replica or 'the failed replica'} of {request.user_cluster}"
     plan = (await run.steps.run_read_only(PreflightActivities.preflight, request, summary)).plan
     if plan.target and plan.target.follows_earlier_removal and not versions.second_removal_is_known():

@@ -71,7 +71,7 @@ class Run(BaseRun[ReplacementRequest]):
     @property
     def drains_node(self) -> bool:
         """Whether all pods of the node are evicted: as the request says, or with `auto` as the preflight decided."""
-        requested = self.request.drain_mode
+        requested = self.request.drain
         return (self.target.drain_mode if requested is DrainMode.AUTO else requested) == DrainMode.NODE
 
     def enter(self, phase: Phase) -> None:

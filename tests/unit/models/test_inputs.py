@@ -1,0 +1,93 @@
+"""A request or an update means the same after it was serialised, and its defaults are stated alike everywhere."""
+
+import json
+from contextlib import suppress
+
+import pytest
+from fastapi import FastAPI
+
+from replace_etcd.api.replacement_routes import StartRequest, router
+from replace_etcd.cli.requests import fleet_request_of, request_of
+from replace_etcd.models.failed_replicas import FailedReplicasRequest
+from replace_etcd.models.request import Approval, NodeDown, Procedure, ReplacementRequest
+from replace_etcd.temporal.replacements import payload
+from tests.support.documents import page, quoted, rows, section
+from tests.support.inputs import SERIALISERS, examples, meaning, models
+
+each_model = pytest.mark.parametrize("model", models(), ids=lambda model: model.__name__)
+each_serialiser = pytest.mark.parametrize("serialise", SERIALISERS.values(), ids=SERIALISERS)
+
+
+def test_requests_updates_and_bodies_are_found():
+    assert {ReplacementRequest, FailedReplicasRequest, Approval, NodeDown, StartRequest} <= {*models()}
+
+
+@each_model
+def test_input_means_the_same_after_it_was_serialised_twice(model):
+    for request in examples(model):
+        for name, serialise in SERIALISERS.items():
+            received = model.model_validate(serialise(request))
+            echoed = model.model_validate(serialise(received))
+            assert meaning(request) == meaning(received) == meaning(echoed), (name, request)
+
+
+@each_serialiser
+@pytest.mark.parametrize(
+    ("fields", "procedure", "drain"),
+    [
+        ({}, "auto", "auto"),
+        ({"drain": "auto", "pod_disruption_budget": "keep"}, "auto", "auto"),
+        ({"drain": "node"}, "runbook", "node"),
+        ({"pod_disruption_budget": "delete"}, "runbook", "auto"),
+    ],
+)
+def test_only_an_explicit_option_of_the_runbook_selects_the_runbook(serialise, fields, procedure, drain):
+    sent = serialise(ReplacementRequest(user_cluster="tenant", **fields))
+    received = ReplacementRequest.model_validate(sent)
+    assert (received.wanted_procedure, received.drain) == (procedure, drain)
+
+
+def test_command_line_and_api_pass_a_request_on_unchanged():
+    for example in examples(ReplacementRequest):
+        request = example.model_copy(update={"requested_by": "ann"})
+        text = request.model_dump_json()
+        for passed in (request_of(text, {}), StartRequest.model_validate_json(text).replacement):
+            assert meaning(ReplacementRequest.model_validate(payload(passed))) == meaning(request)
+    for request in examples(FailedReplicasRequest):
+        assert meaning(fleet_request_of(request.model_dump_json(), {})) == meaning(request)
+
+
+def defaults_in(schema):
+    fields = schema["properties"].items()
+    return {name: field["default"] for name, field in fields if field.get("default") is not None}
+
+
+@each_model
+def test_client_that_sends_the_defaults_of_the_schema_changes_nothing(model):
+    """A client that was generated from the OpenAPI description does that."""
+    plain = examples(model)[0]
+    filled = model.model_validate(
+        defaults_in(model.model_json_schema()) | plain.model_dump(exclude_unset=True)
+    )
+    if "procedure" in model.model_fields:
+        plain = plain.model_copy(update={"procedure": Procedure.AUTO})  # a workflow takes None for auto
+    assert meaning(filled) == meaning(plain)
+
+
+def test_openapi_and_the_contract_state_the_same_defaults():
+    stated = {}
+    for fields, defaults, _ in rows(section(page("contract"), "The input")):
+        names = quoted(fields)
+        values = quoted(defaults) or ["null"]
+        stated |= zip(names, map(value_of, values * (len(names) // len(values))), strict=True)
+    api = FastAPI()
+    api.include_router(router)
+    described = api.openapi()["components"]["schemas"]["StartRequest"]
+    assert stated.keys() == described["properties"].keys() - {"admin_cluster"}
+    assert {name: value for name, value in stated.items() if value is not None} == defaults_in(described)
+
+
+def value_of(text):
+    with suppress(ValueError):
+        return json.loads(text)
+    return text
