@@ -83,7 +83,9 @@ class RecoveryPlanActivities:
 
     async def _plan(self, request: RecoveryRequest, findings: Findings) -> Plan | None:
         tools, namespace = self._tools, request.user_cluster
-        found = await find_stateful_set(tools, namespace, named=request.stateful_set, replica=request.source)
+        found = await find_stateful_set(
+            tools, namespace, named=request.stateful_set, replica=request.source_pod
+        )
         if found.stateful_set is None:
             findings.refuse("StatefulSet", found.why_not, found.way_out)
             return None
@@ -108,8 +110,8 @@ class RecoveryPlanActivities:
             target = target.model_copy(update={"addition": addition})
         if target and request.action is not Action.RESTORE:
             _check_mountable(findings, target)
-        if target and request.source and request.source not in [member.pod for member in target.members]:
-            evidence = f"{target.stateful_set} has no pod {request.source}"
+        if target and request.source and request.source_pod not in [member.pod for member in target.members]:
+            evidence = f"{target.stateful_set} has no pod {request.source_pod}"
             findings.refuse("source", evidence, "name one of its pods")
         return _plan(diagnosis=diagnosis, recovery=None if findings.refused else target)
 

@@ -20,6 +20,7 @@ from replace_etcd.errors import (
     SnapshotRefused,
 )
 from replace_etcd.etcd.etcdctl import MemberStatus
+from replace_etcd.etcd.histories import EMPTY_REVISION
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
 from replace_etcd.models.etcd_diagnosis import NextAction
@@ -44,7 +45,7 @@ from replace_etcd.record.unfinished_recovery import with_unfinished_replacement
 from replace_etcd.recovery import choice, identity, in_place
 from replace_etcd.recovery.answers import ask_running_members, read_stateful_set, with_quorum
 from replace_etcd.recovery.examination import Examination
-from replace_etcd.recovery.findings import check_need, check_v2_keys
+from replace_etcd.recovery.findings import check_kept_source, check_need, check_v2_keys
 from replace_etcd.recovery.opened_copy import delete_copies
 from replace_etcd.recovery.pod import recovery_pod_name
 from replace_etcd.recovery.pods import mount, with_few_attempts
@@ -82,11 +83,18 @@ class RecoverySourceActivities(RecoveryActivities):
             await gather(*(delete_copies(each, SOURCE, RUNNING) for each in volumes))
             report_progress("opening a copy of each member's data")
             found = await self._examine(Reader(target, tools.settings, stack), input, volumes, statuses)
-            unreadable = {pod: files.problem for pod, files in found.reader.files.items() if files.problem}
+            unreadable = {
+                pod: files.problem
+                for pod, files in found.reader.files.items()
+                if files.problem and pod in input.pods
+            }
             target = await with_usable_volumes(tools, findings, target, volumes, unreadable)
             target = await self._with_choice(target, input.request, found, is_planning=is_planning)
             no_vote = [*input.unsound, *(pod for pod, status in statuses.items() if status.learner)]
             check_need(findings, target, input.request, no_vote, await self._next_action(target))
+            if target.source is None:
+                kept = await gather(*(each.kept_directories() for each in volumes if each.has_data))
+                check_kept_source(findings, target, found.wanted, [one.name for each in kept for one in each])
             with_v2_keys = [pod for pod, files in found.reader.files.items() if files.log.has_v2_keys]
             check_v2_keys(findings, with_v2_keys)
             if target.source and not findings.refused:
@@ -140,7 +148,7 @@ class RecoverySourceActivities(RecoveryActivities):
         newest = max((status.revision for status in serving.values()), default=0)
         if serving and target.overrides_quorum:
             return StepResult(note=f"the quorum in {', '.join(serving)} gives way to the named source")
-        if serving and (set(serving) - planned or target.source is None or newest >= target.source.revision):
+        if serving and (set(serving) - planned or newest > EMPTY_REVISION):
             raise PreconditionFailed(
                 f"etcd has a quorum now, in {', '.join(serving)}, and a restore would lose its writes"
             )
@@ -182,7 +190,7 @@ class RecoverySourceActivities(RecoveryActivities):
         request, pods = input.request, [each.pod for each in input.target.members]
         wanted = THE_FILE if request.from_snapshot else request.source
         has_served = input.target.overrides_quorum or wanted in with_quorum(statuses)
-        found = Examination(reader, pods, wanted, uses_every_log=has_served)
+        found = Examination(reader, pods, wanted, has_served=has_served)
         await found.read([each for each in volumes if each.has_data or each.member.pod in statuses], statuses)
         if request.from_snapshot and volumes:
             file = await asyncio.to_thread(file_of, self._tools.settings, request.from_snapshot)
@@ -246,7 +254,9 @@ class RecoverySourceActivities(RecoveryActivities):
             )
             findings.warn("running data", evidence, "give --client-secret if etcd needs a login")
         is_needed = not (request.dry_run or target.is_provisional)
-        others = [each for each in staying if is_needed and each.has_data and each is not copy.volume]
+        others = [
+            each for each in staying if is_needed and each.has_data and each.name != copy.volume.member.pod
+        ]
         target = await with_peer_urls(
             await save_source(target, copy, findings, others), copy, found.peer_urls
         )
@@ -352,7 +362,7 @@ class RecoveryDataActivities(RecoveryActivities):
             volumes = await gather(*(mount(self._tools, attempt, input.target, pod) for pod in input.pods))
             pods = [each.member.pod for each in volumes if await each.has_begun_to_switch()]
             unprepared = [each.member.pod for each in volumes if not await each.is_prepared()]
-            source = input.target.source.name if input.target.source else ""
+            source = input.target.source.pod if input.target.source else ""
             is_source_lost = any(each.pod == source and each.needs_volume for each in input.target.members)
             if not pods and not is_source_lost:
                 await attempt.write_down(phase=Phase.STOPPING, furthest=Phase.STOPPING)

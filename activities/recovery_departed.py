@@ -6,6 +6,7 @@ the leader's member list, never on the answer to a change.
 
 import time
 from contextlib import AsyncExitStack, suppress
+from functools import partial
 
 from temporalio import activity
 
@@ -27,10 +28,12 @@ from replace_etcd.errors import (
 )
 from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.command_results import denial_in, error_message
-from replace_etcd.etcd.etcdctl import USER_LIST, parse_hash
+from replace_etcd.etcd.etcdctl import USER_LIST
 from replace_etcd.etcd.health import read_health
+from replace_etcd.etcd.histories import compare
 from replace_etcd.etcd.learner import Learner
 from replace_etcd.etcd.progress import Progress, wait_until
+from replace_etcd.etcd.running_member import RunningMember
 from replace_etcd.kubernetes.edits import held_pod
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods, restore_headless_service
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
@@ -57,12 +60,10 @@ from replace_etcd.recovery.addition import (
     addition_of,
     check_data,
     check_learners,
-    doubt_about,
-    is_newer,
-    with_verdict,
+    with_comparison,
 )
 from replace_etcd.recovery.answers import read_stateful_set
-from replace_etcd.recovery.choice import certain_revision
+from replace_etcd.recovery.choice import can_be_source
 from replace_etcd.recovery.departed import (
     Voters,
     ask_voters,
@@ -74,11 +75,12 @@ from replace_etcd.recovery.departed import (
     undo_edits_of_release_0_3,
     without_leftovers,
 )
-from replace_etcd.recovery.opened_copy import OpenedCopy, delete_copies
+from replace_etcd.recovery.opened_copy import delete_copies
 from replace_etcd.recovery.pod import recovery_pod_name
 from replace_etcd.recovery.pods import ATTEMPTS, delete_pod, mount, with_few_attempts
 from replace_etcd.recovery.source import Reader
 from replace_etcd.recovery.volume import WAL_BYTES, MemberVolume, directory_of, where_kept
+from replace_etcd.recovery.witness import VolumeWitness
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import FIRST, HOUR, MONTH, report_progress, step
 
@@ -100,7 +102,7 @@ class RecoveryDepartedActivities(RecoveryActivities):
     async def examine_departed_data(self, input: RecoveryInput) -> TargetUpdated:
         """Compare each volume with the voters' data, and check that learners can join. It writes to no volume.
 
-        If a volume has newer data, the voters are not the members that are left, and the target loses its `addition`.
+        If a volume has writes that the voters lack, the target loses its `addition`, and a restore examines both.
         """
         tools, findings, addition = self._tools, Findings(), addition_of(input.target)
         async with with_few_attempts(), fenced(tools, input) as attempt:
@@ -111,14 +113,14 @@ class RecoveryDepartedActivities(RecoveryActivities):
             pods = [each.pod for each in members if not (each.needs_volume or each.is_exclusive)]
             volumes = await gather(*(mount(tools, attempt, target, pod) for pod in pods))
             read = await gather(*(self._read(target, volume) for volume in volumes))
-            # Asked last, so that no member is ahead.
             revision = (await ask_voters(tools, target)).status.revision
-            if not addition.trusts_voters and any(is_newer(each, revision) for each in read):
+            if not addition.trusts_voters and any(
+                each.has_other_history for each in filter(can_be_source, read)
+            ):
                 restore = input.target.model_copy(update={"addition": None})
-                return TargetUpdated(target=restore, note="a volume has newer data than the running members")
-            candidates = [with_verdict(each, addition.cluster_id, revision) for each in read]
+                return TargetUpdated(target=restore, note="a volume has writes that the running members lack")
             target = target.with_members([volume.member for volume in volumes])
-            target = target.model_copy(update={"candidates": candidates, "serving_revision": revision})
+            target = target.model_copy(update={"candidates": [*read], "serving_revision": revision})
             check_data(findings, target)
             health = await read_health(self._survivors, target, addition.voters, listed_by=addition.voters)
             if problems := [*filter(None, [health.why_silent]), *health.unanswered]:
@@ -173,8 +175,10 @@ class RecoveryDepartedActivities(RecoveryActivities):
             volumes = await gather(*(mount(tools, attempt, target, pod) for pod in pods))
             changed = [each for each in volumes if before.get(each.member.pod) != await each.fingerprint()]
             for found in await gather(*(self._read(target, volume) for volume in changed)):
-                if doubt := doubt_about(found, addition.cluster_id, voters.status.revision):
-                    raise PreconditionFailed(f"{found.name} has other data than the plan knew: {doubt}")
+                if found.has_other_history:
+                    raise PreconditionFailed(
+                        f"{found.name} has other data than the plan knew: {found.verdict}"
+                    )
         return StepResult(note=f"{len(changed)} of {counted(len(volumes), 'volume')} had changed")
 
     @step("let the held pods start again", attempt=900, total=1800, gives_back=True, priority=FIRST)
@@ -211,29 +215,20 @@ class RecoveryDepartedActivities(RecoveryActivities):
         return target
 
     async def _read(self, target: RecoveryTarget, volume: MemberVolume) -> Candidate:
+        """Open the data of a member that has left, and compare it with the voters' data."""
         await delete_copies(volume)
         async with AsyncExitStack() as stack:
             reader = Reader(target, self._tools.settings, stack)
             found = await reader.read_member(volume)
-            copy = reader.copies.get(found.name)
-            differs = copy is not None and await self._differs(target, copy, certain_revision(found))
+            voters = await ask_voters(self._tools, target)  # asked last, so that no member is ahead
+            run = partial(self._survivors.run, target, voters.leader)
+            quorum = await RunningMember.of(
+                voters.leader, voters.status, run, serves=True, members=voters.members
+            )
+            own = VolumeWitness(reader.files[found.name], volume)
+            comparison = await compare(own, quorum)
         await delete_copies(volume)
-        return found.model_copy(update={"has_other_history": differs})
-
-    async def _differs(self, target: RecoveryTarget, copy: OpenedCopy, revision: int) -> bool:
-        """Whether the voters have another hash at this revision. After a compaction, that cannot be known."""
-        own = await copy.hash_at(revision) if revision > 0 else None
-        if own is None or own.compact_revision >= revision:
-            return False
-        question = ["endpoint", "hashkv", f"--rev={revision}", "-w", "json"]
-        answer = await self._survivors.run(target, addition_of(target).voters[0], question)
-        try:
-            theirs = parse_hash(output_of("etcdctl endpoint hashkv", answer))
-        except CommandFailed as error:
-            if "required revision" in str(error):  # it has been compacted, or is a future revision
-                return False
-            raise
-        return own.compact_revision == theirs.compact_revision and own.hash != theirs.hash
+        return with_comparison(found, comparison)
 
 
 class RecoveryLearnerActivities(RecoveryActivities):

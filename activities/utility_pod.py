@@ -29,7 +29,7 @@ from replace_etcd.models.target import UNSEEN, ReplacementTarget
 from replace_etcd.preflight.credentials.certificates import check_in_utility_pod
 from replace_etcd.preflight.storage.volume import WIPE, VolumeTrial, try_volume
 from replace_etcd.record.fence import Attempt, fenced
-from replace_etcd.recovery.only_copy import survivors_have_history
+from replace_etcd.recovery.only_copy import compare_with_survivors
 from replace_etcd.step import FIRST, report_progress, step
 
 READY_SECONDS = 90.0
@@ -122,7 +122,11 @@ class UtilityPodActivities(Activities):
     ) -> tuple[bool, list[Check]]:
         """Keep the old data unless the survivors have its history. Another history that cannot be kept is final."""
         has_data = mounts_data(target) and trial.member_inode
-        if not has_data or (is_known := await survivors_have_history(self._tools, target, pod)):
+        if not has_data:
+            return False, []
+        comparison = (await compare_with_survivors(self._tools, target, pod)).comparison
+        is_known = False if comparison.has_more(target.replica) else comparison.is_one_history or None
+        if is_known:
             return False, []
         evidence = (
             f"{target.data_volume} {'may have' if is_known is None else 'has'} writes that the survivors lack"

@@ -1,6 +1,8 @@
 """The entries of a Raft log, reduced to what compares and orders logs. No I/O."""
 
 from array import array
+from bisect import bisect_right
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 
@@ -11,11 +13,14 @@ class Entries:
     source: str
     """The name of the data that the log belongs to."""
     first: int
+    files: Sequence[str] = ()
     terms: "array[int]" = field(default_factory=lambda: array("Q"))
     digests: "array[int]" = field(default_factory=lambda: array("L"))
     """The checksum of each entry's request, which has a unique ID; 0 without a request."""
     places: "array[int]" = field(default_factory=lambda: array("Q"))
     """The number of each entry's file in the upper half, and its offset in the lower half."""
+    writes: "array[int]" = field(default_factory=lambda: array("Q"))
+    """The indexes of the entries that may change keys, leases or users."""
     committed: int = 0
     """The last of these entries that is known to be committed. A later leader may have overwritten those after it."""
     begins_empty: bool = False
@@ -35,6 +40,21 @@ class Entries:
         """Return the term of an entry; 0 if the index is outside."""
         return self.terms[index - self.first] if self.first <= index <= self.last else 0
 
+    def digest_at(self, index: int) -> int:
+        """Return the checksum of an entry's request."""
+        return self.digests[index - self.first]
+
+    def writes_after(self, index: int) -> int:
+        """Count the writes after an entry."""
+        return len(self.writes) - bisect_right(self.writes, index)
+
+    def end_at(self, index: int) -> None:
+        """Forget the entries after this index."""
+        for column in (self.terms, self.digests, self.places):
+            del column[index + 1 - self.first :]
+        del self.writes[bisect_right(self.writes, index) :]
+        self.committed = min(self.committed, index)
+
     def agrees_with(self, other: "Entries") -> bool | None:
         """Whether both are parts of one Raft log; None if no entry that both have can tell.
 
@@ -43,11 +63,11 @@ class Entries:
         """
         for index in range(min(self.last, other.last), max(self.first, other.first) - 1, -1):
             term = self.term_at(index)
-            digest = self.digests[index - self.first]
+            digest = self.digest_at(index)
             if term != other.term_at(index):
                 if index <= min(self.committed, other.committed):
                     return False
-            elif digest != other.digests[index - other.first]:
+            elif digest != other.digest_at(index):
                 return False
             elif digest and term > 1:
                 return True

@@ -9,13 +9,13 @@ from pydantic.json_schema import SkipJsonSchema
 from replace_etcd.models import Input, Message
 from replace_etcd.models.data_volume import Claim, EmptyDir, HostPath, UnknownVolume
 from replace_etcd.models.request import (
+    ORDINAL_NAME,
     WRITABLE,
     Approval,
     FreeText,
     Incident,
     Limits,
     Namespace,
-    ReplicaName,
     SecretName,
     StatefulSetName,
 )
@@ -32,6 +32,15 @@ ID_PREFIX = "recover-etcd."
 RECORD_SUFFIX = "-recovery"
 """Follows the name of a replacement's record. A recovery has its own record: a replacement may be on hold meanwhile."""
 THE_FILE = "the snapshot file"
+SOUND = "sound"
+"""`POD/sound` names the sound data of a volume that also has newer, damaged data."""
+SourceName = Annotated[
+    str,
+    StringConstraints(
+        pattern=ORDINAL_NAME.removesuffix("$") + rf"(/{SOUND}|/\.replace-etcd-[-\w./]+)?$", max_length=255
+    ),
+]
+"""A pod; or `POD/DIRECTORY`, the data that a run has kept on that pod's volume."""
 
 
 class Addition(Message):
@@ -71,7 +80,10 @@ class RecoveryRequest(Input):
     user_cluster: Namespace = Field(description="namespace of the etcd pods")
     stateful_set: StatefulSetName | None = None
     action: Action = Action.RESTORE
-    source: ReplicaName | None = Field(default=None, description="the pod whose data is restored")
+    source: SourceName | None = Field(
+        default=None,
+        description="the pod whose data is restored, or POD/DIRECTORY for data that a run has kept",
+    )
     from_snapshot: (
         Annotated[str, StringConstraints(min_length=1, max_length=4096, pattern=WRITABLE)] | None
     ) = Field(default=None, description="a snapshot file in the worker's snapshot directory")
@@ -86,12 +98,17 @@ class RecoveryRequest(Input):
         description="why the record of a recovery whose Temporal does not answer may be taken over",
     )
     unless_quorum: bool = Field(
-        default=False, description="the named source does not replace a quorum with data as new"
+        default=False, description="the named source does not replace a quorum to which a key was written"
     )
 
     @property
     def failed_replica(self) -> None:
         """The audit and the search attributes name no replica: a recovery concerns every member."""
+
+    @property
+    def source_pod(self) -> str | None:
+        """The pod on whose volume the named source lies."""
+        return self.source and self.source.partition("/")[0]
 
     @model_validator(mode="after")
     def _has_one_source(self) -> Self:
@@ -190,7 +207,7 @@ class Loss(Message):
     """What a restore does not keep."""
 
     writes: int = 0
-    """The most writes of the source's history that a volume has, and that are not restored."""
+    """The most writes of the source's history that a volume shows, and that are not restored."""
     only_in: list[str] = []
     """Where those writes are."""
     unread: list[str] = []
@@ -200,9 +217,14 @@ class Loss(Message):
     set_aside: list[str] = []
     """The pods with other data than the source, which stays on their volumes."""
     damaged: str = ""
-    """The source, if its database is known to have wrong values, and nothing sound is left."""
+    """The source, if its database is known to have wrong values, and it is all that is left, or was requested."""
     has_v2_keys: bool = False
     """Whether a volume has keys of the v2 API, which no snapshot carries."""
+
+    @property
+    def uncounted(self) -> list[str]:
+        """The pods that may have had newer writes, of which nothing says how many."""
+        return [*self.unread, *self.emptied]
 
     def __str__(self) -> str:
         writes = (
@@ -219,6 +241,7 @@ class Loss(Message):
             f"the database of {self.damaged} is damaged, so some values are wrong" if self.damaged else "",
             f"the data of {unread} could not be read whole, and may be newer" if self.unread else "",
             f"the log of {emptied} is gone, with any write that only it had" if self.emptied else "",
+            "such writes cannot be counted" if self.uncounted else "",
         ]
         return "; ".join(filter(None, [*(known if any(known) else [nothing]), *unknown]))
 
@@ -233,11 +256,11 @@ class Candidate(Message):
     """The index of the last entry that was applied."""
     cluster_id: str = ""
     own_entries: int = 0
-    """How many entries the opened copy has added itself. Each may have raised the revision, by expiring a lease."""
+    """Up to release 0.4.0, how many entries the opened copy had added itself, each of which could expire a lease."""
     problem: str = ""
     """Why the data could not be read, or only in part."""
     has_other_history: bool = False
-    """Whether its hash differs from that of sound data at the same revision, although their logs agree."""
+    """Whether a member that has left has writes that the voters lack."""
     fingerprint: str = ""
     """Changes whenever the member writes to its write-ahead log."""
     verdict: str = ""
@@ -245,7 +268,7 @@ class Candidate(Message):
     term: IfSet[int] = 0
     """The term of the entry at `raft_index`."""
     is_damaged: IfSet[bool] = False
-    """Whether etcd starts on the database, although it has other data than was written."""
+    """Whether the database is proved to have other data than was written, although etcd starts on it."""
     way: IfSet[str] = ""
     """Which database and which logs were used, unless they are the member's own and sound."""
     history: IfSet[int] = 0
@@ -253,6 +276,19 @@ class Candidate(Message):
     contents: IfSet[str] = ""
     """The members, the keys and the time of the last write; only where a person has to compare histories."""
     facts: IfSet[VolumeFacts | None] = None
+    relation: IfSet[str] = ""
+    """The judgement of this history against the first, or of a member that has left against the voters."""
+    difference: IfSet[str] = ""
+    """The evidence for `relation`."""
+    confirmed_by: IfSet[str] = ""
+    """The independent data that has the same rows as the database."""
+    loss: IfSet[Loss | None] = None
+    """What a restore of this candidate would lose; only where a person has to choose."""
+
+    @property
+    def pod(self) -> str:
+        """The pod on whose volume the data lies."""
+        return self.name.partition("/")[0]
 
 
 class RecoveryTarget(UtilityPodPart, CredentialsPart):

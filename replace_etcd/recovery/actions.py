@@ -1,6 +1,6 @@
 """What a recovery will do, as the clauses of its plan; each follows the word "will". No I/O."""
 
-from replace_etcd.models.recovery import Action, Addition, RecoveryTarget
+from replace_etcd.models.recovery import Action, Addition, Loss, RecoveryTarget
 from replace_etcd.recovery.choice import describe
 
 
@@ -9,7 +9,8 @@ def actions_of(target: RecoveryTarget) -> list[str]:
     name = f"{target.user_cluster}/{target.stateful_set}"
     if target.action is Action.DELETE_OLD_DATA:
         return [
-            f"delete the data that recoveries have kept on the volumes of {name}; --undo is impossible afterwards"
+            f"delete the data that recoveries have kept on the volumes of {name}; --undo is impossible afterwards",
+            "lose no write of the present data",
         ]
     if addition := target.addition:
         return _additions(target, addition)
@@ -24,6 +25,9 @@ def actions_of(target: RecoveryTarget) -> list[str]:
     source_first = sorted(target.candidates, key=lambda each: each.name != source)
     return [
         *(f"{'restore' if each.name == source else 'not use'} {describe(each)}" for each in source_first),
+        *(
+            ["lose no write that any volume has"] if target.loss == Loss() else []
+        ),  # any other loss is a warning
         stop,
         *(["read the volumes again, and restore what they have by then"] if target.is_provisional else []),
         *_new_volumes(target),

@@ -9,13 +9,13 @@ from replace_etcd.errors import Forbidden, PreconditionFailed
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.etcdctl import LEARNERS_SINCE, belongs_to, is_address, joins_as_learner, version_tuple
 from replace_etcd.etcd.health import ClusterHealth
+from replace_etcd.etcd.histories import EMPTY_REVISION, Comparison, Relation
 from replace_etcd.kubernetes.kubectl_commands import kubectl
 from replace_etcd.kubernetes.ordinals import ordinal_of
 from replace_etcd.kubernetes.placement.scheduling import CORDON, untolerated_taints
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.shapes.known_shapes import has_start_scripts
 from replace_etcd.models.flag import FlagPlace
-from replace_etcd.models.in_words import counted
 from replace_etcd.models.plan import Findings
 from replace_etcd.models.recovery import Action, Addition, Candidate, Reading, RecoveryRequest, RecoveryTarget
 from replace_etcd.models.variants import joining_for
@@ -23,7 +23,6 @@ from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.access import ReachedBy
 from replace_etcd.observation.files import NotRead, read_entrypoint
 from replace_etcd.observation.value import Observation
-from replace_etcd.recovery.choice import EMPTY_REVISION, certain_revision
 from replace_etcd.toolbox import Toolbox
 
 ONLY_FOR_A_RESTORE = ("clients that are not stopped",)
@@ -65,49 +64,42 @@ async def plan_addition(tools: Toolbox, observed: Observation, request: Recovery
     )
 
 
-def is_newer(candidate: Candidate, revision: int) -> bool:
-    """Whether a departed member has writes beyond the voters' revision, as if the voters had been wiped."""
-    return certain_revision(candidate) > revision
-
-
-def doubt_about(candidate: Candidate, cluster_id: str, revision: int) -> str:
-    """Return why a departed member's data may be the right data, and not the voters'; empty if nothing suggests so."""
-    if candidate.reading is Reading.NONE and not candidate.fingerprint:
-        return ""
-    if candidate.reading is not Reading.NONE and candidate.revision <= EMPTY_REVISION:
-        return ""
-    if is_newer(candidate, revision):
-        return f"it is {counted(certain_revision(candidate) - revision, 'revision')} AHEAD of the voters"
-    if candidate.cluster_id not in ("", cluster_id):
-        return f"it belongs to another cluster, {candidate.cluster_id}"
-    if candidate.has_other_history:
-        return "its history differs from the voters'"
-    return "it cannot be read, and the voters have no data" if revision <= EMPTY_REVISION else ""
-
-
-def with_verdict(candidate: Candidate, cluster_id: str, revision: int) -> Candidate:
-    """Return the candidate with the reason why it is not used."""
-    usual = (
+def with_comparison(candidate: Candidate, comparison: Comparison) -> Candidate:
+    """Return the candidate of a member that has left, with the judgement of its data against the voters' data."""
+    has_more = comparison.has_more(candidate.name)
+    verdict = (
         candidate.problem if candidate.reading is Reading.NONE else "it is not newer than the voters' data"
     )
-    return candidate.model_copy(update={"verdict": doubt_about(candidate, cluster_id, revision) or usual})
+    if has_more:
+        verdict = f"it has writes that the voters lack ({comparison.why})"
+    elif comparison.relation is Relation.UNKNOWN:
+        verdict = f"it cannot be compared with the voters' data ({comparison.why})"
+    judgement = {"relation": comparison.relation.value, "difference": comparison.why}
+    return candidate.model_copy(update=judgement | {"has_other_history": has_more, "verdict": verdict})
 
 
 def check_data(findings: Findings, target: RecoveryTarget) -> None:
     """Refuse if a volume has data that the voters lack, unless the request has chosen the voters' data."""
-    addition, revision = addition_of(target), target.serving_revision
-    voters = f"etcd has a quorum in {', '.join(addition.voters)}, at revision {revision}"
-    doubts = {each.name: doubt_about(each, addition.cluster_id, revision) for each in target.candidates}
-    if not (said := "; ".join(f"{pod}: {doubt}" for pod, doubt in doubts.items() if doubt)):
-        findings.ok("which data", f"{voters}, and no volume has newer data")
-    elif addition.trusts_voters:
-        findings.warn("which data", f"{voters}; as requested, other data is set aside: {said}")
-    else:
+    addition = addition_of(target)
+    voters = f"etcd has a quorum in {', '.join(addition.voters)}, at revision {target.serving_revision}"
+    lacking = "; ".join(
+        f"{each.name}: {each.verdict}" for each in target.candidates if each.has_other_history
+    )
+    unknown = "; ".join(
+        f"{each.name}: {each.verdict}" for each in target.candidates if each.relation == Relation.UNKNOWN
+    )
+    if lacking and addition.trusts_voters:
+        findings.warn("which data", f"{voters}; as requested, other data is set aside: {lacking}")
+    elif lacking:
         way_out = (
-            f"if the voters have the right data, start again with --source {addition.voters[0]}. Otherwise scale"
-            f" {target.stateful_set} to 0 without deleting its claims, and name the pod with the right data instead"
+            f"if the voters have the right data, start again with --source {addition.voters[0]}. Otherwise name a"
+            " snapshot with --from-snapshot FILE"
         )
-        findings.refuse("which data", f"{voters}, but may have been started anew: {said}", way_out)
+        findings.refuse("which data", f"{voters}, but may have been started anew: {lacking}", way_out)
+    elif unknown:
+        findings.warn("which data", f"{voters}; {unknown}", "that data is set aside, and stays on its volume")
+    else:
+        findings.ok("which data", f"{voters}, and no volume has newer data")
 
 
 async def check_learners(

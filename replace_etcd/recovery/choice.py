@@ -1,19 +1,61 @@
 """Chooses the data to restore, and says why. No I/O.
 
 Raft orders the members of one history. Nothing orders two histories: a chatty client of an empty cluster, or the bump
-of an earlier restore, raises the revision above that of real data. So only a person chooses between them.
+of an earlier restore, raises the revision above that of real data. So only a person chooses between them,
+and between newer data that is damaged and older data that is sound.
 """
 
 from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+from enum import StrEnum
 
+from replace_etcd.etcd.histories import EMPTY_REVISION, Relation
+from replace_etcd.etcd.key_counts import describe_data
+from replace_etcd.etcd.quorum import quorum
 from replace_etcd.models.in_words import counted
-from replace_etcd.models.recovery import Candidate, Reading
+from replace_etcd.models.recovery import SOUND, Candidate, Reading
 
-EMPTY_REVISION = 1
-"""The revision of a cluster to which nothing was ever written."""
 BUMP = 1_000_000_000
 """etcd's suggestion: more than any client can have seen beyond the newest data that is left."""
 _PREFERENCE = list(Reading)
+_SET_ASIDE: dict[str, str] = {
+    Relation.ANOTHER: "it has another history",
+    Relation.UNKNOWN: "it cannot be compared with the source",
+    Relation.SAME: "its database differs from that of the source",
+}
+
+
+class Doubt(StrEnum):
+    """Why a person has to choose."""
+
+    HISTORIES = "histories"
+    INCOMPARABLE = "incomparable"
+    DAMAGE = "damage"
+
+
+@dataclass(frozen=True)
+class Question:
+    """The data between which a person has to choose."""
+
+    kind: Doubt
+    shown: list[Candidate]
+    """One for each history, and one more where the newest data of that history is damaged."""
+
+    @property
+    def choices(self) -> list[Candidate]:
+        """The data that can be restored."""
+        return [*filter(can_be_source, self.shown)]
+
+
+def is_kept(name: str) -> bool:
+    """Whether a source is data that a run has kept."""
+    return name.partition("/")[2] not in ("", SOUND)
+
+
+def run_of(kept: str | None) -> str:
+    """Return the part of a kept directory's name that is the same on every volume."""
+    pod, _, directory = (kept or "").partition("/")
+    return directory.replace(f"-{pod}/", "/")
 
 
 def can_be_source(candidate: Candidate) -> bool:
@@ -29,14 +71,15 @@ def histories(candidates: Sequence[Candidate]) -> list[list[Candidate]]:
 
 
 def newest_of(candidates: Sequence[Candidate]) -> Candidate | None:
-    """Return the candidate of one history that has the most of it; damaged data never comes before sound data."""
-    usable = [each for each in candidates if can_be_source(each) and not each.has_other_history]
+    """Return the candidate of one history that has the most of it; of equal data, that which is not damaged."""
     return max(
-        usable,
+        filter(can_be_source, candidates),
         key=lambda each: (
-            not each.is_damaged,
             each.term,
             each.raft_index,
+            not each.is_damaged,
+            not is_kept(each.name),
+            bool(each.confirmed_by),
             not each.problem,
             -_PREFERENCE.index(each.reading),
         ),
@@ -44,14 +87,35 @@ def newest_of(candidates: Sequence[Candidate]) -> Candidate | None:
     )
 
 
+def _offers_of(history: Sequence[Candidate]) -> list[Candidate]:
+    """Return the newest sound data of a history; before it the newest data, if that is damaged and has more."""
+    newest = newest_of(history)
+    sound = newest_of([each for each in history if not each.is_damaged])
+    if newest and sound and newest.revision > sound.revision:
+        return [newest, sound]
+    return [*filter(None, [sound or newest])]
+
+
+def question_of(candidates: Sequence[Candidate], *, with_one: bool = False) -> Question | None:
+    """Return the question that the data poses; None if it has one answer, unless that is wanted `with_one`."""
+    shown = [each for history in histories(candidates) for each in _offers_of(history) or history[:1]]
+    if len(shown) < 2 and not with_one:
+        return None
+    relations = {each.relation for each in candidates if each.history > 1}
+    if relations - {Relation.SAME, Relation.UNKNOWN}:
+        return Question(Doubt.HISTORIES, shown)
+    return Question(Doubt.INCOMPARABLE if Relation.UNKNOWN in relations else Doubt.DAMAGE, shown)
+
+
 def choose(candidates: Sequence[Candidate], wanted: str | None = None) -> Candidate | None:
-    """Return the `wanted` candidate, or else the newest data of the only history; None if there is none.
+    """Return the `wanted` candidate, or else the newest data; None if there is none, or a person has to choose.
 
     A wanted member whose own files give nothing stands for its history.
     """
     found = histories(candidates)
     if wanted is None:
-        return newest_of(found[0]) if len(found) == 1 else None
+        offers = _offers_of(found[0]) if len(found) == 1 else []
+        return offers[0] if len(offers) == 1 else None
     named = next((each for each in candidates if each.name == wanted), None)
     if named is None or can_be_source(named):
         return named
@@ -64,13 +128,14 @@ def certain_revision(candidate: Candidate) -> int:
 
 
 def is_newer(candidate: Candidate, source: Candidate, before: Candidate) -> bool:
-    """Whether a member has got writes that the source lacks, since it was examined as `before`."""
-    known = max(source.revision, before.revision)
+    """Whether a member has got writes that the plan did not know, since it was examined as `before`."""
+    is_of_source = before.history == source.history != 0
     if candidate.reading is Reading.NONE and candidate.facts and before.facts:  # its log is all that it has
-        return candidate.facts.last_index > max(before.facts.last_index, source.raft_index)
-    if before.raft_index and candidate.raft_index:
-        return candidate.raft_index > before.raft_index and candidate.revision > known
-    return certain_revision(candidate) > known
+        return candidate.facts.last_index > max(before.facts.last_index, source.raft_index * is_of_source)
+    if before.cluster_id not in ("", candidate.cluster_id):
+        return can_be_source(candidate)
+    known = max(EMPTY_REVISION, before.revision, source.revision * is_of_source)
+    return candidate.raft_index > before.raft_index and candidate.revision > known
 
 
 def sound_members(candidates: Sequence[Candidate], newest: Candidate, unsound: Collection[str]) -> list[str]:
@@ -80,10 +145,18 @@ def sound_members(candidates: Sequence[Candidate], newest: Candidate, unsound: C
         for each in candidates
         if each.reading in (Reading.SNAPSHOT, Reading.COPY)
         and can_be_source(each)
+        and each.name == each.pod
         and each.name not in unsound
-        and not (each.problem or each.has_other_history)
+        and not (each.problem or each.is_damaged)
         and each.history == newest.history
     ]
+
+
+def sound_majority(candidates: Sequence[Candidate], unsound: Collection[str], size: int) -> list[str]:
+    """Return the pods of one history that need no restore, if they are a majority of this many members."""
+    newest = filter(None, map(newest_of, histories(candidates)))
+    found = (sound_members(candidates, each, unsound) for each in newest)
+    return next((pods for pods in found if len(pods) >= quorum(size)), [])
 
 
 def revision_bump(candidates: Sequence[Candidate], in_snapshot: int) -> int:
@@ -98,8 +171,8 @@ def with_verdict(candidate: Candidate, source: Candidate | None, *, is_wanted: b
     """Return the candidate with the reason why it was chosen, or was not."""
     if source and candidate.name == source.name:
         verdict = "as requested" if is_wanted else "the newest data"
-    elif candidate.reading is Reading.NONE or candidate.has_other_history:
-        verdict = candidate.problem or "its database is damaged, and has other data than the others"
+    elif candidate.reading is Reading.NONE or candidate.is_damaged:
+        verdict = candidate.problem
     elif candidate.revision <= EMPTY_REVISION:
         verdict = "it is an empty cluster's"
     else:
@@ -108,12 +181,16 @@ def with_verdict(candidate: Candidate, source: Candidate | None, *, is_wanted: b
 
 
 def _compared(candidate: Candidate, source: Candidate) -> str:
+    """Revisions are compared only within one history."""
     if source.cluster_id and candidate.cluster_id not in ("", source.cluster_id):
         return f"it belongs to another cluster, {candidate.cluster_id}"
-    if source.history and candidate.history not in (0, source.history):
-        return "it has another history"
+    if not source.history or candidate.history != source.history:
+        relation = candidate.relation or source.relation
+        return _SET_ASIDE.get(relation, "it is set aside")
     if candidate.revision == source.revision:
         return "it has no readable write that the source lacks"
+    if candidate.revision > source.revision and candidate.term < source.term:
+        return "a later leader has overwritten its last entries, which were never committed"
     count = abs(candidate.revision - source.revision)
     side = "AHEAD of" if candidate.revision > source.revision else "behind"
     return f"it is {counted(count, 'revision')} {side} the source"
@@ -131,11 +208,12 @@ def describe(candidate: Candidate) -> str:
     return f"{candidate.name} ({', '.join(filter(None, facts))}): {candidate.verdict}"
 
 
-def describe_history(candidates: Sequence[Candidate]) -> str:
-    """Return a history for a person who has to choose."""
-    shown = newest_of(candidates) or candidates[0]
+def describe_history(candidates: Sequence[Candidate], shown: Candidate | None = None) -> str:
+    """Return a history for a person who has to choose; with `shown`, only that data of the history."""
+    names = [shown.name] if shown else [each.name for each in candidates]
+    shown = shown or next(iter(_offers_of(candidates)), candidates[0])
     state = (
         f"revision {shown.revision}" if can_be_source(shown) else f"it cannot be restored: {shown.problem}"
     )
-    facts = [f"cluster {shown.cluster_id}" if shown.cluster_id else "", state, shown.contents]
-    return f"{' and '.join(each.name for each in candidates)} ({'; '.join(filter(None, facts))})"
+    damage = shown.problem if shown.is_damaged else ""
+    return describe_data(" and ".join(names), shown.cluster_id, state, shown.contents, damage)

@@ -1,24 +1,26 @@
-"""Reads from a few pages of etcd's database file (bbolt) how far it has applied the log, and which history it has.
+"""Reads etcd's database file (bbolt): from a few pages how far it has applied the log, and on demand its rows.
 
 The file has two meta pages, each with the root of one state: that of the last transaction, and that of the one before.
-No other page has a checksum, so only etcd's start shows whether the whole file is sound.
+No other page has a checksum, so a wrong value shows only in comparison with other data.
 """
 
+import asyncio
 import json
 import struct
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass, field
 from itertools import pairwise
 
-from replace_etcd.recovery.wal import digest_of, fields_of
+from replace_etcd.etcd.histories import Write
+from replace_etcd.recovery.protobuf import fields_of
 
 Read = Callable[[int, int], Awaitable[bytes]]
 """Takes an offset and a size."""
-Row = tuple[bytes, bytes]
 PAGE_SIZES = (4096, 16384, 65536)
 BLOCK_BYTES = 2**18
 MOST_LEVELS, LARGEST_ROW = 16, 2**25
-CHECKED_LEAVES, CHECKED_BYTES = 32, 2**22
+SAMPLE_LEAVES, SAMPLE_BYTES = 32, 2**22
+KEYS = b"key"
 _META = struct.Struct("<16xI4xI4xQ16xQQQ")
 _MAGIC, _BRANCH, _LEAF = 0xED0CDAED, 1, 2
 _REVISION_BYTES = 17
@@ -40,6 +42,35 @@ class Meta:
     pages: int
 
 
+@dataclass(frozen=True, slots=True)
+class Row:
+    """A key of a bucket, with its value. The bucket `key` has a row for each change of one of etcd's keys."""
+
+    key: bytes
+    value: bytes
+    offset: int = field(default=0, compare=False)
+    """Where the value lies in the file."""
+
+    @property
+    def revision(self) -> int:
+        """The revision of the change."""
+        return revision_of(self.key)
+
+    @property
+    def is_deletion(self) -> bool:
+        """Whether the change deletes its key."""
+        return len(self.key) > _REVISION_BYTES
+
+    @property
+    def write(self) -> Write:
+        """The change; `Damaged` if the value cannot be decoded."""
+        try:
+            numbers, strings = fields_of(self.value)
+            return Write(strings[1], strings.get(5, b""), self.revision, numbers.get(2, 0), numbers.get(4, 0))
+        except (ValueError, KeyError) as error:
+            raise Damaged(f"the row of revision {self.revision} cannot be decoded") from error
+
+
 def metas_in(beginning: bytes) -> list[Meta]:
     """Return the valid meta pages at the beginning of a file, the newer page first."""
     metas = []
@@ -59,30 +90,44 @@ def _fnv(data: bytes) -> int:
 
 
 class File:
-    """A database file, of which each block is fetched once."""
+    """A database file."""
 
     def __init__(self, path: str, size: int, read: Read) -> None:
-        self.path, self.size, self._read = path, size, read
-        self._blocks: dict[int, bytes] = {}
+        self.path = path
+        self.size = size
+        self._read = read
 
     async def at(self, offset: int, size: int) -> bytes:
         """Return these bytes of the file."""
         if size > LARGEST_ROW or offset + size > self.size:
             raise Damaged(f"{size} bytes at {offset} are not in the file, which has {self.size}")
+        return await self._read(offset, size)
+
+
+def in_blocks(read: Read) -> Read:
+    """Return a reader that fetches whole blocks, each once, because every read of a Pod's file is an exec."""
+    blocks = dict[int, bytes]()
+    one_at_a_time = asyncio.Lock()
+
+    async def cached(offset: int, size: int) -> bytes:
         numbers = range(offset // BLOCK_BYTES, (offset + size - 1) // BLOCK_BYTES + 1)
-        if missing := [number for number in numbers if number not in self._blocks]:
-            data = await self._read(missing[0] * BLOCK_BYTES, (missing[-1] - missing[0] + 1) * BLOCK_BYTES)
-            for place, number in enumerate(range(missing[0], missing[-1] + 1)):
-                self._blocks[number] = data[place * BLOCK_BYTES : (place + 1) * BLOCK_BYTES]
+        async with one_at_a_time:
+            if missing := [number for number in numbers if number not in blocks]:
+                data = await read(missing[0] * BLOCK_BYTES, (missing[-1] - missing[0] + 1) * BLOCK_BYTES)
+                for place, number in enumerate(range(missing[0], missing[-1] + 1)):
+                    blocks[number] = data[place * BLOCK_BYTES : (place + 1) * BLOCK_BYTES]
         start = offset % BLOCK_BYTES
-        return b"".join(self._blocks[number] for number in numbers)[start : start + size]
+        return b"".join(blocks[number] for number in numbers)[start : start + size]
+
+    return cached
 
 
 @dataclass(eq=False)
 class Database:
     """One state of a database file."""
 
-    pod: str
+    source: str
+    """The name of the data that the file belongs to."""
     file: File
     meta: Meta
     is_previous: bool
@@ -90,86 +135,120 @@ class Database:
     """etcd's consistent index: the last entry that is applied."""
     term: int = 0
     """The term of that entry; 0 in etcd 3.4."""
+    idle_entries: int = 0
+    """How many entries without a write the file has applied beyond `index`, on a log that had lost its end."""
     compacted: int = 0
-    members: list[str] = field(default_factory=list)
+    names: list[str] = field(default_factory=list)
+    members: dict[str, bool] = field(default_factory=dict)
+    """By ID, whether each member has ever served."""
+    removed: frozenset[str] = frozenset()
     peer_urls: list[str] = field(default_factory=list)
-    oldest: Row | None = None
-    newest: Row | None = None
-    newest_put: Row | None = None
-    puts: list[int] = field(default_factory=list)
-    """The digests of the last puts, the newest first."""
-    has_gap: bool = False
-    """Whether one of the last revisions is missing, as if a page still had its former content."""
+    last_rows: list[Row] = field(default_factory=list)
+    """The last changes, the newest first."""
+    damage: str = ""
+    """The proof that the database has other data than was written, although etcd may start on it."""
 
     @property
     def revision(self) -> int:
         """The revision of the last change; 0 if no key was ever written."""
-        return max(self.compacted, revision_of(self.newest[0]) if self.newest else 0)
+        return max(self.compacted, self.last_change)
+
+    @property
+    def last_change(self) -> int:
+        """The revision of the last row, which is below `revision` if the last changes were compacted deletions."""
+        return self.last_rows[0].revision if self.last_rows else 0
 
     async def read(self, leaves: int) -> None:
         """Fill in the fields; `Damaged` if a page on the way is not sound."""
         if (size := self.meta.pages * self.meta.page_size) > self.file.size:
             raise Damaged(f"it is truncated: it has {self.file.size} of {size} bytes")
-        facts = dict(await self._leaf(b"meta"))
+        facts = await self.bucket(b"meta")
         self.index = int.from_bytes(facts.get(b"consistent_index", b""))
         self.term = int.from_bytes(facts.get(b"term", b""))
         self.compacted = revision_of(facts.get(b"scheduledCompactRev", b""))
-        self.oldest = next(iter(await self._leaf(b"key")), None)
-        last = await self._last_rows(leaves)
-        revisions = [revision_of(key) for key, _ in last if revision_of(key) > self.compacted]
-        self.has_gap = any(b - a not in (0, 1) for a, b in pairwise(revisions))
-        self.newest = last[-1] if last else None
-        try:
-            members = [json.loads(value) for _, value in await self._leaf(b"members")]
-            self.members = sorted(each.get("name") or f"{each['id']:x}" for each in members)
-            self.peer_urls = [",".join(each["peerURLs"]) for each in members]
-            rows = [row for row in reversed(last) if len(row[0]) == _REVISION_BYTES and row[1]]
-            self.newest_put, puts = next(iter(rows), None), [fields_of(value)[1] for _, value in rows]
-            self.puts = [digest_of(each[1], each.get(5, b"")) for each in puts]
-        except (ValueError, KeyError, AttributeError, TypeError) as error:
-            raise Damaged(f"a value cannot be decoded: {error}") from error
+        await self._read_members()
+        # A power cut damages the pages that were written last, and those are the last leaves.
+        self.last_rows = await self.sample(b"\xff", leaves, backwards=True)
+        revisions = [row.write.revision for row in self.last_rows if row.revision > self.compacted]
+        if missing := [later - 1 for later, earlier in pairwise(revisions) if later - earlier > 1]:
+            self.damage = f"it lacks revision {missing[0]}"
 
-    async def _last_rows(self, leaves: int) -> list[Row]:
-        """A power cut damages the pages that were written last, and those are the last leaves."""
-        rows = await self._leaf(b"key", b"\xff")
-        for _ in range(leaves - 1):
-            if not rows or rows[0] == self.oldest or sum(len(value) for _, value in rows) > CHECKED_BYTES:
+    async def _read_members(self) -> None:
+        try:
+            members = [json.loads(value) for value in (await self.bucket(b"members")).values()]
+            self.names = sorted(each.get("name") or f"{each['id']:x}" for each in members)
+            self.members = {f"{each['id']:x}": bool(each.get("clientURLs")) for each in members}
+            self.peer_urls = [",".join(each["peerURLs"]) for each in members]
+            self.removed = frozenset(key.decode() for key in await self.bucket(b"members_removed"))
+        except (ValueError, KeyError, AttributeError, TypeError) as error:
+            raise Damaged(f"a member cannot be decoded: {error}") from error
+
+    async def bucket(self, name: bytes) -> dict[bytes, bytes]:
+        """Return the whole of a small bucket."""
+        return {row.key: row.value async for leaf in self.leaves(name) for row in leaf}
+
+    async def sample(
+        self, start: bytes, leaves: int = SAMPLE_LEAVES, *, backwards: bool = False
+    ) -> list[Row]:
+        """Return the changes in some leaves, from this key on, or from before this key backwards."""
+        rows, size = list[Row](), 0
+        async for leaf in self.leaves(KEYS, start, backwards=backwards):
+            rows += [row for row in leaf if (row.key < start) == backwards]
+            size += sum(len(row.value) for row in leaf)
+            leaves -= 1
+            if rows and (leaves <= 0 or size > SAMPLE_BYTES):
                 break
-            first = rows[0][0]
-            earlier = await self._leaf(b"key", max(0, int.from_bytes(first) - 1).to_bytes(len(first)))
-            if not earlier or earlier[-1][0] >= first:
-                raise Damaged(f"the rows before revision {revision_of(first)} are out of order")
-            rows = earlier + rows
         return rows
 
-    async def change_at(self, revision: bytes) -> bytes | None:
-        """Return the key and the value that were written at this revision; None if the database lacks it."""
-        return dict(await self._leaf(b"key", revision)).get(revision)
-
-    async def _leaf(self, name: bytes, key: bytes = b"") -> list[Row]:
-        """Return the rows of the leaf in which a bucket has this key, or would have it."""
-        bucket = dict(await self._descend(self.meta.root, name)).get(name)
-        if bucket is None:
-            return []
-        root = int.from_bytes(bucket[:8], "little")
-        return await self._descend(root, key) if root else _rows(bucket[16:])
-
-    async def _descend(self, number: int, key: bytes) -> list[Row]:
-        size = self.meta.page_size
-        for _ in range(MOST_LEVELS):
-            own, kind, overflow = struct.unpack("<QH2xI", await self.file.at(number * size, 16))
-            if own != number or kind not in (_BRANCH, _LEAF):
+    async def rows_at(self, revision: int) -> list[Row]:
+        """Return the changes of one revision; none if the database lacks that revision."""
+        rows = list[Row]()
+        async for leaf in self.leaves(KEYS, key_of(revision)):
+            rows += [row for row in leaf if row.revision == revision]
+            if leaf and leaf[-1].revision > revision:
                 break
-            rows = _rows(await self.file.at(number * size, (overflow + 1) * size))
-            if kind == _LEAF:
-                return rows
-            children = [child for place, (first, child) in enumerate(rows) if not place or first <= key]
-            number = int.from_bytes(children[-1], "little") if children else 0
-        raise Damaged(f"page {number} is damaged")
+        return rows
+
+    async def leaves(
+        self, name: bytes, start: bytes = b"", *, backwards: bool = False
+    ) -> AsyncIterator[list[Row]]:
+        """Yield the leaves of a bucket in order, from the leaf that has this key, or would have it."""
+        buckets = {row.key: row async for leaf in self._below(self.meta.root) for row in leaf}
+        if (bucket := buckets.get(name)) is None:
+            return
+        if not (
+            root := int.from_bytes(bucket.value[:8], "little")
+        ):  # a small bucket lies in its parent's row
+            rows = _rows(bucket.value[16:], bucket.offset + 16)
+            yield rows[::-1] if backwards else rows
+            return
+        edge = list[Row]()
+        async for leaf in self._below(root, start, backwards=backwards):
+            if not all(a.key > b.key if backwards else a.key < b.key for a, b in pairwise([*edge, *leaf])):
+                raise Damaged(f"the rows of the bucket {name.decode()} are out of order")
+            edge = leaf[-1:] or edge
+            yield leaf
+
+    async def _below(
+        self, number: int, start: bytes = b"", *, backwards: bool = False, level: int = 0
+    ) -> AsyncIterator[list[Row]]:
+        size = self.meta.page_size
+        own, kind, overflow = struct.unpack("<QH2xI", await self.file.at(number * size, 16))
+        if own != number or kind not in (_BRANCH, _LEAF) or level > MOST_LEVELS:
+            raise Damaged(f"page {number} is damaged")
+        rows = _rows(await self.file.at(number * size, (overflow + 1) * size), number * size)
+        if kind == _LEAF:
+            yield rows[::-1] if backwards else rows
+            return
+        first = max(0, sum(row.key <= start for row in rows) - 1)
+        for row in rows[first::-1] if backwards else rows[first:]:
+            child = int.from_bytes(row.value, "little")
+            async for leaf in self._below(child, start, backwards=backwards, level=level + 1):
+                yield leaf
 
 
-def _rows(page: bytes) -> list[Row]:
-    """Return the keys of a page, each with its value or with the number of its child."""
+def _rows(page: bytes, offset: int) -> list[Row]:
+    """Return the keys of the page at this offset, each with its value or with the number of its child."""
     rows = []
     try:
         kind, count = struct.unpack_from("<8xHH", page)
@@ -179,7 +258,8 @@ def _rows(page: bytes) -> list[Row]:
             else:
                 start, size, length = struct.unpack_from("<4xIII", page, element)
                 value = page[element + start + size : element + start + size + length]
-            rows.append((page[element + start : element + start + size], value))
+            key = page[element + start : element + start + size]
+            rows.append(Row(key, value, offset + element + start + size))
     except struct.error as error:
         raise Damaged("a page has more rows than room") from error
     return rows
@@ -190,12 +270,17 @@ def revision_of(key: bytes) -> int:
     return int.from_bytes(key[:8])
 
 
-async def states_of(pod: str, file: File, leaves: int = 1) -> tuple[list[Database], str]:
+def key_of(revision: int) -> bytes:
+    """Return a key that precedes every row of this revision."""
+    return revision.to_bytes(8)
+
+
+async def states_of(source: str, file: File, leaves: int = 1) -> tuple[list[Database], str]:
     """Return the states of a file that can be read, the newer state first; and why the newest cannot be read."""
     metas = metas_in(await file.at(0, min(file.size, BLOCK_BYTES)))
     states, problem = [], "" if metas else "both meta pages are damaged"
     for meta in metas:
-        state = Database(pod, file, meta, is_previous=meta is not metas[0])
+        state = Database(source, file, meta, is_previous=meta is not metas[0])
         try:
             await state.read(leaves)
             states.append(state)

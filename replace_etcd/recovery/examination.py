@@ -4,21 +4,30 @@ Nothing here knows of Kubernetes, so that the power-cut explorer runs the same c
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
 
 from replace_etcd.etcd.etcdctl import MemberStatus
+from replace_etcd.etcd.histories import Comparison, Relation, compare
 from replace_etcd.etcd.quorum import quorum
-from replace_etcd.models.recovery import THE_FILE, Candidate, Loss, Reading
+from replace_etcd.models.recovery import SOUND, THE_FILE, Candidate, Loss, Reading
 from replace_etcd.recovery import choice
 from replace_etcd.recovery.answers import with_quorum
-from replace_etcd.recovery.history import Files, entries_beyond, have_one_history, ways_of
-from replace_etcd.recovery.source import DAMAGED, Reader, differ
+from replace_etcd.recovery.soundness import Soundness
+from replace_etcd.recovery.source import OpenedWay, Reader
 from replace_etcd.recovery.volume import MemberVolume
+from replace_etcd.recovery.ways import Files, writes_beyond
+from replace_etcd.recovery.witness import VolumeWitness
 from replace_etcd.runtime.gather import gather
 
-QUICK_REPLAY = 20_000
-"""A log of one file with at most this many entries is replayed to check the databases, which have no checksums."""
+
+@dataclass
+class Group:
+    """The volumes whose logs belong together. Their databases may still differ."""
+
+    files: list[Files]
+    comparison: Comparison | None = None
+    """With the groups before."""
 
 
 @dataclass
@@ -29,32 +38,29 @@ class Examination:
     pods: Sequence[str]
     """Every member, also those whose volumes cannot be read."""
     wanted: str | None = None
-    uses_every_log: bool = False
-    """Whether the wanted member gets the entries that only the others of its history have."""
+    has_served: bool = False
+    """Whether the wanted member was part of a quorum. It stands for what it has served, with every write since."""
     candidates: dict[str, Candidate] = field(default_factory=dict)
-    _groups: list[list[Files]] = field(default_factory=list)
-    """The volumes whose logs belong together. Their databases may still differ."""
+    _groups: list[Group] = field(default_factory=list)
 
     async def read(self, volumes: Sequence[MemberVolume], statuses: Mapping[str, MemberStatus]) -> None:
-        """Open the data. The older files of the logs are read only if the newer files leave something lost.
+        """Open the data. The older files of the logs are read only if the newer files leave a loss or a doubt.
 
         One member stands for those that have a quorum, unless the request names a member.
         """
         serving = self.reader.serving = with_quorum(statuses)
-        idle = [each for each in volumes if each.member.pod not in serving]
+        self.reader.wanted = self.wanted
+        idle = [each for each in volumes if each.name not in serving]
         count = len(volumes) if self.wanted in self.pods else int(bool(idle or self.wanted))
-        volumes = [*idle, *[each for each in volumes if each not in idle][:count]]
+        running = [each for each in volumes if each not in idle][:count]
+        volumes = [*idle, *running, *await self._kept_with_wanted(volumes)]
         for whole in (False, True):
+            await self.reader.close_copies()
             found = await self.reader.read_members(volumes, statuses, whole=whole)
             self.candidates = {each.name: each for each in found}
-            await self._group([self.reader.files[pod] for pod in self.candidates])
-            for group in self._groups:
-                await self._combine(group)
-            source = self.source
-            is_complete = self.wanted == THE_FILE or (
-                source is not None and not (self.loss(source).writes or source.is_damaged)
-            )
-            if is_complete or not any(each.skips_files for each in self.reader.files.values()):
+            await self._group()
+            await self._combine()
+            if self._is_complete or not any(each.skips_files for each in self.reader.files.values()):
                 break
         history = next((self.candidates[pod].history for pod in serving if pod in self.candidates), 0)
         for pod, status in serving.items():
@@ -63,23 +69,41 @@ class Examination:
             )
             self.candidates.setdefault(pod, unread)
             self._change(pod, reading=Reading.SERVING)
-        found_histories = choice.histories([*self.candidates.values()])
-        if len(found_histories) > 1 or self.wanted == THE_FILE:
-            await gather(
-                *(self._describe((choice.newest_of(each) or each[0]).name) for each in found_histories)
-            )
+        question = choice.question_of([*self.candidates.values()], with_one=self.wanted == THE_FILE)
+        await gather(*map(self._describe, question.shown if question else []))
+
+    async def _kept_with_wanted(self, volumes: Sequence[MemberVolume]) -> list[MemberVolume]:
+        """Return the wanted data that a run has kept, and what the same run has kept on the other volumes."""
+        if not choice.is_kept(self.wanted or ""):
+            return []
+        found = await gather(*(each.kept_directories() for each in volumes if each.has_data))
+        return [
+            each for kept in found for each in kept if choice.run_of(each.name) == choice.run_of(self.wanted)
+        ]
+
+    @property
+    def _is_complete(self) -> bool:
+        source = self.source
+        if self.wanted == THE_FILE or (self.reader.serving and not self.wanted):
+            return True
+        return bool(source and source.confirmed_by and not (source.is_damaged or self.loss(source).writes))
 
     @property
     def source(self) -> Candidate | None:
-        """The wanted candidate, or else the newest data of the only history."""
+        """The wanted candidate, or else the newest data, unless a person has to choose."""
         source = choice.choose([*self.candidates.values()], self.wanted)
         return source if source and source.name in self.reader.copies else None
+
+    @property
+    def question(self) -> choice.Question | None:
+        """What a person has to decide, unless the request names a source."""
+        return None if self.wanted else choice.question_of([*self.candidates.values()])
 
     @property
     def peer_urls(self) -> list[str]:
         """The peer URLs that the volumes list, those of the source first."""
         files = sorted(
-            self.reader.files.values(), key=lambda each: not self.source or each.pod != self.source.name
+            self.reader.files.values(), key=lambda each: not self.source or each.name != self.source.name
         )
         of_databases = [
             url for each in files for database in each.databases[:1] for url in database.peer_urls
@@ -88,21 +112,20 @@ class Examination:
 
     def loss(self, source: Candidate) -> Loss:
         """Return what the volumes have, or may have, beyond this source."""
-        files, way = self.reader.files, self.reader.ways.get(source.name)
-        group = next((each for each in self._groups if files.get(source.name) in each), [])
-        others = [pod for pod, each in self.candidates.items() if each.history not in (0, source.history)]
+        files, used = self.reader.files, self.reader.used.get(source.name)
+        group = next((each.files for each in self._groups if used and files[used.way.host] in each.files), [])
+        others = [name for name, each in self.candidates.items() if each.history not in (0, source.history)]
         # Every acknowledged write is in a majority of the logs, and so in one log of any majority.
-        whole = [each.pod for each in group if each.has_whole_log or each.pod in self.reader.serving]
-        is_enough = way is None or len(whole) >= quorum(len(self.pods))
-        has_no_doubt = sum(not files[pod].log.unreadable for pod in whole) >= quorum(len(self.pods))
-        beyond = {
-            each.pod: entries_beyond(way, each, with_unreadable=not has_no_doubt) for each in group if way
-        }
+        whole = {each.name.partition("/")[0] for each in group if self._has_whole_log(each)}
+        is_enough = used is None or len(whole) >= quorum(len(self.pods))
+        beyond = {each.name: writes_beyond(used.way, each) for each in group if used}
         unknown = [pod for pod in self.pods if not is_enough and pod not in (*whole, *others)]
+        # Whatever the other logs have, files that could not be compared may have a history of their own.
+        unknown += [name for name in self._without_history if used and name not in unknown]
         emptied = [pod for pod in unknown if self._is_emptied(pod)]
         return Loss(
             writes=max(beyond.values(), default=0),
-            only_in=[_place_of_newer(files[pod]) for pod, count in beyond.items() if count],
+            only_in=[_place_of_newer(files[name]) for name, count in beyond.items() if count],
             unread=[pod for pod in unknown if pod not in emptied],
             emptied=emptied,
             set_aside=others,
@@ -110,117 +133,151 @@ class Examination:
             damaged=source.name if source.is_damaged else "",
         )
 
+    def _has_whole_log(self, files: Files) -> bool:
+        return files.has_whole_log or files.name in self.reader.serving
+
+    @property
+    def _without_history(self) -> list[str]:
+        return [
+            name
+            for name, each in self.reader.files.items()
+            if each.has_data and not self.candidates[name].history
+        ]
+
     def _is_emptied(self, pod: str) -> bool:
         """Whether the member's log is gone, and its volume has nothing that was not read."""
         if (files := self.reader.files.get(pod)) is None:
             return pod in self.reader.serving
-        is_read = not (files.problem or files.log.damage or (files.size and files.database_problem))
-        is_compared = self.candidates[pod].history or not files.has_data
-        return bool(is_read and is_compared and not (files.log.files and files.has_data))
+        is_compared = pod not in self._without_history
+        return is_compared and not files.is_unreadable and not (files.log.files and files.has_data)
 
-    async def _group(self, found: Sequence[Files]) -> None:
-        """A member that lags has the beginning of two histories, and joins the first.
+    async def _group(self) -> None:
+        """Sort the volumes into histories. A member that lags has the beginning of two histories, and joins the first.
 
         Files that can neither be compared nor restored form no history; the loss names them as unread.
         """
-        self._groups = []
-        for files in sorted(found, key=self._precedence, reverse=True):
-            verdicts = [{await have_one_history(files, each) for each in group} for group in self._groups]
-            same = next((n for n, each in enumerate(verdicts) if True in each and False not in each), None)
-            can_compete = choice.can_be_source(self.candidates[files.pod]) and not self.reader.serving
-            is_other = can_compete or files.pod == self.wanted or all(False in each for each in verdicts)
-            if same is not None:
-                self._groups[same].append(files)
-            elif files.has_data and is_other:
-                self._groups.append([files])
-        for number, group in enumerate(self._groups, start=1):
-            for files in group:
-                self._change(files.pod, history=number)
+        with_data = [each for each in self.reader.files.values() if each.has_data]
+        groups = list[Group]()
+        for files in sorted(with_data, key=lambda each: (each.name in self.reader.serving, each.committed))[
+            ::-1
+        ]:
+            await self._add_to(groups, files)
+        usable = [group for group in groups if any(self._can_be_source(each) for each in group.files)]
+        self._groups = [
+            group for group in groups if group in usable or await self._contradicts_all(group, usable)
+        ]
+        if self._groups:
+            self._groups[0].comparison = None
 
-    def _precedence(self, files: Files) -> tuple[bool, bool, int]:
-        own = self.candidates[files.pod]
-        is_serving = files.pod in self.reader.serving
-        return is_serving, choice.can_be_source(own), max(files.log.last, own.raft_index)
+    async def _add_to(self, groups: list[Group], files: Files) -> None:
+        refusals = list[Comparison]()
+        for group in groups:
+            found = [await self._compare(files, each) for each in group.files]
+            another = [each for each in found if each.relation is Relation.ANOTHER]
+            # To be ahead of a member that lags says nothing about the rest of that member's history.
+            is_within = any(each.is_one_history and not each.has_more(files.name) for each in found)
+            if not another and (is_within or found[0].is_one_history):
+                group.files.append(files)
+                return
+            refusals += another or found[:1]
+        proved = [each for each in refusals if each.relation is Relation.ANOTHER]
+        groups.append(Group([files], next(iter(proved or refusals), None)))
 
-    async def _combine(self, group: list[Files]) -> None:
-        """Find the databases that differ, and give one candidate of each history every entry of the group."""
-        damaged = {way.database for way in ways_of(group, group) if way.is_damaged}
-        for pod, way in self.reader.ways.items():
-            if way.database in damaged:  # as another member's log shows
-                self.reader.ways[pod] = replace(way, is_damaged=True)
-                self._change(pod, is_damaged=True, problem=DAMAGED)
-        await self._compare(group)
-        numbers = {self.candidates[each.pod].history for each in group}
-        is_alone = len(self._groups) == len(numbers) == 1 and not self.uses_every_log
-        for number in numbers:
-            hosts = [each for each in group if self.candidates[each.pod].history == number]
-            sound = [each for each in hosts if not self.candidates[each.pod].has_other_history]
-            named = [each for each in hosts if each.pod == self.wanted]
-            if named and choice.can_be_source(self.candidates[named[0].pod]):
-                sound = [] if is_alone else named
-            opened = [self.reader.ways[each.pod].rank[:2] for each in sound if each.pod in self.reader.ways]
-            best = max(opened, default=(False, (0, 0)))
-            ways = [way for way in ways_of(sound, group) if way.rank[:2] > best] if sound else []
-            if found := await self.reader.open_best(ways):
-                self.candidates[found[0].pod] = self.reader.use(*found).model_copy(update={"history": number})
+    async def _contradicts_all(self, group: Group, others: Sequence[Group]) -> bool:
+        for other in others:
+            found = [await self._compare(own, theirs) for own in group.files for theirs in other.files]
+            if not any(each.relation is Relation.ANOTHER for each in found):
+                return False
+        return True
 
-    async def _compare(self, group: list[Files]) -> None:
-        """Of two databases with different data, the one that is known to be damaged is no history of its own."""
-        ways, pods = self.reader.ways, [each.pod for each in group if each.pod in self.reader.ways]
-        await self._check_against_the_log(group, [pod for pod in pods if ways[pod].database])
-        firsts = list[Candidate]()
-        for pod in sorted(pods, key=lambda pod: (ways[pod].is_trusted, ways[pod].rank), reverse=True):
-            own = self.candidates[pod]
-            if own.has_other_history:
-                continue
-            compared = [await self.reader.compare_history(own, first) for first in firsts]
-            same = next((a for a, b in zip(firsts, compared, strict=True) if not b.has_other_history), None)
-            if same:
-                self._change(pod, history=same.history)
-            elif firsts and not ways[pod].is_trusted:
-                self._change(pod, has_other_history=True)
-            else:
-                highest = max(each.history for each in self.candidates.values())
-                self._change(pod, history=highest + 1 if firsts else own.history)
-                firsts.append(self.candidates[pod])
+    async def _compare(self, one: Files, other: Files) -> Comparison:
+        serving, volumes = self.reader.serving, self.reader.volumes
+        if one.name in serving and other.name in serving:
+            return Comparison(Relation.SAME, "they follow one leader")
+        return await compare(
+            *(VolumeWitness(each, volumes[each.name], serves=each.name in serving) for each in (one, other))
+        )
 
-    async def _check_against_the_log(self, group: list[Files], pods: list[str]) -> None:
-        """Mark each database that differs from what the log alone gives. If all do, the log becomes the candidate."""
-        way = next((each for each in ways_of(group, group) if each.database is None), None)
-        is_quick = way and way.end[1] <= QUICK_REPLAY and all(len(each.log.files) <= 1 for each in group)
-        found = await self.reader.open_best([way]) if way and pods and is_quick else None
-        if found is None:
+    def _can_be_source(self, files: Files) -> bool:
+        return choice.can_be_source(self.candidates[files.name])
+
+    async def _combine(self) -> None:
+        """Number the histories, and give one candidate of each history every entry of its group."""
+        checks = [Soundness(self.reader, group.files) for group in self._groups]
+        for group, soundness in zip(self._groups, checks, strict=True):
+            hosts, comparison = group.files, group.comparison
+            while hosts:
+                unsettled = await self._offer_best(soundness, hosts, group.files)
+                self._number([each for each in hosts if each.name not in unsettled], comparison)
+                hosts = [each for each in hosts if each.name in unsettled]
+                why = f"their logs agree, but their databases differ in {next(iter(unsettled.values()), '')}"
+                comparison = Comparison(Relation.SAME, why)
+        for group, soundness in zip(self._groups, checks, strict=True):
+            if named := [each for each in group.files if each.name == self.wanted]:
+                await self._offer_wanted(soundness, named, group.files)
+
+    async def _offer_best(
+        self, soundness: Soundness, hosts: list[Files], logs: list[Files]
+    ) -> dict[str, str]:
+        """Return the hosts whose databases differ from the best data, without a proof for either side."""
+        is_alone_and_serves = len(hosts) == 1 and hosts[0].name in self.reader.serving and not self.wanted
+        if self.wanted == THE_FILE or is_alone_and_serves:  # nothing of this history is restored
+            return {}
+        best, unsettled = await soundness.best(hosts, logs)
+        for name in (each.name for each in hosts if each.name in self.reader.used):
+            self._use(soundness, self.reader.used[name])  # with what has been proved about it
+        if best.damaged:
+            self._use(soundness, best.damaged)
+        if sound := best.sound:
+            shares_volume = best.damaged and best.damaged.way.host == sound.way.host
+            self._use(soundness, sound, f"{sound.way.host}/{SOUND}" if shares_volume else "")
+        return unsettled
+
+    async def _offer_wanted(self, soundness: Soundness, named: list[Files], group: list[Files]) -> None:
+        """A choice of a question stays as it was offered. Any other source gets its own database."""
+        question = choice.question_of([*self.candidates.values()])
+        if question and self.wanted in [each.name for each in question.choices] and not self.has_served:
             return
-        way, copy = found
-        for pod in (each for each in pods if self.reader.ways[each].end <= way.end):
-            own = self.candidates[pod]
-            # A database with more revisions than the log explains was put there by somebody.
-            lacks_some = self.reader.ways[pod].end == way.end and own.revision < copy.certain_revision
-            revision = min(choice.certain_revision(own), copy.certain_revision)
-            differs = lacks_some or await differ(self.reader.copies[pod], copy, revision)
-            if differs and choice.certain_revision(own) <= copy.status.revision:
-                self._change(pod, has_other_history=True, is_damaged=True, problem=DAMAGED)
-        is_needed = all(self.candidates[pod].has_other_history for pod in pods)
-        if is_needed and self.wanted != way.pod:
-            kept = self.candidates[way.pod].model_dump(include={"history", "problem"})
-            self.candidates[way.pod] = self.reader.use(way, copy).model_copy(update=kept)
+        if choice.is_kept(named[0].name):
+            logs = [each for each in group if choice.is_kept(each.name)]
+        else:
+            logs = (
+                group if self.has_served or len(choice.histories([*self.candidates.values()])) > 1 else named
+            )
+        best, _ = await soundness.best(named, logs, keeps_database=self.has_served)
+        if best.newest:
+            self._use(soundness, best.newest)
 
-    async def _describe(self, pod: str) -> None:
-        files, copy = self.reader.files[pod], self.reader.copies.get(pod)
-        members = files.databases[0].members if files.databases else []
+    def _use(self, soundness: Soundness, found: OpenedWay, name: str = "") -> None:
+        candidate = self.reader.use(found, name)
+        known = self.candidates[found.way.host].model_dump(include={"history", "relation", "difference"})
+        confirmed_by = soundness.confirmation_of(found)
+        self.candidates[candidate.name] = candidate.model_copy(update=known | {"confirmed_by": confirmed_by})
+
+    def _number(self, hosts: Sequence[Files], comparison: Comparison | None) -> None:
+        number = 1 + max(each.history for each in self.candidates.values())
+        names = {name for each in hosts for name in (each.name, f"{each.name}/{SOUND}")}
+        for name in names & self.candidates.keys():
+            self._change(name, history=number)
+            if comparison:
+                self._change(name, relation=comparison.relation.value, difference=comparison.why)
+
+    async def _describe(self, candidate: Candidate) -> None:
+        name, used = candidate.name, self.reader.used.get(candidate.name)
+        files = self.reader.files[used.way.host if used else name]
+        members = files.databases[0].names if files.databases else []
         facts = [
             f"members {', '.join(members)}" if members else "",
-            await copy.describe_keys() if copy else "its keys cannot be read",
-            f"last written at {datetime.fromtimestamp(files.written_at, UTC):%Y-%m-%d %H:%M:%S} UTC",
+            await used.copy.describe_keys() if used else "its keys cannot be read",
+            last_written(files),
         ]
-        self._change(pod, contents="; ".join(filter(None, facts[: 3 if files.written_at else 2])))
+        self._change(
+            name, contents="; ".join(filter(None, facts)), loss=self.loss(candidate) if used else None
+        )
 
     async def confirm_soundness(self, unsound: Sequence[str]) -> None:
         """If a majority seems sound, so that nothing would be restored, ask etcd whether it starts on each volume."""
-        source = choice.choose([*self.candidates.values()])
-        sound = choice.sound_members([*self.candidates.values()], source, unsound) if source else []
-        if len(sound) < quorum(len(self.pods)):
-            return
+        sound = choice.sound_majority([*self.candidates.values()], unsound, len(self.pods))
         stopped = [pod for pod in sound if self.candidates[pod].reading is Reading.COPY]
         for pod, starts in zip(
             stopped, await gather(*map(self.reader.starts_as_it_is, stopped)), strict=True
@@ -228,11 +285,17 @@ class Examination:
             if not starts:
                 self._change(pod, problem="etcd does not start on its files as they are")
 
-    def _change(self, pod: str, **fields: object) -> None:
-        self.candidates[pod] = self.candidates[pod].model_copy(update=fields)
+    def _change(self, name: str, **fields: object) -> None:
+        self.candidates[name] = self.candidates[name].model_copy(update=fields)
+
+
+def last_written(files: Files) -> str:
+    """Say when the files were last modified; empty if that is not known."""
+    at = datetime.fromtimestamp(files.written_at, UTC)
+    return f"last written at {at:%Y-%m-%d %H:%M:%S} UTC" if files.written_at else ""
 
 
 def _place_of_newer(files: Files) -> str:
-    if files.log.damage:
-        return f"the damaged log of {files.pod}"
-    return f"the {'log' if files.log.stretches else 'database'} of {files.pod}"
+    if files.log.damage or files.originals:
+        return f"the damaged log of {files.name}"
+    return f"the {'log' if files.log.last >= files.applied else 'database'} of {files.name}"

@@ -4,7 +4,7 @@ from collections.abc import Collection
 
 from replace_etcd.diagnosis.membership import way_to_scale_back
 from replace_etcd.diagnosis.next_action import OUTLAST_A_RESTORE
-from replace_etcd.etcd.quorum import quorum
+from replace_etcd.etcd.histories import EMPTY_REVISION
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cure, EtcdDiagnosis, NextAction, Problem
 from replace_etcd.models.plan import Findings
@@ -67,21 +67,36 @@ def check_need(
 ) -> None:
     """Refuse if there is nothing to restore, or if less than a restore helps. `action` is for members that serve."""
     source, found = target.source, choice.histories(target.candidates)
-    newest = choice.newest_of(found[0]) if len(found) == 1 else None
     serving = [each.name for each in target.candidates if each.reading is Reading.SERVING]
-    sound = choice.sound_members(target.candidates, newest, unsound) if newest else []
-    seen = "; ".join(map(choice.describe, target.candidates))
     is_named = bool(request.source or request.from_snapshot)
+    sound = (
+        [] if serving or is_named else choice.sound_majority(target.candidates, unsound, len(target.members))
+    )
+    question = None if is_named else choice.question_of(target.candidates)
+    seen = "; ".join(map(choice.describe, target.candidates))
     differ = len(found) > 1 or (action is not None and action.kind is ActionKind.DECIDE)
-    if len(found) > 1 and not is_named:
-        _ask_for_history(findings, found, serving)
+    # A majority that can run needs no answer about data that is only old or damaged, and which stays as it is.
+    if question and (
+        question.kind is choice.Doubt.HISTORIES or not (sound or serving) or _all_serve(question)
+    ):
+        _ask(findings, target, question, action)
     elif serving and not _replaces_serving(
         target, is_named=is_named and not request.unless_quorum, differ=differ
     ):
-        evidence = (
-            f"{target.stateful_set} still has a quorum: no data is newer than that of {', '.join(serving)}"
+        evidence = f"{target.stateful_set} still has a quorum, in {', '.join(serving)}"
+        findings.refuse(
+            NEEDED, _with_doubts(evidence, target), action.way_out if action else "restore nothing"
         )
-        findings.refuse(NEEDED, evidence, action.way_out if action else "restore nothing")
+    elif sound:
+        newest = choice.newest_of([each for each in target.candidates if each.name in sound])
+        evidence = (
+            f"the data of {', '.join(sound)} is sound, and these members are a majority: restore nothing"
+        )
+        way_out = (
+            "make their pods run; the diagnosis says what keeps them. If they run and still elect no leader,"
+            f" start again with --source {newest.name if newest else sound[0]}"
+        )
+        findings.refuse(NEEDED, _with_doubts(evidence, target), way_out)
     elif source is None:
         way_out = "bring a lost node or volume back, or name a snapshot with --from-snapshot FILE"
         exclusive = [each.pod for each in target.members if each.is_exclusive]
@@ -89,41 +104,82 @@ def check_need(
             way_out = f"once its machine is off, delete pod {moving[0]} by force, so that its volume moves; start again"
         remedy = _stop_members(target, exclusive) or way_out
         findings.refuse("source", f"no data can be restored: {seen}", remedy)
-    elif len(sound) >= quorum(len(target.members)) and not (serving or is_named):
-        evidence = (
-            f"the data of {', '.join(sound)} is sound, and these members are a majority: restore nothing"
-        )
-        way_out = (
-            "make their pods run; the diagnosis says what keeps them. If they run and still elect no leader,"
-            f" start again with --source {source.name}"
-        )
-        findings.refuse(NEEDED, evidence, way_out)
     else:
         findings.ok(NEEDED, seen)
-        _warn_of_losses(findings, target, serving)
+        _warn_of_losses(findings, target, source, serving)
+
+
+def _all_serve(question: choice.Question) -> bool:
+    return all(each.reading is Reading.SERVING for each in question.shown)
+
+
+def _with_doubts(evidence: str, target: RecoveryTarget) -> str:
+    doubts = {f"{each.name}: {each.difference}" for each in target.candidates if each.difference}
+    return "; ".join([evidence, *sorted(doubts)])
 
 
 def _replaces_serving(target: RecoveryTarget, *, is_named: bool, differ: bool) -> bool:
-    """Members with a quorum give way to a named source, unless that is their own data; or to newer data."""
+    """Members with a quorum give way to a named source, unless that is their own data; and if they have no data."""
     if (source := target.source) is None:
         return is_named
     if source.reading is Reading.SERVING:
         return is_named and differ
-    return is_named or choice.certain_revision(source) > target.serving_revision
+    return is_named or target.serving_revision <= EMPTY_REVISION
 
 
-def _ask_for_history(findings: Findings, found: list[list[Candidate]], serving: list[str]) -> None:
-    described = map(choice.describe_history, found)
-    shown = ". ".join(f"{number}: {text}" for number, text in enumerate(described, start=1))
-    pods = [source.name for source in map(choice.newest_of, found) if source]
-    way_out = (
-        f"decide whose data is right, and start again with {' or '.join(f'--source {pod}' for pod in pods)}"
+def _ask(
+    findings: Findings, target: RecoveryTarget, question: choice.Question, action: NextAction | None
+) -> None:
+    """Show each choice with what it would lose, and give one command for each."""
+    found = choice.histories(target.candidates)
+    reasons = "; ".join(dict.fromkeys(each.difference for each in target.candidates if each.difference))
+    evidence = {
+        choice.Doubt.HISTORIES: f"the volumes have {len(found)} histories, and nothing orders them",
+        choice.Doubt.INCOMPARABLE: "the volumes cannot be compared, so it is not known which has the newest data",
+        choice.Doubt.DAMAGE: "the newest data is damaged, and the sound data is older",
+    }[question.kind]
+    if question.kind is choice.Doubt.DAMAGE and len(found) > 1:
+        evidence = "a database is damaged, and nothing shows which"
+    sentences = [f"{evidence} ({reasons})" if reasons else evidence]
+    if serving := [each.name for each in target.candidates if each.reading is Reading.SERVING]:
+        sentences[0] += f"; {', '.join(serving)} serve clients now"
+    for number, shown in enumerate(question.shown, start=1):
+        history = next(each for each in found if shown in each)
+        is_split = sum(each in history for each in question.shown) > 1
+        loss = f", with which {shown.loss}" if shown.loss and question.kind is choice.Doubt.DAMAGE else ""
+        sentences.append(f"{number}: {choice.describe_history(history, shown if is_split else None)}{loss}")
+    name = "which data" if question.kind is choice.Doubt.DAMAGE else "which history"
+    findings.refuse(name, ". ".join(sentences), _way_to_choose(target, question, action))
+
+
+def _way_to_choose(target: RecoveryTarget, question: choice.Question, action: NextAction | None) -> WayOut:
+    """For the data of a quorum, a replacement of the other member is the least that helps."""
+    if not question.choices:
+        return WayOut(sentence="name a snapshot with --from-snapshot FILE")
+    can_replace = (
+        action and action.kind in (ActionKind.REPLACE, ActionKind.DECIDE) and not _all_serve(question)
     )
-    if not pods:
-        way_out = "name a snapshot with --from-snapshot FILE"
-    running = f"; {', '.join(serving)} serve clients now" if serving else ""
-    evidence = f"the volumes have {len(found)} histories, and nothing orders them{running}. {shown}"
-    findings.refuse("which history", evidence, f"{way_out}; the other data stays on its volumes")
+    which = f"--user-cluster {target.user_cluster} --stateful-set {target.stateful_set}"
+    commands = [
+        f"replace-etcd {'start' if can_replace and each.reading is Reading.SERVING else 'recover'} {which}"
+        f" --source {each.name}"
+        for each in question.choices
+    ]
+    return WayOut(
+        sentence="decide whose data is right, and run only the command that names it",
+        commands=commands,
+        afterwards="the other data stays on its volumes",
+    )
+
+
+def check_kept_source(
+    findings: Findings, target: RecoveryTarget, wanted: str | None, kept: list[str]
+) -> None:
+    """If there is no source, name the data that runs have kept, which is read only on request."""
+    if target.source is None and kept and not choice.question_of(target.candidates):
+        lacking = f"no volume has {wanted}; " if choice.is_kept(wanted or "") and wanted not in kept else ""
+        evidence = f"{lacking}runs have kept the data in {', '.join(kept)}"
+        findings.warn("kept data", evidence, "to restore one of these, name it with --source")
 
 
 def check_v2_keys(findings: Findings, places: list[str]) -> None:
@@ -155,9 +211,19 @@ def _stop_members(target: RecoveryTarget, pods: list[str]) -> WayOut | None:
     )
 
 
-def _warn_of_losses(findings: Findings, target: RecoveryTarget, serving: list[str]) -> None:
+def _warn_of_losses(
+    findings: Findings, target: RecoveryTarget, source: Candidate, serving: list[str]
+) -> None:
     if loss := target.loss:
         (findings.ok if loss == Loss() else findings.warn)("lost writes", str(loss))
+    if source.confirmed_by:
+        findings.ok("values", f"the data of {source.name} is confirmed by {source.confirmed_by}")
+    elif source.reading is not Reading.FILE and not source.is_damaged:
+        evidence = (
+            f"nothing shows a wrong value in the database of {source.name}, but no second copy confirms its values"
+            " either, and the log does not begin with the first write"
+        )
+        findings.warn("values", evidence)
     for each in choice.histories(target.candidates):
         if loss and each[0].name in loss.set_aside:
             findings.warn("data that is given up", choice.describe_history(each), "--undo returns to it")

@@ -1,85 +1,89 @@
-"""Finds out, before a replacement wipes a volume, whether the survivors have the history that is on that volume.
+"""Compares, before a replacement wipes a volume, the data on that volume with the data of the survivors.
 
 Two wiped members can form a new cluster under the old ID, beside a failed member that has the only real data.
 """
 
-import base64
-import json
-from collections.abc import AsyncIterator
-
-from temporalio import activity
+import asyncio
+from contextlib import AsyncExitStack
+from functools import partial
+from typing import NamedTuple
 
 from replace_etcd.cluster import Object
-from replace_etcd.errors import CommandFailed
-from replace_etcd.etcd.survivors import Survivors
+from replace_etcd.errors import CommandFailed, PreconditionFailed
+from replace_etcd.etcd.histories import Comparison, Relation, compare
+from replace_etcd.etcd.key_counts import KeyCounts, describe_data
+from replace_etcd.etcd.running_member import RunningMember
+from replace_etcd.etcd.survivors import Survivors, pods_of_survivors
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
 from replace_etcd.models.target import ReplacementTarget
-from replace_etcd.recovery import wal
-from replace_etcd.recovery.database import revision_of
-from replace_etcd.recovery.files import read_databases, read_files, requests_of
-from replace_etcd.recovery.history import Files, Part
+from replace_etcd.recovery.database import Damaged
+from replace_etcd.recovery.examination import last_written
+from replace_etcd.recovery.files import read_databases, read_identity, read_log
+from replace_etcd.recovery.rows import LocalDatabase
 from replace_etcd.recovery.volume import MemberVolume
+from replace_etcd.recovery.ways import Files, drop_idle_forks
+from replace_etcd.recovery.witness import VolumeWitness
 from replace_etcd.toolbox import Toolbox
 
-LAST_ENTRIES, QUESTIONS = 200, 8
+LAST_LEAVES = 4
 
 
-async def survivors_have_history(tools: Toolbox, target: ReplacementTarget, pod: Object) -> bool | None:
-    """Return whether the survivors have the writes on the volume that this Pod mounts; None if that cannot be known."""
+class Compared(NamedTuple):
+    """The judgement of a volume, which has the name of its pod, against the survivors."""
+
+    comparison: Comparison
+    descriptions: list[str]
+    """Of the volume and of the survivors, if the volume has writes that the survivors lack."""
+    is_readable: bool = True
+    """Whether any data could be read from the volume."""
+
+
+async def compare_with_survivors(tools: Toolbox, target: ReplacementTarget, pod: Object) -> Compared:
+    """Compare the volume that this Pod mounts with the survivors."""
     fields = target.model_dump(include={"user_cluster", "data_path", "log_path"})
     member = RecoveryMember.model_construct(pod=target.replica, **fields)
     volume = MemberVolume(tools, RecoveryTarget.model_construct(token="", **fields), member, pod)
     try:
-        files, names = await read_databases(volume, leaves=1)
-        if not files.databases and names:
-            (files,) = await read_files([volume], {})
+        files = await _read(volume)
     except CommandFailed as error:
-        activity.logger.warning(f"the failed member's data cannot be read: {error}")
-        return None
-    if not files.has_data:
-        return True
-    asked = 0
-    async for key, value, revision in _writes(volume, files):
-        verdict = await _have_write(Survivors(tools), target, key, value, revision)
-        if verdict is not None or (asked := asked + 1) == QUESTIONS:
-            return verdict
-    return None
+        return Compared(Comparison(Relation.UNKNOWN, str(error)), [], is_readable=False)
+    etcd, names = Survivors(tools), " and ".join(pods_of_survivors(target))
+    status = await etcd.status_by_any(target)
+    survivors = await RunningMember.of(names, status, partial(etcd.run_in_any, target), serves=True)
+    comparison = await compare(VolumeWitness(files, volume), survivors)
+    if not comparison.has_more(target.replica):
+        return Compared(comparison, [], files.has_data)
+    return Compared(comparison, [await _describe(tools, volume, files), await survivors.describe()])
 
 
-async def _writes(volume: MemberVolume, files: Files) -> AsyncIterator[tuple[bytes, bytes, int]]:
-    """Yield keys with their values and revisions, the most telling first. A log knows no revision, which is then 0."""
-    for database in files.databases[:1]:
-        for key, change in filter(None, (database.newest_put, database.oldest)):
-            strings = wal.fields_of(change)[1]
-            if 5 in strings:
-                yield strings[1], strings[5], revision_of(key)
-    for entries in files.log.stretches[-1:]:
-        part = Part(entries, max(entries.first, entries.last - LAST_ENTRIES), entries.last)
-        puts = {
-            key: value
-            async for request in requests_of(part, volume, files.log)
-            for key, value in wal.puts_in(request)
-        }
-        for key, value in reversed(puts.items()):
-            yield key, value, 0
+async def _read(volume: MemberVolume) -> Files:
+    """etcd has no spare member meanwhile, so the entries of the log are read only if no database has the data."""
+    files, names = await read_databases(volume, leaves=LAST_LEAVES)
+    if files.has_data and not files.database_problem:
+        await read_identity(volume, files, names)
+    else:
+        await read_log(volume, files, names, 2**63, asyncio.Lock())
+        if files.skips_files and not files.has_data:  # the last file may just have been begun
+            files, names = await read_databases(volume, leaves=LAST_LEAVES)
+            await read_log(volume, files, names, 0, asyncio.Lock())
+        drop_idle_forks([files])
+    return files
 
 
-async def _have_write(
-    survivors: Survivors, target: ReplacementTarget, key: bytes, value: bytes, revision: int
-) -> bool | None:
-    """After a compaction, or without the revision, only a key that nobody has changed since can tell."""
-    if not (key.isascii() and key.decode().isprintable()):
-        return None
-    for at in dict.fromkeys((revision, 0)):
-        answer = await survivors.run_in_any(target, ["get", "-w", "json", f"--rev={at}", "--", key.decode()])
-        if "future revision" in answer.stderr:
-            return False
-        if not answer.exit_code:
-            (found,) = json.loads(answer.stdout).get("kvs") or [{}]
-            is_same = base64.b64decode(found.get("value", "")) == value and revision in (
-                0,
-                found.get("mod_revision"),
-            )
-            is_certain = is_same or at or found.get("mod_revision", revision + 1) <= revision
-            return is_same if is_certain else None
-    return None
+async def _describe(tools: Toolbox, volume: MemberVolume, files: Files) -> str:
+    database = next((each for each in files.databases if each.revision), None)
+    if database is None:
+        facts = [f"its log has entries up to {files.log.last}, and no database"]
+    else:
+        keys = await _count_keys(tools, volume, database.file.path)
+        facts = [f"revision {database.revision}", f"members {', '.join(database.names)}", keys]
+    return describe_data(files.name, files.log.cluster_id, *facts, last_written(files))
+
+
+async def _count_keys(tools: Toolbox, volume: MemberVolume, path: str) -> str:
+    try:
+        async with AsyncExitStack() as stack:
+            local = await LocalDatabase.fetch(volume, path, tools.settings.snapshot_dir, stack)
+            return str(KeyCounts(await local.live_keys()))
+    except (Damaged, CommandFailed, PreconditionFailed) as error:
+        return f"its keys cannot be counted: {error}"

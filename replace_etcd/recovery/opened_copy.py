@@ -6,9 +6,7 @@ made for this purpose and names root, so it can be administered even if nobody h
 
 import asyncio
 import json
-import re
 import secrets
-from collections import Counter
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from datetime import UTC, datetime, timedelta
@@ -34,24 +32,19 @@ from replace_etcd.etcd.etcdctl import (
     parse_members,
     parse_status,
 )
+from replace_etcd.etcd.key_counts import LIST_KEYS, KeyCounts
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
-from replace_etcd.models.in_words import counted
 from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.recovery.pod import ETCD, SHELL
-from replace_etcd.recovery.volume import LONG_SECONDS, MemberVolume, error_in
+from replace_etcd.recovery.volume import KILLED, LONG_SECONDS, MemberVolume, error_in
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import reporting
 
 COPIES = f"{SCRATCH}/copies"
 READY = b"ready to serve client requests"
-OPEN_SECONDS = 300.0
 LOG_BYTES = 2**16
-KILLED = 137
 QUOTA = 2**36
 """The copy must not raise NOSPACE itself."""
-_COMMIT = re.compile(rb"newRaft .*? commit: (\d+)")
-_PREFIX = re.compile(rb"^(?:/[^/]{1,60}/)?[^/]{0,60}/?")
-MOST_PREFIXES = 10_000
 PROBE_SECONDS = 5
 SET_PASSWORD = r"""
 password=${ETCD_ROOT_PASSWORD:-$(cat "${ETCD_ROOT_PASSWORD_FILE:-/dev/null}")}
@@ -60,13 +53,17 @@ unset ETCDCTL_USER ETCDCTL_PASSWORD
 """  # noqa: S105 - a script
 
 
+class StartTooSlow(PreconditionFailed):
+    """etcd has neither started nor failed in time, which says nothing about the data."""
+
+
 class OpenedCopy:
     """A running copy."""
 
     status: MemberStatus
 
     def __init__(self, volume: MemberVolume, directory: str) -> None:
-        self.volume, self._directory = volume, directory
+        self.volume, self.directory = volume, directory
         self._port = 10000 + 2 * secrets.randbelow(5000)  # the copy of an earlier attempt may still listen
         self._url = f"https://127.0.0.1:{self._port}"
         self._certificate, self._key = f"{directory}.crt", f"{directory}.key"
@@ -74,23 +71,18 @@ class OpenedCopy:
         host = f"[{volume.address}]" if ":" in volume.address else volume.address
         self._url_for_pods = f"https://{host}:{self._port}" if host not in ("", "127.0.0.1") else ""
         self._log, self._is_ready = b"", asyncio.Event()
-        self.commit_index = 0
         self.unchanged_snapshot = ""
         """The snapshot from which the copy was restored, until the copy is changed."""
-
-    @property
-    def certain_revision(self) -> int:
-        """A revision that the data had before it was opened. Each entry of the copy itself may expire a lease."""
-        return self.status.revision - max(0, self.status.raft_applied_index - self.commit_index)
 
     async def etcdctl(self, *words: str) -> str:
         """Run a command against the copy as root, and return its output."""
         return output_of(f"etcdctl {' '.join(words[:2])}", await self.volume.run(ETCD, self._command(*words)))
 
     async def hash_at(self, revision: int) -> HashKv | None:
-        """Return the hash at a revision; None if that revision is compacted."""
+        """Return the hash at a revision; None if that revision is compacted, or not reached."""
         with suppress(CommandFailed):
-            return parse_hash(await self.etcdctl("endpoint", "hashkv", f"--rev={revision}", "-w", "json"))
+            found = parse_hash(await self.etcdctl("endpoint", "hashkv", f"--rev={revision}", "-w", "json"))
+            return found if found.compact_revision < revision else None
         return None
 
     async def peer_url(self) -> str:
@@ -148,21 +140,10 @@ class OpenedCopy:
 
     async def describe_keys(self) -> str:
         """Return how many keys the data has, and which prefixes have the most."""
-        prefixes, rest = Counter[bytes](), b""
-
-        async def count(chunk: bytes) -> None:
-            nonlocal rest
-            *keys, rest = (rest + chunk).split(b"\n")
-            for prefix in (_PREFIX.findall(key)[0] for key in keys if key):
-                prefixes[prefix if prefix in prefixes or len(prefixes) < MOST_PREFIXES else b""] += 1
-
-        command = self._command("get", "", "--prefix", "--keys-only")
-        output_of("etcdctl get", await self.volume.stream(ETCD, command, count, silence=LONG_SECONDS))
-        largest = [
-            f"{name.decode(errors='replace')!r} {size}" for name, size in prefixes.most_common(3) if name
-        ]
-        keys = counted(prefixes.total(), "key")
-        return f"{keys} ({', '.join(largest)})" if largest else keys
+        counts = KeyCounts()
+        command = self._command(*LIST_KEYS)
+        output_of("etcdctl get", await self.volume.stream(ETCD, command, counts.read, silence=LONG_SECONDS))
+        return str(counts)
 
     def _command(
         self, *words: str, logs_in: bool = False, url: str = "", seconds: float = LONG_SECONDS
@@ -181,7 +162,7 @@ class OpenedCopy:
         await self._trust(self.volume)
         command = [
             "etcd",
-            f"--data-dir={self._directory}",
+            f"--data-dir={self.directory}",
             "--force-new-cluster",
             f"--quota-backend-bytes={QUOTA}",
             f"--listen-peer-urls=http://127.0.0.1:{self._port + 1}",
@@ -214,14 +195,12 @@ class OpenedCopy:
         await gather(*(volume.write(path, 0, pem) for path, pem in files))
 
     async def until_ready(self) -> None:
-        """Wait until the copy serves, and read its status before a lease can expire."""
+        """Wait until the copy serves, and read its status."""
         await self._is_ready.wait()
         self.status = parse_status(await self.etcdctl(*ENDPOINT_STATUS))
 
     async def _read_log(self, chunk: bytes) -> None:
         self._log += chunk
-        if not self.commit_index and (found := _COMMIT.search(self._log)):
-            self.commit_index = int(found[1])
         if READY in self._log:
             self._is_ready.set()
         self._log = self._log[-LOG_BYTES:]
@@ -238,15 +217,20 @@ async def delete_copies(volume: MemberVolume, *files: str) -> None:
 
 
 @asynccontextmanager
-async def opened(volume: MemberVolume, directory: str) -> AsyncIterator[OpenedCopy]:
+async def opened(
+    volume: MemberVolume, directory: str, seconds: float = LONG_SECONDS
+) -> AsyncIterator[OpenedCopy]:
     """Run etcd on a copy during the block; `SnapshotDamaged` if etcd does not start on that data."""
     copy = OpenedCopy(volume, directory)
     tasks = [asyncio.create_task(copy.serve()), asyncio.create_task(copy.until_ready())]
     try:
         with reporting(f"waiting until etcd has started on a copy of the data of {volume.member.pod}"):
-            done, _ = await asyncio.wait(tasks, timeout=OPEN_SECONDS, return_when=asyncio.FIRST_COMPLETED)
+            done, _ = await asyncio.wait(tasks, timeout=seconds, return_when=asyncio.FIRST_COMPLETED)
         if not done:
-            raise SnapshotDamaged(f"etcd does not start on it within {OPEN_SECONDS:.0f} s")
+            raise StartTooSlow(
+                f"etcd has not started on a copy of the data of {volume.name} within {seconds:.0f} s, and has not"
+                " called that data damaged: give etcd's pods more CPU, or name other data with --source"
+            )
         for task in done:
             task.result()
         yield copy

@@ -1,21 +1,27 @@
 """Opens the data of a member, or of a file, as a candidate for the restore. No member's files are changed."""
 
 import asyncio
+import time
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import AsyncExitStack
+from dataclasses import dataclass
 from pathlib import Path
+from typing import NamedTuple
 
 from replace_etcd.errors import CommandFailed, PreconditionFailed, SnapshotDamaged
 from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.etcdctl import MemberStatus, etcdctl
+from replace_etcd.etcd.histories import EMPTY_REVISION
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH, access_in_utility_pod
 from replace_etcd.models.recovery import THE_FILE, Candidate, Reading, RecoveryTarget, VolumeFacts
-from replace_etcd.recovery.choice import certain_revision
-from replace_etcd.recovery.files import build, read_files
-from replace_etcd.recovery.history import Files, Way, ways_of
-from replace_etcd.recovery.opened_copy import PROBE_SECONDS, OpenedCopy, new_directory, opened
+from replace_etcd.recovery.database import Database
+from replace_etcd.recovery.directory import build, continue_log, database_in
+from replace_etcd.recovery.files import read_databases, read_log
+from replace_etcd.recovery.opened_copy import PROBE_SECONDS, OpenedCopy, StartTooSlow, new_directory, opened
 from replace_etcd.recovery.pod import SHELL
+from replace_etcd.recovery.rows import LocalDatabase
 from replace_etcd.recovery.volume import CHUNK_BYTES, WAL_BYTES, MemberVolume
+from replace_etcd.recovery.ways import Files, Way, drop_idle_forks, ways_of
 from replace_etcd.runtime.gather import gather
 from replace_etcd.settings import Settings
 from replace_etcd.snapshot.archive import unpacked
@@ -23,106 +29,206 @@ from replace_etcd.snapshot.file import DIGEST, SECTOR, size_of_database
 from replace_etcd.snapshot.on_worker import host
 
 SAVE_SECONDS = 600
-DAMAGED = "its database has other data than was written"
 OF_THE_POD = ("no space left on device", "cannot allocate memory", "disk quota exceeded")
 """Errors that say nothing about the data."""
+AS_IT_IS_SECONDS, AS_IT_IS_FACTOR = 60, 5
+"""An unchanged copy may take a minute to start, and five times as long as the restored copy took."""
+
+
+@dataclass(frozen=True, eq=False)
+class OpenedWay:
+    """A way, and the copy that etcd has made of it."""
+
+    way: Way
+    copy: OpenedCopy
+    seconds: float = 0.0
+    """How long etcd took to start."""
+
+    @property
+    def revision(self) -> int:
+        """The revision after the way's last entry."""
+        return self.copy.status.revision
+
+    @property
+    def base_revision(self) -> int:
+        """The last revision that the database had. etcd's replay has made all later rows."""
+        return self.way.database.revision if self.way.database else 0
+
+    @property
+    def committed_revision(self) -> int:
+        """A revision that no later leader can have overwritten. An entry raises the revision by at most 1."""
+        return max(self.base_revision, self.revision - (self.way.end[1] - self.way.committed))
+
+
+class Best(NamedTuple):
+    """The newest sound data that some files give, and damaged data only if that is newer."""
+
+    sound: OpenedWay | None
+    damaged: OpenedWay | None
+
+    @property
+    def newest(self) -> OpenedWay | None:
+        """The newest data, whatever its state."""
+        return self.damaged or self.sound
 
 
 class Reader:
     """Opens candidates, and keeps them open until `stack` is closed."""
 
     def __init__(self, target: RecoveryTarget, settings: Settings, stack: AsyncExitStack) -> None:
-        self._target, self._settings, self._stack = target, settings, stack
+        self._target = target
+        self._settings = settings
+        self._stack = stack.push_async_exit(AsyncExitStack())
         self.copies: dict[str, OpenedCopy] = {}
         """The running copy of each candidate that could be opened."""
         self.files: dict[str, Files] = {}
-        self.ways: dict[str, Way] = {}
-        """The way in which each member's copy was made."""
+        self.volumes: dict[str, MemberVolume] = {}
+        self.used: dict[str, OpenedWay] = {}
+        """How each candidate's copy was made."""
         self.snapshots: dict[str, str] = {}
         """For each member that answers, the file in its Pod with its snapshot."""
         self.serving: Collection[str] = ()
         """The members that have a quorum."""
-        self._volumes: dict[str, MemberVolume] = {}
+        self.wanted: str | None = None
+        """The source that the request names. Other data may be too slow to open."""
+        self._opened: dict[tuple[str, Database | None, tuple[int, int]], OpenedWay | None] = {}
+        self._unusable: set[Database] = set()
+        self._rows: dict[OpenedCopy, LocalDatabase] = {}
 
     async def read_member(self, volume: MemberVolume, status: MemberStatus | None = None) -> Candidate:
         """Read one member; `status` if the member answers."""
-        return (await self.read_members([volume], {volume.member.pod: status} if status else {}))[0]
+        return (await self.read_members([volume], {volume.name: status} if status else {}))[0]
 
     async def read_members(
         self, volumes: Sequence[MemberVolume], statuses: Mapping[str, MemberStatus], *, whole: bool = False
     ) -> list[Candidate]:
-        """Open the best that the files of each volume give by themselves."""
-        self._volumes |= {each.member.pod: each for each in volumes}
-        answering = [each for each in volumes if each.member.pod in statuses.keys() - self.snapshots.keys()]
-        await gather(*(self._save_snapshot(each, statuses[each.member.pod]) for each in answering))
-        found = await read_files(volumes, self.snapshots, whole=whole)
-        self.files |= {each.pod: each for each in found}
-        for pod in (each.pod for each in found if each.pod in self.ways):
-            del self.ways[pod], self.copies[pod]
-        for files in (each for each in found if each.pod in statuses):
-            files.log.cluster_id = statuses[files.pod].cluster_id
+        """Start etcd on a copy of each volume, with that volume's own log and database.
+
+        The logs are read from the oldest index of any database on, unless they are wanted `whole`.
+        """
+        self.volumes |= {each.name: each for each in volumes}
+        answering = [each for each in volumes if each.name in statuses.keys() - self.snapshots.keys()]
+        await gather(*(self._save_snapshot(each, statuses[each.name]) for each in answering))
+        listed = await gather(*(read_databases(each, self.snapshots.get(each.name)) for each in volumes))
+        found = [files for files, _ in listed]
+        since = 0 if whole else min((each.index for files in found for each in files.databases), default=0)
+        lock = asyncio.Lock()
+        await gather(
+            *(read_log(self.volumes[files.name], files, names, since, lock) for files, names in listed)
+        )
+        for files in (each for each in found if each.name in statuses):
+            files.log.cluster_id = statuses[files.name].cluster_id
+            files.log.member_id = statuses[files.name].member_id
+        drop_idle_forks(found)
+        self.files |= {each.name: each for each in found}
         return [*await gather(*map(self._read_alone, found))]
+
+    async def close_copies(self) -> None:
+        """End every copy and free its room, so that the volumes can be read again. The snapshots stay."""
+        await self._stack.aclose()
+        copies = [each.copy for each in self._opened.values() if each]
+        await gather(
+            *(each.volume.shell("deleting a copy", 'rm -rf "$1"', each.directory) for each in copies)
+        )
+        for known in (self.copies, self.used, self._opened, self._rows):
+            known.clear()
 
     async def _read_alone(self, files: Files) -> Candidate:
         if files.has_data:
             # Room for a file, its restored directory, and the snapshot of that.
-            await self._volumes[files.pod].must_have_room(SCRATCH, 3 * files.size + WAL_BYTES)
-            if found := await self.open_best(ways_of([files], [files])):
-                return self.use(*found)
+            await self.volumes[files.name].must_have_room(SCRATCH, 3 * files.size + WAL_BYTES)
+            if newest := (await self.open_best(ways_of([files], [files]))).newest:
+                return self.use(newest)
         usual = "no database fits its log" if files.has_data else "it is an empty cluster's"
-        problem = "; ".join(_damage_of(files)) if files.size or files.log.files else "it has no data"
+        problem = problems_of(files) if files.size or files.log.files else "it has no data"
         return _candidate(files, problem=files.problem or problem or usual)
 
-    async def open_best(self, ways: Sequence[Way]) -> tuple[Way, OpenedCopy] | None:
-        """Open the first way on which etcd starts. A database on which it does not start is not tried again."""
+    async def open_best(self, ways: Sequence[Way]) -> Best:
+        """Open the first way that is not known to be damaged; and the first of the others, if that has more data."""
+        sound = None
         for way in ways:
-            files = self.files[way.pod]
-            if way.database and way.database in files.damaged:
-                continue
-            directory, logs = new_directory(), {pod: each.log for pod, each in self.files.items()}
-            try:
-                has_requests = await build(way, directory, self._volumes, logs)
-                copy = await self._stack.enter_async_context(opened(self._volumes[way.pod], directory))
-            except (CommandFailed, SnapshotDamaged) as error:
-                if any(words in str(error).lower() for words in OF_THE_POD):
-                    raise PreconditionFailed(f"the data of {way.pod} could not be opened: {error}") from error
-                files.damaged += filter(None, [way.database])
-                files.database_problem = files.database_problem or str(error)
-                continue
-            if way.database and not has_requests:
-                copy.unchanged_snapshot = self.snapshots.get(way.pod, "")
-            return way, copy
-        return None
+            found = None if way.damage else await self.open(way)
+            if found and not way.damage:
+                sound = found
+                break
+        for way in (way for way in ways if way.damage and not (sound and sound.way.end >= way.end)):
+            if damaged := await self.open(way):
+                has_more = damaged.revision > (sound.revision if sound else 0)
+                is_empty = sound is not None and sound.revision <= EMPTY_REVISION
+                return Best(None if is_empty and has_more else sound, damaged if has_more else None)
+        return Best(sound, None)
 
-    def use(self, way: Way, copy: OpenedCopy) -> Candidate:
-        """Make this copy the candidate of the volume in whose Pod it runs."""
-        files, self.ways[way.pod], self.copies[way.pod] = self.files[way.pod], way, copy
-        reading = Reading.SNAPSHOT if way.database and way.pod in self.snapshots else Reading.COPY
-        if reading is Reading.COPY and not way.parts and (files.log.damage or not files.has_whole_log):
+    async def open(self, way: Way) -> OpenedWay | None:
+        """Start etcd on a way, once; None if it does not start. A database on which it fails is not tried again."""
+        key = way.host, way.database, way.end
+        if key not in self._opened and way.database not in self._unusable:
+            self._opened[key] = await self._start(way)
+        return self._opened.get(key)
+
+    async def _start(self, way: Way) -> OpenedWay | None:
+        files, volume, directory = self.files[way.host], self.volumes[way.host], new_directory()
+        try:
+            has_requests = await build(way, directory, self.volumes)
+            begun = time.monotonic()
+            copy = await self._stack.enter_async_context(opened(volume, directory))
+        except (CommandFailed, SnapshotDamaged, StartTooSlow) as error:
+            if isinstance(error, StartTooSlow) and self.wanted in (None, way.host) and not way.damage:
+                raise
+            if any(words in str(error).lower() for words in OF_THE_POD):
+                raise PreconditionFailed(f"the data of {way.host} could not be opened: {error}") from error
+            self._unusable.update(filter(None, [way.database]))
+            files.database_problem = files.database_problem or str(error)
+            await volume.shell("deleting a copy", 'rm -rf "$1"', directory)
+            return None
+        if way.database and not has_requests and way.database.file.path == self.snapshots.get(way.host):
+            copy.unchanged_snapshot = way.database.file.path
+        return OpenedWay(way, copy, time.monotonic() - begun)
+
+    async def rows_of(self, copy: OpenedCopy) -> LocalDatabase:
+        """Return all rows of a copy, fetched once; `Damaged` if they cannot be read."""
+        if copy not in self._rows:
+            file, directory = f"{new_directory()}.db", self._settings.snapshot_dir
+            await copy.volume.must_have_room(SCRATCH, copy.status.db_size)
+            await copy.etcdctl("snapshot", "save", file)
+            self._rows[copy] = await LocalDatabase.fetch(copy.volume, file, directory, self._stack)
+            await copy.volume.shell("deleting a snapshot", 'rm -f "$1"', file)
+        return self._rows[copy]
+
+    def use(self, found: OpenedWay, name: str = "") -> Candidate:
+        """Make this copy the candidate of the volume in whose Pod it runs, or a candidate with a name of its own."""
+        way, files = found.way, self.files[found.way.host]
+        name = name or way.host
+        self.used[name] = found
+        self.copies[name] = found.copy
+        reading = Reading.SNAPSHOT if way.database and way.host in self.snapshots else Reading.COPY
+        if reading is Reading.COPY and not way.parts and files.log_problem:
             reading = Reading.DATABASE
-        if way.pod in self.serving:
+        if name in self.serving:
             reading = Reading.SERVING
-        is_own = all(part.entries.pod == way.pod for part in way.parts)
-        is_usual = is_own and way.database is not None and not way.database.is_previous
+        is_own = all(part.entries.source == way.host for part in way.parts)
+        is_usual = is_own and way.database is not None and not (way.database.is_previous or way.mended)
         return _candidate(
             files,
+            name=name,
             reading=reading,
+            revision=found.revision,
             term=way.end[0],
             raft_index=way.end[1],
             way="" if is_usual else str(way),
-            problem=DAMAGED if way.is_damaged else "; ".join(_damage_of(files)),
-            is_damaged=way.is_damaged,
-            **_contents(copy),
+            problem=problems_of(files),
+            is_damaged=bool(way.damage),
         )
 
-    async def starts_as_it_is(self, pod: str) -> bool:
+    async def starts_as_it_is(self, name: str) -> bool:
         """Whether etcd starts on an unchanged copy of a volume, as the member itself would have to."""
-        volume, directory = self._volumes[pod], new_directory()
+        volume, directory = self.volumes[name], new_directory()
         try:
             await volume.copy_to(directory)
-            async with opened(volume, directory):
+            async with opened(
+                volume, directory, AS_IT_IS_SECONDS + AS_IT_IS_FACTOR * self.used[name].seconds
+            ):
                 return True
-        except (CommandFailed, SnapshotDamaged):
+        except (CommandFailed, SnapshotDamaged, StartTooSlow):
             return False
 
     async def read_file(self, volume: MemberVolume, path: Path, size: int) -> Candidate:
@@ -141,19 +247,14 @@ class Reader:
             await volume.restore(
                 f"{directory}.db", directory, *([] if has_checksum else ["--skip-hash-check"])
             )
+            if damage := await volume.damage_of(database_in(directory)):
+                return Candidate(name=THE_FILE, problem=f"{path} is damaged ({damage})")
+            await continue_log(volume, directory, (), {}, is_restored=True)
             self.copies[THE_FILE] = copy = await self._stack.enter_async_context(opened(volume, directory))
         except (CommandFailed, SnapshotDamaged) as error:
             return Candidate(name=THE_FILE, problem=f"{path} cannot be restored: {error}")
         copy.unchanged_snapshot = f"{directory}.db" if has_checksum else ""
-        return Candidate(name=THE_FILE, reading=Reading.FILE).model_copy(update=_contents(copy))
-
-    async def compare_history(self, candidate: Candidate, newest: Candidate) -> Candidate:
-        """Return the candidate, marked if it disagrees with the newest data at a revision that both have."""
-        if candidate.name not in self.copies or candidate.name == newest.name:
-            return candidate
-        revision = min(certain_revision(candidate), certain_revision(newest))
-        differs = await differ(self.copies[candidate.name], self.copies[newest.name], revision)
-        return candidate.model_copy(update={"has_other_history": differs})
+        return Candidate(name=THE_FILE, reading=Reading.FILE, revision=copy.status.revision)
 
     async def _save_snapshot(self, volume: MemberVolume, status: MemberStatus) -> None:
         """`snapshot save` would wait for an unreachable member, and for a login, which needs a quorum."""
@@ -170,32 +271,24 @@ class Reader:
         except CommandFailed:
             return  # the database file on its volume is read instead
         await volume.shell("chmod", 'chmod a+r "$1"', file)
-        self.snapshots[volume.member.pod] = file
-
-
-async def differ(one: OpenedCopy, other: OpenedCopy, revision: int) -> bool:
-    """Whether two copies have different hashes at a revision. After different compactions, that cannot be known."""
-    if revision < 1:
-        return False
-    a, b = await gather(one.hash_at(revision), other.hash_at(revision))
-    return bool(a and b and a.compact_revision == b.compact_revision and a.hash != b.hash)
+        self.snapshots[volume.name] = file
 
 
 def _candidate(files: Files, **fields: object) -> Candidate:
     log, database = files.log, next(iter(files.databases), None)
     facts = VolumeFacts(
         member_id=log.member_id,
-        members=database.members if database else [],
-        first_index=min((each.first for each in log.stretches), default=0),
-        last_index=log.last,
-        term=max((each.end[0] for each in log.stretches), default=0),
+        members=database.names if database else [],
+        first_index=min((each.first for each in files.stretches), default=0),
+        last_index=max((each.last for each in files.logs), default=0),
+        term=max((each.end[0] for each in files.stretches), default=0),
         commit_index=log.committed,
         database_index=database.index if database else 0,
         log_damage=log.damage,
-        database_damage=files.database_problem,
+        database_damage=files.database_problem or (database.damage if database else ""),
     )
     known = {
-        "name": files.pod,
+        "name": files.name,
         "cluster_id": log.cluster_id,
         "fingerprint": files.fingerprint,
         "facts": facts,
@@ -203,15 +296,13 @@ def _candidate(files: Files, **fields: object) -> Candidate:
     return Candidate.model_validate(known | fields)
 
 
-def _damage_of(files: Files) -> list[str]:
-    log = [f"its log is damaged from {files.log.damage}"] if files.log.damage else []
-    if not (files.log.files or files.has_snapshot):
-        log = ["it has no log"]
-    return [*([f"its database: {files.database_problem}"] if files.database_problem else []), *log]
-
-
-def _contents(copy: OpenedCopy) -> dict[str, object]:
-    return {"revision": copy.status.revision, "own_entries": copy.status.revision - copy.certain_revision}
+def problems_of(files: Files) -> str:
+    """Return why a member could not simply run on these files; empty if nothing says so."""
+    damage = next((each.damage for each in files.databases[:1]), "")
+    of_database = f"its database is damaged: {damage}" if damage else ""
+    if files.database_problem:
+        of_database = f"its database: {files.database_problem}"
+    return "; ".join(filter(None, [of_database, files.log_problem]))
 
 
 def _sizes_of(path: Path) -> tuple[int, int]:

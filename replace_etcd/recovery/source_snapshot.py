@@ -4,7 +4,6 @@ import asyncio
 import os
 from collections.abc import Collection, Sequence
 from contextlib import suppress
-from functools import partial
 from pathlib import Path
 
 from replace_etcd.errors import CommandFailed, PreconditionFailed
@@ -12,7 +11,7 @@ from replace_etcd.kubernetes.pods.utility_pod import CLIENT_DIRECTORY, DATA, SCR
 from replace_etcd.models.plan import Findings
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.recovery import choice
-from replace_etcd.recovery.database import File, revision_of, states_of
+from replace_etcd.recovery.database import File, states_of
 from replace_etcd.recovery.opened_copy import OpenedCopy
 from replace_etcd.recovery.volume import SOURCE, WAL_BYTES, MemberVolume
 from replace_etcd.runtime.gather import gather
@@ -62,9 +61,9 @@ async def save_source(
         copy.unchanged_snapshot = "" if others else copy.unchanged_snapshot
         await gather(copy.save(SOURCE), *map(share, others))
     if (await volume.restore_tool())[1]:
-        file = File(SOURCE, await volume.size_of(SOURCE), partial(volume.read, SOURCE))
+        file = volume.database_file(SOURCE, await volume.size_of(SOURCE))
         states, _ = await states_of(volume.member.pod, file)
-        last = revision_of(states[0].newest[0]) if states and states[0].newest else 0
+        last = states[0].last_change if states else 0
         update["revision_bump"] = choice.revision_bump(target.candidates, last)
     else:
         evidence = "this release of etcd cannot raise the revision, so watchers may miss changes"
@@ -83,11 +82,11 @@ async def has_snapshot(volume: MemberVolume, path: Path) -> bool:
 
     async def last_change(file: File) -> list[object]:
         states, _ = await states_of(volume.member.pod, file)
-        return [(each.index, each.term, each.newest) for each in states if not each.is_previous]
+        return [(each.index, each.term, each.last_rows[:1]) for each in states if not each.is_previous]
 
     if not (size := await volume.size_of(SOURCE)):
         return False
-    own = await last_change(File(SOURCE, size, partial(volume.read, SOURCE)))
+    own = await last_change(volume.database_file(SOURCE, size))
     size = (await asyncio.to_thread(path.stat)).st_size
     return bool(own) and own == await last_change(File(str(path), size, read))
 

@@ -5,10 +5,13 @@ before the switch) and `undone` (the restored data after `--undo`). Data is only
 """
 
 import asyncio
+import copy
 import posixpath
 import secrets
 from collections.abc import AsyncIterator, Awaitable, Callable
+from functools import partial
 from pathlib import Path
+from typing import Self
 
 from replace_etcd.cluster import CommandResult, Object, Sink
 from replace_etcd.diagnosis.etcd_log import last_error, last_lines
@@ -17,9 +20,11 @@ from replace_etcd.errors import CommandFailed, NotStarted, OutcomeUnknown, Preco
 from replace_etcd.etcd.client import output_of
 from replace_etcd.kubernetes.placement.resources import demands
 from replace_etcd.kubernetes.pods.utility_pod import DATA, SCRATCH
+from replace_etcd.kubernetes.pods.wipe import OLD_DATA
 from replace_etcd.kubernetes.shapes.known_shapes import MEMBER_ID_FILE, REMOVAL_MARKER
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
 from replace_etcd.recovery import identity
+from replace_etcd.recovery.database import File, in_blocks
 from replace_etcd.recovery.pod import ETCD, SHELL, recovery_pod_name
 from replace_etcd.runtime.gather import gather
 from replace_etcd.snapshot.file import free_bytes, mebibytes, space_needed
@@ -33,6 +38,7 @@ SHORT_SECONDS, SILENCE_SECONDS, LONG_SECONDS = 15.0, 60.0, 900.0
 WAL_BYTES = 2 * 64 * 2**20
 """A restored member allocates one WAL segment, and a second when it starts."""
 IN_USE = 22
+KILLED = 137
 READ_ONLY = "its file system is read-only"
 CHUNK_BYTES = 2**18
 BREAKS = 3
@@ -140,6 +146,16 @@ for kept in "${work%/*}"/*; do
   echo "${kept##*/} $state $(du -sk "$kept" | cut -f1)"
 done
 """
+# $1 the directory beside the data directory, $2 the name of this member's recoveries, $3 where a log inside the data
+# directory lies. Prints each directory with data that a run has set aside, and the directory of its log.
+KEPT_DIRECTORIES = rf"""
+cd "$1" 2>/dev/null || exit 0
+for kept in {OLD_DATA}* "$2"/*/old "$2"/*/undone; do
+  [ -d "$kept/member" ] || continue
+  for place in .wal log "$3" member/wal; do [ ! -d "$kept/$place" ] || break; done
+  echo "$kept $place"
+done
+"""
 
 
 class MemberVolume:
@@ -161,12 +177,14 @@ class MemberVolume:
         self._cluster, self._target, self.member = tools.cluster, target, member
         name = pod["metadata"]["name"] if pod else recovery_pod_name(member, tools.settings)
         self._place = (target.user_cluster, name)
+        self.name = member.pod
+        """The name of the data in `data` and `log`: the pod, or `POD/DIRECTORY` for data that a run has kept."""
         self.data = posixpath.normpath(f"{DATA}/{member.data_path}")
         self._log = posixpath.normpath(f"{DATA}/{member.log_path}") if member.log_path else ""
         self.log = self._log or f"{self.data}/member/wal"
         self._tool: tuple[str, str, bool] | None = None
         # Some start scripts empty the data directory, and take any file in it for data.
-        beside = DATA if self.data == DATA else posixpath.dirname(self.data)
+        self._beside = beside = DATA if self.data == DATA else posixpath.dirname(self.data)
         self._work = f"{beside}/{directory_of(member.pod)}/{target.token}"
         self._marker = f"{beside}/{REMOVAL_MARKER}" if target.has_start_scripts else ""
 
@@ -211,6 +229,10 @@ class MemberVolume:
         places = (path, str(offset // 4096), str(count))
         return (await self.fetch("reading a file", READ, *places, limit=skipped + size))[skipped:]
 
+    def database_file(self, path: str, size: int) -> File:
+        """Return a database file in this Pod, of which only the needed pages are fetched."""
+        return File(path, size, in_blocks(partial(self.read, path)))
+
     async def write(self, path: str, offset: int, content: bytes) -> None:
         """Write into a file from this offset on."""
 
@@ -222,20 +244,20 @@ class MemberVolume:
 
     async def upload(self, path: str, size: int, chunks: AsyncIterator[bytes]) -> None:
         """Write a file of this size into the Pod."""
-        partial = f"{path}.{secrets.token_hex(4)}"
-        await self._feed(partial, 0, size, chunks)
-        await self.shell("renaming a file", 'mv "$1" "$2"', partial, path)
+        incomplete = f"{path}.{secrets.token_hex(4)}"
+        await self._feed(incomplete, 0, size, chunks)
+        await self.shell("renaming a file", 'mv "$1" "$2"', incomplete, path)
 
     async def send(self, file: Path, path: str) -> None:
         """Copy a file of the worker into the Pod, from where an earlier transfer of that file has broken off."""
         facts = await asyncio.to_thread(file.stat)
-        partial = f"{path}.{facts.st_size}-{facts.st_mtime_ns}"
+        incomplete = f"{path}.{facts.st_size}-{facts.st_mtime_ns}"
 
         async def continue_from(offset: int) -> None:
-            await self._feed(partial, offset, facts.st_size - offset, chunks_of(file, offset))
+            await self._feed(incomplete, offset, facts.st_size - offset, chunks_of(file, offset))
 
-        await _until_transferred(continue_from, lambda: self.size_of(partial))
-        await self.shell("renaming a file", 'mv "$1" "$2"', partial, path)
+        await _until_transferred(continue_from, lambda: self.size_of(incomplete))
+        await self.shell("renaming a file", 'mv "$1" "$2"', incomplete, path)
 
     async def receive(self, path: str, sink: Sink) -> None:
         """Pass a file of the Pod to the sink, and continue where the connection breaks off."""
@@ -325,6 +347,16 @@ class MemberVolume:
         if container == SHELL and directory.startswith(SCRATCH):
             await self.shell("chmod", 'chmod -R a+rwX "$1"', directory)
 
+    async def damage_of(self, file: str) -> str:
+        """Let `snapshot status` check every page of a database file, and return its error; empty if there is none."""
+        container, tool, _ = await self._find_tool()
+        answer = await self.run(container, [tool, "snapshot", "status", file])
+        if answer.exit_code == KILLED:
+            raise PreconditionFailed(
+                f"{tool} was killed while it checked {self.name}: raise its memory limit"
+            )
+        return f"{tool} snapshot status: {error_in(answer.stderr)}" if answer.exit_code else ""
+
     async def why_not_writable(self) -> str:
         """Return why the restored data could not be put beside the old data; empty if it can."""
         return (await self.shell("test", WRITABLE)).strip()
@@ -358,22 +390,23 @@ class MemberVolume:
 
         A database that `is_received` from another volume has no checksum, and its revision is raised already.
         """
-        target, member, partial = self._target, self.member, f"{self._work}/partial-{attempt}"
+        target, member = self._target, self.member
+        incomplete = f"{self._work}/partial-{attempt}"
         await self.shell("making a directory on the volume", BEGIN)
         await self.must_have_room(DATA, size + WAL_BYTES)
         bump = [f"--bump-revision={target.revision_bump}", "--mark-compacted"] if target.revision_bump else []
         await self.restore(
             RECEIVED if is_received else SOURCE,
-            partial,
+            incomplete,
             f"--name={member.name}",
             f"--initial-cluster={identity.initial_cluster(target)}",
             f"--initial-cluster-token={target.token}",
             f"--initial-advertise-peer-urls={member.peer_url}",
-            *([f"--wal-dir={partial}/log"] if self._log else []),
+            *([f"--wal-dir={incomplete}/log"] if self._log else []),
             *(["--skip-hash-check"] if is_received else bump),
         )
         member_id = identity.member_id(target, member) if target.has_start_scripts else ""
-        await self.shell("finishing the restored data", FINISH, partial, member_id)
+        await self.shell("finishing the restored data", FINISH, incomplete, member_id)
 
     async def set_data_aside(self) -> None:
         """Leave no data in the data directory, so that a new member can start there."""
@@ -400,6 +433,21 @@ class MemberVolume:
         """Return, by token, whether that recovery can be undone, and the bytes that its directory takes."""
         lines = [line.split() for line in (await self.shell("listing the old data", KEPT)).splitlines()]
         return {token: (state == "old", int(size) * 1024) for token, state, size in lines}
+
+    async def kept_directories(self) -> list[Self]:
+        """Return the data that replacements and recoveries have set aside on this volume, each to be read as data."""
+        is_inside = self.log.startswith(f"{self.data}/")
+        inner_log = posixpath.relpath(self.log, self.data) if is_inside else "member/wal"
+        places = (self._beside, directory_of(self.member.pod), inner_log)
+        found = []
+        for line in (await self.shell("listing the kept data", KEPT_DIRECTORIES, *places)).splitlines():
+            directory, _, log = line.partition(" ")
+            kept = copy.copy(self)
+            kept.name = f"{self.member.pod}/{directory}"
+            kept.data = f"{self._beside}/{directory}"
+            kept.log = f"{kept.data}/{log}"
+            found.append(kept)
+        return found
 
     async def delete_kept_data(self) -> None:
         """Delete what all recoveries have kept on this volume."""

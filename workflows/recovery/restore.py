@@ -126,7 +126,7 @@ async def _look_again(run: Run) -> bool:
 
 def _source_on_new_volume(run: Run) -> list[str]:
     """A source that has left its volume counts as switched: a rollback would start the members without its data."""
-    source = run.target.source.name if run.target.source else ""
+    source = run.target.source.pod if run.target.source else ""
     has_left = run.observed and source not in run.observed.lost
     return [each.pod for each in run.target.members if has_left and each.pod == source and each.needs_volume]
 

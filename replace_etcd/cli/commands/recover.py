@@ -23,7 +23,11 @@ class RecoverOptions:
 
     user_cluster: Annotated[str, "Namespace of the etcd pods.", "NAMESPACE"]
     stateful_set: Annotated[Text, "StatefulSet that runs etcd. Default: the only one.", "NAME"] = None
-    source: Annotated[Text, "Restore this member's data. Default: the newest data.", "POD"] = None
+    source: Annotated[
+        Text,
+        "Restore this member's data, or kept data. Default: the newest data.",
+        "POD",
+    ] = None
     from_snapshot: Annotated[
         Text, "Restore this snapshot. A shared worker reads it only in its snapshot directory.", "FILE"
     ] = None
@@ -37,7 +41,7 @@ class RecoverOptions:
     incident: start.Incident = None
     requested_by: options.RequestedBy = None
     reason: Annotated[Text, "Reason for the recovery, for the audit."] = None
-    unless_quorum: Annotated[bool, "For scripts: refuse if a quorum serves data that is as new."] = False
+    unless_quorum: Annotated[bool, "For scripts: refuse if a quorum serves, unless it has no data."] = False
 
 
 @options.with_temporal_options
