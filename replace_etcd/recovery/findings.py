@@ -149,10 +149,10 @@ def _ask(
         loss = f", with which {shown.loss}" if shown.loss and question.kind is choice.Doubt.DAMAGE else ""
         sentences.append(f"{number}: {choice.describe_history(history, shown if is_split else None)}{loss}")
     name = "which data" if question.kind is choice.Doubt.DAMAGE else "which history"
-    findings.refuse(name, ". ".join(sentences), _way_to_choose(target, question, action))
+    findings.refuse(name, ". ".join(sentences), way_to_choose(target, question, action))
 
 
-def _way_to_choose(target: RecoveryTarget, question: choice.Question, action: NextAction | None) -> WayOut:
+def way_to_choose(target: RecoveryTarget, question: choice.Question, action: NextAction | None) -> WayOut:
     """For the data of a quorum, a replacement of the other member is the least that helps."""
     if not question.choices:
         return WayOut(sentence="name a snapshot with --from-snapshot FILE")

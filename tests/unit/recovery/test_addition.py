@@ -2,32 +2,35 @@
 
 import pytest
 
+from replace_etcd.etcd.histories import Comparison, Relation
 from replace_etcd.models.plan import Findings
-from replace_etcd.models.recovery import Candidate, Reading
-from replace_etcd.recovery.addition import _check_taints, doubt_about
+from replace_etcd.models.recovery import Addition
+from replace_etcd.recovery.addition import _check_taints, check_data, with_comparison
 from tests.support.scripted_etcd import ScriptedEtcd
+from tests.unit.recovery.targets import copy, target
 
 
 @pytest.mark.parametrize(
-    ("fields", "voters_at", "doubt"),
+    ("comparison", "trusts_voters", "verdict", "said"),
     [
-        ({"revision": 90}, 100, ""),
-        ({"revision": 102, "own_entries": 2}, 100, ""),  # the copy has expired two leases
-        ({"revision": 1, "cluster_id": "other"}, 100, ""),  # the pod has started anew after it left
-        ({"reading": Reading.NONE, "fingerprint": "f"}, 100, ""),
-        ({"reading": Reading.NONE}, 1, ""),
-        ({"revision": 101}, 100, "1 revision AHEAD"),
-        ({"revision": 90, "cluster_id": "other"}, 100, "another cluster"),
-        ({"revision": 90, "has_other_history": True}, 100, "history differs"),
-        ({"reading": Reading.NONE, "fingerprint": "f", "cluster_id": "other"}, 100, "another cluster"),
-        ({"reading": Reading.NONE, "fingerprint": "f"}, 1, "the voters have no data"),
+        (Comparison(Relation.BEHIND, "why", "etcd-1"), False, "ok", "no volume has newer data"),
+        (Comparison(Relation.SAME, "why"), False, "ok", "no volume has newer data"),
+        (
+            Comparison(Relation.UNKNOWN, "why"),
+            False,
+            "warn",
+            "cannot be compared with the voters' data (why)",
+        ),
+        (Comparison(Relation.BEHIND, "why", "etcd-0"), False, "refuse", "writes that the voters lack (why)"),
+        (Comparison(Relation.ANOTHER, "why"), False, "refuse", "writes that the voters lack (why)"),
+        (Comparison(Relation.ANOTHER, "why"), True, "warn", "as requested, other data is set aside"),
     ],
 )
-def test_which_data_of_a_departed_member_may_be_the_right_data(fields, voters_at, doubt):
-    found = doubt_about(
-        Candidate(**{"name": "etcd-1", "reading": Reading.COPY, "cluster_id": "c"} | fields), "c", voters_at
-    )
-    assert (bool(found), doubt in found) == (bool(doubt), True)
+def test_which_data_of_a_departed_member_may_be_the_right_data(comparison, trusts_voters, verdict, said):
+    members = {"voters": ["etcd-0"], "departed": ["etcd-1"], "trusts_voters": trusts_voters}
+    addition, findings = Addition(cluster_id="c1", update_strategy={}, revision="r", **members), Findings()
+    check_data(findings, target(addition=addition, candidates=[with_comparison(copy(1, 90), comparison)]))
+    assert [(check.verdict, said in check.evidence) for check in findings.checks] == [(verdict, True)]
 
 
 @pytest.mark.parametrize(

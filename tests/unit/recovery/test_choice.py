@@ -2,14 +2,20 @@
 
 import pytest
 
+from replace_etcd.etcd.histories import Relation
+from replace_etcd.models.etcd_diagnosis import ActionKind, NextAction
 from replace_etcd.models.plan import Findings
 from replace_etcd.models.recovery import THE_FILE, Candidate, Loss, Reading, RecoveryRequest, VolumeFacts
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.recovery import choice, identity
+from replace_etcd.recovery.actions import actions_of
 from replace_etcd.recovery.findings import check_need, differs_from
 from tests.unit.recovery.targets import copy, damaged, target
 
 DATABASE = {"reading": Reading.DATABASE, "problem": "it has no log"}
 SERVING = {"reading": Reading.SERVING}
+INCOMPARABLE = {"history": 2, "relation": Relation.UNKNOWN, "difference": "nothing shows their order"}
+UNLESS_QUORUM = {"from_snapshot": "f", "unless_quorum": True}
 FILE = Candidate(name=THE_FILE, reading=Reading.FILE, revision=300)
 
 
@@ -17,13 +23,17 @@ FILE = Candidate(name=THE_FILE, reading=Reading.FILE, revision=300)
     ("candidates", "chosen"),
     [
         pytest.param([copy(0, 90), copy(1, 100), damaged(2)], "etcd-1", id="the newest"),
-        pytest.param([copy(0, 102, 109, own_entries=5), copy(1, 100, 110)], "etcd-1", id="expired leases"),
         pytest.param([copy(0, 120, term=2), copy(1, 100, term=3)], "etcd-1", id="a former leader's entries"),
         pytest.param([copy(0, 20, 900, history=2), copy(1, 100)], None, id="two histories"),
         pytest.param([copy(0, 1), copy(1, 1), copy(2, 7, **DATABASE)], "etcd-2", id="damaged, but not empty"),
         pytest.param([copy(0, 1), copy(1, 1), damaged(2)], None, id="never an empty cluster"),
         pytest.param([copy(0, 100, **DATABASE), copy(1, 100)], "etcd-1", id="a sound volume first"),
-        pytest.param([copy(0, 200, is_damaged=True), copy(1, 100)], "etcd-1", id="wrong values last"),
+        pytest.param([copy(0, 200, is_damaged=True), copy(1, 100)], None, id="never older data unasked"),
+        pytest.param([copy(0, 100, 120, is_damaged=True), copy(1, 100)], "etcd-1", id="sound, and as new"),
+        pytest.param(
+            [copy(0, 200, is_damaged=True), damaged(1)], "etcd-0", id="damaged, but all that is left"
+        ),
+        pytest.param([copy(0, 200), copy(1, 100, **INCOMPARABLE)], None, id="cannot be compared"),
         pytest.param(
             [copy(0, 100), copy(1, 100, reading=Reading.SNAPSHOT)], "etcd-1", id="a running member first"
         ),
@@ -48,7 +58,7 @@ def test_bump_passes_every_revision_although_the_last_deletions_were_compacted()
 
 
 def with_log_to(index):
-    return damaged(0).model_copy(update={"facts": VolumeFacts(last_index=index)})
+    return damaged(0).model_copy(update={"history": 1, "facts": VolumeFacts(last_index=index)})
 
 
 @pytest.mark.parametrize(
@@ -56,9 +66,11 @@ def with_log_to(index):
     [
         (copy(0, 100, 110), copy(0, 101, 111), True),
         (copy(0, 100, 110), copy(0, 100, 112), False),
-        (copy(0, 100, 110), copy(0, 103, 110, own_entries=6), False),
-        (damaged(0), copy(0, 120, own_entries=3), True),
-        (damaged(0), copy(0, 90), False),
+        (copy(0, 80), copy(0, 90), False),
+        (copy(0, 80, history=2), copy(0, 90), True),
+        (copy(0, 80), copy(0, 5, cluster_id="anew"), True),
+        (copy(0, 80), copy(0, 1, cluster_id="anew"), False),
+        (damaged(0), copy(0, 90), True),
         (with_log_to(110), with_log_to(111), True),
         (with_log_to(130), with_log_to(130), False),
     ],
@@ -75,7 +87,19 @@ def test_member_that_has_changed_since_the_plan(before, now, is_newer):
         ([damaged(0), copy(1, 90), copy(2, 100), FILE], [], {"from_snapshot": "f"}, None),
         ([damaged(0), copy(1, 90), copy(2, 100)], [], {"source": "etcd-2"}, None),
         ([damaged(0), copy(1, 90), copy(2, 100)], ["etcd-1"], {}, None),
-        ([damaged(0), copy(1, 90, has_other_history=True), copy(2, 100)], [], {}, None),
+        ([damaged(0), copy(1, 90, is_damaged=True), copy(2, 100)], [], {}, None),
+        ([damaged(0), copy(1, 200, is_damaged=True), copy(2, 100)], [], {}, "the newest data is damaged"),
+        ([damaged(0), copy(1, 200, is_damaged=True), copy(2, 100)], [], {"source": "etcd-1"}, None),
+        ([damaged(0), copy(1, 90, **INCOMPARABLE), copy(2, 100)], [], {}, "cannot be compared"),
+        (
+            [copy(0, 100), copy(1, 90, **INCOMPARABLE), copy(2, 100)],
+            [],
+            {},
+            "restore nothing; etcd-1: nothing",
+        ),
+        ([copy(0, 100), copy(1, 90, history=2), copy(2, 100)], [], {}, "2 histories"),
+        ([copy(0, 5, **SERVING), copy(1, 5, **SERVING), FILE], [], UNLESS_QUORUM, "still has a quorum"),
+        ([copy(0, 1, **SERVING), copy(1, 1, **SERVING), FILE], [], UNLESS_QUORUM, None),
         ([damaged(0), copy(1, 90, history=2), copy(2, 100)], [], {}, "2 histories"),
         ([damaged(0), copy(1, 90, history=2), copy(2, 100)], [], {"source": "etcd-1"}, None),
         ([damaged(0), copy(1, 90, **DATABASE), copy(2, 100)], [], {}, None),
@@ -104,6 +128,40 @@ def test_only_the_least_that_helps_is_done(candidates, unsound, fields, refusal)
         assert refusal in refusals[0]
     else:
         assert (refusals, "lost writes" in [check.name for check in findings.checks]) == ([], True)
+
+
+def refusal_of(candidates, action=None):
+    findings = Findings()
+    check_need(findings, target(candidates=candidates), RecoveryRequest(user_cluster="tenant"), [], action)
+    (check,) = findings.checks
+    return check
+
+
+def test_damaged_and_older_data_are_shown_with_their_losses_and_a_command_each():
+    newest = copy(0, 200, is_damaged=True, problem="its database is damaged", loss=Loss(damaged="etcd-0"))
+    older = copy(0, 100, loss=Loss(writes=100, only_in=["the database of etcd-0"]))
+    check = refusal_of([newest, older.model_copy(update={"name": "etcd-0/sound"})])
+    assert ("some values are wrong" in check.evidence, "up to 100 writes" in check.evidence) == (True, True)
+    assert [command.split()[-1] for command in check.commands] == ["etcd-0", "etcd-0/sound"]
+
+
+def test_data_of_a_quorum_is_chosen_by_a_replacement():
+    candidates = [copy(0, 5, **SERVING), copy(1, 5, **SERVING), copy(2, 100, history=2)]
+    check = refusal_of(candidates, NextAction(kind=ActionKind.REPLACE, way_out=WayOut(sentence="replace")))
+    assert [(each.split()[1], each.split()[-1]) for each in check.commands] == [
+        ("start", "etcd-0"),
+        ("recover", "etcd-2"),
+    ]
+
+
+def test_loss_is_a_line_of_the_plan_also_when_it_is_zero():
+    assert "lose no write that any volume has" in actions_of(target(loss=Loss()))
+    assert "lose no write that any volume has" not in actions_of(target(loss=Loss(unread=["etcd-1"])))
+
+
+def test_loss_that_cannot_be_counted_has_no_number():
+    said = str(Loss(unread=["a"]))
+    assert ("cannot be counted" in said, any(map(str.isdigit, said))) == (True, False)
 
 
 def test_ids_are_those_that_etcdutl_gives():

@@ -1,0 +1,51 @@
+"""Log files and databases for the tests of this folder."""
+
+import struct
+
+import google_crc32c
+
+from replace_etcd.recovery import wal
+from replace_etcd.recovery.database import Database
+from replace_etcd.recovery.protobuf import field, message
+from replace_etcd.recovery.ways import Files
+
+IDLE = "idle"
+"""In place of a value: the empty entry with which a leader begins."""
+
+
+def content_of(*records, cluster=1):
+    """A record is (index, term), with a value if it is not the usual one; a commit index; or None for damage."""
+    content, checksum = b"", 0
+    first = [(wal.CHECKSUM, b""), (wal.METADATA, message(1, cluster))]
+    for record in [*first, *map(record_of, records)]:
+        kind, data = record or (wal.ENTRY, b"lost")
+        checksum = google_crc32c.extend(checksum, data)
+        framed = message(kind, checksum, data)
+        frame = struct.pack("<Q", wal._frame(len(framed))) + framed + bytes(-len(framed) % 8)
+        content += frame if record else frame.replace(b"lost", b"LOST")
+    return content
+
+
+def record_of(record):
+    if isinstance(record, tuple):
+        index, term, *value = record
+        put = b"" if value == [IDLE] else field(4, message(b"key", repr(value or index).encode()))
+        return wal.ENTRY, message(0, term, index, put)
+    return record and (wal.STATE, message(0, 0, record))
+
+
+def log_of(name, content, file=wal.FIRST_FILE):
+    log = wal.Log(name)
+    log.add(file, content + bytes(8))
+    log.is_truncated = False  # the zeros that etcd preallocates would only take time
+    return log
+
+
+def volume(name, *records, database=None, cluster=1, original=None):
+    """`database` is an index and a term; `original` has the records of the file before etcd cut it."""
+    files = Files(name, log_of(name, content_of(*records, cluster=cluster)))
+    files.databases = [Database(name, None, None, False, *database, compacted=2)] if database else []
+    if original:
+        files.originals = [log_of(name, content_of(*original), wal.FIRST_FILE + wal.ORIGINAL)]
+        files.log.is_truncated = True
+    return files
