@@ -1,14 +1,19 @@
-"""Every name of an earlier release that has changed since: modules, classes, functions, members and keywords.
+"""Every name of an earlier release that has changed since: modules, classes, functions, members and parameters.
 
 No other module but `worker.py` knows such a name, and the product itself never uses them. docs/contract.md says which
 names are public. This module is imported with the package, so it imports other modules only when an old method runs.
 """
 
+from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import dataclass, field
+from datetime import datetime
 from importlib import import_module
+from inspect import Parameter, signature
+from pathlib import Path
 from typing import Any
 
-from replace_etcd.runtime.aliases import Member, OldNames, ReleasedModules
+from replace_etcd.runtime.aliases import Adapter, Member, OldNames, ReleasedModules, renaming
 
 REFILED = {
     "activities": {"etcd": "keyspace survivors"},
@@ -276,7 +281,7 @@ RENAMED = {
     "replace_etcd.audit.year": {"Repeated": "RepeatedReplacement"},
     "replace_etcd.by_hand.way_back": {"WayBack": "Rollback"},
     "replace_etcd.by_hand.way_forward": {"WayForward": "Completion"},
-    "replace_etcd.cli.audit": {"Wanted": "replace_etcd.audit.views.Filters"},
+    "replace_etcd.cli.audit": {"Wanted": "replace_etcd.compat.Wanted"},
     "replace_etcd.cli.commands.audit": {"migrate_schema": "migrate"},
     "replace_etcd.cli.commands.audit_tables": {"print_story": "print_details"},
     "replace_etcd.cli.commands.follow": {"report": "report_ending"},
@@ -359,7 +364,7 @@ RENAMED = {
     "replace_etcd.monitoring.etcd_clusters": {"EtcdClusters": "EtcdClusterMetrics"},
     "replace_etcd.monitoring.replacements": {"Replacements": "ReplacementMetrics"},
     "replace_etcd.diagnosis.evidence": {"Evidence": "Observation"},
-    "replace_etcd.preflight.members.examination": {"Examination": "Observation"},
+    "replace_etcd.preflight.members.examination": {"Examination": "replace_etcd.compat.Examination"},
     "replace_etcd.preflight.access": {"by_another_endpoint": "try_other_accesses"},
     "replace_etcd.preflight.certificates": {"needed_for": "required_validity"},
     "replace_etcd.preflight.failed_member": {"listing": "describe_members"},
@@ -369,7 +374,7 @@ RENAMED = {
         "changes_for_good": "permanent_changes",
         "is_known": "is_planned_new_member",
     },
-    "replace_etcd.preflight.recheck_new_pod": {"NewPodObjects": "PlannedObjects"},
+    "replace_etcd.preflight.recheck_new_pod": {"NewPodObjects": "replace_etcd.compat.NewPodObjects"},
     "replace_etcd.preflight.state": {"Looks": "PreflightState"},
     "replace_etcd.preflight.survey": {
         "is_asked_for": "matches_filters",
@@ -379,6 +384,7 @@ RENAMED = {
     "replace_etcd.process": {"leave_with": "run_and_exit"},
     "replace_etcd.record.config_map": {"pinned_fields": "target_fields"},
     "replace_etcd.record.events": {"is_news": "deserves_event"},
+    "replace_etcd.released_modules": {"ReleasedModules": "replace_etcd.compat.Hook"},
     "replace_etcd.snapshot.on_worker": {"Arrival": "Transfer", "Arrivals": "Transfers"},
     "replace_etcd.runs.answers": {"Answer": "AnswerCommand"},
     "replace_etcd.survey.many_etcds": {"OneSurvey": "EtcdSurvey"},
@@ -390,7 +396,10 @@ RENAMED = {
     },
     "replace_etcd.temporal.runs": {"UntoldEnd": "UnrecordedEnd"},
     "replace_etcd.temporal.service": {"see_to_schedule": "ensure_schedule"},
-    "workflows.conversation": {"Conversation": "workflows.replace_etcd_replica.ReplaceEtcdReplica"},
+    "workflows.conversation": {
+        "Conversation": "workflows.replace_etcd_replica.ReplaceEtcdReplica",
+        "Question": "replace_etcd.compat.Question",
+    },
     "workflows.endings": {"Endings": "workflows.replace_etcd_replica.ReplaceEtcdReplica"},
     "workflows.engine.activities": {"Patience": "Timeouts"},
     "workflows.engine.audit": {"Chronicle": "AuditTrail"},
@@ -454,6 +463,55 @@ CLASSES_WITH_KEYWORDS = (
 """The classes whose methods have such parameters."""
 
 
+@dataclass(frozen=True)
+class Examination:
+    """The answers of the members up to 0.3.0. Today's `Observation` is the evidence, and derives the other fields."""
+
+    health: Any
+    evidence: Any
+    locked: list[str]
+
+
+@dataclass
+class NewPodObjects:
+    """The objects of a recheck up to 0.3.0. Today's `PlannedObjects` is frozen, and may hold failed reads."""
+
+    claim: dict[str, Any] = field(default_factory=dict)
+    volume: dict[str, Any] | None = None
+    node: dict[str, Any] = field(default_factory=dict)
+    pods: list[dict[str, Any]] = field(default_factory=list)
+
+
+@dataclass(frozen=True)
+class Question:
+    """The question of a run in 0.1.0, which did not know since when the run waits."""
+
+    waiting_for: str
+    choices: list[str]
+    deadline: datetime
+    why: str = ""
+
+
+@dataclass(frozen=True)
+class Wanted:
+    """The options of `audit list` in 0.1.0. Today's `Filters` takes only keywords, and validates them."""
+
+    user_cluster: str | None
+    replica: str | None
+    incident: str | None
+    outcome: str | None
+    since: datetime | None
+    until: datetime | None
+    plans: bool
+
+
+class Hook(ReleasedModules):
+    """The import hook with the tables of this module, which is what `ReleasedModules()` was in 0.2.0."""
+
+    def __init__(self) -> None:
+        super().__init__(OldNames(MOVED, RENAMED, MEMBERS, KEYWORDS, CLASSES_WITH_KEYWORDS, ADAPTERS))
+
+
 class _Saga:
     """The methods of `workflows.saga.Saga`, for its successor `Steps`. A step now declares its input type itself."""
 
@@ -469,8 +527,8 @@ class _Saga:
     async def step(self: Any, activity: Any, _input_type: Any, summary: str, /, **fields: Any) -> Any:
         return await self.run(activity, summary, **fields)
 
-    async def cross(self: Any, activity: Any, _input_type: Any, summary: str, /) -> Any:
-        return await self.run_point_of_no_return(activity, summary)
+    async def cross(self: Any, activity: Any, _input_type: Any, summary: str, /, **fields: Any) -> Any:
+        return await self.run_point_of_no_return(activity, summary, **fields)
 
     async def settle(self: Any, activity: Any, order: Any, summary: str) -> Any:
         del order
@@ -555,9 +613,10 @@ MEMBERS: dict[str, dict[str, Member]] = {
     "replace_etcd.preflight.state.PreflightState": {
         "in_its_turn": "follows_earlier_removal",
         "evidence": "observed",
-        "etcd": property(lambda _: None),
+        "etcd": property(
+            lambda self: vars(self)["etcd"], lambda self, client: vars(self).update(etcd=client)
+        ),
     },
-    "replace_etcd.observation.value.Observation": {"evidence": property(lambda self: self)},
     "replace_etcd.record.by_hand.completion.Completion": {
         "edit_stands": "check_edit",
         "patience": "wait_for_start",
@@ -624,6 +683,93 @@ MEMBERS: dict[str, dict[str, Member]] = {
 """For a class of today, the released names of its methods and fields, each with today's name or an implementation."""
 
 
+Function = Callable[..., Any]
+
+STATE_FIELDS = (
+    "tools request findings stateful_set pods container etcdctl config_maps flag joins_by_itself is_reconciled"
+    " pdb pdb_name service_to_widen etcd observed diagnosis members statuses survivors replica added_member_id"
+    " follows_earlier_removal pods_without_member failed_member claim pod_volume certificates_secret"
+    " certificate_volumes unread_certificates client_secret client_password_key client_endpoint trial_client"
+    " clean_up data_path log_path removal_marker member_id_file node node_ready volume_can_move volume_to_leave"
+    " free_volumes volume_is_lost drained workflow_id run_id record resume cordon_is_ours stray_utility_uid"
+    " node_lease owner_not_read owner_is_missing asked_at asked_in_vain_at patient"
+)
+"""The arguments of `PreflightState` in the order of 0.3.0. Later fields are keywords."""
+
+
+def _state_with_released_order(init: Function) -> Function:
+    """An argument that is no field any more, such as the client `etcd`, becomes a plain attribute."""
+    today = dict(signature(init).parameters)
+    gone = [name for name in STATE_FIELDS.split() if name not in today]
+    today |= {name: Parameter(name, Parameter.POSITIONAL_OR_KEYWORD, default=None) for name in gone}
+    ordered = [today.pop(name) for name in ("self", *STATE_FIELDS.split())]
+    later = [each.replace(kind=Parameter.KEYWORD_ONLY) for each in today.values()]
+    released = signature(init).replace(parameters=[*ordered, *later])
+
+    def adapted(self: Any, *args: Any, **kwargs: Any) -> None:
+        given = released.bind(self, *args, **kwargs).arguments
+        vars(self).update({name: given.pop(name, None) for name in gone})
+        init(**given)
+
+    vars(adapted)["__signature__"] = released
+    return adapted
+
+
+def _server_with_descriptor(init: Function) -> Function:
+    """Release 0.3.0 took a descriptor of the directory instead of the socket's path, and no version."""
+
+    def adapted(self: Any, directory: Path, socket: Path | int, program: Path, version: str = "") -> None:
+        if isinstance(socket, int):
+            server = import_module("replace_etcd.local.server")
+            short = server.DESCRIPTORS / str(socket)
+            socket = (short if short.exists() else directory) / server.server_host.SOCKET
+        init(self, directory, socket, program, version)
+
+    return renaming(descriptor="socket")(adapted)
+
+
+def _asker_as_protocol(init: Function) -> Function:
+    """`Asker` was a protocol in 0.3.0, so a subclass passes no arguments, and has its own state."""
+
+    def adapted(self: Any, audit: Any = None, changed: Any = None) -> None:
+        if audit is not None:
+            init(self, audit, changed)
+
+    return adapted
+
+
+def _bind_with_target(bind: Function) -> Function:
+    """Release 0.1.0 took the whole target instead of the replica's name."""
+
+    def adapted(self: Any, replica: Any) -> None:
+        bind(self, getattr(replica, "replica", replica))
+
+    return renaming(pins="replica")(adapted)
+
+
+_UPDATE = renaming(approval="data", reason="data", resolution="data", word="data")
+_ANSWERS = ("approve", "decline", "resolve", "confirm_node_down")
+
+ADAPTERS: dict[str, dict[str, Adapter]] = {
+    "replace_etcd.kubernetes.client.admin_cluster": {
+        "KubernetesCluster.__init__": renaming(configuration="target")
+    },
+    "replace_etcd.local.server": {"Server.__init__": _server_with_descriptor},
+    "replace_etcd.models.failed_replicas": {"digest": renaming(pins="target")},
+    "replace_etcd.preflight.state": {"PreflightState.__init__": _state_with_released_order},
+    "workflows.engine.audit": {
+        "AuditTrail.bind": _bind_with_target,
+        "AuditTrail.note_answer": renaming(word="answer"),
+    },
+    "workflows.engine.questions": {"Asker.__init__": _asker_as_protocol},
+    "workflows.replace_etcd_replica": {
+        f"ReplaceEtcdReplica.{name}": _UPDATE for name in (*_ANSWERS, "abort")
+    },
+    "workflows.replace_failed_replicas": {f"ReplaceFailedReplicas.{name}": _UPDATE for name in _ANSWERS},
+}
+"""For a module of today, the functions and methods whose released arguments `KEYWORDS` cannot translate."""
+
+
 def install() -> None:
     """Make the released names importable."""
-    ReleasedModules(OldNames(MOVED, RENAMED, MEMBERS, KEYWORDS, CLASSES_WITH_KEYWORDS)).install()
+    Hook().install()

@@ -4,7 +4,7 @@ import functools
 import inspect
 import sys
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from importlib import import_module
 from importlib.abc import Loader, MetaPathFinder
 from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
@@ -13,6 +13,8 @@ from typing import Any
 
 Member = str | property | Callable[..., Any]
 """Today's name of a member, with dots if the member has moved into an attribute; or an implementation."""
+Adapter = Callable[[Callable[..., Any]], Callable[..., Any]]
+"""Takes today's function, and returns a function that also accepts the released arguments."""
 
 
 @dataclass(frozen=True)
@@ -24,6 +26,7 @@ class OldNames:
     members: Mapping[str, Mapping[str, Member]]
     keywords: Mapping[str, str]
     classes_with_keywords: Sequence[str]
+    adapters: Mapping[str, Mapping[str, Adapter]] = field(default_factory=dict)
 
 
 class ReleasedModules(MetaPathFinder, Loader):
@@ -33,6 +36,7 @@ class ReleasedModules(MetaPathFinder, Loader):
         self._names = names
         classes = [*names.members, *names.classes_with_keywords]
         self._modules = {*names.moved, *names.renamed, *(path.rpartition(".")[0] for path in classes)}
+        self._modules |= {*names.adapters}
 
     def install(self) -> None:
         """Install the hook, but only once: Temporal's sandbox may import the package again."""
@@ -62,6 +66,10 @@ class ReleasedModules(MetaPathFinder, Loader):
 
     def _add_old_names(self, module: ModuleType) -> None:
         self._add_renamed(module)
+        for path, adapt in self._names.adapters.get(module.__name__, {}).items():
+            *parents, name = path.split(".")
+            owner = functools.reduce(getattr, parents, module)
+            setattr(owner, name, adapt(getattr(owner, name)))
         for name, value in [*vars(module).items()]:
             path = f"{module.__name__}.{name}"
             if path in self._names.classes_with_keywords:
@@ -142,6 +150,11 @@ def _accept_old_keywords(cls: type, keywords: Mapping[str, str]) -> None:
                 setattr(cls, name, _with_keywords(method, renamed))
 
 
+def renaming(**keywords: str) -> Adapter:
+    """Return an adapter that accepts these old keywords, each given with today's name."""
+    return lambda function: _with_keywords(function, keywords)
+
+
 def _with_keywords(function: Callable[..., Any], keywords: Mapping[str, str]) -> Callable[..., Any]:
     def call(*args: Any, **kwargs: Any) -> Any:
         return function(*args, **_translate(kwargs, keywords))
@@ -149,7 +162,10 @@ def _with_keywords(function: Callable[..., Any], keywords: Mapping[str, str]) ->
     async def call_async(*args: Any, **kwargs: Any) -> Any:
         return await function(*args, **_translate(kwargs, keywords))
 
-    return functools.wraps(function)(call_async if inspect.iscoroutinefunction(function) else call)
+    wrapper = functools.wraps(function)(call_async if inspect.iscoroutinefunction(function) else call)
+    # `inspect.signature` shows only today's names.
+    vars(wrapper)["old_keywords"] = {**getattr(function, "old_keywords", {}), **keywords}
+    return wrapper
 
 
 def _translate(values: Mapping[str, Any], names: Mapping[str, str]) -> dict[str, Any]:

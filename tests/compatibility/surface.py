@@ -18,7 +18,7 @@ from pydantic_settings import BaseSettings
 from temporalio.api.enums.v1 import IndexedValueType
 from temporalio.api.operatorservice.v1 import ListSearchAttributesRequest
 
-from tests.compatibility import classes, values
+from tests.compatibility import classes, signatures, values
 from tests.compatibility.kept import SURFACE
 from tests.support.documents import page
 from tests.support.product import WITHIN, product_on_model, until
@@ -125,6 +125,7 @@ async def main(version):
         found = await read(Path(directory))
     found = {name: without_prose(described) for name, described in found.items()}
     found["imports"], found["classes"] = classes.listed_in(page("contract"))
+    found["signatures"] = signatures.recorded(found["imports"], found["classes"])
     found |= {"patches": patch_ids(), "values": values.closed_sets()}
     for name, described in found.items():
         text = json.dumps(described, indent=1, sort_keys=True)

@@ -1,14 +1,18 @@
 """Code that uses the names of a release does what it did; `test_surface.py` only checks that the names exist."""
 
 import importlib
+import os
 import subprocess
 import sys
 
 import pytest
 from replace_etcd.models.orders import Done, Fence, HoldOrder, Order, PdbOrder, UncordonOrder
+from replace_etcd.preflight.members.examination import Examination
+from replace_etcd.preflight.recheck_new_pod import NewPodObjects
 from temporalio import workflow
 from temporalio.testing import ActivityEnvironment
 from temporalio.worker import UnsandboxedWorkflowRunner, Worker
+from workflows.chronicle import Chronicle
 from workflows.saga import Saga, StepFailed
 
 from activities.etcd_members import EtcdMemberActivities as Members
@@ -18,15 +22,18 @@ from activities.preflight import PreflightActivities
 from activities.stateful_set import GuardActivities as Guard
 from replace_etcd import compat
 from replace_etcd.errors import MoreToPutBack
-from replace_etcd.models.failed_replicas import ApprovedPlan
+from replace_etcd.local.server import Server, server_of
+from replace_etcd.models.failed_replicas import ApprovedPlan, digest
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Pins
 from replace_etcd.models.request import Approval, Limits, ReplacementRequest, Word
+from replace_etcd.preflight.state import PreflightState
 from replace_etcd.runtime.aliases import _accept_old_keywords
 from replace_etcd.step import step
 from replace_etcd.temporal.task_queues import waits_of
 from tests.support.script import BACKUP, PLAN, TARGET
 from tests.support.scripted_worker import script, scripted
+from workflows.engine.answers import Asker
 
 __all__ = ["script", "scripted"]
 
@@ -38,7 +45,7 @@ FENCE = Fence(
 
 
 def test_every_name_of_the_tables_leads_to_something():
-    for module in [*compat.MOVED, *compat.RENAMED]:
+    for module in [*compat.MOVED, *compat.RENAMED, *compat.ADAPTERS]:
         importlib.import_module(module)
     for path in [*compat.MEMBERS, *compat.CLASSES_WITH_KEYWORDS]:
         module, _, name = path.rpartition(".")
@@ -83,6 +90,56 @@ def test_a_method_takes_the_old_keywords():
     saga = Saga(lambda _: None)
     saga.bind(pins=TARGET, limits=Limits(), heir_of=["0"])
     assert saga.pins == TARGET
+
+
+def test_a_subclass_of_the_protocol_asker_takes_no_arguments():
+    class Mine(Asker):
+        open = "a question"
+
+    assert Mine().open == "a question"
+
+
+def test_a_server_is_reached_through_the_descriptor_of_its_directory(tmp_path):
+    descriptor = os.open(tmp_path, os.O_RDONLY)
+    try:
+        with server_of(tmp_path, tmp_path / "temporal") as today:
+            servers = [
+                today,
+                Server(tmp_path, descriptor, tmp_path / "temporal"),
+                Server(directory=tmp_path, descriptor=descriptor, program=tmp_path / "temporal"),
+            ]
+            proxies = [each.client_config["http_connect_proxy_config"].target_host for each in servers]
+            assert len({os.path.realpath(each.removeprefix("unix:")) for each in proxies}) == 1
+    finally:
+        os.close(descriptor)
+
+
+def test_released_values_keep_their_arguments():
+    examined = Examination("health", "evidence", ["etcd-1"])
+    assert (examined.health, examined.evidence, examined.locked) == ("health", "evidence", ["etcd-1"])
+    read = NewPodObjects({"kind": "claim"}, {"kind": "volume"})
+    read.pods = [{}]
+    assert (read.volume, read.node, read.pods) == ({"kind": "volume"}, {}, [{}])
+
+
+def test_the_state_of_a_preflight_takes_its_arguments_in_the_released_order():
+    state = PreflightState(*range(16), in_its_turn=True, in_place=True)
+    assert (state.pdb, state.etcd, state.evidence, state.in_its_turn, state.in_place) == (
+        11,
+        14,
+        15,
+        True,
+        True,
+    )
+    state = PreflightState(None, None, None, etcd="client", evidence="evidence")
+    assert (state.etcd, state.observed, state.members) == ("client", "evidence", [])
+
+
+def test_the_target_is_still_given_as_pins():
+    assert digest(pins=TARGET) == digest(TARGET)
+    chronicle = Chronicle(lambda: None)
+    chronicle.bind(pins=TARGET)
+    assert chronicle._subject == {"replica": TARGET.replica}
 
 
 @workflow.defn

@@ -7,7 +7,7 @@ import json
 
 import pytest
 
-from tests.compatibility import classes, flatten, surface, values
+from tests.compatibility import classes, flatten, signatures, surface, values
 from tests.compatibility.kept import RELEASES, SURFACE
 from tests.compatibility.names import incompatible
 from tests.support.documents import page
@@ -48,6 +48,32 @@ def test_released_names_can_be_imported(release):
 @pytest.mark.parametrize("release", RELEASES)
 def test_released_classes_have_their_methods_and_fields(release):
     assert [*classes.missing(RELEASED[release]["classes"])] == []
+
+
+@pytest.mark.parametrize("release", RELEASES)
+def test_released_constructors_methods_and_functions_take_their_arguments(release):
+    released, *later = (RELEASED[each]["signatures"] for each in RELEASES[RELEASES.index(release) :])
+    assert [*signatures.broken(released, later)] == []
+
+
+@pytest.mark.parametrize(
+    ("released", "now", "problems"),
+    [
+        ("(a, b=..., *, c)", "(a, b=..., c=..., *, d=...)", []),
+        ("(a, /)", "(b)", []),
+        ("(old)", "(new)", []),
+        ("(a)", "(b)", ["a is not taken", "b is now required"]),
+        ("(a, b)", "(b, a)", ["a is no longer argument 1", "b is no longer argument 2"]),
+        ("(a)", "(*, a)", ["a is no longer argument 1"]),
+        ("(a)", "(a, /)", ["a is no longer a keyword"]),
+        ("(a=...)", "(a)", ["a is now required"]),
+        ("()", "(*, a)", ["a is now required"]),
+        ("(*more, **fields)", "()", ["*more is not taken", "**fields is not taken"]),
+    ],
+)
+def test_each_change_of_a_signature_is_named(released, now, problems):
+    found = signatures.differences(signatures.parsed(released), signatures.parsed(now), {"old": "new"})
+    assert [*found] == problems
 
 
 @pytest.mark.parametrize("release", [release for release in RELEASES if "values" in RELEASED[release]])

@@ -141,7 +141,9 @@ class Steps:
         self.to_undo.update(options_of(activity).undo)
         return await self._run_forward(activity, self._input(activity, fields), summary)
 
-    async def run_point_of_no_return(self, activity: Activity[InputT, ResultT], summary: str = "") -> ResultT:
+    async def run_point_of_no_return(
+        self, activity: Activity[InputT, ResultT], summary: str = "", **fields: Any
+    ) -> ResultT:
         """Run the removal of the member: no stop interrupts this step, and no compensation undoes it.
 
         If the step fails, the removal counts as sent until the survivors show that it was not.
@@ -151,7 +153,7 @@ class Steps:
         self.member_removal.note_sent()
         is_second = self.target.follows_earlier_removal
         # The activity writes `removing` itself, right before the command; a retry must not write a later phase.
-        input = self._input(activity, {}, Phase.SNAPSHOTTING if is_second else None)
+        input = self._input(activity, fields, Phase.SNAPSHOTTING if is_second else None)
         self.enter(Phase.REMOVING)
         try:
             result = await self._run(activity, input, summary, timeouts_of(activity), FINAL)
