@@ -1,6 +1,7 @@
 """Reads an audit and some documents with the release that is on PYTHONPATH; one process, because imports are slow.
 
-Standard input has the commands of `audit` and the documents; standard output, what was printed and each error.
+Standard input has the commands of `audit` and the documents; standard output, what was printed, each error, and
+the procedure and the drain mode of each request.
 """
 
 import json
@@ -11,6 +12,7 @@ from typer.testing import CliRunner
 import replace_etcd
 from replace_etcd.cli import app
 from replace_etcd.models.record import Record
+from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import Progress, ReplacementResult
 
 READERS = {
@@ -33,7 +35,9 @@ def main(given):
                 read(document)
         except ValueError as error:
             errors[kind] = str(error)
-    return {"package": replace_etcd.__file__, "printed": printed, "errors": errors}
+    requests = map(ReplacementRequest.model_validate, given.get("requests", []))
+    meanings = [(each.wanted_procedure, each.drain_mode) for each in requests]
+    return {"package": replace_etcd.__file__, "printed": printed, "errors": errors, "requests": meanings}
 
 
 if __name__ == "__main__":

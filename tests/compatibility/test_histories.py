@@ -54,7 +54,7 @@ FEATURES_OF_0_2 = FEATURES_OF_0_1 | {
     *("binary/encrypted", "binary/zlib"),
 }
 RECOVERY_ENDS = ("planned", "recovered", "refused", "declined", "canceled", "terminated")
-FEATURES_SINCE_0_3 = (FEATURES_OF_0_2 - {"binary/encrypted", "binary/zlib"}) | {
+FEATURES_OF_0_3 = (FEATURES_OF_0_2 - {"binary/encrypted", "binary/zlib"}) | {
     *(f"RecoverEtcd {action} {end}" for action in ACTIONS for end in RECOVERY_ENDS),
     *(
         f"RecoverEtcd {action} {end}"
@@ -67,7 +67,15 @@ FEATURES_SINCE_0_3 = (FEATURES_OF_0_2 - {"binary/encrypted", "binary/zlib"}) | {
     "activity renew_lost_volumes",  # a lost node
     "activity take_over_recovery",  # the janitor
 }
-FEATURES = {"0.1.0": FEATURES_OF_0_1, "0.2.0": FEATURES_OF_0_2}
+IN_PLACE = (
+    "hold_failed_pod",
+    "remove_other_members",
+    "run_learner",
+    "hand_over_member",
+    "release_failed_pod",
+)
+FEATURES_SINCE_0_4 = FEATURES_OF_0_2 | FEATURES_OF_0_3 | {f"activity {name}" for name in IN_PLACE}
+FEATURES = {"0.1.0": FEATURES_OF_0_1, "0.2.0": FEATURES_OF_0_2, "0.3.0": FEATURES_OF_0_3}
 
 
 class Replay(Interceptor):
@@ -195,7 +203,7 @@ def codec(tmp_path):
 
 @pytest.mark.parametrize("release", RELEASES)
 def test_there_is_a_history_of_every_outcome_workflow_and_encoding(histories, release):
-    wanted = FEATURES.get(release, FEATURES_SINCE_0_3)
+    wanted = FEATURES.get(release, FEATURES_SINCE_0_4)
     assert wanted - set().union(*map(features, histories[release].values())) == set()
 
 

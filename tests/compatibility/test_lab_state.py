@@ -7,8 +7,10 @@ from pathlib import Path
 import pytest
 
 import replace_etcd
+from replace_etcd.kubernetes.edits.held_pod import has_finalizer
+from replace_etcd.kubernetes.pods.wipe import HISTORY, old_data_on_volume
 from replace_etcd.models.record import RECORD, Record
-from tests.compatibility.kept import STATE, releases_with
+from tests.compatibility.kept import STATE, releases_with, stored_by
 from tests.compatibility.names import changes
 
 OPTIONAL_PINS = {
@@ -30,6 +32,7 @@ OPTIONAL_PINS = {
     ),
 }
 OWN = "replace-etcd/"
+each_release_in_place = pytest.mark.parametrize("release", releases_with("lab/only_copy.json.xz"))
 
 
 @pytest.fixture(scope="module", params=releases_with("lab"))
@@ -65,3 +68,26 @@ def test_no_label_or_annotation_is_renamed(moments):
     assert keys >= {f"{OWN}{name}" for name in ("copy-of", "kept-for", "cordon", "names-all-pods")}
     source = "".join(path.read_text() for path in Path(replace_etcd.__file__).parent.rglob("*.py"))
     assert [key for key in keys if f'"{key}"' not in source and f'"{key}."' not in source] == []
+
+
+def last_moment(release, scenario):
+    *_, last = json.loads(stored_by(release, "lab")[f"{scenario}.json"]).values()
+    return last
+
+
+@each_release_in_place
+def test_history_that_a_replacement_has_kept_is_found_under_its_name(release):
+    moment = last_moment(release, "only_copy")
+    target = Record.from_data(moment["record"]).target
+    directory, _, volume = old_data_on_volume(target, HISTORY).partition(" on ")
+    assert target.in_place
+    assert [path for path in moment["files"] if path.endswith(f"/{volume}/{directory}/member/snap/db")]
+
+
+@each_release_in_place
+def test_pod_that_a_replacement_in_place_holds_is_recognised(release):
+    objects = json.loads(stored_by(release)["admin_cluster.json"])["objects"]
+    pods = [each["object"] for each in objects if each["resource"][1] == "pods"]
+    held = {pod["metadata"]["namespace"] for pod in pods if has_finalizer(pod)}
+    assert {"in-place-draining", "in-place-removed", "in-place-learning"} <= held
+    assert "in-place-verifying" not in held

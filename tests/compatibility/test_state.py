@@ -10,7 +10,7 @@ from temporalio import workflow
 from temporalio.worker import UnsandboxedWorkflowRunner, Worker
 
 from replace_etcd.models.record import RECORD, Record
-from tests.compatibility.keep_state import WITH_NEW_VOLUME, answers_of, confirm_node_down
+from tests.compatibility.keep_state import IN_PLACE, WITH_NEW_VOLUME, answers_of, confirm_node_down
 from tests.compatibility.kept import RELEASES, stored_by
 from tests.compatibility.names import changes
 from tests.support.command_server import WORKER, program
@@ -20,6 +20,7 @@ from tests.support.product import WITHIN, product_on_model
 pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(900)]
 OLDER = [pytest.param(release, marks=pytest.mark.tier("all")) for release in RELEASES[:-1]]
 TAKE_OVER = {"take_over": "its Temporal is gone"}
+READ_THE_AUDIT = ("audit list", "audit show")
 UNKNOWN_PHASE = "has the phase `compacting`, which this release does not know"
 RESUMED = {
     "uc-waiting-for-node": "protecting",
@@ -38,6 +39,17 @@ RESUMED = {
     "uc-left-incomplete": "adding",
     "uc-volume-to-leave": "cleaning",
     "uc-volume-left": "cleaning",
+    "in-place-draining": "protecting",
+    "in-place-snapshotting": "protecting",
+    "in-place-not-removed": "protecting",
+    "in-place-removed": "cleaning",
+    "in-place-cleaning": "cleaning",
+    "in-place-adding": "adding",
+    "in-place-learning": "restoring",  # the learner is promoted, but not yet handed over
+    "in-place-rejoining": "restoring",
+    "in-place-verifying": "restoring",
+    "in-place-rolling-back": "protecting",
+    "in-place-held": "adding",
 }
 """The step from which the next run resumes, by user cluster."""
 
@@ -83,7 +95,7 @@ class Preflights:
     @workflow.run
     async def run(self, user_clusters: list[str]) -> dict[str, dict]:
         options = {"task_queue": "replace-etcd", "start_to_close_timeout": timedelta(seconds=WITHIN)}
-        requests = map(request_for, user_clusters)
+        requests = [request_for(name) | {"procedure": "auto"} for name in user_clusters]
         found = await asyncio.gather(
             *(workflow.execute_activity("preflight", request, **options) for request in requests)
         )
@@ -113,6 +125,8 @@ async def test_each_record_leads_to_the_step_to_resume_from(product, interrupted
         )
     steps = {name: answer["plan"]["resume"]["step"] for name, answer in found.items()}
     assert steps == {name: RESUMED[name] for name in interrupted}
+    in_place = {name for name, answer in found.items() if answer["plan"]["pins"].get("in_place")}
+    assert in_place == {name for name in interrupted if name.startswith(IN_PLACE)}
 
 
 async def finish(product, names):
@@ -131,9 +145,9 @@ async def finish(product, names):
 
 
 @pytest_asyncio.fixture(loop_scope="module", scope="module")
-async def results(product):
-    """One run was interrupted before the removal and one after it."""
-    return await finish(product, ("uc-draining", "uc-removed"))
+async def results(product, interrupted):
+    """One run was interrupted before the removal, and one of each procedure after it."""
+    return await finish(product, {"uc-draining", "uc-removed", "in-place-removed"}.intersection(interrupted))
 
 
 @pytest.mark.tier("ci")
@@ -153,13 +167,16 @@ async def objects_of(product, namespace):
 async def test_status_and_list_print_what_they_did(product, results, released):
     now = await answers_of(product, ["list", "status uc-draining"])
     assert [*changes(released["list"], now["list"], "list")] == []
-    assert [*changes(released["status uc-ended"], now["status uc-draining"], "status")] == []
+    missing = {*changes(released["status uc-ended"], now["status uc-draining"], "status")}
+    assert missing <= {
+        "status.plan.diagnosis.next is missing"
+    }  # no release gives a resumed run a next action
 
 
 @pytest.mark.tier("ci")
 async def test_the_audit_has_the_same_answers_and_its_chain_continues(product, results, released):
     head = released["audit verify"]["head"]
-    before = {command: released[command] for command in ("audit list --plans", "audit show uc-ended")}
+    before = {command: answer for command, answer in released.items() if command.startswith(READ_THE_AUDIT)}
     now = await answers_of(product, [*before, f"audit verify --head {head}"])
     runs, known = (answers["audit list --plans"]["items"] for answers in (now, before))
     assert len(runs) > len(known)

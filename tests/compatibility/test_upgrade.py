@@ -22,20 +22,22 @@ from replace_etcd.api.tokens import add, new_token
 from replace_etcd.audit.schema import engine_of
 from replace_etcd.audit.store import AuditStore
 from replace_etcd.models.phase import Phase
+from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import ReplacementResult
 from tests.compatibility.classes import importable_in
-from tests.compatibility.kept import SURFACE
+from tests.compatibility.kept import RELEASES, SURFACE
 from tests.support import postgres
 from tests.support.api_process import url_of
 from tests.support.audit_histories import write_history
 from tests.support.backends.lab import lab_backend
+from tests.support.inputs import SERIALISERS, examples
 from tests.support.product import NAMESPACE, ProductHarness, replaced
 from tests.support.records import record
 from tests.support.scripted_recovery import asked, recovery_record, script_recovery
 from tests.support.scripted_worker import script, scripted
 from tests.support.waiting import until
 
-COMMITS = {"0.1.0": "dfd2e8e", "0.2.0": "3f3e070", "0.3.0": "1deecba6"}
+COMMITS = {"0.1.0": "dfd2e8e", "0.2.0": "3f3e070", "0.3.0": "1deecba6", "0.4.0": "be03dde7"}
 ALL = pytest.mark.tier("all")
 WITHIN = 240.0
 REPOSITORY = Path(__file__).parents[2]
@@ -99,14 +101,18 @@ def migrate(url, code, folder):
 
 @pytest.mark.needs("namespaces")
 @pytest.mark.parametrize(
-    ("release", "shapes"),
+    ("release", "shapes", "fields"),
     [
-        pytest.param("0.1.0", (), id="0.1.0", marks=ALL),
-        pytest.param("0.2.0", ("options-in-config-map",), id="0.2.0 with a copy of a ConfigMap", marks=ALL),
-        pytest.param("0.3.0", (), id="0.3.0"),
+        pytest.param("0.1.0", (), {}, id="0.1.0", marks=ALL),
+        pytest.param(
+            "0.2.0", ("options-in-config-map",), {}, id="0.2.0 with a copy of a ConfigMap", marks=ALL
+        ),
+        pytest.param("0.3.0", (), {}, id="0.3.0", marks=ALL),
+        pytest.param("0.4.0", (), {}, id="0.4.0 with the runbook", marks=ALL),
+        pytest.param("0.4.0", (), {"procedure": "in-place"}, id="0.4.0 in place"),
     ],
 )
-async def test_new_workers_finish_what_old_ones_began(released, shapes, database, tmp_path):
+async def test_new_workers_finish_what_old_ones_began(released, shapes, fields, database, tmp_path):
     """As docs/install.md says; one of the old workers is killed as soon as the member is removed."""
     async with running_temporal(tmp_path) as temporal, lab_backend(LabOptions(shapes=shapes)) as backend:
         lab = backend.lab
@@ -142,7 +148,7 @@ async def test_new_workers_finish_what_old_ones_began(released, shapes, database
             await product.destroy()
             async with httpx.AsyncClient(headers={"Authorization": f"Bearer {secret}"}) as http:
                 routes = f"{await url_of(old_api)}/v1/replacements"
-                begun = (await http.post(routes, json={"user_cluster": NAMESPACE})).json()
+                begun = (await http.post(routes, json={"user_cluster": NAMESPACE, **fields})).json()
                 run = client.get_workflow_handle(
                     begun["workflow_id"], run_id=begun["id"], result_type=ReplacementResult
                 )
@@ -190,6 +196,17 @@ def read_with(source, url, **data):
     return found
 
 
+@pytest.mark.parametrize("release", RELEASES[-1:])
+def test_a_worker_of_the_release_takes_a_request_in_the_same_sense(release, source):
+    """A request that uses a later field is refused, so each example sets only fields of the release."""
+    members = json.loads((SURFACE / release / "classes.json").read_text())
+    known = set(members["replace_etcd.models.request.ReplacementRequest"].split())
+    requests = [each for each in examples(ReplacementRequest) if each.model_fields_set <= known]
+    sent = [SERIALISERS["pydantic's converter"](each) for each in requests]
+    found = read_with(source, "", commands=[], requests=sent)
+    assert found["requests"] == [[each.wanted_procedure, each.drain] for each in requests]
+
+
 async def recovered(scripted):
     script_recovery(scripted.script)
     run = await scripted.client.start_workflow(
@@ -200,7 +217,9 @@ async def recovered(scripted):
     return progress, await asyncio.wait_for(run.result(), WITHIN)
 
 
-@pytest.mark.parametrize("release", [pytest.param("0.1.0", marks=ALL), "0.2.0", "0.3.0"])
+@pytest.mark.parametrize(
+    "release", [*(pytest.param(each, marks=ALL) for each in RELEASES[:-1]), RELEASES[-1]]
+)
 async def test_the_release_reads_what_this_code_writes(release, source, scripted, tmp_path):
     """The release begins the audit. As docs/install.md says, readers before 0.3.0 fail from the first recovery on."""
     url, events = f"sqlite:///{tmp_path / 'audit.db'}", scripted.script.events
