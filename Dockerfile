@@ -26,8 +26,8 @@ WORKDIR /app
 COPY requirements-runtime.lock ./
 RUN python -m pip install --no-cache-dir --disable-pip-version-check --require-hashes --only-binary :all: \
     --requirement requirements-runtime.lock
-# The installed distribution has the version that `doctor` reports, and the command `replace-etcd`. pip compiles the
-# bytecode, without which the imports at each start take three times as long.
+# The installed distribution has the command `replace-etcd`. pip compiles the bytecode, without which the imports at
+# each start take three times as long.
 COPY --from=wheel /source/dist ./dist
 RUN python -m pip install --no-cache-dir --disable-pip-version-check --no-index --no-deps dist/*.whl
 COPY worker.py ./

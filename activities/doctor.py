@@ -4,9 +4,9 @@ import asyncio
 import os
 from contextlib import suppress
 from dataclasses import replace
-from importlib.metadata import PackageNotFoundError, version
 
 from activities import Activities
+from replace_etcd import __version__
 from replace_etcd.cluster import STATEFUL_SET, Object
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.errors import Forbidden, ReplacementError
@@ -69,7 +69,7 @@ class DoctorActivities(Activities):
                 name = check.__name__.strip("_").replace("_", " ")
                 way_out = "see the worker's log, and check its KUBECONFIG"
                 findings.refuse(name, f"could not be checked: {error}", way_out)
-        return DoctorResult(checks=findings.checks, host=host(), version=_version())
+        return DoctorResult(checks=findings.checks, host=host(), version=__version__)
 
     async def _admin_cluster(self, findings: Findings, _: str) -> None:
         findings.ok("admin cluster", f"Kubernetes {await self._tools.cluster.version()} answers the worker")
@@ -216,10 +216,3 @@ def _summary(state: PreflightState, etcd: HostedEtcd | None) -> Check:
 
 def _with_verdict(findings: Findings, verdict: Verdict) -> list[Check]:
     return [check for check in findings.checks if check.verdict is verdict]
-
-
-def _version() -> str:
-    try:
-        return version("replace-etcd")
-    except PackageNotFoundError:
-        return "unknown"

@@ -1,7 +1,7 @@
 # All manifests are those of ../kubernetes; docs/install.md has an example.
 
-# Where you have pushed the image that the Dockerfile builds.
-image: replace-etcd:0.3.0
+# Where you have pushed the image that the Dockerfile builds. If empty: replace-etcd, with the chart's appVersion.
+image: ""
 
 # The namespaces with an etcd of any product. An entry is a name, or restricts which objects the worker may change:
 #   - {name: kamaji-system, statefulSets: [kamaji-etcd], podDisruptionBudgets: [kamaji-etcd-pdb]}

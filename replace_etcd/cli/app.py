@@ -15,6 +15,7 @@ from typing import Annotated, Any, NamedTuple
 import typer
 from typer.core import TyperCommand
 
+from replace_etcd import __version__
 from replace_etcd.cli import invocation, kubectl_completion
 from replace_etcd.cli.render.help import App, PlainGroup, Row
 from replace_etcd.runtime.process import run_and_exit
@@ -160,9 +161,7 @@ def _with_command_first(words: list[str]) -> list[str]:
 
 def _print_version(is_wanted: bool) -> None:
     if is_wanted:
-        from importlib.metadata import version  # noqa: PLC0415 - slow to import
-
-        typer.echo(f"replace-etcd {version('replace-etcd')}")
+        typer.echo(f"replace-etcd {__version__}")
         raise typer.Exit
 
 

@@ -7,7 +7,7 @@ import pytest
 from replace_etcd import __version__
 from tests.support import dockerfile
 
-OF_DOCTOR = "from activities.doctor import _version; print(_version())"
+INSTALLED = 'from importlib.metadata import version; print(version("replace-etcd"))'
 IMPORTS = "import worker, replace_etcd.api.server, replace_etcd.monitoring.traces, psycopg"
 
 
@@ -15,7 +15,7 @@ IMPORTS = "import worker, replace_etcd.api.server, replace_etcd.monitoring.trace
 @pytest.mark.timeout(600)
 def test_the_image_knows_its_version_and_has_the_command(tmp_path: Path) -> None:
     image = dockerfile.build(tmp_path)
-    assert image.run(f"python -c '{IMPORTS}; {OF_DOCTOR}'") == f"{__version__}\n"
+    assert image.run(f"python -c '{IMPORTS}; {INSTALLED}'") == f"{__version__}\n"
     assert "doctor" in image.run("replace-etcd --help")
     assert (image.workdir / "worker.py").is_file()
     assert list((image.packages / "workflows").rglob("*.pyc"))

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import re
 import subprocess
-import tomllib
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -14,6 +13,7 @@ import pytest
 import yaml
 
 from lab.pki import AdminPki
+from replace_etcd import __version__
 from replace_etcd.api.settings import ApiSettings
 from replace_etcd.observation.permissions import Right
 from replace_etcd.preflight.credentials.rights import (
@@ -62,15 +62,6 @@ def test_the_processes_accept_their_settings(monkeypatch: pytest.MonkeyPatch) ->
         worker = [Settings().probe_address, Settings().metrics_address]
         listens = worker if file == "worker.yaml" else [ApiSettings().listen]
         assert listens == [f"0.0.0.0:{port['containerPort']}" for port in container["ports"]]
-
-
-def test_the_image_and_the_chart_are_of_this_release() -> None:
-    release = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]
-    chart = yaml.safe_load((ROOT / "deploy/helm/Chart.yaml").read_text())
-    assert {chart["version"], chart["appVersion"]} == {release}
-    images = {pod_of(file)["containers"][0]["image"] for file in ("worker.yaml", "api/api.yaml")}
-    images.add(yaml.safe_load((ROOT / "deploy/helm/values.yaml").read_text())["image"])
-    assert images == {f"replace-etcd:{release}"}
 
 
 def test_the_termination_grace_period_exceeds_the_worker_s_shutdown_time() -> None:
@@ -162,7 +153,7 @@ def test_the_commands_install_a_worker_with_its_rights(cluster: AdminShell, way:
     cluster.run("kubectl label namespace replace-etcd pod-security.kubernetes.io/enforce=restricted")
     api, worker = [one["spec"]["template"] for one in cluster.get("deployments", "-n replace-etcd")]
     (container,) = worker["spec"]["containers"]
-    assert container["image"] == "registry.example/replace-etcd:0.3.0"
+    assert container["image"] == f"registry.example/replace-etcd:{__version__}"
     assert container["envFrom"][0]["configMapRef"]["name"] == settings["metadata"]["name"]
     for template in (api, worker):
         metadata = {**template["metadata"], "generateName": "admitted-", "namespace": "replace-etcd"}

@@ -31,7 +31,7 @@ data: {{- toYaml $settings | nindent 2 }}
     {{- $_ := set $object.spec.template.metadata "annotations" (dict "replace-etcd/settings" (toJson $settings | sha256sum)) }}
     {{- $pod := mergeOverwrite $object.spec.template.spec $.Values.pod }}
     {{- range $pod.containers }}
-      {{- $_ := set . "image" $.Values.image }}
+      {{- $_ := set . "image" ($.Values.image | default .image) }}
     {{- end }}
     {{- range $pod.volumes }}
       {{- if and (eq .name "snapshots") $.Values.snapshotClaim }}

@@ -6,12 +6,12 @@ import os
 import shlex
 from dataclasses import asdict, is_dataclass
 from datetime import UTC, datetime, timedelta
-from importlib.metadata import version
 from unittest import mock
 
 import pytest
 from typer.testing import CliRunner
 
+from replace_etcd import __version__
 from replace_etcd.cli import common_options, completion, connection, invocation, requests
 from replace_etcd.cli.app import COMMANDS, _LazyCommands, app, kubectl_app
 from replace_etcd.cli.exits import CliError
@@ -78,7 +78,7 @@ def received(recorders, monkeypatch):
 
 @pytest.mark.parametrize("prefix", ["", "kubectl "])
 def test_version_and_short_help(prefix):
-    assert run(f"{prefix}--version").stdout == f"replace-etcd {version('replace-etcd')}\n"
+    assert run(f"{prefix}--version").stdout == f"replace-etcd {__version__}\n"
     assert "any etcd in a StatefulSet" in run(f"{prefix}-h").stdout
     for name in [*COMMANDS, "audit list"]:
         assert run(f"{prefix}{name} -h").stdout.startswith(f"Usage: {prefix}replace-etcd {name} ")
