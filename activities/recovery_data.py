@@ -91,7 +91,8 @@ class RecoverySourceActivities(RecoveryActivities):
             target = await with_usable_volumes(tools, findings, target, volumes, unreadable)
             target = await self._with_choice(target, input.request, found, is_planning=is_planning)
             no_vote = [*input.unsound, *(pod for pod, status in statuses.items() if status.learner)]
-            check_need(findings, target, input.request, no_vote, await self._next_action(target))
+            if not choice.is_kept(found.wanted or "") or found.wanted in found.candidates:
+                check_need(findings, target, input.request, no_vote, await self._next_action(target))
             if target.source is None:
                 kept = await gather(*(each.kept_directories() for each in volumes if each.has_data))
                 check_kept_source(findings, target, found.wanted, [one.name for each in kept for one in each])

@@ -4,6 +4,7 @@ No other module but `worker.py` knows such a name, and the product itself never 
 names are public. This module is imported with the package, so it imports other modules only when an old method runs.
 """
 
+import re
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -578,6 +579,22 @@ async def _strategy_back(self: Any, attempt: Any, pins: Any) -> Any:
     return await template.restore_strategy(attempt, pins)
 
 
+async def _compare_history(self: Any, candidate: Any, newest: Any) -> Any:
+    witness = import_module("replace_etcd.recovery.witness").VolumeWitness
+    histories = import_module("replace_etcd.etcd.histories")
+    names = {candidate.name, newest.name}
+    if len(names & self.files.keys()) < 2:
+        return candidate
+    found = await histories.compare(*(witness(self.files[name], self.volumes[name]) for name in names))
+    return candidate.model_copy(update={"has_other_history": found.relation is histories.Relation.ANOTHER})
+
+
+def _commit_index(self: Any) -> int:
+    """The index that etcd has logged when it started on the copy."""
+    found = re.search(rb"newRaft .*? commit: (\d+)", self._log)
+    return int(found[1]) if found else 0
+
+
 MEMBERS: dict[str, dict[str, Member]] = {
     "activities.pod_disruption_budget.PodDisruptionBudgetActivities": {
         "with_living_owners": _with_living_owners
@@ -632,6 +649,8 @@ MEMBERS: dict[str, dict[str, Member]] = {
     "replace_etcd.record.by_hand.shell.Step": {"words": "explanation"},
     "replace_etcd.record.by_hand.steps.Steps": {"pins": "target", "no_utility_pod": "delete_utility_pod"},
     "replace_etcd.record.fence.Attempt": {"look": "peek", "hold": "check_before_change"},
+    "replace_etcd.recovery.opened_copy.OpenedCopy": {"commit_index": property(_commit_index)},
+    "replace_etcd.recovery.source.Reader": {"compare_history": _compare_history},
     "replace_etcd.snapshot.file.TrailingChecksum": {
         "is_there": "is_present",
         "holds": "is_valid",

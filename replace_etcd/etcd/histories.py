@@ -316,6 +316,7 @@ def _one_history(one: Past, other: Past, why: str) -> Comparison:
 
 
 def shown_key(key: bytes) -> str:
-    """Return a key for a message, quoted and shortened."""
+    """Return a key for a message, quoted and shortened, and without what would begin a command in that message."""
     text = key[:LONGEST_KEY_SHOWN].decode(errors="replace")
-    return repr(text + "…" * (len(key) > LONGEST_KEY_SHOWN))
+    quoted = repr(text + "…" * (len(key) > LONGEST_KEY_SHOWN))
+    return quoted.replace(";", r"\x3b").replace(": ", r":\x20")

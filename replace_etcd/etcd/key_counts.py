@@ -4,11 +4,13 @@ import re
 from collections import Counter
 from collections.abc import Iterable
 
+from replace_etcd.etcd.histories import shown_key
 from replace_etcd.models.in_words import counted
 
 LIST_KEYS = ["get", "", "--prefix", "--keys-only", "--consistency=s"]
 MOST_PREFIXES = 10_000
-_PREFIX = re.compile(rb"^(?:/[^/]{1,60}/)?[^/]{0,60}/?")
+_PREFIX = re.compile(rb"^/?(?:(?:[^/]{1,38}/){1,2}|[^/]{0,38})")
+"""One or two directories, such as `/registry/pods/`; or the beginning of a key that lies in none."""
 
 
 class KeyCounts:
@@ -31,11 +33,7 @@ class KeyCounts:
             self._prefixes[prefix if is_counted else b""] += 1
 
     def __str__(self) -> str:
-        largest = [
-            f"{name.decode(errors='replace')!r} {size}"
-            for name, size in self._prefixes.most_common(3)
-            if name
-        ]
+        largest = [f"{shown_key(name)} {size}" for name, size in self._prefixes.most_common(3) if name]
         keys = counted(self._prefixes.total(), "key")
         return f"{keys} ({', '.join(largest)})" if largest else keys
 

@@ -32,6 +32,7 @@ def check_next_action(
     advice = diagnosis.next.way_out if diagnosis.next else ""
     lasting = [member for member in diagnosis.failed if member.cause in OUTLAST_A_RESTORE]
     is_healthy = diagnosis.cure is Cure.NONE_NEEDED
+    names_other_data = bool(request.from_snapshot) or choice.is_kept(request.source or "")
     if observed.claims_without_replica and not observed.has_majority:
         findings.refuse(NEEDED, *way_to_scale_back(observed))
     elif request.action is Action.DELETE_OLD_DATA:
@@ -41,7 +42,7 @@ def check_next_action(
         findings.warn("lost writes", UNDO_LOSES)
     elif diagnosis.cure is Cure.UNKNOWN:
         findings.refuse(NEEDED, "it is not certain that the quorum is lost", advice)
-    elif is_healthy and not request.from_snapshot:
+    elif is_healthy and not names_other_data:
         findings.refuse(NEEDED, f"etcd still has a quorum. {diagnosis.summary}", "nothing is to be recovered")
     elif diagnosis.problem in (Problem.EXPIRED_CERTIFICATE, Problem.NEVER_FORMED):
         findings.refuse(NEEDED, diagnosis.summary, advice)
@@ -159,10 +160,8 @@ def way_to_choose(target: RecoveryTarget, question: choice.Question, action: Nex
     can_replace = (
         action and action.kind in (ActionKind.REPLACE, ActionKind.DECIDE) and not _all_serve(question)
     )
-    which = f"--user-cluster {target.user_cluster} --stateful-set {target.stateful_set}"
     commands = [
-        f"replace-etcd {'start' if can_replace and each.reading is Reading.SERVING else 'recover'} {which}"
-        f" --source {each.name}"
+        _command("start" if can_replace and each.reading is Reading.SERVING else "recover", target, each.name)
         for each in question.choices
     ]
     return WayOut(
@@ -172,14 +171,31 @@ def way_to_choose(target: RecoveryTarget, question: choice.Question, action: Nex
     )
 
 
+def _command(verb: str, target: RecoveryTarget, source: str) -> str:
+    etcd = f"--user-cluster {target.user_cluster} --stateful-set {target.stateful_set}"
+    return f"replace-etcd {verb} {etcd} --source {source}"
+
+
 def check_kept_source(
     findings: Findings, target: RecoveryTarget, wanted: str | None, kept: list[str]
 ) -> None:
-    """If there is no source, name the data that runs have kept, which is read only on request."""
-    if target.source is None and kept and not choice.question_of(target.candidates):
-        lacking = f"no volume has {wanted}; " if choice.is_kept(wanted or "") and wanted not in kept else ""
-        evidence = f"{lacking}runs have kept the data in {', '.join(kept)}"
-        findings.warn("kept data", evidence, "to restore one of these, name it with --source")
+    """For a plan without a source, name the data that runs have kept, which is read only on request."""
+    found = f"runs have kept the data in {', '.join(kept)}" if kept else "no run has kept any data"
+    if choice.is_kept(wanted or "") and wanted not in kept:
+        findings.refuse("source", f"no volume has {wanted}; {found}", way_to_kept_data(target, kept))
+    elif kept and not choice.question_of(target.candidates):
+        findings.warn("kept data", found, way_to_kept_data(target, kept))
+
+
+def way_to_kept_data(target: RecoveryTarget, kept: list[str]) -> WayOut:
+    """What one recovery has kept on all volumes is examined together, so one command stands for that recovery."""
+    if not kept:
+        return WayOut(sentence="name a pod with --source, or a snapshot with --from-snapshot FILE")
+    of_runs = {choice.run_of(name): name for name in reversed(kept)}
+    return WayOut(
+        sentence="to restore kept data, run the command that names it, and read its plan",
+        commands=[_command("recover", target, name) for name in sorted(of_runs.values())],
+    )
 
 
 def check_v2_keys(findings: Findings, places: list[str]) -> None:
