@@ -21,7 +21,7 @@ COMPOSE: dict[str, Any] = yaml.safe_load((ROOT / "docker-compose.yml").read_text
 SERVICES: dict[str, dict[str, Any]] = COMPOSE["services"]
 DOCKERFILE = (ROOT / "Dockerfile").read_text()
 EACH = pytest.mark.parametrize("name", SERVICES)
-PINNED = re.compile(r"[a-z0-9./_-]+:v?\d+(\.\d+)+(-[a-z0-9.-]+)?(@sha256:[0-9a-f]{64})?")
+PINNED = re.compile(r"[a-z0-9./_-]+:v?\d+(\.\d+)+([-.][a-z][a-z0-9.-]*)?(@sha256:[0-9a-f]{64})?")
 
 
 def test_the_file_conforms_to_the_compose_specification() -> None:

@@ -117,7 +117,7 @@ class TestPages:
 
     def test_the_limits_shown_are_the_defaults(self) -> None:
         (row,) = [row for row in rows(section(CONTRACT, "The input")) if row[0] == "`limits`"]
-        shown = Limits.model_validate_json(quoted(row[2])[0])
+        shown = Limits.model_validate_json(quoted(row[1])[0])
         assert shown == Limits()
 
     def test_every_setting_is_documented_with_its_default(self) -> None:
