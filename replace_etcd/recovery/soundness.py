@@ -66,7 +66,7 @@ class Soundness:
             each for each in own if not each.way.damage and each.way.database is not source.way.database
         ]
         differing = [each for each in others if await self._differ(source, each)]
-        for way in self._replays(source):
+        for way in self._replays(source, must_reach=not differing):
             if source.way.damage or (not differing and self.confirmation_of(source)):
                 break
             if (replay := await self._reader.open(way)) and replay not in others and not way.damage:
@@ -82,8 +82,11 @@ class Soundness:
             if other.way.database and not other.way.damage and other.way.host != source.way.host
         }
 
-    def _replays(self, source: OpenedWay) -> list[Way]:
-        """Return the ways that reach the source's database without that file, the ways from a database first."""
+    def _replays(self, source: OpenedWay, *, must_reach: bool) -> list[Way]:
+        """Return the ways that do without the source's database, the ways from a database first.
+
+        Only a way that reaches that database can confirm it. A shorter way can still settle a difference.
+        """
         database = source.way.database
         ways = [
             way
@@ -91,8 +94,8 @@ class Soundness:
             if way.database is None
             or not (way.host == source.way.host or way.database.is_previous or way.damage)
         ]
-        reaching = [way for way in ways if database and way.end[1] >= database.index]
-        return sorted(reaching, key=lambda way: way.database is None)
+        useful = [way for way in ways if database and (way.end[1] >= database.index or not must_reach)]
+        return sorted(useful, key=lambda way: way.database is None)
 
     async def _differ(self, one: OpenedWay, other: OpenedWay) -> bool:
         if (one, other) not in self._differences:
