@@ -15,7 +15,7 @@ from replace_etcd.etcd.histories import EMPTY_REVISION
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH, access_in_utility_pod
 from replace_etcd.models.recovery import THE_FILE, Candidate, Reading, RecoveryTarget, VolumeFacts
 from replace_etcd.recovery.database import Database
-from replace_etcd.recovery.directory import build, continue_log, database_in
+from replace_etcd.recovery.directory import build, continue_log
 from replace_etcd.recovery.files import read_databases, read_log
 from replace_etcd.recovery.opened_copy import PROBE_SECONDS, OpenedCopy, StartTooSlow, new_directory, opened
 from replace_etcd.recovery.pod import SHELL
@@ -247,7 +247,8 @@ class Reader:
             await volume.restore(
                 f"{directory}.db", directory, *([] if has_checksum else ["--skip-hash-check"])
             )
-            if damage := await volume.damage_of(database_in(directory)):
+            # A restore writes new meta pages, and would hide that the file has lost its last transaction.
+            if damage := await volume.damage_of(f"{directory}.db"):
                 return Candidate(name=THE_FILE, problem=f"{path} is damaged ({damage})")
             await continue_log(volume, directory, (), {}, is_restored=True)
             self.copies[THE_FILE] = copy = await self._stack.enter_async_context(opened(volume, directory))
