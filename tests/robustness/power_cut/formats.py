@@ -135,7 +135,7 @@ class Database:
     rows: dict
     """By revision and position in that revision."""
     leases: dict
-    """The time to live of each lease."""
+    """The seconds that each lease would get at a start: those of its checkpoint, or else its time to live."""
     compacted: int = 0
 
     @property
@@ -177,7 +177,8 @@ def _state(content, root, pages):
             raise Unreadable("not a row")
         numbers = (found.get(number, 0) for number in (2, 3, 4, 6))
         rows[struct.unpack_from(">QxQ", revision)] = Row(found.get(1, b""), found.get(5, b""), *numbers)
-    leases = {each.get(1): each.get(2) for each in map(message, buckets.get(b"lease", {}).values())}
+    stored = map(message, buckets.get(b"lease", {}).values())
+    leases = {each.get(1): each.get(3) or each.get(2) for each in stored}
     index = int.from_bytes(meta.get(b"consistent_index", b""))
     return Database(index, rows, leases, int.from_bytes(meta.get(b"scheduledCompactRev", b"")[:8]))
 

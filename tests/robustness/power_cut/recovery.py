@@ -6,13 +6,17 @@ No other file of the explorer knows the product.
 import asyncio
 import shutil
 from contextlib import AsyncExitStack, suppress
-from dataclasses import fields
+from dataclasses import fields, replace
+from functools import partial
+from unittest.mock import patch
 
-from replace_etcd.errors import NotYet
-from replace_etcd.models.plan import Findings
+from replace_etcd.errors import NotYet, PreconditionFailed
+from replace_etcd.models.plan import Findings, Verdict
+from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.recovery import choice
 from replace_etcd.recovery.examination import Examination
-from replace_etcd.recovery.opened_copy import delete_copies
+from replace_etcd.recovery.findings import check_need
+from replace_etcd.recovery.opened_copy import delete_copies, opened
 from replace_etcd.recovery.source import Reader
 from replace_etcd.recovery.source_snapshot import save_source
 from replace_etcd.recovery.volume import SOURCE, MemberVolume
@@ -24,24 +28,45 @@ from tests.support.volume_directories import member_volumes
 
 
 async def recover(release, directory, size, *, open_seconds=0):
-    """Recover the volumes below a directory. If the person is asked, try each choice."""
+    """Recover the volumes below a directory. If the person is asked, try each choice.
+
+    If a majority is said to be sound, the restore that the refusal offers is tried, too.
+    """
     found, restore = await _recover(release, directory, size, None, open_seconds)
     candidates = [*found.candidates.values()]
-    histories = choice.histories(candidates)
     outcome = Outcome(
-        damaged=[each.name for each in candidates if each.is_damaged or each.has_other_history],
-        account="".join(f"\n  {each!r}" for each in candidates),
+        damaged=[each.pod for each in candidates if each.is_damaged],
+        account="".join(f"\n  {each.model_dump(mode='json', exclude_defaults=True)}" for each in candidates),
     )
-    if restore:
-        outcome.restores.append(restore)
-        outcome.sound = choice.sound_members(candidates, found.source, [])
-    elif len(histories) > 1:
-        outcome.question = "histories"
-        outcome.offered = [each.name for each in map(choice.newest_of, histories) if each]
-        for name in outcome.offered:
-            _, restore = await _recover(release, directory, size, name, open_seconds)
-            outcome.restores.append(restore or Restore(name, Stated(), None))
+    choices = []
+    if _is_asked(release, directory, found):
+        choices = found.question.choices
+        outcome.question = found.question.kind.value
+        outcome.offered = [each.pod for each in found.question.shown]
+    else:
+        outcome.sound = choice.sound_majority(candidates, [], size)
+        if restore:
+            outcome.restores.append(restore)
+        elif outcome.sound:
+            choices = [choice.newest_of([found.candidates[pod] for pod in outcome.sound])]
+    for each in choices:
+        _, restore = await _recover(release, directory, size, each.name, open_seconds)
+        if restore and each.loss:  # the person has chosen by the loss in the question
+            outcome.restores.append(replace(restore, loss=_stated(each.loss)))
+        outcome.restores.append(restore or Restore(each.pod, Stated(), None))
     return outcome
+
+
+def _is_asked(release, directory, found):
+    _, target, _ = member_volumes(release, directory, len(found.pods))
+    findings = Findings()
+    check_need(findings, _with_choice(target, found), RecoveryRequest(user_cluster=target.user_cluster), [])
+    return any(each.verdict is Verdict.REFUSE and each.name.startswith("which") for each in findings.checks)
+
+
+def _with_choice(target, found):
+    source = choice.choose([*found.candidates.values()], found.wanted)
+    return target.model_copy(update={"candidates": [*found.candidates.values()], "source": source})
 
 
 async def refusal_of_snapshot(release, directory, file):
@@ -56,8 +81,18 @@ async def refusal_of_snapshot(release, directory, file):
     return "" if choice.can_be_source(candidate) else candidate.problem
 
 
+async def refusal_of_slow_start(release, directory, size):
+    """Return the error of a recovery that gives etcd no time to start; empty if the recovery goes on."""
+    with patch("replace_etcd.recovery.source.opened", partial(opened, seconds=0)):
+        try:
+            await recover(release, directory, size)
+        except PreconditionFailed as error:
+            return str(error)
+    return ""
+
+
 def _stated(loss):
-    return Stated(**loss.model_dump(include={each.name for each in fields(Stated)}))
+    return Stated(**{each.name: getattr(loss, each.name) for each in fields(Stated)})
 
 
 async def _recover(*arguments):
@@ -79,14 +114,13 @@ async def _attempt(release, directory, size, wanted, open_seconds):
             return found, None
         loss = _stated(found.loss(source))
         await asyncio.sleep(open_seconds)  # a slow examination, during which nothing must happen
-        target = target.model_copy(update={"candidates": [*found.candidates.values()], "source": source})
-        target = await save_source(target, found.reader.copies[source.name], Findings())
+        target = await save_source(_with_choice(target, found), found.reader.copies[source.name], Findings())
     volume = MemberVolume(tools, target, target.member(target.source_pod))
     await volume.prepare("attempt", await volume.size_of(SOURCE))
     work = directory / f"{target.source_pod}/volume/.replace-etcd-recovery-{target.source_pod}"
     database = await _served(release, work / "restored/new")
     shutil.rmtree(work)
-    return found, Restore(source.name, loss, database)
+    return found, Restore(source.pod, loss, database)
 
 
 async def _served(release, data):

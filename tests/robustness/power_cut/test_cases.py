@@ -9,13 +9,16 @@ from lab.binaries import etcd_assets
 from tests.robustness.power_cut.cluster import cluster_of, run
 from tests.robustness.power_cut.fates import volume_of
 from tests.robustness.power_cut.formats import PAGE, records, used_part
-from tests.robustness.power_cut.recovery import refusal_of_snapshot
+from tests.robustness.power_cut.recovery import refusal_of_slow_start, refusal_of_snapshot
 from tests.robustness.power_cut.trial import try_recovery
 
 pytestmark = [pytest.mark.tier("ci"), pytest.mark.timeout(600), pytest.mark.needs("etcd-3.5", "etcd-3.6")]
 WHOLE = "recovered whole"
 LEASE_SECONDS = 5
 CHECKSUM_BYTES = 32
+EVERY_SERIES = [
+    pytest.param(series, marks=pytest.mark.needs(f"etcd-{series}")) for series in ("3.4", "3.5", "3.6", "3.7")
+]
 
 
 class Case:
@@ -200,13 +203,16 @@ async def test_stray_byte_after_the_log_is_not_counted_as_writes(case):
     await case.ends(WHOLE)
 
 
-async def test_leases_do_not_expire_while_the_copy_is_open(case):
+@pytest.mark.parametrize("case", EVERY_SERIES, indirect=True)
+async def test_opening_a_copy_changes_nothing_in_its_data(case):
     cluster = await case.start()
     await cluster.fill("/config", 20)
     for number in range(10):
         await cluster.put(f"/leased/{number}", "alive", lease=await cluster.grant(LEASE_SECONDS))
-    await case.cut(wiped=[1, 2])
-    await case.ends(WHOLE, open_seconds=2 * LEASE_SECONDS)
+    await case.cut(0, wiped=[1, 2])
+    (restore,) = (await case.ends(WHOLE, open_seconds=2 * LEASE_SECONDS)).restores
+    assert {at: row for at, row in restore.database.rows.items() if row.key} == cluster.history.line.rows
+    assert {*restore.database.leases.values()} == {LEASE_SECONDS}
 
 
 @pytest.mark.parametrize("starts", [0, 2])
@@ -223,6 +229,12 @@ async def test_single_member_whose_log_ends_before_its_database_is_restored(case
         await volume.start(cluster)
     outcome = await case.ends(WHOLE)
     assert not outcome.sound
+
+
+async def test_slow_start_stops_the_recovery_instead_of_counting_as_damage(case):
+    await case.start(1)
+    await case.cut()
+    assert "has not called that data damaged" in await refusal_of_slow_start(case.release, case.directory, 1)
 
 
 async def test_snapshot_that_etcdutl_rejects_is_refused_although_etcd_starts_on_it(case, tmp_path):
