@@ -37,8 +37,11 @@ class Directories:
         (root / "scratch").mkdir(exist_ok=True)
         words = [word.replace(SCRATCH, f"{root}/scratch").replace(DATA, f"{root}/volume") for word in command]
         pipe = asyncio.subprocess.PIPE
-        process = await asyncio.create_subprocess_exec(
-            *words, stdin=pipe, stdout=pipe, stderr=pipe, env=self._environment, process_group=0
+        # Cancelled in the middle of a start, asyncio would wait for the children of a script without ending them.
+        starting = asyncio.create_task(
+            asyncio.create_subprocess_exec(
+                *words, stdin=pipe, stdout=pipe, stderr=pipe, env=self._environment, process_group=0
+            )
         )
 
         async def send():
@@ -51,12 +54,14 @@ class Directories:
                 await sink(chunk)
 
         try:
+            process = await asyncio.shield(starting)
             async with asyncio.timeout(seconds):
                 errors, *_ = await asyncio.gather(
                     process.stderr.read(), receive(), *([send()] if source else [])
                 )
                 return CommandResult("", errors.decode(errors="replace"), await process.wait())
         finally:
+            process = await starting
             with suppress(ProcessLookupError):
                 os.killpg(process.pid, signal.SIGKILL)
             await process.communicate()
