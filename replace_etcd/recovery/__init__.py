@@ -1,7 +1,7 @@
 """What the steps of `RecoverEtcd` share (docs/restore.md).
 
 `target` plans from the objects, `clients` finds what uses etcd, `pod` and `volume` give access to a member's volume,
-`opened_copy` opens its data, `source` examines all data, `choice` decides, and `identity` predicts the new IDs.
+and `identity` predicts the new IDs. docs/architecture.md lists the modules that choose the data.
 """
 
 from dataclasses import replace
