@@ -25,9 +25,7 @@ def actions_of(target: RecoveryTarget) -> list[str]:
     source_first = sorted(target.candidates, key=lambda each: each.name != source)
     return [
         *(f"{'restore' if each.name == source else 'not use'} {describe(each)}" for each in source_first),
-        *(
-            ["lose no write that any volume has"] if target.loss == Loss() else []
-        ),  # any other loss is a warning
+        *(["lose no write that any volume has"] if target.loss == Loss() else []),  # else a warning
         stop,
         *(["read the volumes again, and restore what they have by then"] if target.is_provisional else []),
         *_new_volumes(target),
@@ -41,12 +39,12 @@ def _additions(target: RecoveryTarget, addition: Addition) -> list[str]:
     return [
         f"restore nothing, and lose no write: {', '.join(addition.voters)} and the clients keep running",
         *(f"not use {describe(each)}" for each in target.candidates),
-        f"set updateStrategy to OnDelete, and stop {', '.join(addition.departed)}",
+        f"stop {', '.join(addition.departed)}",
         *(
             f"move the old data of {pod} aside, start the pod as a learner{scripts}, and promote it when in sync"
             for pod in addition.departed
         ),
-        "verify the cluster, and restore the StatefulSet; the old data stays on each volume",
+        "verify the cluster, and let the members' own pods take over; the old data stays on each volume",
     ]
 
 

@@ -188,13 +188,12 @@ def check_kept_source(
 
 
 def way_to_kept_data(target: RecoveryTarget, kept: list[str]) -> WayOut:
-    """What one recovery has kept on all volumes is examined together, so one command stands for that recovery."""
+    """Each directory gets a command, because the volumes of one recovery may have had different histories."""
     if not kept:
         return WayOut(sentence="name a pod with --source, or a snapshot with --from-snapshot FILE")
-    of_runs = {choice.run_of(name): name for name in reversed(kept)}
     return WayOut(
         sentence="to restore kept data, run the command that names it, and read its plan",
-        commands=[_command("recover", target, name) for name in sorted(of_runs.values())],
+        commands=[_command("recover", target, name) for name in kept],
     )
 
 
