@@ -81,8 +81,8 @@ class Past:
     applied: int = 0
     """The index at which `revision` and `members` hold."""
     revision: int = 0
-    members: Mapping[str, bool] = field(default_factory=dict)
-    """By ID, whether each listed member has ever served."""
+    members: Mapping[str, bool | None] = field(default_factory=dict)
+    """By ID, whether each listed member has ever served; None if the list does not say."""
     removed: frozenset[str] = frozenset()
     log: Sequence[Entries] = ()
 
@@ -221,7 +221,8 @@ def _by_members(one: Past, other: Past) -> Comparison | None:
 
 def _has_served(past: Past) -> bool:
     """The first leader has term 2."""
-    return past.members.get(past.member_id, past.term > 1)
+    has_served = past.members.get(past.member_id)
+    return past.term > 1 if has_served is None else has_served
 
 
 async def _by_writes(one: Witness, other: Witness) -> Comparison:
@@ -258,10 +259,11 @@ def _are_of_one_cluster(one: Past, other: Past) -> bool:
     if not pairs:  # only a log has the member's own ID
         return bool(one.members) and one.members == other.members and all(one.members.values())
     # A member that has joined since is not in the older list.
-    return all(
+    marks = {
         theirs.members.get(own.member_id, len(pairs) > 1 and theirs.applied < own.applied)
         for own, theirs in pairs
-    )
+    }
+    return marks - {None} == {True}
 
 
 async def _traces(source: Witness, asked: Witness) -> list[tuple[Write, _Trace]]:

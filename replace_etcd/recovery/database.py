@@ -139,8 +139,8 @@ class Database:
     """How many entries without a write the file has applied beyond `index`, on a log that had lost its end."""
     compacted: int = 0
     names: list[str] = field(default_factory=list)
-    members: dict[str, bool] = field(default_factory=dict)
-    """By ID, whether each member has ever served."""
+    members: dict[str, bool | None] = field(default_factory=dict)
+    """By ID, whether each member has ever served; None if the file may not have recorded that."""
     removed: frozenset[str] = frozenset()
     peer_urls: list[str] = field(default_factory=list)
     last_rows: list[Row] = field(default_factory=list)
@@ -177,7 +177,7 @@ class Database:
         try:
             members = [json.loads(value) for value in (await self.bucket(b"members")).values()]
             self.names = sorted(each.get("name") or f"{each['id']:x}" for each in members)
-            self.members = {f"{each['id']:x}": bool(each.get("clientURLs")) for each in members}
+            self.members = {f"{each['id']:x}": _has_served(each, members) for each in members}
             self.peer_urls = [",".join(each["peerURLs"]) for each in members]
             self.removed = frozenset(key.decode() for key in await self.bucket(b"members_removed"))
         except (ValueError, KeyError, AttributeError, TypeError) as error:
@@ -287,3 +287,13 @@ async def states_of(source: str, file: File, leaves: int = 1) -> tuple[list[Data
         except Damaged as error:
             problem = problem if state.is_previous else str(error)
     return states, problem
+
+
+def _has_served(member: dict[str, object], members: list[dict[str, object]]) -> bool | None:
+    """A member publishes its client URLs when it serves, but etcd 3.5.1 to 3.5.19 never update a member in this file.
+
+    So missing URLs count only for a member that was named from the beginning, beside a member that has its URLs.
+    """
+    if member.get("clientURLs"):
+        return True
+    return False if member.get("name") and any(each.get("clientURLs") for each in members) else None

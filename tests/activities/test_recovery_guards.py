@@ -393,7 +393,7 @@ async def test_data_of_another_cluster_that_has_appeared_since_the_plan_is_not_s
     await run("etcd", *restore, "--data-dir=/snapshot/other")
     await run("etcd-utility", "sh", "-ec", f"cd {data}; mv member own; mv /snapshot/other/member .")
     try:
-        await is_refused(kept_stopped, "confirm_departed_data", PreconditionFailed, "another cluster")
+        await is_refused(kept_stopped, "confirm_departed_data", PreconditionFailed, "belongs to cluster")
     finally:
         await run("etcd-utility", "sh", "-ec", f"cd {data}; rm -r member; mv own member")
     await kept_stopped.run("confirm_departed_data")

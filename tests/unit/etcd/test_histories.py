@@ -10,6 +10,7 @@ from tests.unit.recovery.logs import volume
 
 SAME, BEHIND, ANOTHER, UNKNOWN = Relation.SAME, Relation.BEHIND, Relation.ANOTHER, Relation.UNKNOWN
 BOTH_SERVED = {"a": True, "b": True}
+NOT_RECORDED = {"a": None, "b": None}
 
 
 @dataclass
@@ -86,6 +87,21 @@ CASES = {
         data("a", "x=1 y=1", members={"a": True, "b": False}),
         data("b", REWRITTEN, compacted=5),
         UNKNOWN,
+    ),
+    "rewritten, and only one side records who has served": (
+        data("a", "x=1 y=1", members=NOT_RECORDED),
+        data("b", REWRITTEN, compacted=5),
+        BEHIND,
+    ),
+    "rewritten, and no side records who has served": (
+        data("a", "x=1 y=1", members=NOT_RECORDED),
+        data("b", REWRITTEN, compacted=5, members=NOT_RECORDED),
+        UNKNOWN,
+    ),
+    "a beginning, and no side records who has served": (
+        data("a", "x=1", members={}),
+        data("b", "x=1 y=1", members=NOT_RECORDED),
+        BEHIND,
     ),
     "rewritten, after the member was removed": (
         OLD,
