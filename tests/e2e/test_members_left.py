@@ -83,27 +83,19 @@ async def test_a_wiped_member_that_is_a_cluster_of_its_own_is_not_taken_for_the_
         plan = (await recover(product, "kube-etcd", dry_run=True)).plan
         assert (plan.recovery.addition, plan.recovery.source.name in PODS[1:3]) == (None, True), plan.checks
 
-        await product.lab.start_traffic()
-
-        async def is_ahead():
-            await product.etcdctl(PODS[0], "put", "key", "new")
-            return await revision_of(product, PODS[0]) > plan.recovery.source.revision + 5
-
-        await until(is_ahead)
-        refused = await recover(product, "kube-etcd")
-        assert (refused.outcome, "belongs to another cluster" in refused.reason) == ("refused", True), (
-            refused.reason
-        )
+        # One write makes a history, whatever the revisions are.
+        assert (await product.etcdctl(PODS[0], "put", "key", "new")).exit_code == 0
+        asked = check_of((await recover(product, "kube-etcd")).plan, "which history")
+        assert (asked.verdict, "belongs to cluster" in asked.evidence) == ("refuse", True), asked.evidence
+        assert [each for each in asked.commands if each.endswith(PODS[0])] == [
+            f"replace-etcd recover --user-cluster {NAMESPACE} --stateful-set kube-etcd --source {PODS[0]}"
+        ]
 
         result = await recover(product, "kube-etcd", source=PODS[0])
         assert (result.outcome, check_of(result.plan, "which data").verdict) == ("recovered", "warn"), (
             result.reason
         )
         assert "new" in (await product.etcdctl(PODS[2], "get", "key")).stdout
-
-
-async def revision_of(product, pod):
-    return int((await ask(product, pod, "maintenance/status"))["header"]["revision"])
 
 
 async def start_alone(product, pod):
