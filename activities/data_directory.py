@@ -8,6 +8,7 @@ from temporalio import activity
 
 from activities import Activities
 from replace_etcd.cluster import POD, CommandResult, Object
+from replace_etcd.diagnosis.whose_data import way_to_bring_back
 from replace_etcd.errors import (
     CommandFailed,
     NotStarted,
@@ -22,6 +23,7 @@ from replace_etcd.etcd.survivors import output_of
 from replace_etcd.kubernetes.edits.cordon import keep_cordoned
 from replace_etcd.kubernetes.edits.drain import pods_on
 from replace_etcd.kubernetes.edits.held_pod import is_held
+from replace_etcd.kubernetes.edits.stateful_set import stateful_set_name
 from replace_etcd.kubernetes.pods import trial_pod
 from replace_etcd.kubernetes.pods.utility_pod import (
     CONTAINER,
@@ -39,6 +41,7 @@ from replace_etcd.kubernetes.pods.wipe import (
     Mode,
     old_data_directory,
     old_data_on_volume,
+    source_of_history,
     why_not_wiped,
     wipe_command,
 )
@@ -116,8 +119,11 @@ class DataDirectoryActivities(Activities):
         if answer.exit_code != 0:
             raise CommandFailed("emptying the data directory", answer.exit_code, answer.stderr)
         if input.keeps_history:
-            left = f"{old_data_on_volume(target, HISTORY)} may have writes that the cluster never had, so it stays"
-            return LeftInPlace(note=left, left=[left])
+            stays = f"{old_data_on_volume(target, HISTORY)} may have writes that the cluster never had, so it stays"
+            way_back = way_to_bring_back(
+                target.user_cluster, stateful_set_name(target), source_of_history(target)
+            )
+            return LeftInPlace(note=stays, left=[f"{stays}; {way_back}"])
         kept = f"; its old data is in {old_data_on_volume(target)}" if target.keeps_old_data else ""
         return LeftInPlace(note=f"{target.data_path} on {target.data_volume} is empty{kept}")
 

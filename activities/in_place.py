@@ -53,7 +53,7 @@ class InPlaceActivities(Activities):
                     recheck_before_change(self._tools, self._survivors, target, moment=Moment.EVICTION),
                 )
             for other in target.each_replica[1:]:
-                await self._survivors.must_be_silent(other, seconds=LAST_PROBE_SECONDS)
+                await self._survivors.must_not_have_recovered(other, seconds=LAST_PROBE_SECONDS)
             await gather(*(self._hold(attempt, each) for each in target.each_replica))
         return StepResult(note=f"the finalizer {held_pod.FINALIZER} keeps the pod")
 

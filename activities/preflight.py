@@ -19,6 +19,7 @@ from replace_etcd.observation.reading import read_once
 from replace_etcd.preflight.credentials.root_identity import choose_client_endpoint
 from replace_etcd.preflight.etcd import check_etcd
 from replace_etcd.preflight.members.cause import check_silence
+from replace_etcd.preflight.members.old_data import check_old_data
 from replace_etcd.preflight.members.survivors import check_survivors
 from replace_etcd.preflight.plan import TRIES, plan_of, run_checks, target_of
 from replace_etcd.preflight.pods.trials import admit_pods
@@ -78,7 +79,7 @@ async def _check_the_rest(state: PreflightState) -> ReplacementTarget | None:
     """Run the remaining checks, and return the target; None if a check refuses before the Pods can be tried."""
     await run_checks(state, check_rights, check_survivors, choose_client_endpoint)
     if state.findings.may_go_on:
-        await run_checks(state, check_rollout, check_new_member, check_node)
+        await run_checks(state, check_rollout, check_new_member, check_node, check_old_data)
     if state.findings.refused:
         return None
     target = await admit_pods(state, target_of(state))

@@ -7,10 +7,13 @@ unlike the Pod in the vendor's runbook, which ignores SIGTERM and takes 32 s.
 
 from activities import Activities
 from replace_etcd.cluster import NODE, POD, Object, gone
-from replace_etcd.errors import CommandFailed, NoProgress, NotYet, PreconditionFailed
+from replace_etcd.errors import CommandFailed, Forbidden, NoProgress, NotYet, PreconditionFailed
 from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.command_results import OutcomeKind, kind_of
+from replace_etcd.etcd.histories import Relation
+from replace_etcd.etcd.survivors import pods_of_survivors
 from replace_etcd.kubernetes.placement.nodes import node_is_ready
+from replace_etcd.kubernetes.pods import trial_pod
 from replace_etcd.kubernetes.pods.utility_pod import (
     RUN_LABEL,
     credentials_of_client,
@@ -20,16 +23,21 @@ from replace_etcd.kubernetes.pods.utility_pod import (
     utility_pod_name,
     why_not_ready,
 )
-from replace_etcd.kubernetes.pods.wipe import HISTORY, old_data_on_volume
 from replace_etcd.kubernetes.shapes.etcdctl_access import credentials_of
+from replace_etcd.kubernetes.shapes.pod_template import NotFound
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.steps import LeftInPlace, StepInput, UtilityPodReady
 from replace_etcd.models.target import UNSEEN, ReplacementTarget
+from replace_etcd.observation.planned import with_own_volume
+from replace_etcd.observation.value import Compared
 from replace_etcd.preflight.credentials.certificates import check_in_utility_pod
+from replace_etcd.preflight.members.last_start import last_start
+from replace_etcd.preflight.storage import history
 from replace_etcd.preflight.storage.volume import WIPE, VolumeTrial, try_volume
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.recovery.only_copy import compare_with_survivors
+from replace_etcd.runtime.gather import gather
 from replace_etcd.step import FIRST, report_progress, step
 
 READY_SECONDS = 90.0
@@ -76,7 +84,7 @@ class UtilityPodActivities(Activities):
             uid = pod["metadata"]["uid"]
             report_progress(f"waiting until pod {name} has started")
             await self._wait_until_ready(pod)
-            trial = await self._try_volume(input, pod)
+            trial = await self._try_volume(target, pod, input.fence.first_run_id)
             note = f"pod {name} on {target.node}, {target.data_volume} mounted"
             if not mounts_data(target):
                 note = f"pod {name} on {target.utility_node or target.node}, without {target.data_volume}"
@@ -85,6 +93,8 @@ class UtilityPodActivities(Activities):
             if target.client_secret:
                 await self._must_administer_etcd(target)
             keeps_history, of_history = await self._keeps_history(target, pod, trial)
+            for other in [] if target.is_removed or target.source else target.each_replica[1:]:
+                of_history += await self._look_ahead(other)
         checks = [*trial.checks, *of_history]
         note += "".join(f"; {check.evidence}" for check in checks if check.verdict is Verdict.WARN)
         return UtilityPodReady(
@@ -120,27 +130,45 @@ class UtilityPodActivities(Activities):
     async def _keeps_history(
         self, target: ReplacementTarget, pod: Object, trial: VolumeTrial
     ) -> tuple[bool, list[Check]]:
-        """Keep the old data unless the survivors have its history. Another history that cannot be kept is final."""
-        has_data = mounts_data(target) and trial.member_inode
-        if not has_data:
+        """Return whether the wipe keeps the old data for good; raise if a person has to say whose data is right."""
+        if not mounts_data(target):  # the preflight has warned
             return False, []
-        comparison = (await compare_with_survivors(self._tools, target, pod)).comparison
-        is_known = False if comparison.has_more(target.replica) else comparison.is_one_history or None
-        if is_known:
-            return False, []
-        evidence = (
-            f"{target.data_volume} {'may have' if is_known is None else 'has'} writes that the survivors lack"
-        )
-        # A start script takes any file in the data directory for a member's data.
-        if trial.has_room_to_keep and (target.joining.workflow_adds_member or target.data_path != "."):
-            kept = f"{evidence}, so its data is kept in {old_data_on_volume(target, HISTORY)}"
-            return True, [Check.of("old history", Verdict.WARN, kept)]
-        if is_known is False and not target.is_removed:
-            raise PreconditionFailed(
-                f"{evidence}, and no place to keep them; to compare both histories, run:"
-                f" replace-etcd recover --user-cluster {target.user_cluster} --dry-run"
-            )
-        return False, [Check.of("old history", Verdict.WARN, f"{evidence}, but no place to keep them")]
+        if not trial.member_inode:
+            return False, await self._last_start(target)
+        if target.source:
+            chosen = history.as_chosen(target, trial)
+            return chosen.is_kept, [chosen.check]
+        found = await compare_with_survivors(self._tools, target, pod)
+        compared = Compared(found.comparison, *found.descriptions)
+        judged = history.as_compared(target, trial, compared, is_readable=found.is_readable)
+        is_unknown = found.comparison.relation is Relation.UNKNOWN
+        return judged.is_kept, [judged.check, *(await self._last_start(target) if is_unknown else [])]
+
+    async def _last_start(self, target: ReplacementTarget) -> list[Check]:
+        if target.is_removed or target.source:
+            return []
+        names = pods_of_survivors(target)
+        pods = await gather(*(self._tools.cluster.get(POD, name, target.user_cluster) for name in names))
+        return [last_start([pod for pod in pods if pod], target.container, target.replica)]
+
+    async def _look_ahead(self, other: ReplacementTarget) -> list[Check]:
+        """Examine a further member's volume in a trial Pod, because its own turn comes only after the removal.
+
+        If no trial Pod starts, that turn still keeps data that the survivors lack.
+        """
+        cluster, settings = self._tools.cluster, self._tools.settings
+        report_progress(f"comparing the data of {other.replica} with the survivors' data")
+        await trial_pod.delete_left_over(cluster, trial_pod.trial_pod_name(settings), other.user_cluster)
+        try:
+            other = await with_own_volume(self._tools, other)
+            async with trial_pod.started(cluster, trial_pod.trial_pod(other, settings)) as pod:
+                trial_pod.must_run(pod)
+                trial = await self._try_volume(other, pod, trial_pod.RUN)
+                _, checks = await self._keeps_history(other, pod, trial)
+        except (NotFound, NotYet, Forbidden) as error:
+            evidence = f"the data of {other.replica} is compared only after the removal: {error}"
+            checks = [Check.of(history.OLD_HISTORY, Verdict.WARN, evidence)]
+        return [each.model_copy(update={"name": f"{each.name}, {other.replica}"}) for each in checks]
 
     async def _credentials(self, target: ReplacementTarget) -> list[Object]:
         """Return etcdctl's credentials for the utility Pod.
@@ -210,10 +238,9 @@ class UtilityPodActivities(Activities):
         if mounts_data(target) and not any(_has_source(each, target.data_volume.source) for each in sources):
             raise PreconditionFailed(f"pod {name} does not mount {target.data_volume}")
 
-    async def _try_volume(self, input: StepInput, pod: Object) -> VolumeTrial:
+    async def _try_volume(self, target: ReplacementTarget, pod: Object, run: str) -> VolumeTrial:
         """Check the volume, and fail without a retry if the wipe would fail or would leave too little free space."""
-        target = input.target
-        trial = await try_volume(self._tools.cluster, target, pod, input.fence.first_run_id)
+        trial = await try_volume(self._tools.cluster, target, pod, run)
         if not mounts_data(target):  # the Pod has an emptyDir instead, so only its tools matter
             trial = VolumeTrial([check for check in trial.checks if check.name == WIPE and _refuses(check)])
         if refusals := [f"{check.evidence} ({check.way_out})" for check in trial.checks if _refuses(check)]:

@@ -26,6 +26,7 @@ SINGLE_MEMBER_OPTIONS = {
     "stateful_set": "--stateful-set",
     "failed_replica": "--replica",
     "client_secret": "--client-secret",
+    "source": "--source",
 }
 
 

@@ -17,7 +17,9 @@ from replace_etcd.diagnosis.pod import Finding, why_not_started
 from replace_etcd.diagnosis.process import why_silent, why_without_leader
 from replace_etcd.diagnosis.quoting import quoted, without_passwords
 from replace_etcd.diagnosis.remedies import way_out_of
-from replace_etcd.etcd.etcdctl import ALL_MEMBERS, CORRUPT, Alarm, MemberStatus, alarms_in, belongs_to
+from replace_etcd.diagnosis.whose_data import way_to_decide
+from replace_etcd.etcd.etcdctl import ALL_MEMBERS, CORRUPT, NOBODY, Alarm, MemberStatus, alarms_in, belongs_to
+from replace_etcd.etcd.histories import Comparison, Relation
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis, Problem
 from replace_etcd.models.way_out import WayOut
@@ -33,6 +35,7 @@ WHOSE_DATA = (
     " recover with --source POD"
 )
 NUMBERS = ("no", "one", "two", "three", "four", "five", "six", "seven", "eight", "nine")
+NOT_COMPARED = Comparison(Relation.UNKNOWN, "not every member was asked")
 WITHOUT_DATA = (Cause.DAMAGED_DATA, Cause.LOST_DATA, Cause.OTHER_CLUSTER, Cause.REMOVED, Cause.NODE_DOWN)
 """A member that has failed for one of these causes would not return to a quorum with a new certificate."""
 CONCLUSIONS = {
@@ -46,7 +49,7 @@ CONCLUSIONS_BY_CAUSE = {
     Cause.UNKNOWN_ERROR: "A replacement may cure this; the old data is kept until the new member is a voter.",
     Cause.UNEXPLAINED: "A replacement may cure this.",
     Cause.NOT_PROMOTED: "A replacement continues with its promotion.",
-    Cause.NEWER_DATA: "A replacement would delete the newer data.",
+    Cause.NEWER_DATA: "Only a person can say whose data is right.",
 }
 
 
@@ -79,6 +82,7 @@ def _by_members(observed: Observation) -> EtcdDiagnosis:
         for member in observed.members
         if (finding := wrong.get(member.name) or _why_failed(member, observed))
     ]
+    failed = _with_choices(observed, failed)
     if problem := _problem_of_survivors(observed, wrong):
         kind, text, way_out = problem
         return _repair(kind, [*_sentences(failed), text], way_out, failed)
@@ -91,7 +95,7 @@ def _by_members(observed: Observation) -> EtcdDiagnosis:
 def _why_failed(member: MemberEvidence, observed: Observation) -> Finding | None:
     if status := member.status:
         if member.name not in observed.following:
-            return _why_outside(member, status, observed.following)
+            return _why_outside(member, status, observed)
         return Finding(Cause.NOT_PROMOTED, "is a learner that was not promoted") if status.learner else None
     if member.is_only_ready:
         return None
@@ -271,21 +275,50 @@ def _number(count: int) -> str:
     return NUMBERS[count] if count < len(NUMBERS) else str(count)
 
 
-def _why_outside(member: MemberEvidence, status: MemberStatus, majority: Statuses) -> Finding:
+def _why_outside(member: MemberEvidence, status: MemberStatus, observed: Observation) -> Finding:
     """Return why a member that answers does not follow the leader of the majority."""
-    theirs = next(iter(majority.values()), None)
-    if theirs is None or (status.cluster_id == theirs.cluster_id and status.leader_id != status.member_id):
+    theirs = next(iter(observed.following.values()), None)
+    if theirs is None:
         return why_without_leader(member)
-    text = "leads a cluster of its own, as after --force-new-cluster"
+    comparison = member.compared.comparison if member.compared else NOT_COMPARED
+    has_more = comparison.has_more(member.name)
     if status.cluster_id != theirs.cluster_id:
         text = f"belongs to another cluster ({status.cluster_id}, while the majority has {theirs.cluster_id})"
-    revision = max(each.revision for each in majority.values())
-    if status.revision > revision:
-        # The others may have been wiped, and have formed a new, empty cluster: then this is the only copy of the data.
-        finding = f"{text}, and has more data (revision {status.revision}, not {revision})"
-        return Finding(Cause.NEWER_DATA, finding)
-    finding = f"{text}; the majority does not have the data that clients wrote to this member"
-    return Finding(Cause.OTHER_CLUSTER, finding)
+    elif status.leader_id == status.member_id:
+        text = "leads a cluster of its own, as after --force-new-cluster"
+    elif has_more:
+        text = "does not follow the majority's leader"
+    else:
+        return why_without_leader(member)
+    if comparison.is_one_history and not has_more:
+        return Finding(Cause.OTHER_CLUSTER, f"{text}; the majority has all its data ({comparison.why})")
+    verdict = (
+        "has data that the majority lacks" if has_more else "its data cannot be compared with the majority's"
+    )
+    cause = Cause.OTHER_CLUSTER if member.name in observed.given_up else Cause.NEWER_DATA
+    return Finding(cause, f"{text}, and {verdict} ({comparison.why})")
+
+
+def _with_choices(observed: Observation, failed: list[MemberDiagnosis]) -> list[MemberDiagnosis]:
+    """Give the members that may have the only copy of their data one remedy, with a command for each side."""
+    undecided = [observed.member(each.pod) for each in failed if each.cause is Cause.NEWER_DATA]
+    if not undecided:
+        return failed
+    by_cluster: dict[Hashable, MemberEvidence] = {}
+    for member in undecided:
+        status = observed.statuses[member.name]
+        leader = member.name if status.leader_id == NOBODY else status.leader_id
+        by_cluster.setdefault((status.cluster_id, leader), member)
+    compared = [each.compared for each in by_cluster.values() if each.compared and each.compared.own]
+    described = [*(each.own for each in compared), *(each.majority for each in compared[:1])]
+    failed_pods = {each.pod for each in failed}
+    survivor = min(observed.following, key=lambda pod: (pod in failed_pods, pod))
+    outsiders = [each.name for each in by_cluster.values()]
+    way_out = way_to_decide(observed.namespace, observed.name, outsiders, survivor, described=described)
+    return [
+        each.model_copy(update={"way_out": way_out}) if each.cause is Cause.NEWER_DATA else each
+        for each in failed
+    ]
 
 
 def _members_with_wrong_data(observed: Observation) -> dict[str, Finding]:

@@ -146,13 +146,13 @@ def runs_learners(observed: Observation) -> bool:
 
 
 def are_replaced_together(observed: Observation, diagnosis: EtcdDiagnosis, leaving: list[Member]) -> bool:
-    """Whether one replacement in place cures several failed members: each is silent, on a node that works."""
+    """Whether one replacement in place cures all: each member is silent or in another cluster, on a node that works."""
     failed = diagnosis.failed
     return (
         len(failed) > 1
         and bool(leaving)  # `recover` adds members that have all left
         and all(each.cause.cure is Cure.REPLACE and each.cause is not Cause.NODE_DOWN for each in failed)
-        and all(each.pod not in observed.statuses for each in failed)
+        and all(each.pod not in observed.statuses or each.cause is Cause.OTHER_CLUSTER for each in failed)
         and all(any(belongs_to(member, each.pod) for each in failed) for member in leaving)
     )
 
@@ -169,9 +169,13 @@ def _several(
             return ADD_MEMBERS, add_by_recovery(observed.stateful_set)
         first, afterwards = leaving, "then `replace-etcd recover` adds them again, and restores nothing"
     else:
-        first, afterwards = leaving[1:], "then diagnose again"
+        # A learner that answers is not the member to replace while another pod has no member.
+        answering = {status.member_id for status in observed.following.values() if status.learner}
+        first = [each for each in leaving if each is not leaving[0] or each.id in answering]
+        afterwards = "then diagnose again"
     names = ", ".join(each.name or each.id for each in first)
-    sentence = f"etcd adds no member while another is disconnected, so remove {names} first; no write is lost"
+    why = "etcd adds no member while another is disconnected or a learner"
+    sentence = f"{why}, so remove {names} first; no write is lost"
     return (REPAIR, way_to_remove(observed, first, sentence, afterwards)) if first else None
 
 

@@ -38,10 +38,6 @@ REMEDIES = {
     Cause.OUT_OF_MEMORY: "free memory on the node; the kubelet retries automatically",
     Cause.CERTIFICATE: "renew the certificate in the Secret that the pod mounts; etcd reloads it for each connection",
     Cause.NETWORK: "repair the pod's network (NetworkPolicies, the node's network plug-in, the cluster's DNS)",
-    Cause.NEWER_DATA: (
-        "find out which data is correct before anything is deleted: the other members may have been wiped and have"
-        " formed an empty cluster; recover --dry-run compares the volumes"
-    ),
     Cause.STARTING: "wait until the container has started, then try again",
     Cause.BUSY: "wait until the defragmentation has finished; if none is running, check the member's disk",
     Cause.TERMINATING: "wait until the StatefulSet has recreated the pod, then try again",

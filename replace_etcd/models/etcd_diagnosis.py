@@ -54,7 +54,7 @@ class Cause(StrEnum):
     CERTIFICATE = "certificate"
     NETWORK = "network"
     NEWER_DATA = "newer_data"
-    """The member belongs to another cluster, whose revision is higher than the majority's."""
+    """The member has data that the majority lacks, or has a cluster of its own whose data cannot be compared."""
 
     STARTING = "starting"
     BUSY = "busy"

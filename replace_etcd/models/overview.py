@@ -65,7 +65,7 @@ def _emptying(target: ReplacementTarget) -> str:
     if not volume.outlives_pod:
         return f"discard {volume}"
     where = f"claim {volume}" if volume.follows_replica else str(volume)
-    return f"wipe etcd's data on {where}"
+    return f"set etcd's data on {where} aside" if target.source else f"wipe etcd's data on {where}"
 
 
 def _edited(target: ReplacementTarget) -> list[str]:

@@ -171,6 +171,11 @@ class ReplacementRequest(WithPdbMode):
         description="Secret with the certificate or password of etcd's root: one that the worker's settings name",
         exclude_if=lambda name: name is None,  # workers of the first release refuse the field
     )
+    source: ReplicaName | None = Field(
+        default=None,
+        description="a healthy member whose data is right, although the failed member has other data, which is kept",
+        exclude_if=lambda name: name is None,  # workers of release 0.4.0 refuse the field
+    )
     take_over: FreeText | None = Field(
         default=None, description="why the record of a run whose Temporal does not answer may be taken over"
     )

@@ -236,6 +236,8 @@ class DiagnosisPart(Message):
     """Whether the old data stays on the volume until the new member is a voter, because the cause is unknown."""
     is_proved_wrong: IfSet[bool] = False
     """Whether the member still answers, and is replaced because its data differs from the majority's."""
+    source: IfSet[str] = ""
+    """The survivor whose data a person has declared right. The failed member's data is then kept for good."""
 
 
 class EvictionPart(Message):
@@ -261,6 +263,7 @@ class OtherMember(Message):
     peer_urls: list[str]
     client_urls: list[str]
     keeps_old_data: bool
+    is_proved_wrong: IfSet[bool] = False
 
 
 class ProcedurePart(Message):

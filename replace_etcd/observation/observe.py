@@ -26,6 +26,7 @@ from replace_etcd.observation import replica
 from replace_etcd.observation.access import ReachedBy, try_other_accesses
 from replace_etcd.observation.files import read_certificates
 from replace_etcd.observation.namespace import read_options
+from replace_etcd.observation.outsiders import with_comparisons
 from replace_etcd.observation.value import MajorityView, MemberEvidence, Observation, of_objects
 from replace_etcd.runtime.gather import gather
 from replace_etcd.toolbox import Toolbox
@@ -112,7 +113,8 @@ async def observe(
         members = [MemberEvidence(each.name, each.container, each.pod) for each in observed.members]
         asked, is_first = await _ask(etcd, replace(asked, members=members), limits.answer), False
     majority, observed = await gather(_ask_majority(etcd, observed), _with_the_rest(cluster, observed))
-    return replace(observed, majority=majority, now=replica.now_of(cluster))
+    observed = await with_comparisons(etcd, replace(observed, majority=majority))
+    return replace(observed, now=replica.now_of(cluster))
 
 
 async def _ask_first(

@@ -3,8 +3,14 @@
 from dataclasses import dataclass, field
 
 from replace_etcd.cluster import CLAIM, NODE, PDB, POD, VOLUME, Kind, Object
+from replace_etcd.kubernetes.edits.stateful_set import read_stateful_set
 from replace_etcd.kubernetes.fleet_stop import stop_reason
+from replace_etcd.kubernetes.shapes.config_maps import spec_as_started
+from replace_etcd.kubernetes.shapes.data_directory import locate_data
+from replace_etcd.kubernetes.shapes.pod_template import NotFound
+from replace_etcd.models.data_volume import Claim
 from replace_etcd.models.target import UNSEEN, ReplacementTarget
+from replace_etcd.observation.observe import read_objects
 from replace_etcd.observation.reading import or_unread
 from replace_etcd.observation.value import FailedRead
 from replace_etcd.runtime.gather import gather
@@ -36,6 +42,38 @@ def relies_on_budget(target: ReplacementTarget) -> bool:
 async def read_kept_budget(tools: Toolbox, target: ReplacementTarget) -> Object | None:
     """Return the PDB, if the target relies on it."""
     return await tools.cluster.get(PDB, target.pdb, target.user_cluster) if relies_on_budget(target) else None
+
+
+async def with_own_volume(tools: Toolbox, other: ReplacementTarget) -> ReplacementTarget:
+    """Complete the target of a further failed member, which has the first member's node and volume until its turn.
+
+    Raises `NotFound` if its pod does not show them.
+    """
+    objects = await read_objects(tools, await read_stateful_set(tools, other))
+    pod = objects.pods.get(other.replica)
+    if pod is None or not (node := pod["spec"].get("nodeName")):
+        raise NotFound(f"pod {other.replica} is not on a node")
+    spec = spec_as_started(pod, other.container, objects.config_maps, other.replica)
+    location = locate_data(pod | {"spec": spec}, other.container)
+    fields = {
+        "node": node,
+        "node_hostname": "",
+        "data_path": location.data_path,
+        "log_path": location.log_path,
+    }
+    if isinstance(volume := location.volume, Claim):
+        claim = await _existing(tools, CLAIM, volume.name, other.user_cluster)
+        # The held pod has ended, so it no longer has a ReadWriteOncePod claim to itself.
+        fields |= {"claim": volume.name, "claim_uid": claim["metadata"]["uid"], "claim_is_exclusive": False}
+    else:
+        fields |= {"pod_volume": volume, "node_uid": (await _existing(tools, NODE, node))["metadata"]["uid"]}
+    return other.model_copy(update=fields)
+
+
+async def _existing(tools: Toolbox, kind: Kind, name: str, namespace: str | None = None) -> Object:
+    if (found := await tools.cluster.get(kind, name, namespace)) is None:
+        raise NotFound(f"{kind.kind} {name} does not exist")
+    return found
 
 
 async def observe_planned(tools: Toolbox, target: ReplacementTarget, *, with_volume: bool) -> PlannedObjects:

@@ -16,6 +16,7 @@ from replace_etcd.etcd.client_pod import TrialClient
 from replace_etcd.etcd.command_results import CommandOutcome, OutcomeKind
 from replace_etcd.etcd.etcdctl import NOBODY, Alarm, HashKv, MemberStatus, belongs_to
 from replace_etcd.etcd.health import ClusterHealth
+from replace_etcd.etcd.histories import Comparison
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.edits.field_owners import is_run_by_people, owners
 from replace_etcd.kubernetes.pods.member_pods import pod_names
@@ -81,6 +82,16 @@ class Logs:
 
 
 @dataclass(frozen=True)
+class Compared:
+    """How the data of a member is related to the majority's data."""
+
+    comparison: Comparison
+    own: str = ""
+    majority: str = ""
+    """With `own`, both sides as a person needs them for a decision; empty if there is nothing to decide."""
+
+
+@dataclass(frozen=True)
 class MemberEvidence:
     """The evidence about one replica of the StatefulSet and its etcd member."""
 
@@ -104,6 +115,8 @@ class MemberEvidence:
     is_volume_lost: bool = False
     """Whether a member that does not serve has a volume that no Ready node can use."""
     unread: tuple[Unread, ...] = ()
+    compared: Compared | None = None
+    """Only of a member that answers outside the majority, and only in a full observation."""
 
     @property
     def status(self) -> MemberStatus | None:
@@ -217,6 +230,8 @@ class Observation:
     """The Pod that has repeated as root the commands that etcd denied."""
     asked_at: float = 0.0
     """When the members were last asked, by the monotonic clock."""
+    given_up: frozenset[str] = frozenset()
+    """The pods whose data needs no decision: a person has chosen the majority's data, or a run has removed them."""
 
     @property
     def namespace(self) -> str:

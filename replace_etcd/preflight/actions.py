@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from replace_etcd.kubernetes.edits.held_pod import FINALIZER
 from replace_etcd.kubernetes.edits.stateful_set import stateful_set_name
 from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
-from replace_etcd.kubernetes.pods.wipe import old_data_on_volume
+from replace_etcd.kubernetes.pods.wipe import HISTORY, old_data_on_volume
 from replace_etcd.kubernetes.shapes.flag_in_config_map import needs_copy
 from replace_etcd.models.plan import TAKE_SNAPSHOT
 from replace_etcd.models.request import DrainMode, PdbMode, ReplacementRequest
@@ -115,6 +115,10 @@ def _without_claim(target: ReplacementTarget) -> list[str]:
 
 def _emptying(target: ReplacementTarget) -> str:
     directories = " and ".join(path for path in (target.data_path, target.log_path) if path)
+    if target.source and target.data_volume.outlives_pod:
+        return (
+            f"move the contents of etcd's directory ({directories}) to {old_data_on_volume(target, HISTORY)}"
+        )
     if target.keeps_old_data:
         return f"move the contents of etcd's directory ({directories}) to {old_data_on_volume(target)}"
     return f"empty etcd's directory ({directories}) on {target.data_volume}"

@@ -21,7 +21,7 @@ from replace_etcd.preflight.members.cause import NAME as CAUSE
 from replace_etcd.preflight.members.failed_member import describe_members, find_failed_member
 from replace_etcd.preflight.members.joining import check_member_names
 from replace_etcd.preflight.members.membership import check_initial_cluster
-from replace_etcd.preflight.members.survivors import check_starts
+from replace_etcd.preflight.members.old_data import check_decision, with_decision
 from replace_etcd.preflight.members_left import refuse_members_left
 from replace_etcd.preflight.state import PreflightState
 from replace_etcd.preflight.trial_client import start_trial_client
@@ -49,6 +49,7 @@ async def check_etcd(state: PreflightState) -> None:
 
 async def check_members(state: PreflightState, observed: Observation) -> None:
     """Refuse unless a majority serves; then find the failed member, and where an earlier run has stopped."""
+    observed = with_decision(state, observed)
     state.adopt(observed)
     state.statuses, diagnosis = observed.following, diagnose(observed)
     check_certificates(state, observed)
@@ -77,6 +78,8 @@ def _check_majority(state: PreflightState, observed: Observation, diagnosis: Etc
     # A member that is outside the majority, or has different data, counts like a member that does not answer.
     different = {member.pod for member in diagnosis.failed if member.cause is Cause.DIFFERENT_DATA}
     state.statuses = {pod: status for pod, status in state.statuses.items() if pod not in different}
+    if not check_decision(state, diagnosis):
+        return
     outsiders = {pod: each for pod, each in observed.statuses.items() if pod not in state.statuses}
     wrong = {pod: CommandOutcome(value=each) for pod, each in outsiders.items()}
     health = ClusterHealth(state.statuses, observed.health.silent | wrong)
@@ -86,8 +89,6 @@ def _check_majority(state: PreflightState, observed: Observation, diagnosis: Etc
         check_member_names(state)
         return
     check_initial_cluster(state)
-    if not state.is_removed:
-        check_starts(state)
 
 
 async def _wait_for_pod(state: PreflightState, name: str) -> None:
@@ -130,10 +131,10 @@ def _until_conclusive(failed: MemberDiagnosis, member: MemberEvidence, limits: W
     """Return for how many seconds the diagnosis of one member may still change by itself."""
     if failed.cause.cure is Cure.WAIT:
         return limits.start
-    if member.is_running and failed.cause.cure is Cure.REPAIR:
-        return limits.election
     # A leader that has just been cut off reports itself as the leader until its election timeout expires.
-    may_step_down = member.status is not None and failed.cause is Cause.OTHER_CLUSTER
+    may_step_down = member.status is not None and failed.cause in (Cause.OTHER_CLUSTER, Cause.NEWER_DATA)
+    if member.is_running and failed.cause.cure is Cure.REPAIR and not may_step_down:
+        return limits.election
     # These causes are inferred from missing log lines, which a container that has just started may still write.
     may_log_more = failed.cause in (Cause.CONTAINER, Cause.UNKNOWN_ERROR)
     return limits.election / 3 if may_step_down or may_log_more else 0.0

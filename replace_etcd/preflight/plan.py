@@ -99,6 +99,7 @@ def target_of(state: PreflightState) -> ReplacementTarget:
         follows_earlier_removal=state.follows_earlier_removal,
         keeps_old_data=state.keeps_old_data,
         is_proved_wrong=state.is_proved_wrong,
+        source=state.source,
         in_place=state.in_place,
         other_members=state.other_members,
         has_start_scripts=state.has_start_scripts,

@@ -237,6 +237,12 @@ class PreflightState:
         return answers and self.cause in (Cause.OTHER_CLUSTER, Cause.NEWER_DATA, Cause.DIFFERENT_DATA)
 
     @property
+    def source(self) -> str:
+        """The survivor whose data a person has declared right. An earlier choice counts only after its removal."""
+        earlier = self.begun_for(self.replica) if self.is_removed else None
+        return self.request.source or (earlier.source if earlier else "")
+
+    @property
     def keeps_old_data(self) -> bool:
         """Whether the old data is kept until the new member is a voter. A resumed run keeps the earlier decision."""
         decided = (earlier := self.begun_for(self.replica)) is not None and earlier.keeps_old_data

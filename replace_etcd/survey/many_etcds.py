@@ -3,7 +3,7 @@
 An exec takes CPU from the member, and hashing reads the whole database. So the survey queries only a cluster with a
 pod that is not Ready: the running members among those, and one Ready member. It reads logs and Events only for failed
 members. A cluster is examined as in the preflight, with alarms and hashes, if the survey covers only its namespace, if
-a member reports an alarm, or if the Ready member is no healthy voter.
+a member reports an alarm or answers outside the majority, or if the Ready member is no healthy voter.
 """
 
 import asyncio
@@ -193,7 +193,7 @@ class EtcdSurvey:
 
 
 def _needs_examination(observed: Observation) -> bool:
-    """Whether only the member list, the alarms or the volumes can show what helps."""
+    """Whether only the member list, the alarms, the volumes or a comparison of the data can show what helps."""
     diagnosis = diagnose(observed)
     if diagnosis.cure is Cure.RESTORE:  # a Ready pod may be all that is left of the member list
         is_new = not observed.statuses and any(map(has_no_history, observed.members))
@@ -203,7 +203,9 @@ def _needs_examination(observed: Observation) -> bool:
         member.status and is_ready(member.pod) and member.name not in observed.health.healthy_voters
         for member in observed.members
     )
-    return is_in_doubt or len(diagnosis.failed) > 1 or any(map(alarms_in, observed.statuses.values()))
+    is_outside = bool(observed.following) and len(observed.following) < len(observed.statuses)
+    has_alarm = any(map(alarms_in, observed.statuses.values()))
+    return is_in_doubt or is_outside or has_alarm or len(diagnosis.failed) > 1
 
 
 def _trusting_readiness(observed: Observation) -> Observation:

@@ -1,16 +1,17 @@
 """The newest writes are not where etcd would start, or a second history stands beside them; on real etcd."""
 
 import gzip
-import json
 
 import pytest
 
 from lab.fixture.names import NAMESPACE, REPLICAS, STATEFUL_SET
 from lab.options import LabOptions
 from replace_etcd.kubernetes.pods.wipe import HISTORY
-from tests.support.product import product_in_lab, until
-from tests.support.recovery import read, recover, write
-from tests.support.way_out import check_of
+from tests.support.diagnosing import diagnosed_when
+from tests.support.product import product_in_lab
+from tests.support.recovery import recover, write
+from tests.support.split import keys_of, set_arguments, typed
+from tests.support.way_out import carries_out, check_of, command_lines
 
 pytestmark = [pytest.mark.tier("ci"), pytest.mark.needs("namespaces"), pytest.mark.timeout(600)]
 FIRST, SECOND, THIRD = REPLICAS
@@ -19,10 +20,6 @@ FIRST, SECOND, THIRD = REPLICAS
 def lab(directory):
     options = LabOptions(kubernetes="simulated", pod_management="Parallel", shapes=("on-delete",))
     return product_in_lab(options, directory, REPLACE_ETCD_SNAPSHOT_DIR=str(directory))
-
-
-async def keys_of(product, pod):
-    return (await until(lambda: read(product, pod)))[1]
 
 
 async def test_logs_beside_destroyed_databases_and_then_a_compressed_backup_into_the_running_cluster(
@@ -58,14 +55,8 @@ async def test_logs_beside_destroyed_databases_and_then_a_compressed_backup_into
     assert b"written/later" in running.read_bytes()
 
 
-async def set_arguments(product, arguments):
-    containers = (await product.stateful_set())["spec"]["template"]["spec"]["containers"]
-    containers[0]["args"] = arguments
-    patch = {"spec": {"template": {"spec": {"containers": containers}}}}
-    await product.kube.patch("statefulsets", STATEFUL_SET, patch, NAMESPACE)
-
-
-async def test_only_copy_of_a_history_is_shown_by_a_recovery_and_kept_by_a_replacement(tmp_path):
+@carries_out("diagnosis.whose_data.way_to_decide")
+async def test_only_copy_of_a_history_is_shown_by_a_recovery_and_stops_a_replacement(tmp_path):
     """Two wiped members form a cluster under the old ID, and overtake the revision of the real data."""
     async with lab(tmp_path) as product:
         await write(product, FIRST, "real")
@@ -82,13 +73,22 @@ async def test_only_copy_of_a_history_is_shown_by_a_recovery_and_kept_by_a_repla
         assert ("1 key (" in asked.evidence, "10 keys (" in asked.evidence) == (True, True), asked.evidence
         assert f"--source {FIRST}" in asked.way_out
 
-        before = [
-            inode
-            for path, inode in (await product.lab.files()).items()
-            if path.endswith(f"{FIRST}/member/snap/db")
-        ]
-        result = await product.result(await product.start(failed_replica=FIRST))
+        stopped = await product.result(await product.start())
+        assert (stopped.outcome, stopped.left) == ("rolled_back", []), stopped.reason
+        assert "remove_member" not in [step.name for step in stopped.steps]
+        assert ("1 key (" in stopped.situation.cause, "10 keys (" in stopped.situation.cause) == (True, True)
+        _, status, _ = await product.run_cli("status", NAMESPACE)
+        recovery, replacement, _diagnose = command_lines(status)
+        assert [recovery, replacement] == stopped.situation.remedy[0].commands
+        assert recovery.endswith(f"--source {FIRST}")
+
+        files = await product.lab.files()
+        (database,) = [inode for path, inode in files.items() if path.endswith(f"{FIRST}/member/snap/db")]
+        await diagnosed_when(
+            product.lab.kubeconfig, NAMESPACE, lambda etcd: etcd["replacement"] == "possible"
+        )
+        result = await typed(product, replacement)
         assert result.outcome == "replaced", result.reason
         kept = {path: inode for path, inode in (await product.lab.files()).items() if HISTORY in path}
-        assert [inode for path, inode in kept.items() if path.endswith("/snap/db")] == before
-        assert HISTORY in json.dumps(result.model_dump(mode="json", exclude={"plan", "steps"}))
+        assert {inode for path, inode in kept.items() if path.endswith("/snap/db")} == {database}
+        assert f"--source {FIRST}/.replace-etcd-old-{result.old_member_id}{HISTORY}" in result.left[0]

@@ -36,7 +36,6 @@ EXPECTED = {
     *("certificates", "defragmentation", "member list", "exactly one failed member", "member and pod"),
     *(
         "the failed member is silent",
-        "survivors' last start",
         "no learner",
         "leader",
         "one cluster",
@@ -101,9 +100,7 @@ async def nothing_stands_against_it(harness: ActivityHarness) -> None:
     assert not plan.target.volume_can_move
     said = {check.name: check for check in plan.checks}
     assert set(said) == EXPECTED
-    assert {name for name, check in said.items() if check.verdict is WARN} <= {
-        *("snapshot", "version", "survivors' last start")  # the lab has just been set up
-    }
+    assert {name for name, check in said.items() if check.verdict is WARN} <= {"snapshot", "version"}
     assert "etcd valid for 29 days" in said["certificates"].evidence
     assert "lease renewed" in said["node"].evidence
     assert "node-1, node-3: the volume's node affinity" in said["start elsewhere"].evidence

@@ -210,7 +210,6 @@ QUICK = [
     Row("preflight.stateful_set.rollout._way_back", "no rollout", template_that_no_pod_has),
 ]
 OTHERS = [
-    Row("preflight.members.survivors.check_starts", "survivors' last start", as_it_is, only_reads=True),
     Row("diagnosis.etcd_start._set_once", "etcd options", flag_and_variable),
     Row("diagnosis.etcd_start._set_once", "etcd options", flag_and_config_map),
     Row(

@@ -336,7 +336,11 @@ ON_A_NEW_CLUSTER = [
         writes=False,
     ),
     Situation(
-        "own-cluster-has-more-data", own_cluster_has_more_data, "refused", ("would delete",), writes=False
+        "own-cluster-has-more-data",
+        own_cluster_has_more_data,
+        "refused",
+        ("has data that the majority lacks", "Only a person"),
+        writes=False,
     ),
     Situation(
         "forced-a-new-cluster",

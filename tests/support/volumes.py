@@ -60,10 +60,12 @@ class Volume:
     async def execute(self, namespace, pod, container, command, *, seconds) -> CommandResult:
         return self.run(command)
 
-    def wipe(self, target: ReplacementTarget, attempt: str = "t") -> CommandResult:
+    def wipe(self, target: ReplacementTarget, attempt: str = "t", **options: bool) -> CommandResult:
         """Run the wipe with the inode that its dry run found, as the activities do."""
         inode = self.run(wipe_command(target, Mode.TRY, uid="uid", run="run", token=attempt)).stdout.strip()
-        return self.run(wipe_command(target, Mode.WIPE, uid="uid", run="run", token=attempt, inode=inode))
+        return self.run(
+            wipe_command(target, Mode.WIPE, uid="uid", run="run", token=attempt, inode=inode, **options)
+        )
 
     def files(self) -> list[str]:
         """Return every path on the volume."""

@@ -117,6 +117,12 @@ class PlanOptions:
         "If the member's volume is bound to a dead node, start the member on another node"
         " with a new volume, and keep the old volume.",
     ] = False
+    source: Annotated[
+        Text,
+        "A healthy member whose data is right, although the failed member has other data."
+        " That other data is kept on its volume.",
+        "POD",
+    ] = None
     client_secret: ClientSecret = None
     input_text: Annotated[
         Text,

@@ -17,6 +17,8 @@ HISTORY = "-history"
 """Ends the name of old data that no step deletes."""
 OLD_DATA = ".replace-etcd-old-"
 """Followed by the removed member's ID, the name of the directory that keeps its old data. No wipe deletes it."""
+LAST_HISTORY = f"{OLD_DATA}last{HISTORY}"
+"""A link to the newest kept history, which has a directory with its own name. Without a shell, nothing lists names."""
 TOOLS = ("sh", "mv", "rm", "find", "stat", "sleep", "mkdir", "rmdir", "du", "sort", "head")
 TOOL_IS_MISSING, NOT_DELETABLE, NOT_FOUND = 3, 26, 27
 REFUSALS = {
@@ -117,10 +119,21 @@ keep() {{
     [ ! -e "$file" ] || [ -e "$to/${{file##*/}}" ] || mv "$file" "$to"/
   done
 }}
+case $old in *{HISTORY})
+  # Only a comparison makes data a history, so another member/ under the same name is a second history.
+  if [ -n "$inode" ] && [ -e "$old/.complete" ] && [ "$(stat -c %i "$old/member")" != "$inode" ]; then
+    old=${{old%{HISTORY}}}-$inode{HISTORY}
+  fi
+esac
 if [ -n "$old" ] && [ ! -e "$old/.complete" ] && [ -n "$(entries ! -name '.replaced-*'; logs)" ]; then
   mkdir -p "$old" ${{log:+"$old/.wal"}}
   keep "$old" "$member" "$dir"/* "$dir"/.[!.]* "$dir"/..?*
   [ -z "$log" ] || keep "$old/.wal" "$log"/*.wal
+  case $old in *{HISTORY})
+    # The link only helps to find the data, so an image or a file system without links is no failure.
+    mkdir -p "$old/${{old##*/}}"
+    ln -sfn "${{old##*/}}" "${{old%/*}}/{LAST_HISTORY}" || :
+  esac
   : >"$old/.complete"
   guard
 fi
@@ -177,6 +190,11 @@ def old_data_directory(target: ReplacementTarget, directory: str = "") -> str:
     directory = directory or data_directory(target)
     parent = directory if target.data_path == "." else posixpath.dirname(directory)
     return posixpath.join(parent, f"{OLD_DATA}{target.member_id}")
+
+
+def source_of_history(target: ReplacementTarget) -> str:
+    """Return the name by which `recover --source` finds the history that this replacement keeps."""
+    return f"{target.replica}/{OLD_DATA}{target.member_id}{HISTORY}"
 
 
 def old_data_on_volume(target: ReplacementTarget, suffix: str = "") -> str:

@@ -82,6 +82,7 @@ def _other_member(state: PreflightState, pod: str, failed: list[Member]) -> Othe
         peer_urls=member.peer_urls,
         client_urls=reachable_urls(member, state.members),
         keeps_old_data=as_first.keeps_old_data,
+        is_proved_wrong=as_first.is_proved_wrong,
     )
 
 

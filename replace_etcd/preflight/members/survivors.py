@@ -1,9 +1,7 @@
 """Preflight: checks that the survivors keep the quorum without the failed member, and that they have the same data."""
 
 from collections.abc import Collection
-from datetime import UTC, datetime, timedelta
 
-from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.judge import NO_QUORUM, WHOSE_DATA
 from replace_etcd.diagnosis.remedies import ASK_FOR_SECRET
 from replace_etcd.errors import CommandFailed, NotYet
@@ -21,7 +19,6 @@ from replace_etcd.etcd.etcdctl import (
 from replace_etcd.etcd.health import CLOSE_RAFT_INDEXES, ClusterHealth
 from replace_etcd.etcd.keyspace import difference_of, read_hashes
 from replace_etcd.etcd.quorum import quorum, tolerance_while_replacing
-from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.models.plan import Findings
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.credentials.root_identity import plan_client_pod
@@ -30,8 +27,6 @@ from replace_etcd.preflight.state import PreflightState
 from replace_etcd.snapshot.on_worker import worker_side
 
 NO_ANSWER = "find out why these members report their status but fail this command, then start again"
-RECENTLY = timedelta(minutes=15)
-LAST_START = "survivors' last start"
 
 
 async def check_survivors(state: PreflightState) -> None:
@@ -187,47 +182,3 @@ def warn_of_etcd_version(statuses: Collection[MemberStatus], findings: Findings)
         way_out = "upgrade replace-etcd, or read etcd's changelog for changes to membership and to etcdctl"
         findings.warn("version", evidence, way_out)
     return bool(corrupting or untested)
-
-
-def check_starts(state: PreflightState) -> None:
-    """Warn about each survivor that started recently, with the command that shows whether it was only restarted.
-
-    A survivor that was wiped and has rejoined with its old ID looks healthy, with an equal `hashkv`. Writes that only
-    this survivor and the failed member had acknowledged may now exist only in the data that the replacement deletes.
-    """
-    container, now = state.container, datetime.now(UTC)
-    starts = {name: _start_and_restarts(pod, container) for name, pod in state.surviving.items()}
-    recent = [pod for pod, (at, _) in starts.items() if at is None or now - at < RECENTLY]
-    listed = [_describe(pod, *starts[pod], now) for pod in recent or starts]
-    if not recent:
-        state.findings.ok(LAST_START, "; ".join(listed))
-        return
-    way_out = WayOut(
-        sentence="find out why",
-        commands=[_logs_command(state.namespace, pod, container, restarts=starts[pod][1]) for pod in recent],
-        afterwards=(
-            '`"member-initialized":false` shows a start without data: unless etcd is new,'
-            f" {state.replica} may have the only copy of writes; save its volume first"
-        ),
-    )
-    state.findings.warn(LAST_START, "; ".join(listed), way_out)
-
-
-def _logs_command(namespace: str, pod: str, container: str, *, restarts: int) -> str:
-    """Return the kubectl command for a container's previous log, or for its current log if it was never restarted."""
-    previous = ["--previous"] if restarts else []
-    return kubectl_commands.kubectl(namespace, "logs", pod, "-c", container, *previous)
-
-
-def _start_and_restarts(pod: Object, container: str) -> tuple[datetime | None, int]:
-    """Return the start time of the running container (None if the pod does not report it), and its restart count."""
-    statuses: list[Object] = pod.get("status", {}).get("containerStatuses") or []
-    status: Object = next((status for status in statuses if status["name"] == container), {})
-    at = status.get("state", {}).get("running", {}).get("startedAt")
-    return datetime.fromisoformat(at) if at else None, status.get("restartCount", 0)
-
-
-def _describe(pod: str, at: datetime | None, restarts: int, now: datetime) -> str:
-    if at is None:
-        return f"{pod} reports no start time"
-    return f"{pod} started {(now - at).total_seconds() / 60:.0f} min ago, restart count {restarts}"

@@ -170,6 +170,9 @@ def _check_only_copy(state: PreflightState, volume: EmptyDir) -> None:
     """Pods that were deleted together form a new cluster, in which the older pod's member has published no URL."""
     created = {name: pod["metadata"].get("creationTimestamp", "") for name, pod in state.pods.items()}
     own, member = created.pop(state.replica, ""), state.failed_member
+    is_compared = state.replica in (state.observed.statuses if state.observed else ())
+    if state.source or is_compared:
+        return
     if member.started and not member.client_urls and all(own < each for each in created.values()):
         evidence = (
             f"the other pods are younger than {state.replica}, and its member has never run in their cluster; so"

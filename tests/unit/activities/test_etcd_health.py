@@ -6,6 +6,7 @@ import json
 from collections.abc import AsyncIterator
 from types import SimpleNamespace
 from typing import Any, cast
+from unittest import mock
 
 import pytest
 from temporalio.testing import ActivityEnvironment
@@ -17,6 +18,7 @@ from replace_etcd.errors import Forbidden, OutcomeUnknown, Unreachable
 from replace_etcd.kubernetes.client.admin_cluster import Configuration, KubernetesCluster
 from replace_etcd.models.survey import Health, Replacement, SurveyRequest, SurveyResult
 from replace_etcd.settings import Settings
+from replace_etcd.survey import many_etcds
 from replace_etcd.toolbox import TemporalIdentity, Toolbox
 from tests.support.activity_harness import ScriptedRuns
 from tests.support.stateful_sets import FLAGS, KUBECEPTION, POD_NAME, stateful_set
@@ -111,7 +113,6 @@ async def surveyed(cluster: FakeAdminCluster, **wanted: Any) -> SurveyResult:
     [
         (SILENT, Health.FAILED, Replacement.POSSIBLE),
         (CommandResult(STATUS, "", 0), Health.ANSWERS, Replacement.NOT_NEEDED),
-        (CommandResult(NO_LEADER, "", 0), Health.FAILED, Replacement.REFUSED),
         (Unreachable("no answer"), Health.UNKNOWN, Replacement.UNCLEAR),
     ],
 )
@@ -123,6 +124,16 @@ async def test_the_members_that_are_not_ready_and_one_ready_member_are_queried(
     assert sorted(cluster.asked) == ["kube-etcd-0", "kube-etcd-2"]
     assert [member.health for member in etcd.members] == [Health.READY, Health.READY, health]
     assert etcd.replacement is replacement
+
+
+async def test_a_member_that_answers_outside_the_majority_makes_the_survey_compare_the_data(
+    monkeypatch,
+) -> None:
+    examine = mock.AsyncMock(return_value=None)  # as after the time limit
+    monkeypatch.setattr(many_etcds.EtcdSurvey, "_in_full", examine)
+    (etcd,) = (await surveyed(FakeAdminCluster(CommandResult(NO_LEADER, "", 0)))).etcds
+    examine.assert_awaited_once()
+    assert (etcd.members[2].health, etcd.replacement) == (Health.FAILED, Replacement.REFUSED)
 
 
 async def test_ready_member_that_cannot_be_asked_counts_as_ready() -> None:

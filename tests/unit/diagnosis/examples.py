@@ -1,14 +1,16 @@
 """Builds evidence about three members, in the format that Kubernetes and etcd return."""
 
 import json
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
 from replace_etcd.diagnosis.judge import diagnose
 from replace_etcd.errors import CommandFailed, NotStarted
 from replace_etcd.etcd.command_results import CommandOutcome
 from replace_etcd.etcd.etcdctl import HashKv, MemberStatus
+from replace_etcd.etcd.histories import Comparison, Relation
 from replace_etcd.models.plan import Member
-from replace_etcd.observation.value import Logs, MajorityView, MemberEvidence, Observation
+from replace_etcd.observation.value import Compared, Logs, MajorityView, MemberEvidence, Observation
 
 NOW = datetime(2026, 1, 1, 3, tzinfo=UTC)
 NAMES = [f"etcd-{ordinal}" for ordinal in range(3)]
@@ -40,6 +42,16 @@ def pod(state, ended=None, *, metadata=None, node="node", restarts=1, **status):
     own |= {"lastState": {"terminated": ended}} if ended else {}
     spec = {"nodeName": node, "containers": [{"name": "etcd", "resources": {"limits": {"memory": "1Gi"}}}]}
     return {"metadata": metadata or {}, "spec": spec, "status": {"containerStatuses": [own], **status}}
+
+
+def compared(pod, relation, *, is_ahead=False):
+    """The comparison of a member with the majority."""
+    behind = ("the majority" if is_ahead else pod) if relation is Relation.BEHIND else ""
+    return Compared(Comparison(relation, "the evidence", behind), f"{pod} (50 keys)", "the majority (1 key)")
+
+
+def outside(relation, *, is_ahead=False, **fields):
+    return replace(answering(1, **fields), compared=compared(NAMES[1], relation, is_ahead=is_ahead))
 
 
 def answering(ordinal, **fields):

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 from replace_etcd.etcd.command_results import CommandOutcome
 from replace_etcd.etcd.etcdctl import NOBODY, Alarm, HashKv, MemberStatus
+from replace_etcd.etcd.histories import Relation
 from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps
 from replace_etcd.models.plan import Member
 from replace_etcd.models.target import EtcdctlAccess
@@ -12,6 +13,7 @@ from tests.unit.diagnosis import examples as ex
 
 ACCESS = EtcdctlAccess(endpoint="http://127.0.0.1:2379", cacert="", cert="", key="")
 SERVING = ("healthy", "lags", "differs", "learner")
+OUTSIDE = {"cut off": Relation.BEHIND, "own cluster": Relation.BEHIND, "own data": Relation.ANOTHER}
 DOWN = {
     "damaged": {"pod": ex.pod(ex.BACK_OFF, {"exitCode": 1}), "logs": Logs(ex.DAMAGED)},
     "removed": {"pod": ex.pod(ex.BACK_OFF, {"exitCode": 1}), "logs": Logs(ex.DAMAGED)},
@@ -55,9 +57,12 @@ def observation(fates, beyond=None, alarm=None):
             "learner": {"learner": True},
             "cut off": {"leader_id": NOBODY},
             "own cluster": {"cluster_id": f"d{n}", "leader_id": f"b{n}", "member_id": f"b{n}", "revision": 1},
+            "own data": {"cluster_id": f"d{n}", "leader_id": f"b{n}", "member_id": f"b{n}", "revision": 2},
         }.get(fate, {})
         answering = {"pod": ex.pod(ex.running()), "answer": CommandOutcome(value=MemberStatus(**status))}
         fields = {"answer": ex.NO_ANSWER, **DOWN[fate]} if fate in DOWN else answering
+        if fate in OUTSIDE:
+            fields["compared"] = ex.compared(names[n], OUTSIDE[fate])
         pod = fields["pod"] and fields["pod"] | {"metadata": {"name": names[n], "uid": names[n]}}
         return MemberEvidence(names[n], "etcd", **fields | {"pod": pod})
 

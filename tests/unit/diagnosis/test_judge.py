@@ -13,6 +13,7 @@ from replace_etcd.diagnosis.pod import IMAGE_REASONS, Finding
 from replace_etcd.diagnosis.process import TROUBLES
 from replace_etcd.diagnosis.waiting import LASTING_SECONDS, needs_a_person
 from replace_etcd.etcd.etcdctl import Alarm
+from replace_etcd.etcd.histories import Relation
 from replace_etcd.models.etcd_diagnosis import Cause, Cure
 from replace_etcd.observation.value import Logs, NodeEvidence
 from tests.unit.diagnosis.examples import (
@@ -29,6 +30,7 @@ from tests.unit.diagnosis.examples import (
     event,
     hashes,
     line,
+    outside,
     pod,
     running,
     silent,
@@ -157,9 +159,23 @@ OOM = {"exitCode": 137, "reason": "OOMKilled"}
             "admission webhook",
         ),
         (answering(1, leader_id="0"), Cause.NETWORK, "is cut off"),
-        (answering(1, cluster_id="d", leader_id="a1"), Cause.OTHER_CLUSTER, "another cluster"),
-        (answering(1, leader_id="a1"), Cause.OTHER_CLUSTER, "a cluster of its own"),
-        (answering(1, cluster_id="d", leader_id="0", revision=6), Cause.NEWER_DATA, "revision 6, not 5"),
+        (outside(Relation.BEHIND, leader_id="0"), Cause.NETWORK, "is cut off"),
+        (outside(Relation.UNKNOWN, leader_id="0"), Cause.NETWORK, "is cut off"),
+        (outside(Relation.ANOTHER, leader_id="0"), Cause.NEWER_DATA, "has data that the majority lacks"),
+        (
+            outside(Relation.BEHIND, cluster_id="d", leader_id="a1", revision=9),
+            Cause.OTHER_CLUSTER,
+            "another cluster",
+        ),
+        (outside(Relation.SAME, leader_id="a1"), Cause.OTHER_CLUSTER, "a cluster of its own"),
+        (outside(Relation.BEHIND, is_ahead=True, leader_id="a1"), Cause.NEWER_DATA, "the majority lacks"),
+        (
+            outside(Relation.ANOTHER, cluster_id="d", leader_id="a1", revision=2),
+            Cause.NEWER_DATA,
+            "the majority lacks",
+        ),
+        (outside(Relation.UNKNOWN, leader_id="a1"), Cause.NEWER_DATA, "cannot be compared"),
+        (answering(1, leader_id="a1"), Cause.NEWER_DATA, "cannot be compared"),
         (answering(1, learner=True), Cause.NOT_PROMOTED, "learner"),
     ],
 )

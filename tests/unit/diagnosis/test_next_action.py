@@ -1,12 +1,14 @@
 """There is one next action: the command that it names accepts the observation, and no command advises another."""
 
 import asyncio
+from dataclasses import replace
 
 import pytest
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
 from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.etcd.histories import Relation
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cure
 from replace_etcd.models.plan import Findings, Verdict
 from replace_etcd.models.recovery import Candidate, Reading, RecoveryMember, RecoveryRequest, RecoveryTarget
@@ -17,17 +19,15 @@ from replace_etcd.preflight.members.survivors import check_alarms, check_hashes,
 from replace_etcd.preflight.state import PreflightState
 from replace_etcd.recovery.findings import check_need, check_next_action
 from tests.support.scripted_etcd import ScriptedEtcd
-from tests.unit.diagnosis.observations import DOWN, SERVING, observation
+from tests.unit.diagnosis.observations import DOWN, OUTSIDE, SERVING, observation
 
 TOOLS = ScriptedEtcd().tools()
-FATES = st.one_of(
-    st.just("healthy"), st.just("damaged"), st.sampled_from([*SERVING, *DOWN, "cut off", "own cluster"])
-)
+FATES = st.one_of(st.just("healthy"), st.just("damaged"), st.sampled_from([*SERVING, *DOWN, *OUTSIDE]))
 
 
-def refusals_of_start(observed, in_place):
+def refusals_of_start(observed, in_place, source=None):
     """Run the preflight's checks of the members."""
-    request = ReplacementRequest(user_cluster="tenant")
+    request = ReplacementRequest(user_cluster="tenant", source=source)
     state = PreflightState(TOOLS, request, Findings(), observed.stateful_set, container="etcd")
     state.in_place = in_place
 
@@ -44,21 +44,28 @@ def refusals_of_start(observed, in_place):
     return [each for each in state.findings.checks if each.verdict is Verdict.REFUSE]
 
 
+def candidate(observed, member, fate):
+    history = {"history": 1}
+    if fate == "own data":
+        history = {"history": 2 + observed.members.index(member), "relation": Relation.ANOTHER}
+    if member.name not in observed.following:
+        return Candidate(name=member.name, reading=Reading.COPY, revision=4, cluster_id="c", **history)
+    if fate == "own cluster":  # an empty cluster has no history
+        history = {}
+    return Candidate(name=member.name, reading=Reading.SERVING, revision=member.status.revision, **history)
+
+
 def refusals_of_recover(observed, fates, in_place):
     """Run the recovery's checks. A volume has what its member's fate says; that of a member that hangs, nothing."""
     findings, request = Findings(), RecoveryRequest(user_cluster="tenant")
     diagnosis = assess(observed, in_place=in_place)
     check_next_action(findings, request, observed, diagnosis)
     if not findings.refused and diagnosis.next.kind is not ActionKind.ADD_MEMBERS:
-        candidates = [
-            Candidate(name=each.name, reading=Reading.SERVING, revision=each.status.revision)
-            if each.name in observed.following
-            else Candidate(name=each.name, reading=Reading.COPY, revision=4, cluster_id="c")
-            for each in observed.members
-        ]
-        doubtful = ("damaged", "removed", "hangs", "node down", "own cluster", "exec refused")
+        candidates = [candidate(observed, *each) for each in zip(observed.members, fates, strict=True)]
+        doubtful = ("damaged", "removed", "hangs", "node down", "own cluster", "own data", "exec refused")
         unsound = [each.name for each, fate in zip(observed.members, fates, strict=True) if fate in doubtful]
         target = RecoveryTarget.model_construct(
+            user_cluster="tenant",
             stateful_set="etcd",
             members=[RecoveryMember.model_construct(pod=each.name) for each in observed.members],
             candidates=candidates,
@@ -70,7 +77,13 @@ def refusals_of_recover(observed, fates, in_place):
 
 
 def runs_in(commands):
-    return {each.split()[1] for each in commands if each.startswith("replace-etcd ")} & {"start", "recover"}
+    """With `--source`, a command is another request than the one that was refused."""
+    names = {
+        each.split()[1] + " --source" * ("--source" in each)
+        for each in commands
+        if each.startswith("replace-etcd ")
+    }
+    return {name for name in names if name.startswith(("start", "recover"))}
 
 
 @settings(max_examples=300, derandomize=True, deadline=None, suppress_health_check=list(HealthCheck))
@@ -84,6 +97,10 @@ def runs_in(commands):
     | st.tuples(st.sampled_from(["a0", "a1", "f"]), st.sampled_from(["NOSPACE", "CORRUPT"])),
     in_place=st.booleans(),
 )
+@example(
+    fates=["healthy", "healthy", "healthy", "learner", "removed"], beyond=None, alarm=None, in_place=True
+)
+@example(fates=["healthy", "own data", "own cluster"], beyond=None, alarm=None, in_place=False)
 @example(fates=["healthy", "differs", "damaged"], beyond=None, alarm=None, in_place=True)
 @example(
     fates=["healthy", "damaged", "healthy", "damaged", "healthy"], beyond=None, alarm=None, in_place=False
@@ -96,8 +113,14 @@ def test_the_advised_command_never_refuses_with_other_advice(fates, beyond, alar
     observed = observation(fates, beyond, alarm)
     action = assess(observed, in_place=in_place).next
     start, recover = refusals_of_start(observed, in_place), refusals_of_recover(observed, fates, in_place)
+    # Only the volumes show a second history, and the recovery then asks which is right.
+    questions = [check for check in recover if check.name == "which history"]
+    assert not questions or "own data" in fates
+    recover = [check for check in recover if check not in questions]
     if action.kind is ActionKind.REPLACE:
         assert (start, runs_in(action.way_out.commands)) == ([], {"start"})
+    if action.kind is ActionKind.DECIDE:
+        assert start
     if action.kind in (ActionKind.RESTORE, ActionKind.ADD_MEMBERS):
         assert (recover, runs_in(action.way_out.commands)) == ([], {"recover"})
     assert runs_in(each for check in start for each in check.commands) <= runs_in(action.way_out.commands) - {
@@ -146,3 +169,49 @@ def test_a_slow_survivor_is_named_beside_the_failed_member():
         Cure.REPLACE,
         True,
     )
+
+
+ETCD = "--user-cluster tenant --stateful-set etcd --source"
+
+
+@pytest.mark.parametrize(
+    ("fates", "outsiders", "survivor"),
+    [
+        ("own data, healthy, healthy", ["etcd-0"], "etcd-1"),
+        ("healthy, healthy, healthy, healthy, own data", ["etcd-4"], "etcd-0"),
+        ("own data, own data, healthy, healthy, healthy", ["etcd-0", "etcd-1"], "etcd-2"),
+        ("damaged, healthy, own data, healthy, healthy", ["etcd-2"], "etcd-1"),
+    ],
+)
+def test_start_refuses_with_one_command_for_each_choice_and_accepts_its_own(fates, outsiders, survivor):
+    observed = observation(fates.split(", "))
+    action = assess(observed, in_place=True).next
+    recoveries = [f"replace-etcd recover {ETCD} {pod}" for pod in outsiders]
+    assert action.kind is ActionKind.DECIDE
+    assert action.way_out.commands == [*recoveries, f"replace-etcd start {ETCD} {survivor}"]
+    assert f"{outsiders[-1]} (50 keys), or the majority (1 key)" in action.way_out.sentence
+    (refusal,) = refusals_of_start(observed, in_place=True)
+    assert refusal.way_out == str(action.way_out)
+    assert refusals_of_start(observed, in_place=True, source=survivor) == []
+
+
+@pytest.mark.parametrize(
+    ("fates", "source"),
+    [
+        ("own data, healthy, healthy", "etcd-0"),
+        ("damaged, healthy, healthy", "etcd-0"),
+        ("differs, healthy, healthy", "etcd-0"),
+        ("own data, healthy, healthy", "etcd-7"),
+    ],
+)
+def test_a_source_that_is_no_healthy_survivor_is_refused(fates, source):
+    (refusal,) = refusals_of_start(observation(fates.split(", ")), in_place=True, source=source)
+    assert refusal.evidence == f"{source} is not a healthy member of the majority"
+
+
+def test_a_member_that_was_removed_by_hand_still_needs_the_decision():
+    observed = observation(["own data", "healthy", "healthy"])
+    observed = replace(observed, majority=replace(observed.majority, members=observed.majority.members[1:]))
+    (refusal,) = refusals_of_start(observed, in_place=True)
+    assert refusal.name == "whose data is right"
+    assert refusals_of_start(observed, in_place=True, source="etcd-1") == []

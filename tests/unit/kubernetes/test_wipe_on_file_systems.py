@@ -7,6 +7,7 @@ import pytest
 from replace_etcd.kubernetes.pods.volume_contents import CONTENTS
 from replace_etcd.kubernetes.pods.wipe import (
     DELETE_OLD_DATA,
+    LAST_HISTORY,
     TOOLS,
     WIPE,
     Mode,
@@ -211,6 +212,16 @@ def test_kept_data_survives_every_later_wipe_until_it_is_deleted(volume, path, l
     assert volume.run([*delete, f"/var/lib/etcd/{path}"]).exit_code == 24
     assert volume.run([*delete, old_data_directory(target)]).exit_code == 0
     assert set(volume.files()) == {path, log} - {".", ""}
+
+
+def test_a_second_history_under_the_same_name_is_kept_too_and_the_link_follows_it(volume):
+    volume.mount("size=1m")
+    for content in ("first", "second"):
+        volume.prepare(MEMBER.replace("old", content))
+        assert [volume.wipe(TARGET, each, keeps_history=True).exit_code for each in "ab"] == [0, 0]
+        assert volume.prepare(f"cat {LAST_HISTORY}/member/snap/db; test ! -e member") == f"{content}\n"
+    assert volume.wipe(TARGET).exit_code == 0
+    assert sorted(volume.prepare(f"cat {OLD}*-history/member/snap/db").split()) == ["first", "second"]
 
 
 def test_an_interrupted_wipe_keeps_the_rest_and_overwrites_nothing(volume):

@@ -95,5 +95,12 @@ def test_workers_of_every_release_compute_the_same_digest(fields: dict[str, Any]
 
 
 def test_the_example_with_every_field_is_complete() -> None:
-    later = {"removal_marker", "member_id_file", "pod_volume", "pod_labels", *ProcedurePart.model_fields}
+    later = {
+        "removal_marker",
+        "member_id_file",
+        "pod_volume",
+        "pod_labels",
+        "source",
+        *ProcedurePart.model_fields,
+    }
     assert {*EVERY_FIELD, *later} == set(ReplacementTarget.model_fields)

@@ -462,18 +462,6 @@ async def test_a_version_known_to_corrupt_is_a_warning() -> None:
     assert (await run_checks(etcd))["version"].verdict is WARN
 
 
-async def test_recently_started_survivor_is_a_warning_with_the_command_for_its_log() -> None:
-    """The survivor may have been wiped and have rejoined under its old ID, which etcd does not report."""
-    etcd = ScriptedEtcd()
-    etcd.runs_for["kube-etcd-1"] = etcd.runs_for["kube-etcd-2"] = timedelta(minutes=4)
-    checks = await run_checks(etcd)
-    assert refused(checks) == {}
-    started = checks["survivors' last start"]
-    assert (started.verdict, started.evidence) == (WARN, "kube-etcd-2 started 4 min ago, restart count 3")
-    assert "kubectl -n user-cluster-1 logs kube-etcd-2 -c kube-etcd --previous" in started.way_out
-    assert "kube-etcd-1 may have the only copy" in started.way_out
-
-
 @pytest.mark.parametrize("number", [0, 1])
 async def test_defragmenting_member_is_not_mistaken_for_a_failed_member(number: int) -> None:
     """Like a real defragmenting member, it answers `member list` but not `endpoint status`."""

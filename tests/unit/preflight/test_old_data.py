@@ -1,0 +1,124 @@
+"""What a replacement does with the old data: by the plan, and by the comparison on the volume."""
+
+from datetime import UTC, datetime, timedelta
+
+import pytest
+
+from replace_etcd.errors import NoProgress, PreconditionFailed
+from replace_etcd.etcd.histories import Relation
+from replace_etcd.models.data_volume import EmptyDir
+from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis
+from replace_etcd.models.plan import Verdict
+from replace_etcd.preflight.members.last_start import LAST_START, last_start
+from replace_etcd.preflight.members.old_data import check_old_data
+from replace_etcd.preflight.storage import history
+from replace_etcd.preflight.storage.volume import VolumeTrial
+from replace_etcd.runs.situations import explained
+from tests.support.script import TARGET
+from tests.unit.diagnosis.examples import compared
+from tests.unit.preflight.planning import planning
+
+
+def started(name, minutes_ago=0, restarts=0):
+    since = (datetime.now(UTC) - timedelta(minutes=minutes_ago)).isoformat()
+    running = {"name": "etcd", "restartCount": restarts, "state": {"running": {"startedAt": since}}}
+    return {"metadata": {"name": name, "namespace": "tenant"}, "status": {"containerStatuses": [running]}}
+
+
+def test_survivors_that_started_long_ago_are_no_warning():
+    check = last_start([started("etcd-0", minutes_ago=120)], "etcd", "etcd-1")
+    assert (check.verdict, check.evidence) == (Verdict.OK, "etcd-0 started 120 min ago, restart count 0")
+
+
+def test_only_a_container_that_was_restarted_has_a_previous_log():
+    check = last_start([started("etcd-0"), started("etcd-2", restarts=1)], "etcd", "etcd-1")
+    assert check.verdict is Verdict.WARN
+    assert check.commands == [
+        "kubectl -n tenant logs etcd-0 -c etcd",
+        "kubectl -n tenant logs etcd-2 -c etcd --previous",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("cause", "fields", "names"),
+    [
+        (Cause.DAMAGED_DATA, {}, []),
+        (Cause.LOST_DATA, {}, [LAST_START]),
+        (Cause.DAMAGED_DATA, {"pod_volume": EmptyDir(name="data")}, [LAST_START]),
+        (Cause.NODE_DOWN, {"volume_to_leave": "pv-1"}, [LAST_START]),
+    ],
+)
+def test_the_plan_shows_the_last_start_only_if_no_volume_will_be_compared(cause, fields, names):
+    state, _ = planning()
+    failed = [MemberDiagnosis(pod=state.replica, cause=cause, finding="")]
+    vars(state).update(fields, diagnosis=EtcdDiagnosis(cure=Cure.REPLACE, summary="", failed=failed))
+    check_old_data(state)
+    assert [check.name for check in state.findings.checks] == names
+
+
+def test_the_plan_says_that_a_chosen_source_costs_the_data_of_an_empty_dir():
+    state, _ = planning()
+    state.request = state.request.model_copy(update={"source": "kube-etcd-0"})
+    state.pod_volume = EmptyDir(name="data")
+    check_old_data(state)
+    (check,) = state.findings.checks
+    assert (check.verdict, check.evidence.endswith("it is deleted with emptyDir data")) == (
+        Verdict.WARN,
+        True,
+    )
+
+
+def judged(relation, *, is_ahead=False, has_room=True, is_readable=True, **fields):
+    found = compared(TARGET.replica, relation, is_ahead=is_ahead)
+    trial = VolumeTrial([], "7", has_room_to_keep=has_room)
+    return history.as_compared(TARGET.model_copy(update=fields), trial, found, is_readable=is_readable)
+
+
+@pytest.mark.parametrize(
+    ("relation", "facts", "is_kept", "verdict"),
+    [
+        (Relation.SAME, {}, False, Verdict.OK),
+        (Relation.BEHIND, {"has_room": False}, False, Verdict.OK),
+        (Relation.UNKNOWN, {}, True, Verdict.WARN),
+        (Relation.UNKNOWN, {"is_readable": False}, True, Verdict.WARN),
+        (Relation.UNKNOWN, {"is_readable": False, "has_room": False}, False, Verdict.WARN),
+        (Relation.ANOTHER, {"is_removed": True}, True, Verdict.WARN),
+        (Relation.ANOTHER, {"follows_earlier_removal": True}, True, Verdict.WARN),
+    ],
+)
+def test_the_run_goes_on(relation, facts, is_kept, verdict):
+    found = judged(relation, **facts)
+    assert (found.is_kept, found.check.verdict) == (is_kept, verdict)
+    assert "(the evidence)" in found.check.evidence
+
+
+@pytest.mark.parametrize(
+    ("relation", "facts", "error", "words"),
+    [
+        (Relation.ANOTHER, {}, PreconditionFailed, "has data that the survivors lack"),
+        (Relation.BEHIND, {"is_ahead": True}, PreconditionFailed, "has data that the survivors lack"),
+        (Relation.UNKNOWN, {"has_room": False}, PreconditionFailed, "cannot be compared"),
+        (Relation.UNKNOWN, {"joins_by_itself": True, "data_path": "."}, PreconditionFailed, "no place"),
+        (Relation.ANOTHER, {"has_room": False, "is_removed": True}, NoProgress, "no place"),
+    ],
+)
+def test_the_run_stops_with_the_comparison_and_both_commands(relation, facts, error, words):
+    with pytest.raises(error) as raised:
+        judged(relation, **facts, in_place=True, client_secret="root")
+    told = explained(f"create_utility_pod: {raised.value}")
+    assert words in told.cause
+    assert told.cause.endswith("kube-etcd-1 (50 keys), and the majority (1 key)")
+    etcd = f"--user-cluster {TARGET.user_cluster} --stateful-set kube-etcd"
+    (remedy,) = told.remedy
+    assert remedy.sentence.startswith("decide whose data is right")
+    assert remedy.commands == [
+        f"replace-etcd recover {etcd} --source kube-etcd-1 --client-secret root",
+        f"replace-etcd start {etcd} --source kube-etcd-0 --client-secret root --procedure in-place",
+    ]
+
+
+@pytest.mark.parametrize("has_room", [True, False])
+def test_a_chosen_source_keeps_the_data_if_there_is_room(has_room):
+    target = TARGET.model_copy(update={"source": "kube-etcd-0"})
+    found = history.as_chosen(target, VolumeTrial([], "7", has_room_to_keep=has_room))
+    assert (found.is_kept, "is deleted" in found.check.evidence) == (has_room, not has_room)
