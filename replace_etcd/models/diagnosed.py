@@ -6,6 +6,7 @@ from enum import StrEnum
 from replace_etcd.models import Message
 from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
 from replace_etcd.models.survey import Health, Replacement
+from replace_etcd.models.target import IfSet
 from replace_etcd.models.way_out import WayOut
 
 
@@ -32,6 +33,15 @@ class DiagnosedMember(Message):
     database_bytes: int | None = None
 
 
+class KeptData(Message):
+    """A directory in which a replacement or a recovery has kept a member's earlier data."""
+
+    pod: str
+    path: str
+    """The directory as it lies beside the data directory."""
+    way_back: WayOut
+
+
 class DiagnosedEtcd(Message):
     """The etcd of one StatefulSet: its members, what is wrong, and what to do next."""
 
@@ -44,6 +54,9 @@ class DiagnosedEtcd(Message):
     diagnosis: EtcdDiagnosis | None = None
     next: WayOut | None = None
     """None if nothing has to be done."""
+    kept: IfSet[list[KeptData]] = []
+    kept_not_listed: IfSet[dict[str, str]] = {}
+    """By pod, why its volume may have kept data that is not in `kept`."""
 
 
 class Diagnosed(Message):

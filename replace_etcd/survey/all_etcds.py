@@ -42,6 +42,11 @@ class AllEtcds:
     """The permissions without which the evidence is less complete."""
 
 
+def is_thorough(namespace: str | None, count: int, *, trusts_ready: bool) -> bool:
+    """Whether each of `count` clusters is examined in full."""
+    return namespace is not None or (not trusts_ready and count <= FEW_ETCDS)
+
+
 async def examine_all(
     tools: Toolbox, namespace: str | None, describe: Describe, *, trusts_ready: bool = True
 ) -> AllEtcds:
@@ -58,7 +63,7 @@ async def examine_all(
     pods = await find_lost_nodes(tools, pods, claims, nodes or {})
     seconds = None if trusts_ready else DIAGNOSE_SECONDS + SECONDS_FOR_EACH * len(found)
     survey = EtcdSurvey(tools.settings, EtcdClient(tools), pods, nodes, tools, seconds=seconds)
-    thoroughly = namespace is not None or (not trusts_ready and len(found) <= FEW_ETCDS)
+    thoroughly = is_thorough(namespace, len(found), trusts_ready=trusts_ready)
     examine = partial(survey.examine, thoroughly=thoroughly, trusts_ready=trusts_ready)
     in_namespace = Counter(etcd.namespace for etcd, _ in found)
     etcds = await gather(*(examine(*each, is_alone=in_namespace[each[0].namespace] == 1) for each in found))

@@ -7,27 +7,32 @@ from typing import cast
 from replace_etcd.cluster import STATEFUL_SET, Object
 from replace_etcd.diagnosis.quoting import quoted, without_passwords
 from replace_etcd.diagnosis.remedies import FIX_ACCESS
+from replace_etcd.diagnosis.whose_data import way_to_bring_back
 from replace_etcd.errors import Forbidden, ReplacementError
 from replace_etcd.etcd.etcdctl import NOBODY, MemberStatus
 from replace_etcd.kubernetes.client.admin_cluster import ConfigException, connect
 from replace_etcd.kubernetes.client.configuration import Overrides
 from replace_etcd.kubernetes.client.kubeconfig import default_kubeconfig
 from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
-from replace_etcd.models.diagnosed import Diagnosed, DiagnosedEtcd, DiagnosedMember, State
+from replace_etcd.models.diagnosed import Diagnosed, DiagnosedEtcd, DiagnosedMember, KeptData, State
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cure
 from replace_etcd.models.invalid import did_you_mean
 from replace_etcd.models.survey import SurveyedMember
 from replace_etcd.models.way_out import WayOut
+from replace_etcd.observation.kept_data import Kept, find_kept_data
 from replace_etcd.observation.value import Observation
+from replace_etcd.runtime.gather import gather
 from replace_etcd.runtime.token_bucket import TokenBucket
 from replace_etcd.settings import Settings
-from replace_etcd.survey.all_etcds import examine_all
+from replace_etcd.survey.all_etcds import examine_all, is_thorough
 from replace_etcd.survey.conclusions import urgency_key
 from replace_etcd.survey.hosted_etcds import Describe, some_of
 from replace_etcd.survey.many_etcds import ExaminedEtcd
 from replace_etcd.survey.ticket import evidence_for_ticket
 from replace_etcd.temporal.runs import ReplacementRuns
 from replace_etcd.toolbox import TemporalIdentity, Toolbox
+
+NAME_THE_NAMESPACE = "there are too many etcd clusters to look at each volume: name the namespace"
 
 
 class NoKubeconfig(Exception):
@@ -78,13 +83,25 @@ async def _survey(tools: Toolbox, namespace: str | None, describe: Describe) -> 
     etcds = sorted(
         found.etcds, key=lambda each: (list(State).index(_state(each)), urgency_key(each.surveyed))
     )
+    in_detail = is_thorough(namespace, len(etcds), trusts_ready=False)
+    kept = await gather(*(_kept_data(tools, each, in_detail=in_detail) for each in etcds))
     result = Diagnosed(
-        etcds=[*map(_diagnosed, etcds)],
+        etcds=[*map(_diagnosed, etcds, kept)],
         not_seen=[without_passwords(each) for each in not_seen],
         not_read=[without_passwords(each) for each in found.not_read],
         made_at=datetime.now(UTC),
     )
     return DirectSurvey(result, [each.evidence for each in etcds])
+
+
+async def _kept_data(tools: Toolbox, found: ExaminedEtcd, *, in_detail: bool) -> dict[str, Kept]:
+    """Return by pod what runs have kept. That takes an exec in every pod, which is too much for many clusters."""
+    observed = found.evidence
+    if observed is None or not in_detail:
+        why = "the pods may not be read" if in_detail else NAME_THE_NAMESPACE
+        return {each.pod: Kept(why_incomplete=why) for each in found.surveyed.members}
+    answers = await gather(*(find_kept_data(tools, observed, each) for each in observed.members))
+    return {member.name: kept for member, kept in zip(observed.members, answers, strict=True)}
 
 
 def _state(found: ExaminedEtcd) -> State:
@@ -101,7 +118,7 @@ def _state(found: ExaminedEtcd) -> State:
     return State.HEALTHY if is_proved else State.UNKNOWN
 
 
-def _diagnosed(found: ExaminedEtcd) -> DiagnosedEtcd:
+def _diagnosed(found: ExaminedEtcd, kept: dict[str, Kept]) -> DiagnosedEtcd:
     surveyed, state = found.surveyed, _state(found)
     statuses = found.evidence.statuses if found.evidence else {}
     return DiagnosedEtcd(
@@ -113,6 +130,18 @@ def _diagnosed(found: ExaminedEtcd) -> DiagnosedEtcd:
         replacement=surveyed.replacement,
         diagnosis=surveyed.diagnosis,
         next=_next_step(found) if state in (State.UNHEALTHY, State.UNKNOWN) else None,
+        kept=[
+            KeptData(
+                pod=pod,
+                path=path,
+                way_back=way_to_bring_back(surveyed.namespace, surveyed.name, f"{pod}/{path}"),
+            )
+            for pod, on_volume in kept.items()
+            for path in on_volume.paths
+        ],
+        kept_not_listed={
+            pod: without_passwords(each.why_incomplete) for pod, each in kept.items() if each.why_incomplete
+        },
     )
 
 

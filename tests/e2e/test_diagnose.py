@@ -16,6 +16,7 @@ from lab.fixture.names import NAMESPACE, REPLICAS, SECRET
 from lab.options import LabOptions
 from replace_etcd.models.result import ReplacementResult
 from replace_etcd.models.survey import SurveyRequest
+from replace_etcd.observation import kept_data
 from replace_etcd.survey import many_etcds
 from tests.support.activity_harness import ActivityHarness
 from tests.support.backends.lab import lab_backend
@@ -86,7 +87,8 @@ async def test_it_only_reads_from_health_to_a_lost_quorum(tmp_path):
     requests = audit.requests(log, "replace-etcd", began, time.time())
     assert {each.verb for each in requests if not each.command} == {"get", "list"}
     execs = [each.command for each in requests if each.command]
-    batched = [shlex.split(question) for each in execs if each[1] == "-c" for question in each[4:]]
+    batches = [each for each in execs if each[1] == "-c" and each[2] != kept_data.LIST]
+    batched = [shlex.split(question) for each in batches for question in each[4:]]
     commands = [
         [word for word in each if not word.startswith("--")] for each in (*execs, *batched) if each[1] != "-c"
     ]

@@ -6,6 +6,7 @@ A terminal shows the end of a long output, so the most endangered etcd comes las
 import shutil
 import sys
 import textwrap
+from collections import defaultdict
 from collections.abc import Sequence
 
 import typer
@@ -38,13 +39,19 @@ HEALTH = {
 
 def as_json_text(found: Diagnosed) -> str:
     """Return the result as JSON, with the commands as this invocation needs them."""
-    etcds = [each.model_copy(update={"next": each.next and _as_typed(each.next)}) for each in found.etcds]
-    return found.model_copy(update={"etcds": etcds}).model_dump_json(indent=2)
+    return found.model_copy(update={"etcds": [*map(_with_typed_commands, found.etcds)]}).model_dump_json(
+        indent=2
+    )
+
+
+def _with_typed_commands(etcd: DiagnosedEtcd) -> DiagnosedEtcd:
+    kept = [each.model_copy(update={"way_back": _as_typed(each.way_back)}) for each in etcd.kept]
+    return etcd.model_copy(update={"next": etcd.next and _as_typed(etcd.next), "kept": kept})
 
 
 def print_diagnosed(found: Diagnosed) -> None:
     """Print the clusters that need attention, and the other clusters if they are few."""
-    problems = [each for each in found.etcds if each.next]
+    problems = [each for each in found.etcds if each.next or each.kept]
     shown = found.etcds if len(found.etcds) <= MOST_TABLES else problems[:MOST_PROBLEMS]
     blocks = [_block(each) for each in reversed(shown)]
     if others := problems[MOST_PROBLEMS:]:
@@ -68,11 +75,28 @@ def _block(etcd: DiagnosedEtcd) -> list[str]:
     rows = [("POD", "NODE", "STATE", "ROLE", "VERSION", "DATABASE"), *map(_row, etcd.members)]
     lines = [f"{etcd.namespace}/{etcd.name}: {state}"]
     lines += [f"  {line}" for line in _table(rows) if etcd.members]
-    lines += _wrapped(etcd.summary)
+    lines += [*_wrapped(etcd.summary), *_kept_data(etcd)]
     if etcd.next:
         step = _as_typed(etcd.next)
         lines += [*_wrapped(f"Next: {step.sentence}:"), *(f"  {printable(each)}" for each in step.commands)]
         lines += _wrapped(f"{step.afterwards[:1].upper()}{step.afterwards[1:]}.") if step.afterwards else []
+    return lines
+
+
+def _kept_data(etcd: DiagnosedEtcd) -> list[str]:
+    """Name the kept data, and the members that serve and may have more. Other members have a problem of their own."""
+    lines = []
+    if etcd.kept:
+        places = ", ".join(f"{each.path} on the volume of {each.pod}" for each in etcd.kept)
+        lines += _wrapped(f"Earlier runs have kept data in {places}; {etcd.kept[0].way_back.sentence}:")
+        lines += [f"  {as_typed(command)}" for each in etcd.kept for command in each.way_back.commands]
+    not_listed = defaultdict(list)
+    for member in etcd.members:
+        if member.role and member.pod in etcd.kept_not_listed:
+            not_listed[etcd.kept_not_listed[member.pod]].append(member.pod)
+    for why, pods in not_listed.items():
+        other = "other " if etcd.kept else ""
+        lines += _wrapped(f"It is not known whether a run has kept {other}data of {', '.join(pods)}: {why}.")
     return lines
 
 

@@ -1,0 +1,137 @@
+"""Finds the data that replacements and recoveries have kept on a member's volume, through etcd's own container.
+
+Only the volume outlasts a run's record and Events, and `diagnose` creates no Pod. A shell lists the directories with
+its built-in commands. Many images have nothing but etcd's programs, whose errors still tell whether one path exists.
+"""
+
+import hashlib
+import posixpath
+import re
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
+
+from replace_etcd.cluster import CommandResult
+from replace_etcd.errors import OutcomeUnknown, ReplacementError
+from replace_etcd.etcd.etcdctl import belongs_to, hexadecimal
+from replace_etcd.kubernetes.pods.wipe import HISTORY, LAST_HISTORY, OLD_DATA, compact
+from replace_etcd.kubernetes.shapes.config_maps import spec_as_started
+from replace_etcd.kubernetes.shapes.data_directory import data_directory_in_container, locate_data
+from replace_etcd.kubernetes.shapes.pod_template import NotFound
+from replace_etcd.observation.files import NO_PROGRAM, READ_SECONDS
+from replace_etcd.observation.value import MemberEvidence, Observation
+from replace_etcd.runtime.gather import gather
+from replace_etcd.toolbox import Toolbox
+
+RECOVERY = ".replace-etcd-recovery-"
+NO_SHELL = "the image has no shell to list the volume"
+DEFAULT_TOKEN = "etcd-cluster"  # noqa: S105
+# $1 the directory beside the data
+LIST = compact(
+    rf"""
+cd "$1" || exit
+[ -r . ] || {{ echo "$1 is not readable" >&2; exit 1; }}
+for kept in {OLD_DATA}* {RECOVERY}*/*/old {RECOVERY}*/*/undone; do
+  if [ -d "$kept/member" ] && [ ! -L "$kept" ]; then echo "$kept"; fi
+done
+"""
+)
+_PATH = re.compile(r"\.replace-etcd-[\w./-]+", re.ASCII)
+
+
+@dataclass(frozen=True)
+class Kept:
+    """The directories with kept data on one volume, as paths beside the data directory."""
+
+    paths: list[str] = field(default_factory=list)
+    why_incomplete: str = ""
+    """Why there may be more; empty if there is certainly no more."""
+
+
+async def find_kept_data(tools: Toolbox, observed: Observation, member: MemberEvidence) -> Kept:
+    """Return what is kept on the member's volume. One exec, or without a shell a few."""
+    if member.pod is None or not member.is_running or (member.node and not member.node.is_ready):
+        return Kept(why_incomplete="the container does not run")
+
+    async def execute(*command: str) -> CommandResult | None:
+        try:
+            return await tools.cluster.execute(
+                observed.namespace, member.name, member.container, list(command), seconds=READ_SECONDS
+            )
+        except OutcomeUnknown as error:
+            if NO_PROGRAM not in str(error):
+                raise
+            return None
+
+    try:
+        beside = _beside_the_data(observed, member)
+        listing = await execute("sh", "-c", LIST, "sh", beside)
+        if listing is None:
+            return await _probe(_Prober(execute, beside), observed, member)
+    except (NotFound, ReplacementError) as error:
+        return Kept(why_incomplete=str(error))
+    if listing.exit_code:
+        return Kept(why_incomplete=listing.stderr.strip() or f"sh ended with exit code {listing.exit_code}")
+    return Kept([line for line in listing.stdout.splitlines() if _PATH.fullmatch(line)])
+
+
+def _beside_the_data(observed: Observation, member: MemberEvidence) -> str:
+    """Return the container's path of the directory in which runs keep data; `NotFound` if it is not mounted."""
+    pod = observed.pods[member.name]
+    pod = pod | {"spec": spec_as_started(pod, member.container, observed.config_maps, member.name)}
+    location, directory = (
+        locate_data(pod, member.container),
+        data_directory_in_container(pod, member.container),
+    )
+    if location.data_path == ".":
+        return directory
+    if directory == posixpath.normpath(location.mount["mountPath"]):
+        raise NotFound("the container mounts only the data directory, and kept data lies beside it")
+    return posixpath.dirname(directory)
+
+
+@dataclass(frozen=True)
+class _Prober:
+    """Asks etcd's programs to read a directory as a file. They fail before they connect, and say why."""
+
+    execute: Callable[..., Awaitable[CommandResult | None]]
+    beside: str
+
+    async def has_directory(self, name: str) -> bool:
+        """`etcdctl` rejects the flag if ETCDCTL_CACERT is set, and some images have no `etcdutl`."""
+        path = f"{self.beside}/{name}"
+        for command in (
+            ("etcdctl", f"--cacert={path}", "alarm", "list"),
+            ("etcdutl", "snapshot", "status", path),
+        ):
+            answer = await self.execute(*command)
+            said = answer.stderr if answer else ""
+            if f"{path}: no such file" in said:
+                return False
+            if f"{path}: is a directory" in said or "invalid database" in said:
+                return True
+        raise NotFound(NO_SHELL)
+
+
+async def _probe(prober: _Prober, observed: Observation, member: MemberEvidence) -> Kept:
+    """Try the names that can be known: of the first member's data, of the link to the last history, of a recovery."""
+    recovery, first_id = f"{RECOVERY}{member.name}", _first_id(observed, member)
+    if (
+        member.status and member.status.member_id == first_id
+    ):  # never replaced, but a recovery may have been undone
+        return Kept([recovery], NO_SHELL) if await prober.has_directory(recovery) else Kept()
+    first = f"{OLD_DATA}{first_id}"
+    names = [first, first + HISTORY, LAST_HISTORY, recovery]
+    answers = await gather(*map(prober.has_directory, names))
+    found = [name for name, exists in zip(names, answers, strict=True) if exists]
+    if LAST_HISTORY in found and await prober.has_directory(f"{LAST_HISTORY}/{first}{HISTORY}"):
+        found.remove(LAST_HISTORY)
+    return Kept(found, NO_SHELL)
+
+
+def _first_id(observed: Observation, member: MemberEvidence) -> str:
+    """Return the ID that the pod's member got if it was among the first members of the cluster."""
+    listed = (each.peer_urls for each in observed.majority.members or [] if belongs_to(each, member.name))
+    urls = next(listed, observed.option_of(member.name, "initial-advertise-peer-urls").split(","))
+    token = observed.option_of(member.name, "initial-cluster-token") or DEFAULT_TOKEN
+    digest = hashlib.sha1("".join([*sorted(urls), token]).encode(), usedforsecurity=False).digest()
+    return hexadecimal(int.from_bytes(digest[:8]))
