@@ -62,8 +62,15 @@ class Row:
         return len(self.key) > _REVISION_BYTES
 
     @property
+    def is_put(self) -> bool:
+        """Whether the row has a version of a key. A restore that bumps the revision leaves an empty row."""
+        return bool(self.value) and not self.is_deletion
+
+    @property
     def write(self) -> Write:
         """The change; `Damaged` if the value cannot be decoded."""
+        if not self.value:
+            return Write(b"", b"", self.revision)
         try:
             numbers, strings = fields_of(self.value)
             return Write(strings[1], strings.get(5, b""), self.revision, numbers.get(2, 0), numbers.get(4, 0))

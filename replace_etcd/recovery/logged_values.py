@@ -67,7 +67,7 @@ async def _other_than_last_put(local: LocalDatabase, last_puts: Mapping[bytes, _
         write = row.write
         found.pop(write.key, None)
         last = last_puts.get(write.key)
-        if last and not row.is_deletion and google_crc32c.value(write.value) != last.digest:
+        if last and row.is_put and google_crc32c.value(write.value) != last.digest:
             found[write.key] = row
     return found
 

@@ -62,7 +62,8 @@ class LocalDatabase:
         """Raise `Damaged` unless every row is in its place, and can be decoded."""
         if not self._is_checked:
             async for row in self.rows():
-                if not row.is_deletion and not 0 < row.write.created <= row.revision:
+                is_bump = not row.value and row.revision <= self.database.compacted
+                if not (is_bump or row.is_deletion or 0 < row.write.created <= row.revision):
                     raise Damaged(f"the row of revision {row.revision} is damaged")
         self._is_checked = True
 
@@ -70,7 +71,7 @@ class LocalDatabase:
         """Return the keys that exist."""
         keys = set[bytes]()
         async for row in self.rows():
-            (keys.discard if row.is_deletion else keys.add)(row.write.key)
+            (keys.add if row.is_put else keys.discard)(row.write.key)
         return keys
 
     async def chunks(self, values: Mapping[int, bytes]) -> AsyncIterator[bytes]:
@@ -112,7 +113,7 @@ async def first_difference(one: LocalDatabase, other: LocalDatabase, revision: i
         if not (own and theirs) and found.row.revision > compacted[0 if theirs else 1]:
             return found
         is_unmatched = not (own and theirs) and revision >= max(compacted)
-        if is_unmatched and not found.row.is_deletion:
+        if is_unmatched and found.row.is_put:
             unmatched[found.row.write.key] = found
         elif unmatched:
             unmatched.pop(found.row.write.key, None)

@@ -90,7 +90,7 @@ class VolumeWitness:
 
 def _puts(rows: Sequence[Row]) -> list[Write]:
     writes = []
-    for row in (row for row in rows if not row.is_deletion):
+    for row in (row for row in rows if row.is_put):
         with suppress(Damaged):
             writes.append(row.write)
     return writes
