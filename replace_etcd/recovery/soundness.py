@@ -66,7 +66,7 @@ class Soundness:
             each for each in own if not each.way.damage and each.way.database is not source.way.database
         ]
         differing = [each for each in others if await self._differ(source, each)]
-        for way in self._replays(source, must_reach=not differing):
+        for way in self._replays(source):
             if source.way.damage or (not differing and self.confirmation_of(source)):
                 break
             if (replay := await self._reader.open(way)) and replay not in others and not way.damage:
@@ -82,20 +82,20 @@ class Soundness:
             if other.way.database and not other.way.damage and other.way.host != source.way.host
         }
 
-    def _replays(self, source: OpenedWay, *, must_reach: bool) -> list[Way]:
+    def _replays(self, source: OpenedWay) -> list[Way]:
         """Return the ways that do without the source's database, the ways from a database first.
 
-        Only a way that reaches that database can confirm it. A shorter way can still settle a difference.
+        Only a way that reaches that database can confirm it. The shorter ways follow, and can still prove it wrong.
         """
-        database = source.way.database
+        if (database := source.way.database) is None:
+            return []
         ways = [
             way
             for way in ways_of(self._group, self._group)
             if way.database is None
             or not (way.host == source.way.host or way.database.is_previous or way.damage)
         ]
-        useful = [way for way in ways if database and (way.end[1] >= database.index or not must_reach)]
-        return sorted(useful, key=lambda way: way.database is None)
+        return sorted(ways, key=lambda way: (way.end[1] < database.index, way.database is None))
 
     async def _differ(self, one: OpenedWay, other: OpenedWay) -> bool:
         if (one, other) not in self._differences:

@@ -8,6 +8,7 @@ from tests.robustness.power_cut.evidence import usable_revision
 from tests.robustness.power_cut.formats import Database
 from tests.robustness.power_cut.truth import History, Line, keys_of
 
+SECTOR = 512
 SPARE_ENTRIES = 100
 """About as many of the smallest entries as fit into a destroyed page of a log."""
 ASKED = {
@@ -70,6 +71,12 @@ class Match(NamedTuple):
         """The last revision of the history that the data has."""
         return min(self.revision, self.history.shared_revision(self.line))
 
+    @property
+    def true_changes(self):
+        """The revision and the position of the true last change of each wrong key."""
+        last = {row.key: at for at, row in self.line.rows.items() if at[0] <= self.revision}
+        return {last[key] for key in self.wrong_keys if key in last}
+
 
 class Judge:
     def __init__(self, remains):
@@ -85,7 +92,7 @@ class Judge:
                 found.append(Problem("unusable result", f"the restore from {restore.pod}"))
                 continue
             match = self._match(restore.database, restore.pod)
-            found += [*self._of_values(restore, match), *self._of_loss(restore, match, outcome)]
+            found += [*self._of_values(restore, match, outcome), *self._of_loss(restore, match, outcome)]
             found += self._of_warnings(restore)
             if not outcome.question:
                 found += self._of_silent_choice(restore, match)
@@ -189,7 +196,7 @@ class Judge:
                 )
                 yield Problem("usable write missing", detail)
 
-    def _of_values(self, restore, match):
+    def _of_values(self, restore, match, outcome):
         true_keys, keys = keys_of(match.line.rows, match.revision), keys_of(restore.database.rows)
         deleted = {
             row.key
@@ -199,7 +206,7 @@ class Judge:
         vanished = sorted(key for key in deleted - keys.keys() if key in true_keys and true_keys[key].lease)
         if vanished and not restore.loss.damaged:
             yield Problem("leased keys vanished", f"{len(vanished)}, such as {vanished[0]}")
-        elif match.wrong_keys and not restore.loss.damaged:
+        elif match.wrong_keys and not (restore.loss.damaged or self._is_open_tie(restore, match, outcome)):
             source = self._remains[restore.pod]
             is_inherited = any(each.has_wrong_rows for each in self._remains.values()) or any(
                 harm.startswith("database") for harm in source.harms
@@ -212,13 +219,23 @@ class Judge:
 
     def _is_shown(self, match):
         """Whether a log or a sound database has the true last change of a wrong key."""
-        last = {row.key: at for at, row in match.line.rows.items() if at[0] <= match.revision}
-        changes = [last[key] for key in match.wrong_keys if key in last]
-        return any(
-            match.line.writes.get(at[0]) in each.entries or any(at in state.rows for state in each.sound)
-            for each in self._of(match.history)
-            for at in changes
-        )
+        return any(self._in_logs(match) or self._in_databases(match))
+
+    def _in_logs(self, match):
+        entries = {match.line.writes.get(at[0]) for at in match.true_changes}
+        return [each.pod for each in self._of(match.history) if entries & each.entries]
+
+    def _in_databases(self, match):
+        return [each.pod for each in self._of(match.history) if match.true_changes & each.rows.keys()]
+
+    def _is_open_tie(self, restore, match, outcome):
+        """Whether the person is asked, with the true values on offer, because one database stands against another."""
+        holders, keys = self._in_databases(match), keys_of(restore.database.rows)
+        looks_right = all(key in keys and bytes(SECTOR) not in keys[key].value for key in match.wrong_keys)
+        is_tie = looks_right and len(holders) == 1 and holders != [restore.pod] and not self._in_logs(match)
+        others = [self._match(each.database, each.pod) for each in outcome.restores if each.database]
+        is_offered = any(not each.wrong_keys & match.wrong_keys for each in others)
+        return is_tie and is_offered and outcome.question == "damage"
 
     def _of_loss(self, restore, match, outcome):
         loss, history = restore.loss, match.history

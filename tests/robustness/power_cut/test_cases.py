@@ -170,6 +170,26 @@ async def test_person_chooses_between_damaged_and_older_data(case):
     }
 
 
+async def test_log_with_a_hole_proves_a_wrong_value_before_that_hole(case):
+    cluster = await case.start(1, snapshot_count=10_000)
+    await cluster.put("/password", "the value that was written")
+    await cluster.put("/config", "the entry that is destroyed")
+    await cluster.fill("/routes", 20)
+    (volume,) = await case.cut()
+    volume.change_value(b"the value that was written")
+    volume.overwrite(volume.log[0], used_part(volume.log[0]).index(b"is destroyed"), b"?")
+    await case.ends(WHOLE, "asked: damaged or older data")
+
+
+async def test_revision_bump_of_an_earlier_restore_is_no_damage(case):
+    cluster = await case.start()
+    await cluster.fill("/config", 20)
+    await cluster.restore("--bump-revision=1000000000", "--mark-compacted")
+    await cluster.fill("/routes", 20)
+    await case.cut(wiped=[1, 2])
+    assert not (await case.ends(WHOLE)).damaged
+
+
 async def test_empty_newest_log_file_is_stated(case):
     cluster = await case.start(1, snapshot_count=10_000)
     await cluster.fill("/config", 20)

@@ -181,6 +181,21 @@ CASES = {
         "older data without a question",
     ),
     "damaged or older data": ([wrong(), intact(4), wiped()], asked("damage", NEWER, OLDER), None),
+    "one database against another": (
+        [wrong(), volume(database()), wiped()],
+        asked("damage", restore(database(wrong=3)), restore(database(), "etcd-1")),
+        None,
+    ),
+    "one database against another, in silence": (
+        [wrong(), volume(database()), wiped()],
+        restored(database(wrong=3)),
+        "wrong value",
+    ),
+    "one database against two": (
+        [wrong(), volume(database()), volume(database())],
+        asked("damage", restore(database(wrong=3)), restore(database(), "etcd-1")),
+        "wrong value",
+    ),
     "a choice breaks its promise": (
         [wrong(), intact(4), wiped()],
         asked("damage", restore(database(wrong=3)), OLDER),
