@@ -1,10 +1,13 @@
 """Finds the values of a database that a log proves wrong, where the log does not reach back far enough to be replayed.
 
-A put in a log is only a request. So it proves a value only if the put cannot have failed, or if the stored value
-differs from it as only a disk makes values differ: in whole sectors.
+A put in a log is only a request. So the log proves a value wrong only if a put of another value cannot have failed; if
+the row is known to come from these entries, and none of them has its value; or if the value differs from a put as only
+a disk makes values differ: in whole sectors.
 """
 
+import math
 from collections.abc import AsyncIterator, Mapping, Sequence
+from dataclasses import dataclass, field
 from itertools import pairwise
 from typing import NamedTuple
 
@@ -25,13 +28,47 @@ class WrongValue(NamedTuple):
     key: bytes
     right: bytes
     offset: int
-    """Where the value lies in the file; 0 if the right value would not fit there."""
+    """Where the value lies in the file; 0 if the right value is not known, or would not fit there."""
 
 
 class _LastPut(NamedTuple):
     number: int
     digest: int
-    is_unconditional: bool
+
+
+@dataclass
+class _Suspect:
+    """A key whose value is not that of its last put, and what its puts say about that value."""
+
+    row: Row
+    is_explained: bool = False
+    """Whether a put that may have been the last to run has this value."""
+    may_be_older: bool = False
+    """Whether a put may have kept a value from before the log."""
+    right: bytes | None = None
+    fitting: set[bytes] = field(default_factory=set)
+    """Up to two of the values that have the stored length."""
+
+    def weigh(self, put: Put, *, was_last_to_run: bool) -> None:
+        stored = self.row.write.value or b""
+        if put.keeps_value:
+            self.may_be_older = True
+        elif put.value == stored:
+            self.is_explained = True
+            self.right = None
+        elif was_last_to_run or (not self.is_explained and differs_by_sectors(self.row, put.value)):
+            self.right = put.value
+        elif len(put.value) == len(stored) and len(self.fitting) <= 1:
+            self.fitting.add(put.value)
+
+    def verdict(self, *, is_from_the_log: bool) -> WrongValue | None:
+        write, right = self.row.write, self.right
+        if right is None and (self.is_explained or self.may_be_older or not is_from_the_log):
+            return None
+        if right is None and len(self.fitting) == 1:
+            (right,) = self.fitting
+        fits = right is not None and len(right) == len(write.value or b"")
+        return WrongValue(write.key, right or b"", _offset_of_value(self.row) if fits else 0)
 
 
 async def wrong_values(
@@ -39,37 +76,40 @@ async def wrong_values(
 ) -> list[WrongValue]:
     """Check the present value of each key. `is_to_the_end` if the database has applied nothing after the chain."""
     last_puts = dict[bytes, _LastPut]()
-    last_admission = -1
+    certain = dict[bytes, int]()  # the number of each key's last put that cannot have failed
     async for number, request in _numbered(chain, volumes):
-        last_admission = number if changes_admission(request) else last_admission
+        if changes_admission(request):
+            certain.clear()
         for put in _puts(request):
-            last_puts[put.key] = _LastPut(number, google_crc32c.value(put.value), put.is_unconditional)
-    suspects = await _other_than_last_put(local, last_puts)
-    admits_every_put = is_to_the_end and await _admits_every_put(local.database)
-    wrong = dict[bytes, WrongValue]()
-    once_written = set[bytes]()
+            last_puts[put.key] = _LastPut(number, google_crc32c.value(put.value))
+            if put.is_unconditional:
+                certain[put.key] = number
+    if not (is_to_the_end and await _admits_every_put(local.database)):
+        certain.clear()
+    suspects, revisions = await _last_rows(local, last_puts)
     async for number, request in _numbered(chain if suspects else (), volumes):
         for put in (put for put in _puts(request) if put.key in suspects):
-            row, last = suspects[put.key], last_puts[put.key]
-            has_run = admits_every_put and last.is_unconditional and number == last.number > last_admission
-            if row.write.value == put.value:
-                once_written.add(put.key)
-                wrong.pop(put.key, None)
-            elif has_run or (put.key not in once_written and differs_by_sectors(row, put.value)):
-                fits = len(put.value) == len(row.write.value or b"")
-                wrong[put.key] = WrongValue(put.key, put.value, _offset_of_value(row) if fits else 0)
-    return [*wrong.values()]
+            was_last_to_run = number == last_puts[put.key].number == certain.get(put.key)
+            suspects[put.key].weigh(put, was_last_to_run=was_last_to_run)
+    # The last row of a key with a certain put comes from the chain, and so does every later revision.
+    since = min((revisions[key] for key in certain.keys() & revisions.keys()), default=math.inf)
+    verdicts = (each.verdict(is_from_the_log=each.row.revision >= since) for each in suspects.values())
+    return [*filter(None, verdicts)]
 
 
-async def _other_than_last_put(local: LocalDatabase, last_puts: Mapping[bytes, _LastPut]) -> dict[bytes, Row]:
-    found = dict[bytes, Row]()
+async def _last_rows(
+    local: LocalDatabase, last_puts: Mapping[bytes, _LastPut]
+) -> tuple[dict[bytes, _Suspect], dict[bytes, int]]:
+    """Return the keys whose value is not that of their last put, and the last revision of each key with a put."""
+    suspects, revisions = dict[bytes, _Suspect](), dict[bytes, int]()
     async for row in local.rows():
         write = row.write
-        found.pop(write.key, None)
-        last = last_puts.get(write.key)
-        if last and row.is_put and google_crc32c.value(write.value) != last.digest:
-            found[write.key] = row
-    return found
+        if last := last_puts.get(write.key):
+            revisions[write.key] = row.revision
+            suspects.pop(write.key, None)
+            if row.is_put and google_crc32c.value(write.value) != last.digest:
+                suspects[write.key] = _Suspect(row)
+    return suspects, revisions
 
 
 def differs_by_sectors(row: Row, value: bytes) -> bool:

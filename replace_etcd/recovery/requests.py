@@ -28,6 +28,7 @@ class Put(NamedTuple):
     value: bytes
     is_unconditional: bool
     """Whether only authentication or an alarm could reject it: it has no condition, lease or option."""
+    keeps_value: bool
 
 
 def may_put(request: bytes) -> bool:
@@ -66,7 +67,8 @@ def _puts(request: bytes, put: int, transaction: int) -> Iterator[Put]:
         if number == put and isinstance(part, bytes):
             options, strings = fields_of(part)
             has_options = bool(options.keys() - {4})  # asking for the previous value changes nothing
-            yield Put(strings.get(1, b""), strings.get(2, b""), put == _PUT and not has_options)
+            is_unconditional = put == _PUT and not has_options
+            yield Put(strings.get(1, b""), strings.get(2, b""), is_unconditional, bool(options.get(5)))
         elif number == transaction and isinstance(part, bytes):
             for branch, operation in fields_in(part):
                 if branch in (2, 3) and isinstance(operation, bytes):

@@ -154,6 +154,18 @@ async def test_wrong_value_that_only_a_purged_log_shows_is_not_restored_in_silen
     await case.ends(WHOLE, "damaged, as stated")
 
 
+async def test_wrong_value_of_a_transaction_is_taken_from_a_log_that_begins_after_a_restore(case):
+    cluster = await case.start(1, snapshot_count=10_000)
+    await cluster.put("/schema", "1")
+    await cluster.restore()
+    await cluster.put("/config", "a put that cannot fail")
+    await cluster.create("/schema", "2")
+    await cluster.create("/password", "the value that was written")
+    (volume,) = await case.cut()
+    volume.change_value(b"the value that was written")
+    await case.ends(WHOLE)
+
+
 async def test_person_chooses_between_damaged_and_older_data(case):
     cluster = await case.start()
     await cluster.put("/password", "the value that was written")
