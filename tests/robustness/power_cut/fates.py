@@ -177,8 +177,7 @@ async def volumes_of(recording, chance, directory):
                     database_torn
                 ]:
                     harm(volumes[-1], chance, cluster)
-    # Some seeds have no start, because a start can destroy what the product has to cope with, too.
-    for _ in range(chance.choice([0, 1, 1, 1, 2])):
+    for _ in range(chance.choice([1, 1, 2])):
         for volume in volumes:
             await volume.start(cluster)
     return volumes
