@@ -70,7 +70,9 @@ class Examination:
             self.candidates.setdefault(pod, unread)
             self._change(pod, reading=Reading.SERVING)
         question = choice.question_of([*self.candidates.values()], with_one=self.wanted == THE_FILE)
-        await gather(*map(self._describe, question.shown if question else []))
+        read = self.reader.files.keys() | self.reader.used.keys()
+        shown = question.shown if question else []
+        await gather(*(self._describe(each) for each in shown if each.name in read))
 
     async def _kept_with_wanted(self, volumes: Sequence[MemberVolume]) -> list[MemberVolume]:
         """Return the wanted data that a run has kept, and what the same run has kept on the other volumes."""
