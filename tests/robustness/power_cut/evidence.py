@@ -79,14 +79,19 @@ def _read(volume, history, log):
     return Remains(volume.pod, history, entries, log.end, next(iter(states), None), sound, volume.harms)
 
 
+def starts_of(history, remains):
+    """Return the indexes from which a replay can begin: those of sound databases, and that of an empty cluster."""
+    states = [state for each in remains for state in each.sound if state.rows]
+    starts = {each.index for each in states if history.line.explains(each)}
+    return starts if history.base.rows else {0, *starts}
+
+
 def usable_revision(history, remains):
     """Return up to which write a sound database, or none, and the entries that follow it without a gap reach."""
     line = history.line
     own = [each for each in remains if each.history is history]
     entries = set().union(*(each.entries for each in own))
-    starts = {state.index for each in own for state in each.sound if state.rows and line.explains(state)}
-    if not history.base.rows:
-        starts.add(0)
+    starts = starts_of(history, own)
     if not starts:
         return 0
     index = max(starts)

@@ -1,12 +1,13 @@
 """Judges a recovery by the truth and by what the files still have. It takes no excuse from the product."""
 
+import math
 from dataclasses import dataclass, field
-from itertools import combinations
+from itertools import combinations, takewhile
 from typing import NamedTuple
 
-from tests.robustness.power_cut.evidence import usable_revision
+from tests.robustness.power_cut.evidence import starts_of, usable_revision
 from tests.robustness.power_cut.formats import Database
-from tests.robustness.power_cut.truth import History, Line, keys_of
+from tests.robustness.power_cut.truth import History, Line, is_plain_put, keys_of
 
 SECTOR = 512
 SPARE_ENTRIES = 100
@@ -65,6 +66,8 @@ class Match(NamedTuple):
     line: Line
     revision: int
     wrong_keys: set
+    has_zeros: bool
+    """Whether a wrong value has a sector of zeros, which no client of the explorer writes."""
 
     @property
     def reached(self):
@@ -124,7 +127,8 @@ class Judge:
                 wrong |= {
                     row.key for row in leased if database.leases.get(row.lease) != line.granted.get(row.lease)
                 }
-                matches.append(Match(history, line, revision, wrong))
+                has_zeros = any(bytes(SECTOR) in keys[key].value for key in wrong & keys.keys())
+                matches.append(Match(history, line, revision, wrong, has_zeros))
         return min(matches, key=lambda each: len(each.wrong_keys))
 
     def _of_damage(self, outcome):
@@ -219,20 +223,34 @@ class Judge:
 
     def _is_shown(self, match):
         """Whether a log or a sound database has the true last change of a wrong key."""
-        return any(self._in_logs(match) or self._in_databases(match))
+        return self._is_in_a_log(match) or bool(self._in_databases(match))
 
-    def _in_logs(self, match):
-        entries = {match.line.writes.get(at[0]) for at in match.true_changes}
-        return [each.pod for each in self._of(match.history) if entries & each.entries]
+    def _is_in_a_log(self, match):
+        """An entry is only a request, and a missing entry may have written the key again. So more has to be known."""
+        line, volumes = match.line, self._of(match.history)
+        entries = set().union(*(each.entries for each in volumes))
+        known = {index for index, entry in line.entries.items() if entry in entries}
+        changes = known & {line.writes[at].index for at, _ in match.true_changes if at in line.writes}
+        if not changes or match.has_zeros:
+            return bool(changes)
+        starts = starts_of(match.history, volumes)
+        is_replayed = any(
+            start < index and known.issuperset(range(start + 1, index))
+            for start in starts
+            for index in changes
+        )
+        newest = takewhile(known.__contains__, range(line.writes[match.revision].index, 0, -1))
+        certain = [index for index in newest if is_plain_put(line.entries[index])]
+        return is_replayed or min(certain, default=math.inf) <= max(changes)
 
     def _in_databases(self, match):
         return [each.pod for each in self._of(match.history) if match.true_changes & each.rows.keys()]
 
     def _is_open_tie(self, restore, match, outcome):
         """Whether the person is asked, with the true values on offer, because one database stands against another."""
-        holders, keys = self._in_databases(match), keys_of(restore.database.rows)
-        looks_right = all(key in keys and bytes(SECTOR) not in keys[key].value for key in match.wrong_keys)
-        is_tie = looks_right and len(holders) == 1 and holders != [restore.pod] and not self._in_logs(match)
+        holders = self._in_databases(match)
+        is_one_against_one = len(holders) == 1 and holders != [restore.pod]
+        is_tie = is_one_against_one and not (match.has_zeros or self._is_in_a_log(match))
         others = [self._match(each.database, each.pod) for each in outcome.restores if each.database]
         is_offered = any(not each.wrong_keys & match.wrong_keys for each in others)
         return is_tie and is_offered and outcome.question == "damage"

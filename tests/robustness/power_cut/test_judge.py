@@ -34,10 +34,10 @@ OTHER = history_of("other")
 LAST = MAIN.acknowledged
 
 
-def database(revision=LAST, *, wrong=None, history=MAIN, compacted=0):
+def database(revision=LAST, *, wrong=None, value=b"wrong", history=MAIN, compacted=0):
     rows = {at: row for at, row in history.line.rows.items() if compacted < at[0] <= revision}
     if wrong:
-        rows[wrong, 0] = rows[wrong, 0]._replace(value=b"wrong")
+        rows[wrong, 0] = rows[wrong, 0]._replace(value=value)
     return Database(revision, rows, {LEASE: 5}, compacted)
 
 
@@ -114,7 +114,18 @@ CASES = {
         restored(database(), unread=["etcd-0"]),
         "false warning",
     ),
-    "a wrong value that a log shows": ([wrong(log=[3])], restored(database(wrong=3)), "wrong value"),
+    "a wrong value that a replay shows": ([wrong(log=(1, 2, 3))], restored(database(wrong=3)), "wrong value"),
+    "a wrong value that the last puts show": (
+        [wrong(log=range(3, 8))],
+        restored(database(wrong=3)),
+        "wrong value",
+    ),
+    "a value that a missing entry may have written": ([wrong(log=[3])], restored(database(wrong=3)), None),
+    "zeros in a value that a log has": (
+        [wrong(log=[3])],
+        restored(database(wrong=3, value=bytes(512))),
+        "wrong value",
+    ),
     "a wrong value that nothing shows": ([wrong(log=[4])], restored(database(wrong=3)), None),
     "a wrong value that is stated": ([wrong(log=[3])], Outcome([NEWER]), None),
     "a wrong value that the log repairs": (

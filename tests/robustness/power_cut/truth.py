@@ -23,6 +23,12 @@ def keys_of(rows, revision=None):
     return {key: row for key, row in last.items() if row.version}
 
 
+def is_plain_put(entry):
+    """Whether an entry is a put with only a key and a value, which cannot fail."""
+    request = {} if entry.kind else message(entry.data)
+    return HEADER in request and PUT in request and message(request[PUT]).keys() <= {1, 2}
+
+
 class Line:
     """One sequence of entries, from the start of a cluster, and its effects."""
 
