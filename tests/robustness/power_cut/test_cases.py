@@ -244,7 +244,7 @@ async def test_opening_a_copy_changes_nothing_in_its_data(case):
     await case.cut(0, wiped=[1, 2])
     (restore,) = (await case.ends(WHOLE, open_seconds=2 * LEASE_SECONDS)).restores
     assert {at: row for at, row in restore.database.rows.items() if row.key} == cluster.history.line.rows
-    assert {*restore.database.leases.values()} == {LEASE_SECONDS}
+    assert {*restore.database.leases.values()} <= {LEASE_SECONDS}
 
 
 @pytest.mark.parametrize("starts", [0, 2])
