@@ -19,7 +19,6 @@ from replace_etcd.diagnosis.quoting import quoted, without_passwords
 from replace_etcd.diagnosis.remedies import way_out_of
 from replace_etcd.diagnosis.whose_data import way_to_decide
 from replace_etcd.etcd.etcdctl import ALL_MEMBERS, CORRUPT, NOBODY, Alarm, MemberStatus, alarms_in, belongs_to
-from replace_etcd.etcd.histories import Comparison, Relation
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis, Problem
 from replace_etcd.models.way_out import WayOut
@@ -35,7 +34,6 @@ WHOSE_DATA = (
     " recover with --source POD"
 )
 NUMBERS = ("no", "one", "two", "three", "four", "five", "six", "seven", "eight", "nine")
-NOT_COMPARED = Comparison(Relation.UNKNOWN, "not every member was asked")
 WITHOUT_DATA = (Cause.DAMAGED_DATA, Cause.LOST_DATA, Cause.OTHER_CLUSTER, Cause.REMOVED, Cause.NODE_DOWN)
 """A member that has failed for one of these causes would not return to a quorum with a new certificate."""
 CONCLUSIONS = {
@@ -280,8 +278,8 @@ def _why_outside(member: MemberEvidence, status: MemberStatus, observed: Observa
     theirs = next(iter(observed.following.values()), None)
     if theirs is None:
         return why_without_leader(member)
-    comparison = member.compared.comparison if member.compared else NOT_COMPARED
-    has_more = comparison.has_more(member.name)
+    comparison = member.compared.comparison if member.compared else None
+    has_more = comparison is not None and comparison.has_more(member.name)
     if status.cluster_id != theirs.cluster_id:
         text = f"belongs to another cluster ({status.cluster_id}, while the majority has {theirs.cluster_id})"
     elif status.leader_id == status.member_id:
@@ -290,12 +288,14 @@ def _why_outside(member: MemberEvidence, status: MemberStatus, observed: Observa
         text = "does not follow the majority's leader"
     else:
         return why_without_leader(member)
+    cause = Cause.OTHER_CLUSTER if member.name in observed.given_up else Cause.NEWER_DATA
+    if comparison is None:
+        return Finding(cause, f"{text}, and its data has not been compared with the majority's")
     if comparison.is_one_history and not has_more:
         return Finding(Cause.OTHER_CLUSTER, f"{text}; the majority has all its data ({comparison.why})")
     verdict = (
         "has data that the majority lacks" if has_more else "its data cannot be compared with the majority's"
     )
-    cause = Cause.OTHER_CLUSTER if member.name in observed.given_up else Cause.NEWER_DATA
     return Finding(cause, f"{text}, and {verdict} ({comparison.why})")
 
 

@@ -175,7 +175,7 @@ OOM = {"exitCode": 137, "reason": "OOMKilled"}
             "the majority lacks",
         ),
         (outside(Relation.UNKNOWN, leader_id="a1"), Cause.NEWER_DATA, "cannot be compared"),
-        (answering(1, leader_id="a1"), Cause.NEWER_DATA, "cannot be compared"),
+        (answering(1, leader_id="a1"), Cause.NEWER_DATA, "has not been compared"),
         (answering(1, learner=True), Cause.NOT_PROMOTED, "learner"),
     ],
 )
