@@ -199,7 +199,7 @@ class Database:
     ) -> list[Row]:
         """Return the changes in some leaves, from this key on, or from before this key backwards."""
         rows, size = list[Row](), 0
-        async for leaf in self.changes(start, backwards=backwards):
+        async for leaf in self.leaves(KEYS, start, backwards=backwards):
             rows += [row for row in leaf if (row.key < start) == backwards]
             size += sum(len(row.value) for row in leaf)
             leaves -= 1
@@ -210,16 +210,11 @@ class Database:
     async def rows_at(self, revision: int) -> list[Row]:
         """Return the changes of one revision; none if the database lacks that revision."""
         rows = list[Row]()
-        async for leaf in self.changes(key_of(revision)):
+        async for leaf in self.leaves(KEYS, key_of(revision)):
             rows += [row for row in leaf if row.revision == revision]
             if leaf and leaf[-1].revision > revision:
                 break
         return rows
-
-    async def changes(self, start: bytes = b"", *, backwards: bool = False) -> AsyncIterator[list[Row]]:
-        """Yield the leaves of the keyspace, without the empty row by which a restore has raised the revision."""
-        async for leaf in self.leaves(KEYS, start, backwards=backwards):
-            yield [row for row in leaf if row.value or row.revision > self.compacted]
 
     async def leaves(
         self, name: bytes, start: bytes = b"", *, backwards: bool = False

@@ -11,7 +11,7 @@ from typing import IO, NamedTuple, Self
 
 from replace_etcd.errors import PreconditionFailed
 from replace_etcd.etcd.histories import shown_key
-from replace_etcd.recovery.database import Damaged, Database, File, Row, states_of
+from replace_etcd.recovery.database import KEYS, Damaged, Database, File, Row, states_of
 from replace_etcd.recovery.volume import CHUNK_BYTES, MemberVolume
 
 
@@ -50,7 +50,7 @@ class LocalDatabase:
     async def rows(self) -> AsyncIterator[Row]:
         """Yield every change in the order of the revisions; `Damaged` if one that is not compacted is missing."""
         previous = max(self.database.compacted, 1)
-        async for leaf in self.database.changes():
+        async for leaf in self.database.leaves(KEYS):
             await asyncio.sleep(0)  # the step's heartbeat has to run meanwhile
             for row in leaf:
                 if row.revision > previous + 1:
