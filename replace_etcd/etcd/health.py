@@ -5,6 +5,7 @@ disagree. The survey uses it for the members that it queries. Each query costs a
 member, so there are two levels: `read_statuses` reads only the statuses, `read_health` reads everything.
 """
 
+from collections import defaultdict
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -163,3 +164,16 @@ async def read_health(
 
     health, members = await gather(by_status(), answer(partial(etcd.agreed_members, place, listed_by)))
     return replace(health, members=members, unanswered=unanswered)
+
+
+def largest_group_with_leader(statuses: Mapping[str, MemberStatus]) -> dict[str, MemberStatus]:
+    """Return, by pod, the largest group of members that follow the same leader in the same cluster.
+
+    Learners alone are no such group: a learner has no election timeout, and so names its last leader for ever.
+    """
+    groups: dict[tuple[str, str], dict[str, MemberStatus]] = defaultdict(dict)
+    for pod, status in statuses.items():
+        if status.leader_id != NOBODY:
+            groups[status.cluster_id, status.leader_id][pod] = status
+    with_voter = (group for group in groups.values() if not all(each.learner for each in group.values()))
+    return max(with_voter, key=len, default={})

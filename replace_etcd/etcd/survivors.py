@@ -32,7 +32,7 @@ from replace_etcd.etcd.etcdctl import (
     parse_alarms,
     parse_members,
 )
-from replace_etcd.etcd.health import read_statuses, unplanned_members
+from replace_etcd.etcd.health import largest_group_with_leader, read_statuses, unplanned_members
 from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import RecoveryTarget, Target
 from replace_etcd.models.result import EtcdNow
@@ -100,14 +100,17 @@ class Survivors(EtcdClient):
             pods, size, down = [*target.replicas, *pods_of_survivors(target)], target.voters, target.replicas
         health = await read_statuses(self, target, pods, seconds=PROBE_SECONDS)
         following = {pod: each for pod, each in health.statuses.items() if each.leader_id != NOBODY}
-        asked = max((pod for pod, each in following.items() if not each.learner), default=None)
+        majority = largest_group_with_leader(following)
+        asked = max((pod for pod, each in majority.items() if not each.learner), default=None)
         listed = await answer_of(partial(self.members_by, target, asked)) if asked else None
         members = listed.value if listed else None
         voters = {each.id for each in members or [] if not each.learner}
         failed = dict.fromkeys(pods, "does not answer") | dict.fromkeys(health.statuses, "has no leader")
         for pod, status in following.items():
             failed[pod] = "is not a voter"
-            if status.member_id in voters if voters else not status.learner:
+            if pod not in majority and not status.learner:  # its member ID may be listed all the same
+                failed[pod] = "follows another leader"
+            elif status.member_id in voters if voters else not status.learner:
                 del failed[pod]
         unasked = [
             pod

@@ -4,7 +4,6 @@
 """
 
 import re
-from collections import defaultdict
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
@@ -15,7 +14,7 @@ from replace_etcd.errors import ReplacementError
 from replace_etcd.etcd.client_pod import TrialClient
 from replace_etcd.etcd.command_results import CommandOutcome, OutcomeKind
 from replace_etcd.etcd.etcdctl import NOBODY, Alarm, HashKv, MemberStatus, belongs_to
-from replace_etcd.etcd.health import ClusterHealth
+from replace_etcd.etcd.health import ClusterHealth, largest_group_with_leader
 from replace_etcd.etcd.histories import Comparison
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.edits.field_owners import is_run_by_people, owners
@@ -362,16 +361,3 @@ def of_objects(
         config_maps=config_maps,
         former=[MemberEvidence(name, container, pod) for name, pod in pods.items() if name not in names],
     )
-
-
-def largest_group_with_leader(statuses: Mapping[str, MemberStatus]) -> dict[str, MemberStatus]:
-    """Return, by pod, the largest group of members that follow the same leader in the same cluster.
-
-    Learners alone are no such group: a learner has no election timeout, and so names its last leader for ever.
-    """
-    groups: dict[tuple[str, str], dict[str, MemberStatus]] = defaultdict(dict)
-    for pod, status in statuses.items():
-        if status.leader_id != NOBODY:
-            groups[status.cluster_id, status.leader_id][pod] = status
-    with_voter = (group for group in groups.values() if not all(each.learner for each in group.values()))
-    return max(with_voter, key=len, default={})

@@ -5,11 +5,10 @@ from collections.abc import Mapping
 from replace_etcd.cluster import STATEFUL_SET, Object
 from replace_etcd.errors import PreconditionFailed
 from replace_etcd.etcd.etcdctl import MemberStatus
-from replace_etcd.etcd.health import read_statuses
+from replace_etcd.etcd.health import largest_group_with_leader, read_statuses
 from replace_etcd.etcd.survivors import Survivors, container_runs
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
 from replace_etcd.models.recovery import RecoveryTarget
-from replace_etcd.observation.value import largest_group_with_leader
 from replace_etcd.toolbox import Toolbox
 
 ANSWER_SECONDS = 3.0
