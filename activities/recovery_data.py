@@ -301,6 +301,9 @@ async def _must_not_be_newer(
         return
     await delete_copies(volume)
     now = await reader.read_member(volume)
+    files = reader.files[now.name]
+    if not (files.has_data or files.is_unreadable):  # the log of an empty cluster grows with each election
+        return
     is_expected = target.source.reading is Reading.FILE and before.reading in (Reading.NONE, Reading.SERVING)
     if choice.is_newer(now, target.source, before) and not is_expected:
         raise PreconditionFailed(f"{now.name} has newer data than the plan knew, at revision {now.revision}")
