@@ -53,12 +53,13 @@ async def keys_of(product, pod):
 
 async def typed(product, command):
     """Run a printed `start` or `recover` as it is, approve a recovery, and return the result."""
-    code, output, errors = await product.run_cli(*shlex.split(command)[1:], "--json")
+    words = shlex.split(command)[1:]
+    code, output, errors = await product.run_cli(*words, "--json")
     assert code == 0, errors
     started = json.loads(output)
     run = product.client.get_workflow_handle(
         started["workflow_id"], run_id=started["run_id"], result_type=ReplacementResult
     )
     if (await next_question(product, run)).waiting_for == "approval":
-        await approve(run, STATEFUL_SET)
+        await approve(run, words[words.index("--stateful-set") + 1])
     return await product.result(run)
