@@ -1,5 +1,6 @@
 """Scripted lives with scripted damage, before the judge of the explorer."""
 
+import re
 import subprocess
 from contextlib import AsyncExitStack
 
@@ -261,6 +262,7 @@ async def test_single_member_whose_log_ends_before_its_database_is_restored(case
         await volume.start(cluster)
     outcome = await case.ends(WHOLE)
     assert not outcome.sound
+    assert re.search("its log ends at entry|without the end of that log", outcome.account)
 
 
 async def test_slow_start_stops_the_recovery_instead_of_counting_as_damage(case):
