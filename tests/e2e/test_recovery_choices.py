@@ -38,15 +38,16 @@ async def test_each_of_two_histories_is_restored_by_a_printed_command(tmp_path):
         assert (result.outcome, await keys_of(product, FIRST)) == ("recovered", HEARTBEATS), result.reason
 
 
-@pytest.mark.parametrize("shape", ["kamaji", "bitnami"])
-async def test_the_newest_kept_history_is_restored_without_a_shell_and_with_start_scripts(tmp_path, shape):
+@pytest.mark.parametrize(("shape", "fault"), [("kamaji", "corrupt-db"), ("bitnami", "hang")])
+async def test_the_newest_kept_history_is_restored(tmp_path, shape, fault):
+    """Kamaji's image has no shell, and bitnami's has start scripts, which keep the member's ID in a file."""
     options = LabOptions(kubernetes="simulated", shape=shape)
     async with product_in_lab(options, tmp_path, REPLACE_ETCD_SNAPSHOT_DIR=str(tmp_path)) as product:
         failed, source, _ = facts_of(options).replicas(3)
         for key in ("first", "second"):
             await write(product, failed, key)
             await keys_of(product, failed)
-            await product.lab.destroy(failed, "corrupt-db")
+            await product.lab.destroy(failed, fault)
             result = await product.result(await product.start(source=source))
             assert result.outcome == "replaced", result.reason
         await write(product, source, "later")
