@@ -4,7 +4,7 @@ from collections.abc import Collection
 
 from replace_etcd.diagnosis.membership import way_to_scale_back
 from replace_etcd.diagnosis.next_action import OUTLAST_A_RESTORE
-from replace_etcd.etcd.histories import EMPTY_REVISION
+from replace_etcd.etcd.histories import EMPTY_REVISION, Relation
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cure, EtcdDiagnosis, NextAction, Problem
 from replace_etcd.models.plan import Findings
@@ -231,14 +231,7 @@ def _warn_of_losses(
 ) -> None:
     if loss := target.loss:
         (findings.ok if loss == Loss() else findings.warn)("lost writes", str(loss))
-    if source.confirmed_by:
-        findings.ok("values", f"the data of {source.name} is confirmed by {source.confirmed_by}")
-    elif source.reading is not Reading.FILE and not source.is_damaged:
-        evidence = (
-            f"nothing shows a wrong value in the database of {source.name}, but no second copy confirms its values"
-            " either, and the log does not begin with the first write"
-        )
-        findings.warn("values", evidence)
+    _check_values(findings, target, source)
     for each in choice.histories(target.candidates):
         if loss and each[0].name in loss.set_aside:
             findings.warn("data that is given up", choice.describe_history(each), "--undo returns to it")
@@ -248,3 +241,20 @@ def _warn_of_losses(
     if unread := [each.pod for each in target.members if each.lost_node and each.needs_volume]:
         evidence = f"the data of {', '.join(unread)} is on a lost node, and may be newer"
         findings.warn("data that was not examined", evidence, "bring the node back if you can")
+
+
+def _check_values(findings: Findings, target: RecoveryTarget, source: Candidate) -> None:
+    """Say what speaks for the source's values, or against them. Known damage is a part of the loss."""
+    disputes = [each.difference for each in target.candidates if each.relation == Relation.SAME]
+    if source.reading is Reading.FILE or source.is_damaged:
+        return
+    if source.confirmed_by:
+        findings.ok("values", f"the data of {source.name} is confirmed by {source.confirmed_by}")
+    elif disputes:
+        findings.warn("values", f"{source.name} or another database has a wrong value: {disputes[0]}")
+    else:
+        evidence = (
+            f"nothing shows a wrong value in the database of {source.name}, but no second copy confirms its values"
+            " either, and no log can be replayed from the first write"
+        )
+        findings.warn("values", evidence)

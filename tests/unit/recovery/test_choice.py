@@ -154,6 +154,22 @@ def test_data_of_a_quorum_is_chosen_by_a_replacement():
     ]
 
 
+@pytest.mark.parametrize(
+    ("own", "other", "verdict", "words"),
+    [
+        ({"confirmed_by": "etcd-1"}, {}, "ok", "confirmed by etcd-1"),
+        ({}, {}, "warn", "no second copy"),
+        ({}, {"history": 2, "relation": Relation.SAME, "difference": "the key 'a'"}, "warn", "the key 'a'"),
+    ],
+)
+def test_plan_says_what_is_known_about_the_values(own, other, verdict, words):
+    candidates, findings = [copy(0, 100, **own), copy(1, 100, **other)], Findings()
+    request = RecoveryRequest(user_cluster="tenant", source="etcd-0")
+    check_need(findings, target(candidates=candidates, source=candidates[0]), request, [])
+    (check,) = [each for each in findings.checks if each.name == "values"]
+    assert (check.verdict, words in check.evidence) == (verdict, True)
+
+
 def test_loss_is_a_line_of_the_plan_also_when_it_is_zero():
     assert "lose no write that any volume has" in actions_of(target(loss=Loss()))
     assert "lose no write that any volume has" not in actions_of(target(loss=Loss(unread=["etcd-1"])))
