@@ -143,14 +143,14 @@ async def compare(one: Witness, other: Witness) -> Comparison:
 
 
 def _by_absence_of_data(one: Past, other: Past) -> Comparison | None:
-    if one.has_data is False and other.has_data is False:
-        return Comparison(Relation.SAME, "no key was ever written to either")
-    for past in (one, other):
-        if past.has_data is False:
-            return Comparison(Relation.BEHIND, f"no key was ever written to {past.name}", past.name)
     for past in (one, other):
         if past.has_data is None:
             return Comparison(Relation.UNKNOWN, f"the files of {past.name} cannot be read")
+    if not (one.has_data or other.has_data):
+        return Comparison(Relation.SAME, "no key was ever written to either")
+    for past in (one, other):
+        if not past.has_data:
+            return Comparison(Relation.BEHIND, f"no key was ever written to {past.name}", past.name)
     return None
 
 

@@ -38,7 +38,7 @@ class VolumeWitness:
         removed = {member for log in files.logs for at, member in log.removals.items() if at <= index}
         return Past(
             name=files.name,
-            has_data=files.has_data or (None if files.is_unreadable else False),
+            has_data=_has_data(files),
             cluster_id=files.log.cluster_id,
             member_id=files.log.member_id,
             serves=self._serves,
@@ -86,6 +86,12 @@ class VolumeWitness:
             with suppress(Damaged):
                 self._oldest = await self._database.sample(b"", FIRST_LEAVES)
         return self._oldest or []
+
+
+def _has_data(files: Files) -> bool | None:
+    """A database that has applied entries speaks for its member, beside a damaged log too, also if it has no key."""
+    has_sound_database = bool(files.databases) and not (files.database_problem or files.problem)
+    return files.has_data or (None if files.is_unreadable and not has_sound_database else False)
 
 
 def _puts(rows: Sequence[Row]) -> list[Write]:

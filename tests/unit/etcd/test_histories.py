@@ -68,6 +68,7 @@ CASES = {
     "both are empty": (data("a", ""), data("b", ""), SAME),
     "an empty cluster, whatever its ID": (data("a", "", cluster_id="new"), data("b", "x=1"), BEHIND),
     "files that cannot be read": (Data(Past("a", None)), data("b", "x=1"), UNKNOWN),
+    "files that cannot be read, and an empty cluster": (Data(Past("a", None)), data("b", ""), UNKNOWN),
     "the same writes": (OLD, data("b", "x=1 y=1"), SAME),
     "a beginning": (OLD, data("b", "x=1 y=1 z=1"), BEHIND),
     "another cluster that has overtaken": (OLD, data("b", "h=1 h=2 h=3", cluster_id="new"), ANOTHER),
