@@ -139,9 +139,11 @@ class UtilityPodActivities(Activities):
             chosen = history.as_chosen(target, trial)
             return chosen.is_kept, [chosen.check]
         found = await compare_with_survivors(self._tools, target, pod)
+        is_unknown = found.comparison.relation is Relation.UNKNOWN
+        if is_unknown and not found.has_remains:
+            return False, await self._last_start(target)
         compared = Compared(found.comparison, *found.descriptions)
         judged = history.as_compared(target, trial, compared, is_readable=found.is_readable)
-        is_unknown = found.comparison.relation is Relation.UNKNOWN
         return judged.is_kept, [judged.check, *(await self._last_start(target) if is_unknown else [])]
 
     async def _last_start(self, target: ReplacementTarget) -> list[Check]:

@@ -36,6 +36,8 @@ class Compared(NamedTuple):
     """Of the volume and of the survivors, if the volume has writes that the survivors lack."""
     is_readable: bool = True
     """Whether any data could be read from the volume."""
+    has_remains: bool = True
+    """Whether anything is worth keeping: a write, or a file that could not be read. Every intact entry was read."""
 
 
 async def compare_with_survivors(tools: Toolbox, target: ReplacementTarget, pod: Object) -> Compared:
@@ -52,7 +54,8 @@ async def compare_with_survivors(tools: Toolbox, target: ReplacementTarget, pod:
     survivors = await RunningMember.of(names, status, partial(etcd.run_in_any, target), serves=True)
     comparison = await compare(VolumeWitness(files, volume), survivors)
     if not comparison.has_more(target.replica):
-        return Compared(comparison, [], files.has_data)
+        has_remains = files.has_data or files.problem or (files.size and files.database_problem)
+        return Compared(comparison, [], files.has_data, bool(has_remains))
     return Compared(comparison, [await _describe(tools, volume, files), await survivors.describe()])
 
 

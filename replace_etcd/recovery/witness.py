@@ -89,9 +89,12 @@ class VolumeWitness:
 
 
 def _has_data(files: Files) -> bool | None:
-    """A database that has applied entries speaks for its member, beside a damaged log too, also if it has no key."""
+    """That no key was written is shown by a database that has applied entries, or by a log of the whole history."""
+    if files.has_data or not files.is_unreadable:
+        return files.has_data
     has_sound_database = bool(files.databases) and not (files.database_problem or files.problem)
-    return files.has_data or (None if files.is_unreadable and not has_sound_database else False)
+    is_log_unbroken = files.has_whole_log and len(files.stretches) == 1 and not files.log.damage
+    return False if has_sound_database or (is_log_unbroken and files.stretches[0].begins_empty) else None
 
 
 def _puts(rows: Sequence[Row]) -> list[Write]:

@@ -2,11 +2,13 @@
 
 import asyncio
 import os
+import shutil
 import signal
 from contextlib import suppress
 from types import SimpleNamespace
 
 from replace_etcd.cluster import CommandResult
+from replace_etcd.errors import NotStarted
 from replace_etcd.kubernetes.pods.utility_pod import DATA, SCRATCH
 from replace_etcd.models.data_volume import Claim
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
@@ -36,6 +38,8 @@ class Directories:
         root = self._directory / f"etcd-{pod.rpartition('-')[2]}"
         (root / "scratch").mkdir(exist_ok=True)
         words = [word.replace(SCRATCH, f"{root}/scratch").replace(DATA, f"{root}/volume") for word in command]
+        if not shutil.which(words[0], path=self._environment["PATH"]):  # etcd 3.4 has no etcdutl
+            raise NotStarted(f"{words[0]}: executable file not found")
         pipe = asyncio.subprocess.PIPE
         # Cancelled in the middle of a start, asyncio would wait for the children of a script without ending them.
         starting = asyncio.create_task(
