@@ -91,10 +91,12 @@ class Files:
 
     @property
     def has_whole_log(self) -> bool:
-        """Whether the readable entries are known to end where the member stopped writing."""
+        """Whether the readable entries are known to end where the member stopped writing.
+
+        etcd's repair hides a damaged end, so the original of the last file counts until the member has written again.
+        """
         original = self._last_original
-        is_original_longer = original and original.end >= self.log.end
-        last = original if original and is_original_longer else self.log
+        last = original if original and not self._has_written_since(original) else self.log
         is_short = last.is_truncated and not (original and last is self.log)
         reaches = max(last.last, self.log.snapshot_index) >= max(self.committed, 1)
         has_lost_end = is_short or last.has_damaged_end or last.lacks_last_file
@@ -104,6 +106,10 @@ class Files:
     def _last_original(self) -> Log | None:
         names = [name + ORIGINAL for name in self.log.files[-1:]]
         return next((each for each in self.originals if each.files == names), None)
+
+    def _has_written_since(self, original: Log) -> bool:
+        writes = ((each.term_at(index), index) for each in self.log.stretches for index in each.writes[-1:])
+        return max(writes, default=(0, 0)) > original.end
 
     def _is_overwritten(self, original: Log) -> bool:
         return any(a.agrees_with(b) is False for a in original.stretches for b in self.log.stretches)

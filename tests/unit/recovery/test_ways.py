@@ -90,6 +90,14 @@ def test_original_of_a_cut_file_has_the_entries_that_etcd_has_dropped():
     assert (bool(cut.log_problem), cut.has_whole_log) == (True, True)
 
 
+@pytest.mark.parametrize("damage", ["is_truncated", "has_damaged_end"])
+@pytest.mark.parametrize(("since", "is_whole"), [((6, 3, IDLE), False), ((6, 3), True)])
+def test_start_of_etcd_does_not_hide_that_the_log_had_lost_its_end(damage, since, is_whole):
+    files = volume("a", (5, 2), since, 6, database=(5, 2), original=[(5, 2), 5])
+    setattr(files.originals[0], damage, True)
+    assert files.has_whole_log == is_whole
+
+
 def test_member_that_has_gone_on_after_a_repair_is_sound():
     repaired = volume("a", (5, 2), (6, 3), 6, database=(5, 2), original=[(5, 2), 5, None])
     assert (repaired.log_problem, repaired.has_whole_log) == ("", True)
