@@ -86,7 +86,7 @@ async def read_log(
 ) -> None:
     """Read the files of the log that may have this index or a later one. Each takes 64 MB of memory meanwhile."""
     current = [name for name in names if wal.FILE_NAME.fullmatch(name)]
-    ends_before = [name for name, following in pairwise(current) if int(following[17:33], 16) <= since]
+    ends_before = [name for name, following in pairwise(current) if wal.first_index_of(following) <= since]
     files.skips_files = bool(ends_before)
     for name in (name for name in names if not ends_before or name[:33] > ends_before[-1][:33]):
         try:

@@ -2,7 +2,7 @@
 
 A put in a log is only a request. So the log proves a value wrong only if a put of another value cannot have failed; if
 the row is known to come from these entries, and none of them has its value; or if the value differs from a put as only
-a disk makes values differ: in whole sectors.
+a disk makes values differ: in whole sectors. A key is wrongly missing if nothing can have deleted it after such a put.
 """
 
 import math
@@ -15,11 +15,14 @@ import google_crc32c
 
 from replace_etcd.recovery.database import Database, Row
 from replace_etcd.recovery.files import requests_of
-from replace_etcd.recovery.requests import Put, changes_admission, may_put, puts_in
+from replace_etcd.recovery.requests import Put, changes_admission, deletions_in, may_put, puts_in
 from replace_etcd.recovery.rows import LocalDatabase
 from replace_etcd.recovery.volume import MemberVolume
 from replace_etcd.recovery.wal import SECTOR
 from replace_etcd.recovery.ways import Part
+
+GAP = b""
+"""Stands in the place of entries that cannot be read. No request that is replayed is empty."""
 
 
 class WrongValue(NamedTuple):
@@ -61,9 +64,11 @@ class _Suspect:
         elif len(put.value) == len(stored) and len(self.fitting) <= 1:
             self.fitting.add(put.value)
 
-    def verdict(self, *, is_from_the_log: bool) -> WrongValue | None:
+    def verdict(self, since: float) -> WrongValue | None:
+        """Every revision from `since` on is known to come from the log."""
         write, right = self.row.write, self.right
-        if right is None and (self.is_explained or self.may_be_older or not is_from_the_log):
+        is_from_the_log = (write.created if self.may_be_older else write.revision) >= since
+        if right is None and (self.is_explained or not is_from_the_log):
             return None
         if right is None and len(self.fitting) == 1:
             (right,) = self.fitting
@@ -74,11 +79,14 @@ class _Suspect:
 async def wrong_values(
     local: LocalDatabase, chain: Sequence[Part], volumes: Mapping[str, MemberVolume], *, is_to_the_end: bool
 ) -> list[WrongValue]:
-    """Check the present value of each key. `is_to_the_end` if the database has applied nothing after the chain."""
+    """Check the present value of each key. `is_to_the_end` if the database has applied nothing after the chain.
+
+    The chain may have gaps. A missing entry may have changed any key, so no put before a gap is the last to have run.
+    """
     last_puts = dict[bytes, _LastPut]()
     certain = dict[bytes, int]()  # the number of each key's last put that cannot have failed
     async for number, request in _numbered(chain, volumes):
-        if changes_admission(request):
+        if request == GAP or changes_admission(request):
             certain.clear()
         for put in _puts(request):
             last_puts[put.key] = _LastPut(number, google_crc32c.value(put.value))
@@ -86,21 +94,28 @@ async def wrong_values(
                 certain[put.key] = number
     if not (is_to_the_end and await _admits_every_put(local.database)):
         certain.clear()
-    suspects, revisions = await _last_rows(local, last_puts)
-    async for number, request in _numbered(chain if suspects else (), volumes):
-        for put in (put for put in _puts(request) if put.key in suspects):
+    suspects, revisions, absent = await _last_rows(local, last_puts)
+    absent &= certain.keys()
+    missing = set[bytes]()
+    async for number, request in _numbered(chain if suspects or absent else (), volumes):
+        for deletion in deletions_in(request) if missing else ():
+            missing -= deletion.among(missing)
+        for put in _puts(request):
             was_last_to_run = number == last_puts[put.key].number == certain.get(put.key)
-            suspects[put.key].weigh(put, was_last_to_run=was_last_to_run)
+            if put.key in suspects:
+                suspects[put.key].weigh(put, was_last_to_run=was_last_to_run)
+            elif put.key in absent and was_last_to_run:
+                missing.add(put.key)
     # The last row of a key with a certain put comes from the chain, and so does every later revision.
     since = min((revisions[key] for key in certain.keys() & revisions.keys()), default=math.inf)
-    verdicts = (each.verdict(is_from_the_log=each.row.revision >= since) for each in suspects.values())
-    return [*filter(None, verdicts)]
+    verdicts = (each.verdict(since) for each in suspects.values())
+    return [*(WrongValue(key, b"", 0) for key in sorted(missing)), *filter(None, verdicts)]
 
 
 async def _last_rows(
     local: LocalDatabase, last_puts: Mapping[bytes, _LastPut]
-) -> tuple[dict[bytes, _Suspect], dict[bytes, int]]:
-    """Return the keys whose value is not that of their last put, and the last revision of each key with a put."""
+) -> tuple[dict[bytes, _Suspect], dict[bytes, int], set[bytes]]:
+    """Of the keys with a put, return those with another value, the last revision of each, and those without a row."""
     suspects, revisions = dict[bytes, _Suspect](), dict[bytes, int]()
     async for row in local.rows():
         write = row.write
@@ -109,7 +124,7 @@ async def _last_rows(
             suspects.pop(write.key, None)
             if row.is_put and google_crc32c.value(write.value) != last.digest:
                 suspects[write.key] = _Suspect(row)
-    return suspects, revisions
+    return suspects, revisions, last_puts.keys() - revisions.keys()
 
 
 def differs_by_sectors(row: Row, value: bytes) -> bool:
@@ -155,8 +170,11 @@ def _puts(request: bytes) -> list[Put]:
 async def _numbered(
     chain: Sequence[Part], volumes: Mapping[str, MemberVolume]
 ) -> AsyncIterator[tuple[int, bytes]]:
-    number = 0
+    number, following = 0, 0
     for part in chain:
+        if part.first != following:
+            yield number, GAP
+        following = part.last + 1
         async for request in requests_of(part, volumes[part.entries.source]):
             yield number, request
             number += 1

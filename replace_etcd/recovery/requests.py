@@ -9,6 +9,7 @@ from typing import NamedTuple
 from replace_etcd.recovery.protobuf import field, fields_in, fields_of, message
 
 _RANGE, _PUT, _TRANSACTION, _COMPACTION, _LEASE_GRANT, _ALARM, _LEASE_CHECKPOINT = 3, 4, 6, 7, 8, 10, 11
+_DELETION = 5
 _HEADER = 100
 """Every v3 request has a header."""
 _AUTH_ENABLE, _AUTH_DISABLE, _AUTHENTICATE, _AUTH_STATUS = 1000, 1011, 1012, 1013
@@ -58,21 +59,46 @@ def changes_admission(request: bytes) -> bool:
 
 def puts_in(request: bytes) -> Iterator[Put]:
     """Yield the puts of a request, those of both branches of a transaction included."""
-    return _puts(request, _PUT, _TRANSACTION)
+    is_plain = request[:1] == _BEGINNINGS_OF_PUTS[0]
+    for part in _operations(request, _PUT, 2):
+        options, strings = fields_of(part)
+        has_options = bool(options.keys() - {4})  # asking for the previous value changes nothing
+        yield Put(
+            strings.get(1, b""), strings.get(2, b""), is_plain and not has_options, bool(options.get(5))
+        )
 
 
-def _puts(request: bytes, put: int, transaction: int) -> Iterator[Put]:
+class Deletion(NamedTuple):
+    """A deletion that a request asks for. Without `end` it is of one key, and a zero byte is no upper limit."""
+
+    key: bytes
+    end: bytes
+
+    def among(self, keys: set[bytes]) -> set[bytes]:
+        """Return those of the keys that the deletion covers."""
+        if not self.end:
+            return keys & {self.key}
+        return {key for key in keys if self.key <= key and (key < self.end or self.end == b"\0")}
+
+
+def deletions_in(request: bytes) -> Iterator[Deletion]:
+    """Yield the deletions of a request, those of both branches of a transaction included."""
+    for part in _operations(request, _DELETION, 3):
+        strings = fields_of(part)[1]
+        yield Deletion(strings.get(1, b""), strings.get(2, b""))
+
+
+def _operations(
+    request: bytes, kind: int, kind_inside: int, transaction: int = _TRANSACTION
+) -> Iterator[bytes]:
     """An operation in a transaction has other field numbers than a request."""
     for number, part in fields_in(request):
-        if number == put and isinstance(part, bytes):
-            options, strings = fields_of(part)
-            has_options = bool(options.keys() - {4})  # asking for the previous value changes nothing
-            is_unconditional = put == _PUT and not has_options
-            yield Put(strings.get(1, b""), strings.get(2, b""), is_unconditional, bool(options.get(5)))
+        if number == kind and isinstance(part, bytes):
+            yield part
         elif number == transaction and isinstance(part, bytes):
             for branch, operation in fields_in(part):
                 if branch in (2, 3) and isinstance(operation, bytes):
-                    yield from _puts(operation, 2, 4)
+                    yield from _operations(operation, kind_inside, kind_inside, 4)
 
 
 def granted_leases(request: bytes) -> list[int]:

@@ -104,7 +104,8 @@ class Soundness:
             self._differences[other, one] = found and found.reversed()
             for own, theirs in ((one, other), (other, one)):
                 is_independent = theirs.way.database is None or theirs.way.host != own.way.host
-                is_covered = min(revision, theirs.revision) >= own.base_revision
+                compacted = theirs.way.database.compacted if theirs.way.database else 0
+                is_covered = min(revision, theirs.revision) >= max(own.base_revision, compacted)
                 if not found and is_independent and is_covered and not theirs.way.damage:
                     self._confirmed.setdefault(own, str(theirs.way))
         return self._differences[one, other] is not None
@@ -163,6 +164,8 @@ class Soundness:
         if not chain or not await self._has_sound_rows(suspect):
             return
         rows, is_to_the_end = await self._reader.rows_of(suspect.copy), chain[-1].last == suspect.way.end[1]
+        while earlier := self._log_before(chain[0].first):
+            chain = [*earlier, *chain]
         if wrong := await wrong_values(rows, chain, self._reader.volumes, is_to_the_end=is_to_the_end):
             _convict(suspect, f"the log has another value for the key {shown_key(wrong[0].key)}")
             if all(each.offset for each in wrong):
@@ -179,6 +182,12 @@ class Soundness:
             ):
                 return parts
         return []
+
+    def _log_before(self, index: int) -> list[Part]:
+        """Return the newest consecutive entries before a gap that ends at this index."""
+        stretches = [entries for each in self._group for entries in each.stretches if entries.first < index]
+        chain = next(iter(chains_of(stretches)), ())
+        return [part._replace(last=min(part.last, index - 1)) for part in chain]
 
     async def _with_values(self, damaged: OpenedWay, wrong: Sequence[WrongValue]) -> list[Way]:
         volume, path = damaged.copy.volume, f"{new_directory()}.db"

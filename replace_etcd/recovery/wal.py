@@ -176,6 +176,11 @@ class Log:
         self.removals = {at: member for at, member in self.removals.items() if at <= index}
 
 
+def first_index_of(name: str) -> int:
+    """Return the index with which a file of the log begins, according to its name."""
+    return int(name[17:33], 16)
+
+
 def record_at(content: bytes, offset: int) -> Record | None:
     """Return the record whose frame begins at this offset; None if there is no whole frame."""
     frame = int.from_bytes(content[offset : offset + 8], "little")

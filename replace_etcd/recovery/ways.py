@@ -7,7 +7,7 @@ from typing import NamedTuple
 from replace_etcd.etcd.raft_entries import Entries
 from replace_etcd.models.in_words import counted
 from replace_etcd.recovery.database import Database
-from replace_etcd.recovery.wal import ORIGINAL, Log
+from replace_etcd.recovery.wal import ORIGINAL, Log, first_index_of
 
 
 @dataclass(eq=False)
@@ -109,7 +109,8 @@ class Files:
 
     def _has_written_since(self, original: Log) -> bool:
         writes = ((each.term_at(index), index) for each in self.log.stretches for index in each.writes[-1:])
-        return max(writes, default=(0, 0)) > original.end
+        term, index = max(writes, default=(0, 0))
+        return (term, index) > original.end and index >= first_index_of(original.files[0])
 
     def _is_overwritten(self, original: Log) -> bool:
         return any(a.agrees_with(b) is False for a in original.stretches for b in self.log.stretches)

@@ -98,6 +98,13 @@ def test_start_of_etcd_does_not_hide_that_the_log_had_lost_its_end(damage, since
     assert files.has_whole_log == is_whole
 
 
+def test_writes_of_an_earlier_file_do_not_excuse_a_cut_file_without_an_entry():
+    files, name = volume("a", (5, 2), (6, 3, IDLE), 6), f"{1:016x}-{6:016x}.wal"
+    files.log.files.append(name)
+    files.originals = [log_of("a", content_of(None), name + wal.ORIGINAL)]
+    assert not files.has_whole_log
+
+
 def test_member_that_has_gone_on_after_a_repair_is_sound():
     repaired = volume("a", (5, 2), (6, 3), 6, database=(5, 2), original=[(5, 2), 5, None])
     assert (repaired.log_problem, repaired.has_whole_log) == ("", True)
