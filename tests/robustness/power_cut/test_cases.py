@@ -7,7 +7,7 @@ from contextlib import AsyncExitStack
 import pytest
 
 from lab.binaries import etcd_assets
-from tests.robustness.power_cut.cluster import cluster_of, run
+from tests.robustness.power_cut.cluster import cluster_of, encoded, run
 from tests.robustness.power_cut.fates import volume_of
 from tests.robustness.power_cut.formats import PAGE, records, used_part
 from tests.robustness.power_cut.recovery import refusal_of_slow_start, refusal_of_snapshot
@@ -156,14 +156,52 @@ async def test_wrong_value_that_only_a_purged_log_shows_is_not_restored_in_silen
 
 
 async def test_wrong_value_of_a_transaction_is_taken_from_a_log_that_begins_after_a_restore(case):
-    cluster = await case.start(1, snapshot_count=10_000)
-    await cluster.put("/schema", "1")
-    await cluster.restore()
-    await cluster.put("/config", "a put that cannot fail")
+    cluster = await restored_member(case)
     await cluster.create("/schema", "2")
     await cluster.create("/password", "the value that was written")
     (volume,) = await case.cut()
     volume.change_value(b"the value that was written")
+    await case.ends(WHOLE)
+
+
+async def restored_member(case):
+    """Return a cluster of one member whose log cannot be replayed from the first write."""
+    cluster = await case.start(1, snapshot_count=10_000)
+    await cluster.put("/schema", "1")
+    await cluster.restore()
+    await cluster.put("/config", "a put that cannot fail")
+    return cluster
+
+
+async def test_key_that_the_database_lacks_is_proved_by_the_log_and_a_deleted_key_is_not(case):
+    cluster = await restored_member(case)
+    await cluster.put("/locks/first", "deleted later")
+    await cluster.ask("kv/deleterange", {"key": encoded("/locks/"), "range_end": encoded("/locks0")})
+    await cluster.put("/the-key-that-was-written", "1")
+    await cluster.compact()
+    (volume,) = await case.cut()
+    volume.change_value(b"/the-key-that-was-written")
+    assert "'/the-key-that-was-written'" in (await case.ends("damaged, as stated")).account
+
+
+async def test_wrong_value_that_a_later_put_has_kept_is_taken_from_the_log(case):
+    cluster = await restored_member(case)
+    await cluster.put("/password", "the value that was written")
+    await cluster.put("/password", "", ignore_value=True)
+    (volume,) = await case.cut()
+    volume.change_value(b"the value that was written")
+    await case.ends(WHOLE)
+
+
+async def test_destroyed_sector_is_taken_from_the_log_before_a_hole(case):
+    cluster = await restored_member(case)
+    await cluster.put("/large", "the beginning".ljust(3 * PAGE, "x"))
+    await cluster.put("/hole", "the entry that is destroyed")
+    await cluster.fill("/routes", 20)
+    (volume,) = await case.cut()
+    for found in re.finditer(b"the beginning", used_part(volume.database)):
+        volume.overwrite(volume.database, (found.start() // PAGE + 1) * PAGE, bytes(PAGE))
+    volume.overwrite(volume.log[0], used_part(volume.log[0]).index(b"is destroyed"), b"?")
     await case.ends(WHOLE)
 
 
