@@ -223,8 +223,8 @@ class Loss(Message):
 
     @property
     def uncounted(self) -> list[str]:
-        """The pods that may have had newer writes, of which nothing says how many."""
-        return [*self.unread, *self.emptied]
+        """The pods that may have had further writes, of which nothing says how many."""
+        return [*self.unread, *self.emptied, *filter(None, [self.damaged])]
 
     def __str__(self) -> str:
         writes = (
@@ -236,14 +236,18 @@ class Loss(Message):
             "the keys of the v2 API are lost" if self.has_v2_keys else "",
         ]
         nothing = f"nothing that {'could be read' if self.unread else 'any volume has'} is lost"
+        if not (any(known) or self.damaged):
+            known = [nothing]
         unread, emptied = ", ".join(self.unread), ", ".join(self.emptied)
         unknown = [
-            f"the database of {self.damaged} is damaged, so some values are wrong" if self.damaged else "",
+            f"the database of {self.damaged} is damaged, so some values are wrong or missing"
+            if self.damaged
+            else "",
             f"the data of {unread} could not be read whole, and may be newer" if self.unread else "",
             f"the log of {emptied} is gone, with any write that only it had" if self.emptied else "",
             "such writes cannot be counted" if self.uncounted else "",
         ]
-        return "; ".join(filter(None, [*(known if any(known) else [nothing]), *unknown]))
+        return "; ".join(filter(None, [*known, *unknown]))
 
 
 class Candidate(Message):

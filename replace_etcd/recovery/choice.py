@@ -139,7 +139,11 @@ def is_newer(candidate: Candidate, source: Candidate, before: Candidate) -> bool
 
 
 def sound_members(candidates: Sequence[Candidate], newest: Candidate, unsound: Collection[str]) -> list[str]:
-    """Return the pods that could run on their data together with the newest data, and so need no restore."""
+    """Return the pods that could run on their data together with the newest data, and so need no restore.
+
+    While two databases differ and nothing shows which is right, only a confirmed database is known to be sound.
+    """
+    is_disputed = any(each.relation == Relation.SAME for each in candidates)
     return [
         each.name
         for each in candidates
@@ -149,6 +153,7 @@ def sound_members(candidates: Sequence[Candidate], newest: Candidate, unsound: C
         and each.name not in unsound
         and not (each.problem or each.is_damaged)
         and each.history == newest.history
+        and (each.confirmed_by or not is_disputed)
     ]
 
 

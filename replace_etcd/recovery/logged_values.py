@@ -6,6 +6,7 @@ a disk makes values differ: in whole sectors. A key is wrongly missing if nothin
 """
 
 import math
+from collections import defaultdict
 from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import pairwise
@@ -84,14 +85,14 @@ async def wrong_values(
     The chain may have gaps. A missing entry may have changed any key, so no put before a gap is the last to have run.
     """
     last_puts = dict[bytes, _LastPut]()
-    certain = dict[bytes, int]()  # the number of each key's last put that cannot have failed
+    certain = defaultdict[bytes, list[int]](list)  # by key, the numbers of the puts that cannot have failed
     async for number, request in _numbered(chain, volumes):
         if request == GAP or changes_admission(request):
             certain.clear()
         for put in _puts(request):
             last_puts[put.key] = _LastPut(number, google_crc32c.value(put.value))
             if put.is_unconditional:
-                certain[put.key] = number
+                certain[put.key].append(number)
     if not (is_to_the_end and await _admits_every_put(local.database)):
         certain.clear()
     suspects, revisions, absent = await _last_rows(local, last_puts)
@@ -101,26 +102,29 @@ async def wrong_values(
         for deletion in deletions_in(request) if missing else ():
             missing -= deletion.among(missing)
         for put in _puts(request):
-            was_last_to_run = number == last_puts[put.key].number == certain.get(put.key)
+            was_last_to_run = (
+                number == last_puts[put.key].number and [number] == certain.get(put.key, [])[-1:]
+            )
             if put.key in suspects:
                 suspects[put.key].weigh(put, was_last_to_run=was_last_to_run)
             elif put.key in absent and was_last_to_run:
                 missing.add(put.key)
-    # The last row of a key with a certain put comes from the chain, and so does every later revision.
-    since = min((revisions[key] for key in certain.keys() & revisions.keys()), default=math.inf)
+    # A key's newest rows come from the chain, one for each certain put, and so does every later revision.
+    anchors = (revisions[key][-len(certain[key]) :][0] for key in certain.keys() & revisions.keys())
+    since = min(anchors, default=math.inf)
     verdicts = (each.verdict(since) for each in suspects.values())
     return [*(WrongValue(key, b"", 0) for key in sorted(missing)), *filter(None, verdicts)]
 
 
 async def _last_rows(
     local: LocalDatabase, last_puts: Mapping[bytes, _LastPut]
-) -> tuple[dict[bytes, _Suspect], dict[bytes, int], set[bytes]]:
-    """Of the keys with a put, return those with another value, the last revision of each, and those without a row."""
-    suspects, revisions = dict[bytes, _Suspect](), dict[bytes, int]()
+) -> tuple[dict[bytes, _Suspect], dict[bytes, list[int]], set[bytes]]:
+    """Of the keys with a put, return those with another value, the revisions of each, and those without a row."""
+    suspects, revisions = dict[bytes, _Suspect](), dict[bytes, list[int]]()
     async for row in local.rows():
         write = row.write
         if last := last_puts.get(write.key):
-            revisions[write.key] = row.revision
+            revisions.setdefault(write.key, []).append(row.revision)
             suspects.pop(write.key, None)
             if row.is_put and google_crc32c.value(write.value) != last.digest:
                 suspects[write.key] = _Suspect(row)

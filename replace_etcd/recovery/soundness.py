@@ -76,6 +76,10 @@ class Soundness:
             await self._settle(source, other, others)
         if not (source.way.damage or self.confirmation_of(source)):
             await self._check_alone(source)
+        # A member that lags may have rows which the others have compacted, and would count toward a sound majority.
+        for other in (each for each in own if each in others and each not in differing):
+            if not (other.way.damage or self.confirmation_of(other)):
+                await self._by_log(other)
         return {
             other.way.host: str(self._differences[source, other])
             for other in differing

@@ -68,6 +68,8 @@ class Match(NamedTuple):
     wrong_keys: set
     has_zeros: bool
     """Whether a wrong value has a sector of zeros, which no client of the explorer writes."""
+    revisions: set
+    """The revisions of which the data still has a row."""
 
     @property
     def reached(self):
@@ -128,7 +130,9 @@ class Judge:
                     row.key for row in leased if database.leases.get(row.lease) != line.granted.get(row.lease)
                 }
                 has_zeros = any(bytes(SECTOR) in keys[key].value for key in wrong & keys.keys())
-                matches.append(Match(history, line, revision, wrong, has_zeros))
+                matches.append(
+                    Match(history, line, revision, wrong, has_zeros, {at[0] for at in database.rows})
+                )
         return min(matches, key=lambda each: len(each.wrong_keys))
 
     def _of_damage(self, outcome):
@@ -240,7 +244,12 @@ class Judge:
             for index in changes
         )
         newest = takewhile(known.__contains__, range(line.writes[match.revision].index, 0, -1))
-        certain = [index for index in newest if is_plain_put(line.entries[index])]
+        # Only the row of a put that cannot have failed shows which revisions come from the log.
+        certain = [
+            index
+            for index in newest
+            if is_plain_put(line.entries[index]) and line.revision_at[index] in match.revisions
+        ]
         return is_replayed or min(certain, default=math.inf) <= max(changes)
 
     def _in_databases(self, match):

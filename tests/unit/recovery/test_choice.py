@@ -15,6 +15,12 @@ from tests.unit.recovery.targets import copy, damaged, target
 DATABASE = {"reading": Reading.DATABASE, "problem": "it has no log"}
 SERVING = {"reading": Reading.SERVING}
 INCOMPARABLE = {"history": 2, "relation": Relation.UNKNOWN, "difference": "nothing shows their order"}
+DISPUTED = {
+    "history": 2,
+    "relation": Relation.SAME,
+    "difference": "the key 'a'",
+    "problem": "its log is damaged",
+}
 UNLESS_QUORUM = {"from_snapshot": "f", "unless_quorum": True}
 FILE = Candidate(name=THE_FILE, reading=Reading.FILE, revision=300)
 
@@ -98,6 +104,12 @@ def test_member_that_has_changed_since_the_plan(before, now, is_newer):
             "restore nothing; etcd-1: nothing",
         ),
         ([copy(0, 100), copy(1, 90, history=2), copy(2, 100)], [], {}, "2 histories"),
+        (
+            [copy(0, 100, **DISPUTED), copy(1, 100), copy(2, 9, confirmed_by="b")],
+            [],
+            {},
+            "nothing shows which",
+        ),
         ([copy(0, 5, **SERVING), copy(1, 5, **SERVING), FILE], [], UNLESS_QUORUM, "still has a quorum"),
         ([copy(0, 1, **SERVING), copy(1, 1, **SERVING), FILE], [], UNLESS_QUORUM, None),
         ([damaged(0), copy(1, 90, history=2), copy(2, 100)], [], {}, "2 histories"),
@@ -159,7 +171,7 @@ def test_data_of_a_quorum_is_chosen_by_a_replacement():
     [
         ({"confirmed_by": "etcd-1"}, {}, "ok", "confirmed by etcd-1"),
         ({}, {}, "warn", "no second copy"),
-        ({}, {"history": 2, "relation": Relation.SAME, "difference": "the key 'a'"}, "warn", "the key 'a'"),
+        ({}, DISPUTED, "warn", "the key 'a'"),
     ],
 )
 def test_plan_says_what_is_known_about_the_values(own, other, verdict, words):
@@ -175,8 +187,10 @@ def test_loss_is_a_line_of_the_plan_also_when_it_is_zero():
     assert "lose no write that any volume has" not in actions_of(target(loss=Loss(unread=["etcd-1"])))
 
 
-def test_loss_that_cannot_be_counted_has_no_number():
-    said = str(Loss(unread=["a"]))
+@pytest.mark.parametrize("loss", [Loss(unread=["a"]), Loss(damaged="a")])
+def test_loss_that_cannot_be_counted_has_no_number(loss):
+    said = str(loss)
+    assert "nothing that any volume has" not in said
     assert ("cannot be counted" in said, any(map(str.isdigit, said))) == (True, False)
 
 
