@@ -159,9 +159,18 @@ def sound_members(candidates: Sequence[Candidate], newest: Candidate, unsound: C
 
 def sound_majority(candidates: Sequence[Candidate], unsound: Collection[str], size: int) -> list[str]:
     """Return the pods of one history that need no restore, if they are a majority of this many members."""
-    newest = filter(None, map(newest_of, histories(candidates)))
-    found = (sound_members(candidates, each, unsound) for each in newest)
-    return next((pods for pods in found if len(pods) >= quorum(size)), [])
+    for history in histories(candidates):
+        newest = newest_of(history)
+        pods = sound_members(candidates, newest, unsound) if newest else []
+        if len(pods) >= quorum(size) and _have_all_committed(history, pods):
+            return pods
+    return []
+
+
+def _have_all_committed(history: Sequence[Candidate], pods: Collection[str]) -> bool:
+    """Any majority has every committed entry, unless a log has lost its end without a trace."""
+    committed = max((each.facts.commit_index for each in history if each.facts), default=0)
+    return any(each.raft_index >= committed for each in history if each.name in pods)
 
 
 def revision_bump(candidates: Sequence[Candidate], in_snapshot: int) -> int:

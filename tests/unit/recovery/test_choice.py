@@ -93,6 +93,12 @@ def test_member_that_has_changed_since_the_plan(before, now, is_newer):
         ([damaged(0), copy(1, 90), copy(2, 100), FILE], [], {"from_snapshot": "f"}, None),
         ([damaged(0), copy(1, 90), copy(2, 100)], [], {"source": "etcd-2"}, None),
         ([damaged(0), copy(1, 90), copy(2, 100)], ["etcd-1"], {}, None),
+        (
+            [copy(0, 200, facts=VolumeFacts(commit_index=200), **DATABASE), copy(1, 90), copy(2, 100)],
+            [],
+            {},
+            None,
+        ),
         ([damaged(0), copy(1, 90, is_damaged=True), copy(2, 100)], [], {}, None),
         ([damaged(0), copy(1, 200, is_damaged=True), copy(2, 100)], [], {}, "the newest data is damaged"),
         ([damaged(0), copy(1, 200, is_damaged=True), copy(2, 100)], [], {"source": "etcd-1"}, None),
