@@ -189,7 +189,7 @@ async def ensure_schedule(client: Client, settings: Settings, stop: asyncio.Even
 
 
 see_to_schedule = ensure_schedule
-"""The name in 0.2.0. `compat.py` cannot add it, because this module is imported before the package."""
+"""The name in 0.2.0. `compat/` cannot add it, because this module is imported before the package."""
 
 
 async def run(settings: Settings, interceptors: Sequence[Interceptor] = ()) -> None:

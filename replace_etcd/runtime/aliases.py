@@ -1,4 +1,4 @@
-"""An import hook that keeps old names of modules, classes, members and keywords working. `compat.py` has the names."""
+"""An import hook that keeps old names of modules, classes, members and keywords working. `compat/` has the names."""
 
 import functools
 import inspect
@@ -11,22 +11,48 @@ from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from types import ModuleType
 from typing import Any
 
-Member = str | property | Callable[..., Any]
+Function = Callable[..., Any]
+Member = str | property | Function
 """Today's name of a member, with dots if the member has moved into an attribute; or an implementation."""
-Adapter = Callable[[Callable[..., Any]], Callable[..., Any]]
+Adapter = Callable[[Function], Function]
 """Takes today's function, and returns a function that also accepts the released arguments."""
 
 
 @dataclass(frozen=True)
 class OldNames:
-    """The tables of the hook; `compat.py` describes each of them."""
+    """The tables of the hook."""
 
-    moved: Mapping[str, str]
-    renamed: Mapping[str, Mapping[str, str]]
-    members: Mapping[str, Mapping[str, Member]]
-    keywords: Mapping[str, str]
-    classes_with_keywords: Sequence[str]
+    moved: Mapping[str, str] = field(default_factory=dict)
+    """For a released module, the modules that have its contents today, separated by spaces."""
+    renamed: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
+    """For a module, the released names in it, each with today's name; a name with dots is in another module."""
+    members: Mapping[str, Mapping[str, Member]] = field(default_factory=dict)
+    """For a class of today, the released names of its methods and fields."""
+    keywords: Mapping[str, str] = field(default_factory=dict)
+    """The released names of parameters, each with today's name."""
+    classes_with_keywords: Sequence[str] = ()
+    """The classes whose methods have such parameters."""
     adapters: Mapping[str, Mapping[str, Adapter]] = field(default_factory=dict)
+    """For a module of today, the functions and methods whose released arguments `keywords` cannot translate."""
+
+    def __or__(self, other: "OldNames") -> "OldNames":
+        return OldNames(
+            {**self.moved, **other.moved},
+            {**self.renamed, **other.renamed},
+            {**self.members, **other.members},
+            {**self.keywords, **other.keywords},
+            [*self.classes_with_keywords, *other.classes_with_keywords],
+            {**self.adapters, **other.adapters},
+        )
+
+
+def refiled(package: str, into: Mapping[str, str]) -> dict[str, str]:
+    """Return the entries of `moved` for modules that have left a package, and kept their names.
+
+    `into` has, for each of today's packages in `replace_etcd`, the names of these modules, separated by spaces.
+    """
+    moves = [(name, successor) for successor, names in into.items() for name in names.split()]
+    return {f"{package}.{name}": f"replace_etcd.{successor}.{name}" for name, successor in moves}
 
 
 class ReleasedModules(MetaPathFinder, Loader):

@@ -129,7 +129,7 @@ def _signature(found):
 
 
 def _old_keywords(found):
-    """The keywords that `compat.py` translates; a model takes a field by its name and by its alias."""
+    """The keywords that `compat/` translates; a model takes a field by its name and by its alias."""
     if hasattr(found, "model_fields"):
         return {name: field.alias for name, field in found.model_fields.items() if field.alias}
     return getattr(found.__init__ if inspect.isclass(found) else found, "old_keywords", {})

@@ -45,9 +45,9 @@ FENCE = Fence(
 
 
 def test_every_name_of_the_tables_leads_to_something():
-    for module in [*compat.MOVED, *compat.RENAMED, *compat.ADAPTERS]:
+    for module in [*compat.NAMES.moved, *compat.NAMES.renamed, *compat.NAMES.adapters]:
         importlib.import_module(module)
-    for path in [*compat.MEMBERS, *compat.CLASSES_WITH_KEYWORDS]:
+    for path in [*compat.NAMES.members, *compat.NAMES.classes_with_keywords]:
         module, _, name = path.rpartition(".")
         assert getattr(importlib.import_module(module), name).__module__ == module
 

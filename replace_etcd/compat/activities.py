@@ -1,0 +1,305 @@
+"""The released names of the activities, the models, and the code that the activities share."""
+
+import re
+from importlib import import_module
+from typing import Any
+
+from replace_etcd.runtime.aliases import OldNames, refiled, renaming
+
+
+async def _with_living_owners(self: Any, manifest: Any) -> Any:
+    budgets = import_module("replace_etcd.kubernetes.edits.disruption_budget")
+    return await budgets.with_existing_owners(self._tools.cluster, manifest)
+
+
+async def _strategy_back(self: Any, attempt: Any, pins: Any) -> Any:
+    template = import_module("replace_etcd.etcd.template").StatefulSetTemplate(self._tools)
+    return await template.restore_strategy(attempt, pins)
+
+
+async def _compare_history(self: Any, candidate: Any, newest: Any) -> Any:
+    witness = import_module("replace_etcd.recovery.witness").VolumeWitness
+    histories = import_module("replace_etcd.etcd.histories")
+    names = {candidate.name, newest.name}
+    if len(names & self.files.keys()) < 2:
+        return candidate
+    found = await histories.compare(*(witness(self.files[name], self.volumes[name]) for name in names))
+    return candidate.model_copy(update={"has_other_history": found.relation is histories.Relation.ANOTHER})
+
+
+def _commit_index(self: Any) -> int:
+    """The index that etcd has logged when it started on the copy."""
+    found = re.search(rb"newRaft .*? commit: (\d+)", self._log)
+    return int(found[1]) if found else 0
+
+
+NAMES = OldNames(
+    moved={
+        **refiled("activities", {"etcd": "keyspace survivors"}),
+        **refiled(
+            "replace_etcd",
+            {
+                "runtime": "backoff certificates gather logs node_list process token_bucket worker_probe",
+                "temporal": "replacements runs search_attributes task_queues",
+            },
+        ),
+        **refiled("replace_etcd.by_hand", {"record.by_hand": "names shell steps"}),
+        **refiled(
+            "replace_etcd.kubernetes",
+            {
+                "kubernetes.client": (
+                    "admin_access admin_cluster api_server connection credentials exec_plugin identity kubeconfig"
+                    " oidc websocket"
+                ),
+                "kubernetes.edits": (
+                    "cordon disruption_budget drain field_owners flag_copy headless_service patches stateful_set"
+                ),
+                "kubernetes.placement": "nodes scheduling storage",
+                "kubernetes.pods": "client_pod member_pods trial_pod utility_pod",
+                "kubernetes.shapes": (
+                    "certificate_volumes config_maps data_directory etcdctl_access flag_in_config_map hosted_etcd"
+                    " known_shapes pod_template"
+                ),
+            },
+        ),
+        "activities.announcing": "replace_etcd.record.events",
+        "activities.asking_again": "replace_etcd.runtime.backoff",
+        "activities.drain": "replace_etcd.kubernetes.edits.drain",
+        "activities.eviction": "replace_etcd.kubernetes.edits.drain",
+        "activities.fencing": "replace_etcd.record.fence",
+        "activities.fleet_stop": "replace_etcd.kubernetes.fleet_stop",
+        "activities.guarded_patch": "replace_etcd.kubernetes.edits.patches",
+        "activities.old_data": "activities.data_directory",
+        "activities.recheck": "replace_etcd.preflight.recheck",
+        "activities.recovery_learners": "activities.recovery_departed",
+        "activities.recovery_plan": "activities.recovery_cluster",
+        "activities.recovery_pods": "activities.recovery_workloads",
+        "activities.recovery_record": "activities.record",
+        "activities.recovery_source": "activities.recovery_data",
+        "activities.recovery_verification": "activities.recovery_cluster",
+        "activities.replacement_record": "activities.record",
+        "activities.replacement_runs": "activities.runs",
+        "activities.side_by_side": "replace_etcd.runtime.gather",
+        "activities.snapshot_in_pod": "replace_etcd.snapshot.in_pod",
+        "activities.snapshot_on_worker": "replace_etcd.snapshot.on_worker",
+        "activities.standing_edit": "activities.stateful_set",
+        "activities.step": "replace_etcd.step replace_etcd.toolbox",
+        "activities.survey": "activities.etcd_health",
+        "activities.template_guard": "activities.stateful_set",
+        "activities.volume_claim": "activities.dead_node",
+        "replace_etcd.answers": "replace_etcd.runs.answers replace_etcd.temporal.admin_clusters",
+        "replace_etcd.by_hand": "replace_etcd.record.by_hand",
+        "replace_etcd.by_hand.way_back": "replace_etcd.record.by_hand.rollback",
+        "replace_etcd.by_hand.way_forward": "replace_etcd.record.by_hand.completion",
+        "replace_etcd.diagnosis.evidence": "replace_etcd.observation.value",
+        "replace_etcd.kubernetes.shapes.variables": "replace_etcd.kubernetes.shapes.config_maps",
+        "replace_etcd.models.addition": "replace_etcd.models.recovery",
+        "replace_etcd.survey.hosted_etcds": "replace_etcd.preflight.template",
+        "replace_etcd.etcd": "replace_etcd.etcd.etcdctl",
+        "replace_etcd.etcd.answers": "replace_etcd.etcd.command_results",
+        "replace_etcd.etcd.at_once": "replace_etcd.etcd.client",
+        "replace_etcd.field_owners": "replace_etcd.kubernetes.edits.field_owners",
+        "replace_etcd.file_stamp": "replace_etcd.temporal.encryption_keys",
+        "replace_etcd.kubernetes.answers": "replace_etcd.kubernetes.client.responses",
+        "replace_etcd.kubernetes.connecting": "replace_etcd.kubernetes.client.connection_errors",
+        "replace_etcd.kubernetes.eviction": "replace_etcd.kubernetes.edits.drain",
+        "replace_etcd.kubernetes.missing_pod": "replace_etcd.diagnosis.remedies",
+        "replace_etcd.kubernetes.probes": "replace_etcd.preflight.stateful_set.new_member",
+        "replace_etcd.kubernetes.proxies": "replace_etcd.runtime.sessions",
+        "replace_etcd.kubernetes.sessions": "replace_etcd.runtime.sessions",
+        "replace_etcd.kubernetes.user_cluster": "replace_etcd.preflight.user_cluster",
+        "replace_etcd.kubernetes.variables": "replace_etcd.kubernetes.shapes.config_maps",
+        "replace_etcd.kubernetes_answers": "replace_etcd.kubernetes.client.responses",
+        "replace_etcd.kubernetes_cluster": "replace_etcd.kubernetes.client.admin_cluster",
+        "replace_etcd.leaving": "replace_etcd.runtime.process",
+        "replace_etcd.models.addition_steps": "replace_etcd.models.recovery_steps",
+        "replace_etcd.models.diagnosis": "replace_etcd.models.doctor",
+        "replace_etcd.models.near": "replace_etcd.models.invalid",
+        "replace_etcd.models.orders": "replace_etcd.models.steps",
+        "replace_etcd.models.plan": "replace_etcd.models.target",
+        "replace_etcd.models.restoring": "replace_etcd.models.janitor",
+        "replace_etcd.narration": "replace_etcd.runs.web_ui",
+        "replace_etcd.pod_template": "replace_etcd.kubernetes.shapes.pod_template",
+        "replace_etcd.quorum": "replace_etcd.etcd.quorum",
+        "replace_etcd.receivers": "replace_etcd.audit.receivers",
+        "replace_etcd.released_modules": "replace_etcd.compat replace_etcd.runtime.aliases",
+        "replace_etcd.scheduling": "replace_etcd.kubernetes.placement.scheduling",
+        "replace_etcd.snapshot": "replace_etcd.snapshot.file",
+        "replace_etcd.user_cluster": "replace_etcd.preflight.user_cluster",
+        "replace_etcd.utility_pod": "replace_etcd.kubernetes.pods.utility_pod",
+    },
+    renamed={
+        "activities.recovery_pods": {"RecoveryPodActivities": "RecoveryWorkloadActivities"},
+        "activities.verification": {"what_is_not_healthy": "health_problems"},
+        "replace_etcd.by_hand.way_back": {"WayBack": "Rollback"},
+        "replace_etcd.by_hand.way_forward": {"WayForward": "Completion"},
+        "replace_etcd.errors": {
+            "CutOff": "ConnectionLost",
+            "Moved": "PreconditionFailed",
+            "MoreToPutBack": "EarlierChangesUnknown",
+            "LATE": "ALWAYS_FINAL",
+        },
+        "replace_etcd.etcd.answers": {"words_of": "error_message"},
+        "replace_etcd.etcd.at_once": {"answers_in": "split_results"},
+        "replace_etcd.etcd.command_results": {"Answer": "CommandOutcome", "AnswerKind": "OutcomeKind"},
+        "replace_etcd.etcd.etcdctl": {"who_answered": "answering_member_id"},
+        "replace_etcd.etcd.health": {"having_asked_and_hashed": "prefetch_with_hashes"},
+        "replace_etcd.etcd.joining": {"how_far": "describe_lag"},
+        "replace_etcd.etcd.keyspace": {"hash_like": "hash_at_revision_of"},
+        "replace_etcd.etcd.removal": {"find_out": "determine_outcome"},
+        "replace_etcd.kubernetes.connecting": {"in_words": "explain_connection_errors"},
+        "replace_etcd.kubernetes.flag_copy": {
+            "keep_copy": "ensure_flag_copy",
+            "give_up_copy": "release_flag_copy",
+        },
+        "replace_etcd.kubernetes.headless_service": {
+            "names_all_pods": "publishes_all_pods",
+            "name_all_pods": "publish_all_pods",
+            "name_ready_pods": "restore_headless_service",
+        },
+        "replace_etcd.kubernetes.probes": {
+            "seconds_of": "probe_deadline_seconds",
+            "described": "describe_probe",
+        },
+        "replace_etcd.kubernetes.sessions": {"session_by": "create_session"},
+        "replace_etcd.kubernetes.stateful_set": {
+            "must_be_pinned": "must_match_target",
+            "flag_back": "flag_restoring_patch",
+            "strategy_back": "strategy_restoring_patch",
+        },
+        "replace_etcd.logs": {"LoggedError": "temporalio.exceptions.ApplicationError"},
+        "replace_etcd.models.discovery": {"Discovered": "DiscoveryResult", "WayBack": "JoinMethod"},
+        "replace_etcd.models.doctor": {
+            "DiagnosisRequest": "DoctorRequest",
+            "Diagnosed": "DoctorResult",
+            "Diagnosis": "DoctorReport",
+        },
+        "replace_etcd.models.failed_replicas": {
+            "ReplicaTold": "ReplicaEvent",
+            "RunningQuestion": "RunningQuery",
+        },
+        "replace_etcd.models.janitor": {
+            "TakeOverOrder": "TakeOverInput",
+            "ProtectOrder": "ProtectInput",
+            "Verdict": "JanitorAction",
+        },
+        "replace_etcd.models.notice": {"Asks": "WaitReason"},
+        "replace_etcd.models.request": {"Word": "SignedReason"},
+        "replace_etcd.models.steps": {
+            "Order": "StepInput",
+            "PdbOrder": "BudgetInput",
+            "WatchOrder": "WatchInput",
+            "DeletionOrder": "BudgetDeletionInput",
+            "EvictionOrder": "EvictionInput",
+            "UncordonOrder": "UncordonInput",
+            "SnapshotOrder": "SnapshotInput",
+            "DrainOrder": "DrainInput",
+            "UtilityPodOrder": "UtilityPodInput",
+            "NewMemberOrder": "NewMemberInput",
+            "NodeDownOrder": "NodeDownInput",
+            "HoldOrder": "HoldInput",
+            "ClosingOrder": "ClosingInput",
+            "AuditOrder": "AuditInput",
+            "NoticeOrder": "NoticeInput",
+            "RunQuestion": "RunReference",
+            "Done": "StepResult",
+            "Recalled": "EarlierChanges",
+            "Left": "LeftInPlace",
+            "Preflighted": "PreflightResult",
+        },
+        "replace_etcd.models.survey": {"Surveyed": "SurveyResult"},
+        "replace_etcd.models.target": {"Pins": "ReplacementTarget"},
+        "replace_etcd.diagnosis.evidence": {"Evidence": "Observation"},
+        "replace_etcd.process": {"leave_with": "run_and_exit"},
+        "replace_etcd.record.config_map": {"pinned_fields": "target_fields"},
+        "replace_etcd.record.events": {"is_news": "deserves_event"},
+        "replace_etcd.released_modules": {"ReleasedModules": "replace_etcd.compat.Hook"},
+        "replace_etcd.snapshot.on_worker": {"Arrival": "Transfer", "Arrivals": "Transfers"},
+        "replace_etcd.survey.many_etcds": {"OneSurvey": "EtcdSurvey"},
+    },
+    members={
+        "activities.pod_disruption_budget.PodDisruptionBudgetActivities": {
+            "with_living_owners": _with_living_owners
+        },
+        "activities.stateful_set.StatefulSetActivities": {"strategy_back": _strategy_back},
+        "replace_etcd.etcd.client.EtcdClient": {
+            "having_asked": "prefetch",
+            "having_asked_through": "prefetch_through",
+            "known_answer": "prefetched_result",
+        },
+        "replace_etcd.etcd.progress.Progress": {"must_go_on": "must_be_progressing"},
+        "replace_etcd.kubernetes.shapes.known_shapes.KnownShape": {"way_back": "join_method"},
+        "replace_etcd.models.Successor": {"heir_of": "previous_run_ids"},
+        "replace_etcd.models.discovery.HostedEtcd": {"way_back": "join_method"},
+        "replace_etcd.models.janitor.TakenOver": {"pins": "target"},
+        "replace_etcd.models.plan.Plan": {"pins": "target"},
+        "replace_etcd.models.record.Record": {"pins": "target"},
+        "replace_etcd.models.request.ReplacementRequest": {"drain_mode": "drain"},
+        "replace_etcd.models.steps.EarlierChanges": {"pins": "target", "way_back": "can_roll_back"},
+        "replace_etcd.models.steps.Fence": {
+            "every_way_back": "restores_all_changes",
+            "goes_on": "continues_earlier_run",
+        },
+        "replace_etcd.models.steps.StepInput": {"pins": "target"},
+        "replace_etcd.models.target.ReplacementTarget": {"in_its_turn": "follows_earlier_removal"},
+        "replace_etcd.record.by_hand.completion.Completion": {
+            "edit_stands": "check_edit",
+            "patience": "wait_for_start",
+            "drop_unstarted": "remove_unstarted",
+            "flag_back": "restore_flag",
+            "strategy_back": "restore_strategy",
+        },
+        "replace_etcd.record.by_hand.rollback.Rollback": {
+            "still_a_member": "check_member_is_listed",
+            "template_as_before": "restore_template",
+            "pod_with_old_flag": "restore_pod",
+        },
+        "replace_etcd.record.by_hand.shell.Step": {"words": "explanation"},
+        "replace_etcd.record.by_hand.steps.Steps": {"pins": "target", "no_utility_pod": "delete_utility_pod"},
+        "replace_etcd.record.fence.Attempt": {"look": "peek", "hold": "check_before_change"},
+        "replace_etcd.recovery.opened_copy.OpenedCopy": {"commit_index": property(_commit_index)},
+        "replace_etcd.recovery.source.Reader": {"compare_history": _compare_history},
+        "replace_etcd.snapshot.file.TrailingChecksum": {
+            "is_there": "is_present",
+            "holds": "is_valid",
+            "whole": "sha256",
+        },
+        "replace_etcd.snapshot.in_pod.SnapshotInPod": {"look": "status", "make_room": "clean_up"},
+        "replace_etcd.snapshot.on_worker.Transfer": {"to_come": "missing"},
+        "replace_etcd.step.StepOptions": {"order": "input"},
+    },
+    classes_with_keywords=(
+        "activities.audit_log.AuditActivities",
+        "activities.data_directory.DataDirectoryActivities",
+        "activities.dead_node.DeadNodeActivities",
+        "activities.etcd_members.EtcdMemberActivities",
+        "activities.janitor.JanitorActivities",
+        "activities.node.NodeActivities",
+        "activities.notifications.NotificationActivities",
+        "activities.pod_disruption_budget.PodDisruptionBudgetActivities",
+        "activities.record.RecordActivities",
+        "activities.restart.RestartActivities",
+        "activities.snapshot.SnapshotActivities",
+        "activities.stateful_set.StatefulSetActivities",
+        "activities.stateful_set.GuardActivities",
+        "activities.utility_pod.UtilityPodActivities",
+        "activities.verification.VerificationActivities",
+        "activities.dead_node.VolumeClaimActivities",
+        "replace_etcd.etcd.client.EtcdClient",
+        "replace_etcd.etcd.client_pod.ClientPod",
+        "replace_etcd.etcd.survivors.Survivors",
+        "replace_etcd.etcd.template.StatefulSetTemplate",
+        "replace_etcd.kubernetes.edits.drain.Drain",
+        "replace_etcd.record.by_hand.steps.Steps",
+        "replace_etcd.record.fence.Attempt",
+        "replace_etcd.snapshot.in_pod.SnapshotInPod",
+        "replace_etcd.snapshot.on_worker.SnapshotOnWorker",
+        "replace_etcd.snapshot.on_worker.Transfers",
+    ),
+    adapters={
+        "replace_etcd.kubernetes.client.admin_cluster": {
+            "KubernetesCluster.__init__": renaming(configuration="target")
+        },
+        "replace_etcd.models.failed_replicas": {"digest": renaming(pins="target")},
+    },
+)

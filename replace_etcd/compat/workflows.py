@@ -1,0 +1,200 @@
+"""The released names of the workflows and their engine."""
+
+from contextlib import suppress
+from dataclasses import dataclass
+from datetime import datetime
+from importlib import import_module
+from typing import Any
+
+from replace_etcd.runtime.aliases import Function, OldNames, renaming
+
+
+@dataclass(frozen=True)
+class Question:
+    """The question of a run in 0.1.0, which did not know since when the run waits."""
+
+    waiting_for: str
+    choices: list[str]
+    deadline: datetime
+    why: str = ""
+
+
+class _Saga:
+    """The methods of `workflows.saga.Saga`, for its successor `Steps`. A step now declares its input type itself."""
+
+    def is_past_the_removal(self: Any) -> bool:
+        return not self.can_roll_back
+
+    def set_past_the_removal(self: Any, value: bool) -> None:
+        if not value:
+            self.member_removal.note_not_sent(follows_earlier_removal=False)
+        elif self.can_roll_back:
+            self.member_removal.note_sent()
+
+    async def step(self: Any, activity: Any, _input_type: Any, summary: str, /, **fields: Any) -> Any:
+        return await self.run(activity, summary, **fields)
+
+    async def cross(self: Any, activity: Any, _input_type: Any, summary: str, /, **fields: Any) -> Any:
+        return await self.run_point_of_no_return(activity, summary, **fields)
+
+    async def settle(self: Any, activity: Any, order: Any, summary: str) -> Any:
+        del order
+        removing = import_module("replace_etcd.models.phase").Phase.REMOVING
+        return await self.run_compensation(activity, summary, phase=removing)
+
+    async def compensate(self: Any, activity: Any, _input_type: Any, summary: str, /, **fields: Any) -> Any:
+        return await self.run_compensation(activity, summary, **fields)
+
+    def undo_with(self: Any, activity: Any, _input_type: Any, _summary: str, /, **fields: Any) -> None:
+        self.to_undo.add(activity.__name__)
+        if "backup" in fields:
+            _Saga.compensations(self).backup = fields["backup"]
+
+    async def roll_back(self: Any) -> None:
+        await _Saga.compensations(self).roll_back()
+
+    async def rest_safely(self: Any, *, removed: bool) -> Any:
+        return await _Saga.compensations(self).rest_safely(removed=removed)
+
+    def compensations(self: Any) -> Any:
+        created = import_module("workflows.engine.compensations").Compensations(self)
+        return vars(self).setdefault("_saga_compensations", created)
+
+    def start_guard(self: Any, activity: Any, order: Any, summary: str) -> Any:
+        del order
+        guard, self._saga_guard = self._start_guard(activity, summary)
+        return guard
+
+    async def end_guard(self: Any, guard: Any) -> None:
+        guard.cancel()
+        with suppress(import_module("temporalio.exceptions").ActivityError):
+            await guard
+
+    async def request_cancellation(self: Any, activity: Any) -> None:
+        del activity
+        await import_module("workflows.engine.report").request_cancellation()
+
+
+def _asker_as_protocol(init: Function) -> Function:
+    """`Asker` was a protocol in 0.3.0, so a subclass passes no arguments, and has its own state."""
+
+    def adapted(self: Any, audit: Any = None, changed: Any = None) -> None:
+        if audit is not None:
+            init(self, audit, changed)
+
+    return adapted
+
+
+def _bind_with_target(bind: Function) -> Function:
+    """Release 0.1.0 took the whole target instead of the replica's name."""
+
+    def adapted(self: Any, replica: Any) -> None:
+        bind(self, getattr(replica, "replica", replica))
+
+    return renaming(pins="replica")(adapted)
+
+
+_UPDATE = renaming(approval="data", reason="data", resolution="data", word="data")
+
+
+_ANSWERS = ("approve", "decline", "resolve", "confirm_node_down")
+
+
+NAMES = OldNames(
+    moved={
+        "workflows.chronicle": "workflows.engine.audit",
+        "workflows.conversation": "workflows.engine.questions",
+        "workflows.deliver_audit": "workflows.engine.delivery",
+        "workflows.discover": "workflows.inspections",
+        "workflows.doctor": "workflows.inspections",
+        "workflows.endings": "workflows.engine.report",
+        "workflows.engine.deleted_node": "workflows.engine.approval",
+        "workflows.engine.failed_replicas": "workflows.fleet.replicas",
+        "workflows.engine.input": "workflows.engine.answers",
+        "workflows.engine.one_approval": "workflows.fleet.approval",
+        "workflows.engine.recovery": "workflows.replacement.rollback",
+        "workflows.engine.shown_question": "workflows.engine.answers",
+        "workflows.options": "workflows.engine.activities",
+        "workflows.recovery.addition": "workflows.recovery.add_members",
+        "workflows.recovery.interrupted": "workflows.recovery.rollback",
+        "workflows.recovery.procedure": "workflows.recovery.restore",
+        "workflows.replacement.eviction": "workflows.replacement.removal",
+        "workflows.replacement.member_removal": "workflows.replacement.removal",
+        "workflows.replacement.new_volume": "workflows.replacement.removal",
+        "workflows.replacement.recovery": "workflows.replacement.rollback",
+        "workflows.replacement.todo": "workflows.replacement.run",
+        "workflows.replacement.without_claim": "workflows.replacement.removal",
+        "workflows.saga": "workflows.engine.steps workflows.engine.errors",
+        "workflows.survey": "workflows.inspections",
+        "workflows.survey_etcd": "workflows.inspections",
+        "workflows.telling": "workflows.engine.delivery",
+        "workflows.ways_back": "workflows.engine.compensations",
+    },
+    renamed={
+        "workflows.conversation": {
+            "Conversation": "workflows.replace_etcd_replica.ReplaceEtcdReplica",
+            "Question": "replace_etcd.compat.workflows.Question",
+        },
+        "workflows.endings": {"Endings": "workflows.replace_etcd_replica.ReplaceEtcdReplica"},
+        "workflows.engine.activities": {"Patience": "Timeouts"},
+        "workflows.engine.audit": {"Chronicle": "AuditTrail"},
+        "workflows.engine.steps": {"Saga": "Steps"},
+        "workflows.fleet.approval": {"OneApproval": "FleetApproval"},
+        "workflows.replacement.rollback": {"Recovery": "Rollback"},
+    },
+    members={
+        "workflows.engine.audit.AuditTrail": {
+            "told": "event_count",
+            "asks": "note_question",
+            "ends": "note_result",
+            "heard": "note_answer",
+        },
+        "workflows.engine.errors.StepFailed": {
+            "is_late": "lost_lock",
+            "forgets_what_was_begun": "lacks_earlier_changes",
+            "lacks_room": "lacks_the_volume",
+        },
+        "workflows.engine.parent.Parent": {"tell": "notify"},
+        "workflows.engine.removal.Removal": {"has_way_back": "can_roll_back"},
+        "workflows.engine.steps.Steps": {
+            "removal": "member_removal.state",
+            "how_much_is_back": "rollback_summary",
+            "knows_all_that_was_begun": "covers_earlier_runs",
+            "pins": "target",
+            "way_back": "can_roll_back",
+            "steps": "done",
+            "knows_every_way_back": "covers_earlier_runs",
+            "look": "run_read_only",
+            "past_the_point_of_no_return": property(_Saga.is_past_the_removal, _Saga.set_past_the_removal),
+            "step": _Saga.step,
+            "cross": _Saga.cross,
+            "settle": _Saga.settle,
+            "compensate": _Saga.compensate,
+            "undo_with": _Saga.undo_with,
+            "roll_back": _Saga.roll_back,
+            "rest_safely": _Saga.rest_safely,
+            "start_guard": _Saga.start_guard,
+            "end_guard": _Saga.end_guard,
+            "request_cancellation": _Saga.request_cancellation,
+        },
+        "workflows.fleet.replicas.FailedReplicas": {"hear": "note_event"},
+        "workflows.replacement.run.Run": {"recovery": "rollback"},
+    },
+    classes_with_keywords=(
+        "workflows.engine.parent.Parent",
+        "workflows.engine.removal.Removal",
+        "workflows.engine.steps.Steps",
+        "workflows.replacement.rollback.Rollback",
+    ),
+    adapters={
+        "workflows.engine.audit": {
+            "AuditTrail.bind": _bind_with_target,
+            "AuditTrail.note_answer": renaming(word="answer"),
+        },
+        "workflows.engine.questions": {"Asker.__init__": _asker_as_protocol},
+        "workflows.replace_etcd_replica": {
+            f"ReplaceEtcdReplica.{name}": _UPDATE for name in (*_ANSWERS, "abort")
+        },
+        "workflows.replace_failed_replicas": {f"ReplaceFailedReplicas.{name}": _UPDATE for name in _ANSWERS},
+    },
+)
