@@ -137,9 +137,8 @@ def _last_before_fork(files: Files, entries: Entries, found: Sequence[Files]) ->
         if entries.last <= database.index and entries.terms[-1] > database.term > 0:
             return entries.first - 1 + sum(term <= database.term for term in entries.terms)
     last_write = entries.writes[-1] if entries.writes else entries.first - 1
-    for other in (each for each in found if each.log.cluster_id in ("", files.log.cluster_id)):
-        if any(_differ_at(entries, theirs, last_write) for theirs in other.log.stretches):
-            continue
+    same_cluster = [each for each in found if each.log.cluster_id in ("", files.log.cluster_id)]
+    for other in _that_may_have(entries, last_write, same_cluster):
         for database in other.databases[:1]:
             index = min(entries.last, database.index)
             if index > last_write and entries.term_at(index) > database.term > 0:
@@ -148,6 +147,25 @@ def _last_before_fork(files: Files, entries: Entries, found: Sequence[Files]) ->
             if _displaces_committed(entries, theirs, last_write):
                 return last_write
     return entries.last
+
+
+def _that_may_have(entries: Entries, index: int, found: Sequence[Files]) -> list[Files]:
+    """Return the files whose history may contain this entry, even if they no longer have its index."""
+    term = entries.term_at(index)
+    differing = [each for files in found for each in files.log.stretches if _differ_at(entries, each, index)]
+
+    def excludes_entry(theirs: Entries) -> bool:
+        if theirs.last < index:
+            return False
+        has_earlier_term = theirs.committed >= index and 0 < theirs.term_at(theirs.committed) < term
+        return has_earlier_term or any(theirs is each or theirs.agrees_with(each) for each in differing)
+
+    return [
+        files
+        for files in found
+        if not any(map(excludes_entry, files.log.stretches))
+        and not any(each.index >= index and 0 < each.term < term for each in files.databases[:1])
+    ]
 
 
 def _displaces_committed(entries: Entries, theirs: Entries, last_write: int) -> bool:

@@ -162,7 +162,19 @@ class Judge:
         if remains.log_end < remains.current.index:
             return "its log ends before its database"
         match = self._match(remains.current, remains.pod)
-        return "its database has a wrong value that a file shows" if self._is_shown(match) else ""
+        is_harmful = self._is_shown(match) and not self._is_compacted_later(match)
+        return "its database has a wrong value that a file shows" if is_harmful else ""
+
+    def _is_compacted_later(self, match):
+        """Whether the member deletes each wrong row by itself, when it applies a compaction that it still lacks."""
+        states = [state for each in self._of(match.history) for state in each.sound]
+        compacted = {
+            at
+            for at in match.true_changes
+            for state in states
+            if at[0] <= state.compacted and at not in state.rows
+        }
+        return len(compacted) == len(match.wrong_keys)
 
     def _of_question(self, outcome):
         if outcome.question == "histories" and len(self._usable) == 1:

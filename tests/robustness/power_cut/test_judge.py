@@ -151,6 +151,11 @@ CASES = {
         Outcome([restore(database())], sound=["etcd-0"]),
         'false "sound"',
     ),
+    "a wrong value in a sound majority": (
+        [volume(database(4, wrong=3), [4], ["database with a wrong value"]), intact(), wiped()],
+        Outcome([restore(database(), "etcd-1")], sound=["etcd-0", "etcd-1"]),
+        'false "sound"',
+    ),
     "one history": (
         [intact(), volume(database(4)), wiped()],
         asked("histories", restore(database()), OLDER),
@@ -220,6 +225,14 @@ def test_judge_finds_exactly_the_problem(remains, outcome, kind):
     for number, each in enumerate(remains):
         each.pod = f"etcd-{number}"
     assert {each.kind for each in Judge(remains).problems(outcome)} == {kind} - {None}
+
+
+def test_wrong_row_does_no_harm_in_a_member_that_will_compact_it():
+    lagging = volume(database(4, wrong=3), [4], ["database with a wrong value"])
+    remains = [lagging, volume(database(compacted=3), [7]), volume(database(4))]
+    for number, each in enumerate(remains):
+        each.pod = f"etcd-{number}"
+    assert Judge(remains).problems(Outcome([restore(database(), "etcd-1")], sound=["etcd-0", "etcd-1"])) == []
 
 
 def test_database_is_sound_only_with_the_true_rows_up_to_its_index():

@@ -123,6 +123,23 @@ def test_leader_without_a_write_does_not_displace_committed_entries(other):
     assert (ways_of([elected, other], [elected, other])[0].end, elected.has_idle_fork) == ((2, 7), True)
 
 
+@pytest.mark.parametrize(
+    "others",
+    [
+        pytest.param([volume("b", (9, 2), (10, 2), 10)], id="a later log of an earlier term"),
+        pytest.param([volume("b", database=(9, 2))], id="a later database of an earlier term"),
+        pytest.param(
+            [volume("b", (9, 3), (10, 3), 10), volume("c", *((each, 3) for each in range(6, 11)), 10)],
+            id="a later log that continues a log with another entry",
+        ),
+    ],
+)
+def test_election_after_a_write_of_another_history_is_no_fork(others):
+    forced = volume("a", (5, 2), (6, 3, "own"), (7, 4, IDLE), 7, database=(6, 3))
+    drop_idle_forks([forced, *others])
+    assert (forced.log.last, forced.log_problem) == (7, "")
+
+
 def test_leader_without_a_write_does_displace_entries_that_were_never_committed():
     deposed = volume("b", (5, 2), (6, 2), (7, 2), 5, database=(5, 2))
     assert best(volume("a", (5, 2), (6, 3, IDLE), 6), deposed) == ([(6, 3)], 0)
