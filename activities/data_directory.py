@@ -168,7 +168,7 @@ class DataDirectoryActivities(Activities):
                 raise error(
                     f"pod {metadata['name']} uses {target.data_volume} on {on_node}, so nothing was deleted"
                 )
-        if target.in_place and not any(is_held(pod) and uses_data(pod, target) for pod in pods):
+        if target.procedure.holds_pod and not any(is_held(pod) and uses_data(pod, target) for pod in pods):
             raise VolumeTaken(f"somebody has let pod {target.replica} go, so nothing was deleted")
         if all(pod["metadata"]["uid"] != input.utility_uid for pod in pods):
             name = utility_pod_name(target, self._tools.settings)

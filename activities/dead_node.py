@@ -163,7 +163,7 @@ class DeadNodeActivities(Activities):
             return
         if pod["spec"].get("nodeName") in (None, target.node):
             await guarded_delete(self._tools, attempt, POD, pod, grace=0)
-            if target.in_place:  # the node has failed while the pod was held
+            if target.procedure.holds_pod:  # the node has failed while the pod was held
                 await Learner(self._tools, attempt, target, target.replica).hand_over(grace=0)
 
     async def _must_still_be_down(self, target: ReplacementTarget) -> None:

@@ -9,7 +9,7 @@ from functools import partial
 from temporalio import activity
 
 from activities import Activities
-from replace_etcd.cluster import POD, STATEFUL_SET
+from replace_etcd.cluster import POD
 from replace_etcd.diagnosis.waiting import with_diagnosis
 from replace_etcd.errors import (
     NotSent,
@@ -45,8 +45,7 @@ from replace_etcd.etcd.survivors import (
 )
 from replace_etcd.kubernetes.edits.cordon import release_node
 from replace_etcd.kubernetes.edits.flag_copy import ensure_flag_copy
-from replace_etcd.kubernetes.edits.held_pod import has_finalizer
-from replace_etcd.kubernetes.edits.stateful_set import flag_in_pod, stateful_set_name
+from replace_etcd.kubernetes.edits.stateful_set import flag_in_pod
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.phase import BEFORE_THE_REMOVAL, PAST_THE_REMOVAL, Phase
 from replace_etcd.models.plan import Member
@@ -64,7 +63,8 @@ from replace_etcd.models.steps import (
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.preflight.recheck import Moment, recheck_before_change
 from replace_etcd.record.fence import Attempt, fenced
-from replace_etcd.record.template_guard import delete_pod_without_existing, edit_is_undone, guarded_edit
+from replace_etcd.record.template_guard import delete_pod_without_existing, guarded_edit
+from replace_etcd.record.traces import traces_of
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import FIRST, MONTH, report_progress, reporting, step
 
@@ -186,7 +186,7 @@ class EtcdMemberActivities(Activities):
         await ensure_flag_copy(self._tools, attempt, target)
         # The pod has been evicted, so a short probe is enough to detect a member that has recovered anyway.
         # A pod without a claim still runs, and its member answers if it is replaced for wrong data.
-        is_evicted = target.data_volume.follows_replica or target.in_place
+        is_evicted = target.procedure.stops_pod_before_removal(target.data_volume)
         probe = self._survivors.must_be_silent if is_evicted else self._survivors.must_not_have_recovered
         alarms, _ = await gather(
             recheck_before_change(self._tools, self._survivors, target, moment=Moment.REMOVAL),
@@ -300,16 +300,7 @@ class EtcdMemberActivities(Activities):
         The template is edited, or the pod is held, from before the removal until the new member is a voter. Otherwise
         no removal is pending.
         """
-        cluster, namespace = self._tools.cluster, target.user_cluster
-        if target.in_place:
-            is_undone = not (
-                target.volume_to_leave or has_finalizer(await cluster.get(POD, target.replica, namespace))
-            )
-        else:
-            is_undone = edit_is_undone(
-                await cluster.get(STATEFUL_SET, stateful_set_name(target), namespace), target
-            )
-        if is_undone:
+        if await traces_of(target).is_undone(self._tools, target):
             return SentRemoval.LOST
         with reporting(LATE_REMOVAL):
             return await removal.determine_outcome(self._survivors, target)
@@ -390,7 +381,7 @@ class EtcdMemberActivities(Activities):
                     return False
                 flag = flag_in_pod(pod, target)
                 progress.report(f"member {new_id} serves, and pod {target.replica} has {flag}")
-                return target.in_place or flag == target.flag.existing
+                return flag == target.flag.existing or not target.procedure.uses_template
 
             reached = with_diagnosis(is_healthy, self._tools, target)
             await wait_until(reached, f"voter {new_id}", tools=self._tools, seconds=input.patience_seconds)

@@ -222,7 +222,7 @@ class GuardActivities(Activities):
         async with fenced(self._tools, input) as attempt:
             if attempt.namespace_is_gone:
                 return StepResult(note="nothing to guard: the namespace was deleted")
-            if input.target.in_place:
+            if not input.target.procedure.uses_template:
                 return StepResult(note="nothing to guard: nothing is edited")
             record = attempt.record
             if record.furthest not in PAST_THE_REMOVAL:

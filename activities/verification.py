@@ -3,21 +3,17 @@
 from temporalio import activity
 
 from activities import Activities
-from replace_etcd.cluster import NODE, POD
 from replace_etcd.errors import NewMemberDiffers, NotYet
 from replace_etcd.etcd.etcdctl import known_to_corrupt
 from replace_etcd.etcd.health import ClusterHealth, read_health
 from replace_etcd.etcd.keyspace import hash_difference
 from replace_etcd.etcd.survivors import Survivors, pods_of_survivors
-from replace_etcd.kubernetes.edits.cordon import HOLDER_PREFIX, cordon_holders
-from replace_etcd.kubernetes.edits.stateful_set import flag_in_pod, flag_of, owned_pods, read_stateful_set
-from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
-from replace_etcd.kubernetes.pods.utility_pod import utility_pod_name
 from replace_etcd.models.plan import Member
 from replace_etcd.models.result import EtcdNow
 from replace_etcd.models.steps import MembersSeen, NewMemberInput
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.record.fence import fenced
+from replace_etcd.record.traces import traces_of
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import step
 
@@ -47,7 +43,7 @@ class VerificationActivities(Activities):
             survivors = await self._survivors.without_evicted(target)
             health, objects = await gather(
                 read_health(self._survivors, target, [target.replica, *survivors], listed_by=survivors),
-                self._object_problems(target),
+                traces_of(target).leftovers(self._tools, target),
             )
         if activity.info().attempt >= HASH_ATTEMPTS:
             await must_have_data_of_survivors(self._survivors, target, health)
@@ -59,29 +55,6 @@ class VerificationActivities(Activities):
         failed = dict.fromkeys(evicted, "waits for a node")
         now = EtcdNow(voters=target.voters, healthy=target.voters - len(failed), failed=failed)
         return MembersSeen(members=health.members or [], note=note, etcd=now)
-
-    async def _object_problems(self, target: ReplacementTarget) -> list[str]:
-        problems = []
-        if target.in_place:
-            names = (utility_pod_name(target, self._tools.settings), learner_pod_name(target.replica))
-            found = await gather(*(self._tools.cluster.get(POD, name, target.user_cluster) for name in names))
-            return [f"pod {pod['metadata']['name']} is still there" for pod in found if pod]
-        stateful_set = await read_stateful_set(self._tools, target)
-        flag = flag_of(stateful_set, target)
-        if flag != target.flag.original:
-            problems.append(f"the flag of the template is {flag!r}")
-        pods = await self._tools.cluster.find(POD, target.user_cluster)
-        # A pod without a claim keeps `existing` where a restart could cost its data.
-        for pod in owned_pods(pods, stateful_set) if target.data_volume.follows_replica else ():
-            if (in_pod := flag_in_pod(pod, target)) != flag:
-                problems.append(f"pod {pod['metadata']['name']} still has the flag {in_pod!r}")
-        utility = utility_pod_name(target, self._tools.settings)
-        if any(pod["metadata"]["name"] == utility for pod in pods):
-            problems.append("the utility Pod is still there")
-        node = await self._tools.cluster.get(NODE, target.node)
-        if node is not None and HOLDER_PREFIX + target.user_cluster in cordon_holders(node):
-            problems.append(f"node {target.node} is still cordoned for {target.user_cluster}")
-        return problems
 
 
 async def must_have_data_of_survivors(

@@ -41,7 +41,6 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.request import Limits
     from replace_etcd.models.result import Outcome
     from replace_etcd.models.steps import Fence, RemovalSettled
-    from replace_etcd.runs.situations import what_stays
     from replace_etcd.runs.web_ui import restored_details
     from replace_etcd.temporal.admin_clusters import prefix_of
     from replace_etcd.temporal.search_attributes import (
@@ -182,7 +181,7 @@ class RestoreInterruptedReplacement:
             await self._compensations.roll_back()
             return f"{ended}; {steps.rollback_summary}"
         removed = settled.is_removed
-        stays = what_stays(taken.furthest, taken.target, removed=removed)
+        stays = taken.target.what_stays(taken.furthest, removed=removed)
         reason = f"{ended}; {stays}; the next start continues from there"
         if more := await self._compensations.rest_safely(removed=removed):
             reason = f"{reason}; {more}"

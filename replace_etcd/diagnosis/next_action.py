@@ -27,86 +27,112 @@ from replace_etcd.kubernetes.shapes.hosted_etcd import (
 from replace_etcd.kubernetes.shapes.known_shapes import accepts_learners
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cause, Cure, EtcdDiagnosis, NextAction, Problem
 from replace_etcd.models.plan import NOTHING_TO_REPLACE, Member
+from replace_etcd.models.procedures import InPlace, ReplacementProcedure, Runbook
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.value import STATUS, Observation
 
-NOTHING, WAIT, REPAIR, REPLACE, ADD_MEMBERS, RESTORE, DECIDE = ActionKind
 OUTLAST_A_RESTORE = (Cause.IMAGE, Cause.CONFIGURATION)
 """The causes for which a member would not start on restored data either."""
 Advice = tuple[ActionKind, WayOut]
 
 
 def assess(
-    observed: Observation, *, obstacle: str = "", is_alone: bool = False, in_place: bool | None = None
+    observed: Observation,
+    *,
+    obstacle: str = "",
+    is_alone: bool = False,
+    procedure: ReplacementProcedure | None = None,
 ) -> EtcdDiagnosis:
     """Return the diagnosis with its next action.
 
     `obstacle` is why the StatefulSet allows no replacement. A command names the StatefulSet unless it `is_alone`.
-    `in_place` is the procedure of a plan; by default the procedure that the manifest suggests.
+    `procedure` is that of a plan; by default the procedure that the manifest suggests.
     """
     diagnosis = diagnose(observed)
     which = f"--user-cluster {observed.namespace}" + ("" if is_alone else f" --stateful-set {observed.name}")
-    if in_place is None:
-        is_vendors = is_of_runbook(observed.stateful_set, "kube-etcd")
-        name, found = observed.container.get("name"), observed.stateful_set
-        in_place = not (is_vendors or not name or why_not_in_place(found, name, observed.config_maps))
-    kind, way_out = next_action(observed, diagnosis, which, obstacle, in_place=in_place)
-    etcd = read_etcd(observed.stateful_set) if kind in (REPLACE, ADD_MEMBERS, RESTORE) else None
+    procedure = procedure or _suggested_procedure(observed)
+    kind, way_out = next_action(observed, diagnosis, which, obstacle, procedure)
+    changes_members = kind in (ActionKind.REPLACE, ActionKind.ADD_MEMBERS, ActionKind.RESTORE)
+    etcd = read_etcd(observed.stateful_set) if changes_members else None
     if etcd and etcd.own_way and not observed.unfinished_recovery:
-        kind, way_out = DECIDE, _advise(f"{etcd.recognised_as} manages it; its own way: {etcd.own_way}")
+        kind = ActionKind.DECIDE
+        way_out = _advise(f"{etcd.recognised_as} manages it; its own way: {etcd.own_way}")
     return diagnosis.model_copy(update={"next": NextAction(kind=kind, way_out=way_out)})
 
 
+def _suggested_procedure(observed: Observation) -> ReplacementProcedure:
+    container = observed.container.get("name")
+    if is_of_runbook(observed.stateful_set, "kube-etcd") or not container:
+        return Runbook()
+    return (
+        Runbook() if why_not_in_place(observed.stateful_set, container, observed.config_maps) else InPlace()
+    )
+
+
 def next_action(  # noqa: PLR0911
-    observed: Observation, diagnosis: EtcdDiagnosis, which: str, obstacle: str, *, in_place: bool = False
+    observed: Observation,
+    diagnosis: EtcdDiagnosis,
+    which: str,
+    obstacle: str,
+    procedure: ReplacementProcedure,
 ) -> Advice:
     """Return the first action that applies. `which` has the options that name this etcd to a command."""
-    way_out, where = diagnosis.way_out, f"--user-cluster {observed.namespace}"
+    way_out = diagnosis.way_out
+    where = f"--user-cluster {observed.namespace}"
     if observed.unfinished_recovery:  # any other advice could disturb the recovery
-        return RESTORE, observed.unfinished_recovery
+        return ActionKind.RESTORE, observed.unfinished_recovery
     if not observed.members:
-        stopped = NOTHING, _advise("the StatefulSet is scaled to 0")
-        return (REPAIR, way_to_scale_back(observed)[1]) if observed.claims_without_replica else stopped
+        stopped = ActionKind.NOTHING, _advise("the StatefulSet is scaled to 0")
+        return (
+            (ActionKind.REPAIR, way_to_scale_back(observed)[1])
+            if observed.claims_without_replica
+            else stopped
+        )
     if diagnosis.cure is Cure.RESTORE and way_out:  # no replacement can continue
         return _after_lost_quorum(observed, diagnosis, way_out)
     if observed.unfinished_replacement:  # by its ID, since the newest run may be a refused recovery
         replica, run = observed.unfinished_replacement
         sentence = f"the replacement of {replica} has not finished; see where it stands"
-        return WAIT, _advise(sentence, f"replace-etcd status {shlex.quote(run)}")
+        return ActionKind.WAIT, _advise(sentence, f"replace-etcd status {shlex.quote(run)}")
     if diagnosis.cure is Cure.REPLACE:
-        return _replacement(observed, diagnosis, which, obstacle, in_place and runs_learners(observed))
+        by_learner = procedure.runs_learner_pod and runs_learners(observed)
+        return _replacement(observed, diagnosis, which, obstacle, by_learner)
     if diagnosis.problem is Problem.MEMBERS_LEFT and way_out:
-        return ADD_MEMBERS, _advise(way_out.sentence, *(way_out.commands or [f"replace-etcd plan {which}"]))
+        return ActionKind.ADD_MEMBERS, _advise(
+            way_out.sentence, *(way_out.commands or [f"replace-etcd plan {which}"])
+        )
     if way_out:
         return _remedy(observed, diagnosis, way_out)
     if diagnosis.cure is Cure.NONE_NEEDED and diagnosis.doubts:
         pod = diagnosis.doubts[0].pod
         sentence = f"replace nothing; check the disk, the node and the limits of {pod}"
-        return REPAIR, _advise(sentence, kubectl(observed.namespace, "describe", "pod", pod))
+        return ActionKind.REPAIR, _advise(sentence, kubectl(observed.namespace, "describe", "pod", pod))
     said = [fact.why for fact in observed.unread if fact.what == STATUS]
     is_confirmed = not said and all(status.is_healthy_voter for status in observed.statuses.values())
     if diagnosis.cure is Cure.NONE_NEEDED and is_confirmed:
-        return NOTHING, _advise(NOTHING_TO_REPLACE)
+        return ActionKind.NOTHING, _advise(NOTHING_TO_REPLACE)
     said += [each.answer.words for each in observed.members if each.answer and each.could_not_be_asked]
-    return REPAIR, _advise(f"{way_to_ask(said)}; then diagnose again", f"replace-etcd diagnose {where}")
+    return ActionKind.REPAIR, _advise(
+        f"{way_to_ask(said)}; then diagnose again", f"replace-etcd diagnose {where}"
+    )
 
 
 def _after_lost_quorum(observed: Observation, diagnosis: EtcdDiagnosis, way_out: WayOut) -> Advice:
     lasting = [member for member in diagnosis.failed if member.cause in OUTLAST_A_RESTORE]
     if lasting and lasting[0].way_out and len(observed.members) - len(lasting) < observed.quorum:
         return _remedy(observed, diagnosis, lasting[0].way_out)
-    return REPAIR if may_regain_quorum(observed, diagnosis.failed) else RESTORE, way_out
+    return ActionKind.REPAIR if may_regain_quorum(observed, diagnosis.failed) else ActionKind.RESTORE, way_out
 
 
 def _remedy(observed: Observation, diagnosis: EtcdDiagnosis, way_out: WayOut) -> Advice:
     """Return the diagnosis's own remedy; one without commands gets a command that shows more."""
     members = [each for each in diagnosis.failed if each.way_out == way_out]
-    kind = WAIT if diagnosis.cure is Cure.WAIT else REPAIR
+    kind = ActionKind.WAIT if diagnosis.cure is Cure.WAIT else ActionKind.REPAIR
     if diagnosis.problem is Problem.DATA_DIFFERS or any(each.cause is Cause.NEWER_DATA for each in members):
-        kind = DECIDE
+        kind = ActionKind.DECIDE
     if way_out.commands:
         return kind, way_out
-    if members and kind is not WAIT:
+    if members and kind is not ActionKind.WAIT:
         return kind, _advise(way_out.sentence, kubectl(observed.namespace, "describe", "pod", members[0].pod))
     again = f"replace-etcd diagnose --user-cluster {observed.namespace}"
     return kind, _advise(f"{way_out.sentence}; then diagnose again", again)
@@ -116,17 +142,18 @@ def _replacement(
     observed: Observation, diagnosis: EtcdDiagnosis, which: str, obstacle: str, by_learner: bool
 ) -> Advice:
     """A new member cures every failed member. Return the replacement, or else what has to come first."""
-    failed, listed = [each.pod for each in diagnosis.failed], observed.majority.members
+    failed = [each.pod for each in diagnosis.failed]
+    listed = observed.majority.members
     survivors = {pod: status for pod, status in observed.following.items() if pod not in failed}
     staying = {status.member_id for status in survivors.values()}
     leaving = sorted((each for each in listed or [] if each.id not in staying), key=lambda each: each.learner)
     # A pod that was deleted with its lost node is about to be created again.
     if missing := [pod for pod in failed if not (observed.member(pod).pod or observed.member(pod).node)]:
-        return REPAIR, way_to_create(observed.namespace, missing[0])
+        return ActionKind.REPAIR, way_to_create(observed.namespace, missing[0])
     if listed and (first_of_all := _unsettled(observed, ClusterHealth(survivors), failed)):
         return first_of_all
     if listed and by_learner and not obstacle and are_replaced_together(observed, diagnosis, leaving):
-        return REPLACE, _advise(f"replace {' and '.join(failed)}", f"replace-etcd start {which}")
+        return ActionKind.REPLACE, _advise(f"replace {' and '.join(failed)}", f"replace-etcd start {which}")
     if listed and len(failed) > 1 and (of_several := _several(observed, diagnosis, leaving, obstacle)):
         return of_several
     pod = next((pod for pod in failed if leaving and belongs_to(leaving[0], pod)), failed[0])
@@ -135,8 +162,8 @@ def _replacement(
         obstacle = obstacle or f"--initial-cluster does not name the members that {pod} would join"
     if obstacle or (not listed and len(failed) > 1):
         why = obstacle or f"{len(failed)} members have failed"
-        return REPAIR, _advise(f"{why}; the plan has the details", f"replace-etcd plan {which}")
-    return REPLACE, _advise(f"replace {pod}", f"replace-etcd start {which}")
+        return ActionKind.REPAIR, _advise(f"{why}; the plan has the details", f"replace-etcd plan {which}")
+    return ActionKind.REPLACE, _advise(f"replace {pod}", f"replace-etcd start {which}")
 
 
 def runs_learners(observed: Observation) -> bool:
@@ -166,8 +193,9 @@ def _several(
     )
     if are_down and not obstacle and recovery_adds_members(observed.stateful_set, observed.container):
         if not leaving:
-            return ADD_MEMBERS, add_by_recovery(observed.stateful_set)
-        first, afterwards = leaving, "then `replace-etcd recover` adds them again, and restores nothing"
+            return ActionKind.ADD_MEMBERS, add_by_recovery(observed.stateful_set)
+        first = leaving
+        afterwards = "then `replace-etcd recover` adds them again, and restores nothing"
     else:
         # A learner that answers is not the member to replace while another pod has no member.
         answering = {status.member_id for status in observed.following.values() if status.learner}
@@ -176,23 +204,24 @@ def _several(
     names = ", ".join(each.name or each.id for each in first)
     why = "etcd adds no member while another is disconnected or a learner"
     sentence = f"{why}, so remove {names} first; no write is lost"
-    return (REPAIR, way_to_remove(observed, first, sentence, afterwards)) if first else None
+    return (ActionKind.REPAIR, way_to_remove(observed, first, sentence, afterwards)) if first else None
 
 
 def _unsettled(observed: Observation, survivors: ClusterHealth, failed: list[str]) -> Advice | None:
     """Return what the survivors need before they can let a member go: a leader, the same log, and no older alarm."""
-    listed, why = {member.id for member in observed.majority.members or []}, ""
+    listed = {member.id for member in observed.majority.members or []}
+    why = ""
     if survivors.leader is None and not any(pod in observed.following for pod in failed):
         why = "the survivors have elected a leader"
     elif survivors.raft_distance > CLOSE_RAFT_INDEXES or not observed.majority.is_agreed:
         why = "the slow survivor has caught up"
     if why:
         again = f"replace-etcd diagnose --user-cluster {observed.namespace}"
-        return WAIT, _advise(f"wait until {why}", again)
+        return ActionKind.WAIT, _advise(f"wait until {why}", again)
     # If a member was removed, the alarm may be that of the removed member.
     is_complete = len(listed) == len(observed.members)
     if is_complete and any(alarm.is_left_behind(listed) for alarm in observed.majority.alarms or []):
-        return REPAIR, way_to_free_space(observed, survivors.statuses)
+        return ActionKind.REPAIR, way_to_free_space(observed, survivors.statuses)
     return None
 
 

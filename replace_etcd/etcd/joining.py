@@ -205,7 +205,11 @@ async def serving_members(
 ) -> list[Member]:
     """Return the agreed member list once the new member is a started, healthy voter; until then an empty list."""
     etcd = await survivors.prefetch_through(target, target.replica, MEMBER_LIST, own=ENDPOINT_STATUS)
-    asked = await survivors.without_evicted(target) if target.in_place else pods_of_survivors(target)
+    asked = (
+        pods_of_survivors(target)
+        if target.procedure.blocks_evictions
+        else await survivors.without_evicted(target)
+    )
     members = await etcd.agreed_members(target, asked)
     member = find_member(members, member_id)
     # This counts as progress even if the status query fails.

@@ -30,21 +30,15 @@ def changes_of(plan: Plan) -> list[str]:
             _leaving_volume(target.claim, target.volume_to_leave),
             f"{add} on another node, with a new volume",
         ]
-    elif target.in_place and begins_at in (Phase.PROTECTING, Phase.CLEANING):
-        changes = [f"stop pod {target.user_cluster}/{target.replica}", *removal]
-        changes.append(f"{_emptying(target)}, then add a new member")
     elif begins_at in (Phase.PROTECTING, Phase.CLEANING):
-        eviction = [_eviction(plan, target)]
-        first = [*eviction, *removal] if target.data_volume.follows_replica else [*removal, *eviction]
-        changes = [*first, f"{_emptying(target)}, then add a new member"]
+        changes = target.procedure.describe_removal(target, _eviction(plan, target), removal)
+        changes.append(f"{_emptying(target)}, then add a new member")
     elif begins_at is Phase.RESTORING and plan.resume and plan.resume.new_member_id:
         changes = [f"verify {target.replica}, which is a voter already"]
     else:
         changes = [add]
     changes += [f"replace {each.replica} in the same way" for each in target.other_members]
-    if target.in_place and not target.service_to_widen:
-        return [*changes, "change no node, StatefulSet, ConfigMap or PodDisruptionBudget"]
-    return [*changes, f"change, then restore: {', '.join(_edited(target))}"]
+    return [*changes, target.procedure.describe_temporary_changes(target)]
 
 
 def _leaving_volume(claim: str, volume: str) -> str:
@@ -66,16 +60,6 @@ def _emptying(target: ReplacementTarget) -> str:
         return f"discard {volume}"
     where = f"claim {volume}" if volume.follows_replica else str(volume)
     return f"set etcd's data on {where} aside" if target.source else f"wipe etcd's data on {where}"
-
-
-def _edited(target: ReplacementTarget) -> list[str]:
-    edited = [] if target.node_is_deleted or target.in_place else [f"node {target.node} (cordon)"]
-    if target.edit_policy.allows_edits:
-        budget = f"PodDisruptionBudget {target.pdb}{'' if target.pdb_uid else ' (temporary)'}"
-        edited = [f"StatefulSet {target.replica.rpartition('-')[0]}", budget, *edited]
-    if target.service_to_widen:
-        edited.append(f"Service {target.service_to_widen}")
-    return edited or ["nothing else"]
 
 
 def changes_of_replicas(replicas: Sequence[FailedReplica]) -> list[str]:

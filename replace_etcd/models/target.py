@@ -8,6 +8,7 @@ Do not reorder fields or parts: an approval is bound to the hash of the JSON (`f
 different releases must compute the same hash.
 """
 
+from collections.abc import Sequence
 from datetime import timedelta
 from typing import Annotated, Any, Self, TypeVar
 
@@ -17,6 +18,8 @@ from pydantic.json_schema import SkipJsonSchema
 from replace_etcd.models import Message
 from replace_etcd.models.data_volume import Claim, DataVolume, PodVolume, UnknownVolume
 from replace_etcd.models.flag import FlagPlace
+from replace_etcd.models.phase import Phase
+from replace_etcd.models.procedures import ReplacementProcedure, procedure_for
 from replace_etcd.models.variants import EditPolicy, Joining, edit_policy_for, joining_for
 
 UNSEEN = "unseen"
@@ -89,8 +92,13 @@ class MemberPart(Message):
     survivors: list[Survivor]
 
     @property
+    def stateful_set(self) -> str:
+        """The name of the StatefulSet, from the pod's name NAME-ORDINAL."""
+        return self.replica.rpartition("-")[0]
+
+    @property
     def edit_policy(self) -> EditPolicy:
-        """Whether the StatefulSet and the PodDisruptionBudget may be edited, and what follows from that."""
+        """Whether a controller allows edits of the StatefulSet and the PodDisruptionBudget, whatever the procedure."""
         return edit_policy_for(is_reconciled=self.is_reconciled)
 
 
@@ -270,6 +278,7 @@ class ProcedurePart(Message):
     """Which procedure replaces the member, and what only that procedure needs."""
 
     in_place: IfSet[bool] = False
+    """Code uses `procedure` instead."""
     other_members: IfSet[list[OtherMember]] = []
     has_start_scripts: IfSet[bool] = False
     """Whether the image has start scripts that change members, which the learner Pod skips."""
@@ -277,6 +286,11 @@ class ProcedurePart(Message):
     """The labels of etcd's pods, for a utility Pod that takes the place of the held pod. In `Plan.for_steps`."""
     shares_node: IfSet[bool] = False
     """Whether a survivor is on the node that the runbook cordons. In `Plan.for_steps`."""
+
+    @property
+    def procedure(self) -> ReplacementProcedure:
+        """The procedure that replaces the member, and what follows from that."""
+        return procedure_for(in_place=self.in_place)
 
 
 # pydantic collects fields from the last base class to the first, so the JSON begins with `MemberPart`.
@@ -302,8 +316,12 @@ class ReplacementTarget(
 
     @property
     def edit_policy(self) -> EditPolicy:
-        """In place nothing is edited either."""
-        return edit_policy_for(is_reconciled=self.is_reconciled or self.in_place)
+        """Whether the StatefulSet and the PodDisruptionBudget may be edited, and what follows from that."""
+        return self.procedure.edit_policy(is_reconciled=self.is_reconciled)
+
+    def what_stays(self, phase: Phase, *, removed: bool, steps: Sequence[str] = ()) -> str:
+        """Describe the state that an unfinished replacement leaves in this phase, after the steps with these names."""
+        return self.procedure.what_stays(self, phase, steps, removed=removed)
 
     @property
     def each_replica(self) -> list[Self]:

@@ -10,8 +10,12 @@ from replace_etcd.models.survey import ID_PREFIX, Health, Survey, SurveyedEtcd, 
 from replace_etcd.monitoring.gauges import Gauge, Reading
 from replace_etcd.temporal.worker_queries import ask_worker
 
-STATES = ("healthy", "degraded", "no_fault_tolerance", "no_quorum", "unknown")
-HEALTHY, DEGRADED, NO_TOLERANCE, NO_QUORUM, UNKNOWN = STATES
+HEALTHY = "healthy"
+DEGRADED = "degraded"
+NO_TOLERANCE = "no_fault_tolerance"
+NO_QUORUM = "no_quorum"
+UNKNOWN = "unknown"
+STATES = (HEALTHY, DEGRADED, NO_TOLERANCE, NO_QUORUM, UNKNOWN)
 CLUSTERS = Gauge("replace_etcd_etcd_clusters", "etcd clusters by their state.", "state", STATES)
 
 

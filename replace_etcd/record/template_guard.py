@@ -82,7 +82,7 @@ async def guarded_while_waiting(
 async def delete_pod_without_existing(tools: Toolbox, attempt: Attempt, target: ReplacementTarget) -> None:
     """Delete a Pending pod that was created while the edit was reverted: it would write the old ID to the volume."""
     if (
-        target.in_place
+        not target.procedure.uses_template
         or target.flag.original == target.flag.existing
         or not target.data_volume.follows_replica
     ):
@@ -102,7 +102,7 @@ def _has_not_failed(guard: asyncio.Task[None]) -> bool:
 
 async def _guard(tools: Toolbox, attempt: Attempt, target: ReplacementTarget, flag: bool) -> None:
     """Guard the StatefulSet, the Service and the ConfigMap copy concurrently. When one guard ends, all end."""
-    if target.in_place:  # nothing is edited
+    if not target.procedure.uses_template:
         return
     guards = [asyncio.create_task(_guard_stateful_set(tools, attempt, target, flag))]
     if target.edit_policy.allows_edits and attempt.furthest in JOINING:

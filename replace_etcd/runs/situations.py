@@ -5,16 +5,14 @@ from datetime import datetime
 
 from replace_etcd.models.advice_text import is_command, lines_of, way_out_of
 from replace_etcd.models.etcd_diagnosis import Cure
-from replace_etcd.models.phase import JOINING, REJOINED, Phase
 from replace_etcd.models.plan import Check, Plan
 from replace_etcd.models.recovery import Action, RecoveryTarget
-from replace_etcd.models.result import EtcdNow, Step
+from replace_etcd.models.result import EtcdNow
 from replace_etcd.models.situation import Situation
 from replace_etcd.models.step_words import STEP_WORDS
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.models.way_out import WayOut
 
-EDIT_STAYS = "the StatefulSet keeps --initial-cluster-state=existing and OnDelete"
 RESTART_CLIENTS = WayOut(sentence="restart every client that caches data, also outside this cluster")
 SURVEY = WayOut(sentence="see what each etcd needs now", commands=["replace-etcd survey --failed"])
 
@@ -150,31 +148,3 @@ def dead_node(target: ReplacementTarget) -> Situation:
         )
     remedy = (f"bring the node back and resolve with retry, or {give_up}", otherwise)
     return Situation(cause=problem, remedy=[WayOut(sentence=each) for each in remedy])
-
-
-def what_stays(phase: Phase, target: ReplacementTarget, *, removed: bool, steps: Sequence[Step] = ()) -> str:
-    """Describe the state that an unfinished replacement leaves. `removed` means the survivors confirmed the removal."""
-    if target.in_place:
-        last = [step.name for step in steps if step.name in ("add_member", "run_learner", "wait_for_voter")][
-            -1:
-        ]
-        image_adds = phase in JOINING and not target.joining.workflow_adds_member
-        if phase in REJOINED or image_adds or last == ["wait_for_voter"]:
-            return f"the old member is removed, and {target.replica} is handed back to the StatefulSet"
-        member = "the member is removed" if removed else "nobody can tell whether the member is removed"
-        return f"{member}; until its successor is a voter, a finalizer keeps {', '.join(target.replicas)} stopped"
-    if phase in REJOINED:
-        member, edit = "the new member is a voter", "; the StatefulSet stays as it is now"
-    elif not removed:
-        member = "nobody can tell whether the member is removed: the node stays cordoned"
-        edit = f", and {EDIT_STAYS}"
-    else:
-        member, edit = "the member is removed", f": {EDIT_STAYS}, which is safe for members with data"
-    if not target.edit_policy.allows_edits:
-        return f"{member}; StatefulSet and PodDisruptionBudget were not changed"
-    state = f"{member}{edit}"
-    if service := target.service_to_widen:
-        state = f"{state}; Service {service} names pods that are not Ready until the replacement is finished"
-    if phase in JOINING:
-        return f"{state}; the PodDisruptionBudget admits no eviction until the replacement is finished"
-    return f"{state}; the PodDisruptionBudget is restored"

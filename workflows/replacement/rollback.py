@@ -30,7 +30,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.situation import Situation
     from replace_etcd.models.steps import EarlierChanges
     from replace_etcd.models.target import ReplacementTarget
-    from replace_etcd.runs.situations import as_reason, dead_node, held, what_stays
+    from replace_etcd.runs.situations import as_reason, dead_node, held
 
 
 class Rollback:
@@ -79,7 +79,9 @@ class Rollback:
         """After the removal, restore what is safe and ask people; returns only if somebody answers `retry`."""
         steps = self._steps
         removed = steps.member_removal.has_removed_a_member
-        stays = what_stays(steps.furthest, steps.target, removed=removed, steps=steps.done)
+        stays = steps.target.what_stays(
+            steps.furthest, removed=removed, steps=[each.name for each in steps.done]
+        )
         versions.mark_earlier_changes_inherited()
         if isinstance(error, StepFailed) and error.lost_lock:
             self._report.fail(Outcome.LEFT_INCOMPLETE, str(error), GIVES_UP)
@@ -189,7 +191,7 @@ class Rollback:
         removed = earlier.is_removed
         self._steps.member_removal.note_sent(is_applied=removed)
         self._steps.enter(earlier.furthest)
-        stays = what_stays(earlier.furthest, earlier.target, removed=removed)
+        stays = earlier.target.what_stays(earlier.furthest, removed=removed)
         await self._leave_incomplete(why, stays, await self._compensations.rest_safely(removed=removed))
 
     async def _leave_incomplete(self, cause: str, *stays: str) -> NoReturn:

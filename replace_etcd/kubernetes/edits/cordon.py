@@ -39,7 +39,7 @@ async def keep_cordoned(tools: Toolbox, permit: ChangePermit, target: Replacemen
             return []
         return cordon(node, holder, adopt=True)[0]
 
-    if not target.in_place:
+    if target.procedure.cordons_node:
         await guarded_patch(tools, permit, NODE, target.node, None, change=decide)
 
 
@@ -90,7 +90,7 @@ async def release_node(
             return []
         return uncordon(node, holder, keep_exclusive=keep_exclusive)[0]
 
-    if not target.in_place:
+    if target.procedure.cordons_node:
         await guarded_patch(tools, permit, NODE, target.node, None, change=decide, found=found)
 
 

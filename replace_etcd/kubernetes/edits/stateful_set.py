@@ -27,7 +27,7 @@ def stateful_set_name(target: ReplacementTarget) -> str:
 
     The name in the settings may have changed since the plan, and records of earlier releases have only the pod name.
     """
-    return target.replica.rpartition("-")[0]
+    return target.stateful_set
 
 
 async def read_stateful_set(tools: Toolbox, target: ReplacementTarget) -> Object:
@@ -93,7 +93,7 @@ async def must_be_edited(tools: Toolbox, target: ReplacementTarget) -> None:
     strategy = found["spec"]["updateStrategy"]
     # Without a claim, the flag and the hooks are edited only after the removal.
     has_flag = flag_of(found, target) == target.flag.existing or not target.data_volume.follows_replica
-    if not target.in_place and (not has_flag or strategy != strategy_during_replacement(target)):
+    if target.procedure.uses_template and (not has_flag or strategy != strategy_during_replacement(target)):
         raise PreconditionFailed(
             f"somebody reverted the edit of the StatefulSet: the flag is {flag_of(found, target)!r},"
             f" the updateStrategy has {in_words(strategy)}"
@@ -152,7 +152,7 @@ def flag_in_pod(pod: Object, target: ReplacementTarget) -> str | None:
     The container is found by name, because an admission webhook may have added containers and variables. A survivor
     from an older template may have any other text, or none; it counts as having the original flag.
     """
-    if not target.joining.edits_flag or target.in_place:
+    if not (target.joining.edits_flag and target.procedure.uses_template):
         return target.flag.original
     if is_in_config_map(target.flag):
         text = flag_in_config_map_of(pod, target.container, target.flag)

@@ -2,8 +2,12 @@
 
 from replace_etcd.kubernetes.edits.held_pod import FINALIZER
 from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
+from replace_etcd.models.phase import PAST_THE_REMOVAL, Phase
+from replace_etcd.models.record import Record
+from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.record.by_hand.shell import Step, as_json, command_line, quote
 from replace_etcd.record.by_hand.steps import Steps
+from replace_etcd.settings import Settings
 
 STATE = (
     f"The finalizer {FINALIZER} may keep {{pods}} stopped, and the new member may run in a Pod of ours. Do not"
@@ -11,8 +15,23 @@ STATE = (
 )
 
 
+def state(record: Record, _furthest: Phase) -> str:
+    """Describe the state, which is the same in every phase."""
+    assert record.target is not None  # noqa: S101 - a record without a target is of the runbook
+    return STATE.format(pods=", ".join(record.target.replicas))
+
+
+def steps(record: Record, target: ReplacementTarget, settings: Settings, furthest: Phase) -> list[Step]:
+    """Return the steps that hand the failed pods back to the StatefulSet."""
+    return InPlace(record, target, settings).all(is_removed=furthest in PAST_THE_REMOVAL)
+
+
 class InPlace(Steps):
     """The steps read the state from the cluster, so they are the same in every phase."""
+
+    def inspect_node(self) -> list[str]:
+        """Return no command: the node was not changed, and the person may not be allowed to read nodes."""
+        return []
 
     def all(self, *, is_removed: bool) -> list[Step]:
         """Return the steps. They stop before the first change if the old member is gone and no new one votes."""

@@ -182,13 +182,17 @@ class Steps:
         delete = f"{self.kubectl} delete configmap {quote(copy)} --ignore-not-found"
         return [Step(f"Delete ConfigMap {copy}: no pod uses this copy of {original} any more.", [delete])]
 
+    def inspect_node(self) -> list[str]:
+        """Return the commands that show whether the node is schedulable again."""
+        return [f"kubectl get node {quote(self.target.node)} --ignore-not-found"]
+
     def end(self, *, replaced: bool) -> list[Step]:
         """Return the last steps: check the result, then delete the record."""
         target = self.target
         commands = ["members", f"etcdctl_in {self.survivor} alarm list"]
         commands += [
             f"{self.kubectl} get pdb,statefulset,pods -o wide",
-            *([] if target.in_place else [f"kubectl get node {quote(target.node)} --ignore-not-found"]),
+            *self.inspect_node(),
         ]
         explanation = f"{target.replica} still fails; everything else is as it was before."
         if replaced:

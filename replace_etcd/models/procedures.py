@@ -1,0 +1,162 @@
+"""The two procedures that replace a member: what each does to the cluster, and how that is described. No I/O.
+
+The preflight chooses one and stores it in the target. All other code asks `target.procedure`. A layer whose part of a
+procedure needs more than these models finds that part by the procedure's `name`: the steps and the rollback in
+`workflows/replacement/`, the traces in the cluster and the script by hand in `replace_etcd/record/`. `Runbook`
+documents the attributes.
+"""
+
+from collections.abc import Sequence
+from typing import Protocol
+
+from replace_etcd.models.data_volume import DataVolume
+from replace_etcd.models.phase import JOINING, REJOINED, Phase
+from replace_etcd.models.request import Procedure
+from replace_etcd.models.variants import EditPolicy, Joining, ReconciledObjects, edit_policy_for
+
+EDIT_STAYS = "the StatefulSet keeps --initial-cluster-state=existing and OnDelete"
+
+
+class _Target(Protocol):
+    """What the descriptions need of a `ReplacementTarget`."""
+
+    @property
+    def user_cluster(self) -> str: ...
+    @property
+    def stateful_set(self) -> str: ...
+    @property
+    def replica(self) -> str: ...
+    @property
+    def replicas(self) -> list[str]: ...
+    @property
+    def node(self) -> str: ...
+    @property
+    def node_is_deleted(self) -> bool: ...
+    @property
+    def pdb(self) -> str: ...
+    @property
+    def pdb_uid(self) -> str | None: ...
+    @property
+    def service_to_widen(self) -> str: ...
+    @property
+    def data_volume(self) -> DataVolume: ...
+    @property
+    def joining(self) -> Joining: ...
+    @property
+    def edit_policy(self) -> EditPolicy: ...
+
+
+class Runbook:
+    """The vendor's runbook: edit the StatefulSet, cordon the node, evict the pod, and restore all that afterwards."""
+
+    name = Procedure.RUNBOOK
+    has_to_be_chosen = False
+    """Whether a preflight selects the procedure only if the request leaves the choice to the preflight."""
+    uses_template = True
+    """Whether the new member first starts from the pod template, whose flag and update strategy then need a guard."""
+    cordons_node = True
+    """Whether the failed pod's node is cordoned and locked."""
+    holds_pod = False
+    """Whether a finalizer keeps the failed pod's name, so that the StatefulSet creates no successor."""
+    runs_learner_pod = False
+    """Whether the new member runs in a Pod of replace-etcd until the member is a voter."""
+    blocks_evictions = True
+    """Whether the survivors stay where they are until the new member is a voter."""
+
+    def edit_policy(self, *, is_reconciled: bool) -> EditPolicy:
+        """Return whether the StatefulSet and the PodDisruptionBudget are edited."""
+        return edit_policy_for(is_reconciled=is_reconciled)
+
+    def stops_pod_before_removal(self, volume: DataVolume) -> bool:
+        """Whether the failed pod is stopped before its member is removed. A pod without a claim keeps running."""
+        return volume.follows_replica
+
+    def describe_removal(self, target: _Target, eviction: str, removal: list[str]) -> list[str]:
+        """Return the changes of a plan up to the wipe, given the descriptions of an eviction and of the removal."""
+        if self.stops_pod_before_removal(target.data_volume):
+            return [eviction, *removal]
+        return [*removal, eviction]
+
+    def describe_temporary_changes(self, target: _Target) -> str:
+        """Return the last change of a plan: the objects that are changed and then restored."""
+        edited = []
+        if target.edit_policy.allows_edits:
+            edited.append(f"StatefulSet {target.stateful_set}")
+            edited.append(f"PodDisruptionBudget {target.pdb}{'' if target.pdb_uid else ' (temporary)'}")
+        if not target.node_is_deleted:
+            edited.append(f"node {target.node} (cordon)")
+        if target.service_to_widen:
+            edited.append(f"Service {target.service_to_widen}")
+        return f"change, then restore: {', '.join(edited) or 'nothing else'}"
+
+    def what_stays(self, target: _Target, phase: Phase, _steps: Sequence[str], *, removed: bool) -> str:
+        """Describe the state that an unfinished replacement leaves after the steps with these names.
+
+        `removed` means that the survivors have confirmed the removal.
+        """
+        if phase in REJOINED:
+            member = "the new member is a voter"
+            edit = "; the StatefulSet stays as it is now"
+        elif removed:
+            member = "the member is removed"
+            edit = f": {EDIT_STAYS}, which is safe for members with data"
+        else:
+            member = "nobody can tell whether the member is removed: the node stays cordoned"
+            edit = f", and {EDIT_STAYS}"
+        if not target.edit_policy.allows_edits:
+            return f"{member}; StatefulSet and PodDisruptionBudget were not changed"
+        state = f"{member}{edit}"
+        if service := target.service_to_widen:
+            state = (
+                f"{state}; Service {service} names pods that are not Ready until the replacement is finished"
+            )
+        if phase in JOINING:
+            return f"{state}; the PodDisruptionBudget admits no eviction until the replacement is finished"
+        return f"{state}; the PodDisruptionBudget is restored"
+
+
+class InPlace:
+    """Hold the failed pod, and run the new member as a learner: no node, StatefulSet, ConfigMap or budget changes."""
+
+    name = Procedure.IN_PLACE
+    has_to_be_chosen = True
+    uses_template = False
+    cordons_node = False
+    holds_pod = True
+    runs_learner_pod = True
+    blocks_evictions = False
+
+    def edit_policy(self, **_: bool) -> EditPolicy:
+        """Return the policy without edits, whether or not a controller would revert edits."""
+        return ReconciledObjects()
+
+    def stops_pod_before_removal(self, _volume: DataVolume) -> bool:
+        """Return True: a held pod keeps its volume, whatever the volume's kind."""
+        return True
+
+    def describe_removal(self, target: _Target, _eviction: str, removal: list[str]) -> list[str]:
+        """Return the changes of a plan up to the wipe; the pod is stopped, and nothing is evicted."""
+        return [f"stop pod {target.user_cluster}/{target.replica}", *removal]
+
+    def describe_temporary_changes(self, target: _Target) -> str:
+        """Return the last change of a plan: at most the headless Service is changed and then restored."""
+        if target.service_to_widen:
+            return f"change, then restore: Service {target.service_to_widen}"
+        return "change no node, StatefulSet, ConfigMap or PodDisruptionBudget"
+
+    def what_stays(self, target: _Target, phase: Phase, steps: Sequence[str], *, removed: bool) -> str:
+        """Describe whether the failed pods are still held, or handed back to the StatefulSet."""
+        of_joining = [name for name in steps if name in ("add_member", "run_learner", "wait_for_voter")]
+        image_adds = phase in JOINING and not target.joining.workflow_adds_member
+        if phase in REJOINED or image_adds or of_joining[-1:] == ["wait_for_voter"]:
+            return f"the old member is removed, and {target.replica} is handed back to the StatefulSet"
+        member = "the member is removed" if removed else "nobody can tell whether the member is removed"
+        return f"{member}; until its successor is a voter, a finalizer keeps {', '.join(target.replicas)} stopped"
+
+
+ReplacementProcedure = Runbook | InPlace
+
+
+def procedure_for(*, in_place: bool) -> ReplacementProcedure:
+    """Return the procedure for the stored boolean."""
+    return InPlace() if in_place else Runbook()

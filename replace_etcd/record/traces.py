@@ -1,0 +1,67 @@
+"""Reads from the cluster what each procedure has changed, for steps that cannot rely on the record."""
+
+from replace_etcd.cluster import NODE, POD, STATEFUL_SET
+from replace_etcd.kubernetes.edits.cordon import HOLDER_PREFIX, cordon_holders
+from replace_etcd.kubernetes.edits.held_pod import has_finalizer
+from replace_etcd.kubernetes.edits.stateful_set import flag_in_pod, flag_of, owned_pods, read_stateful_set
+from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
+from replace_etcd.kubernetes.pods.utility_pod import utility_pod_name
+from replace_etcd.models.request import Procedure
+from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.record.template_guard import edit_is_undone
+from replace_etcd.runtime.gather import gather
+from replace_etcd.toolbox import Toolbox
+
+
+class RunbookTraces:
+    """The edit of the StatefulSet, the flag in its pods, the utility Pod and the cordon."""
+
+    async def is_undone(self, tools: Toolbox, target: ReplacementTarget) -> bool:
+        """Whether the change is gone that lasts from before the removal until the new member is a voter."""
+        stateful_set = await tools.cluster.get(STATEFUL_SET, target.stateful_set, target.user_cluster)
+        return edit_is_undone(stateful_set, target)
+
+    async def leftovers(self, tools: Toolbox, target: ReplacementTarget) -> list[str]:
+        """Describe each change that a finished replacement should have undone."""
+        problems = []
+        stateful_set = await read_stateful_set(tools, target)
+        flag = flag_of(stateful_set, target)
+        if flag != target.flag.original:
+            problems.append(f"the flag of the template is {flag!r}")
+        pods = await tools.cluster.find(POD, target.user_cluster)
+        # A pod without a claim keeps `existing` where a restart could cost its data.
+        for pod in owned_pods(pods, stateful_set) if target.data_volume.follows_replica else ():
+            if (in_pod := flag_in_pod(pod, target)) != flag:
+                problems.append(f"pod {pod['metadata']['name']} still has the flag {in_pod!r}")
+        utility = utility_pod_name(target, tools.settings)
+        if any(pod["metadata"]["name"] == utility for pod in pods):
+            problems.append("the utility Pod is still there")
+        node = await tools.cluster.get(NODE, target.node)
+        if node is not None and HOLDER_PREFIX + target.user_cluster in cordon_holders(node):
+            problems.append(f"node {target.node} is still cordoned for {target.user_cluster}")
+        return problems
+
+
+class InPlaceTraces:
+    """The finalizer on the failed pod, the utility Pod and the learner Pod."""
+
+    async def is_undone(self, tools: Toolbox, target: ReplacementTarget) -> bool:
+        """Whether the failed pod is no longer held. A pod that leaves its volume is never held, so nothing shows it."""
+        if target.volume_to_leave:
+            return False
+        return not has_finalizer(await tools.cluster.get(POD, target.replica, target.user_cluster))
+
+    async def leftovers(self, tools: Toolbox, target: ReplacementTarget) -> list[str]:
+        """Describe each Pod that a finished replacement should have deleted."""
+        names = (utility_pod_name(target, tools.settings), learner_pod_name(target.replica))
+        found = await gather(*(tools.cluster.get(POD, name, target.user_cluster) for name in names))
+        return [f"pod {pod['metadata']['name']} is still there" for pod in found if pod]
+
+
+Traces = RunbookTraces | InPlaceTraces
+_TRACES: dict[Procedure, Traces] = {Procedure.RUNBOOK: RunbookTraces(), Procedure.IN_PLACE: InPlaceTraces()}
+
+
+def traces_of(target: ReplacementTarget) -> Traces:
+    """Return the traces of the target's procedure."""
+    return _TRACES[target.procedure.name]
