@@ -29,6 +29,7 @@ from replace_etcd.models.etcd_diagnosis import Cause, EtcdDiagnosis
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import DrainedPod, Findings, Member, Resume
+from replace_etcd.models.procedures import procedure_for
 from replace_etcd.models.record import Record
 from replace_etcd.models.request import DrainMode, ReplacementRequest
 from replace_etcd.models.target import EtcdctlAccess, OtherMember, ReplacementTarget, Survivor
@@ -133,7 +134,10 @@ class PreflightState:
 
     def adopt(self, observed: Observation) -> None:
         """Base the later checks on this observation."""
-        self.observed, self.diagnosis = observed, assess(observed, in_place=self.in_place)
+        self.observed, self.diagnosis = (
+            observed,
+            assess(observed, procedure=procedure_for(in_place=self.in_place)),
+        )
         self.pods = self.pods | observed.pods
         self.etcdctl, self.asked_at = observed.etcdctl, observed.asked_at
         self.members, read = observed.majority.members or [], observed.certificates_in_pods
@@ -169,7 +173,7 @@ class PreflightState:
     @property
     def advice(self) -> WayOut:
         """The next action, as every command gives it."""
-        action = assess(self.observed or self.objects, in_place=self.in_place).next
+        action = assess(self.observed or self.objects, procedure=procedure_for(in_place=self.in_place)).next
         assert action is not None  # noqa: S101 - `assess` sets it
         return action.way_out
 

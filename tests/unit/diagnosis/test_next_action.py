@@ -11,6 +11,7 @@ from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.etcd.histories import Relation
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cure
 from replace_etcd.models.plan import Findings, Verdict
+from replace_etcd.models.procedures import procedure_for
 from replace_etcd.models.recovery import Candidate, Reading, RecoveryMember, RecoveryRequest, RecoveryTarget
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.preflight.etcd import check_members
@@ -58,7 +59,7 @@ def candidate(observed, member, fate):
 def refusals_of_recover(observed, fates, in_place):
     """Run the recovery's checks. A volume has what its member's fate says; that of a member that hangs, nothing."""
     findings, request = Findings(), RecoveryRequest(user_cluster="tenant")
-    diagnosis = assess(observed, in_place=in_place)
+    diagnosis = assess(observed, procedure=procedure_for(in_place=in_place))
     check_next_action(findings, request, observed, diagnosis)
     if not findings.refused and diagnosis.next.kind is not ActionKind.ADD_MEMBERS:
         candidates = [candidate(observed, *each) for each in zip(observed.members, fates, strict=True)]
@@ -111,7 +112,7 @@ def runs_in(commands):
 @example(fates=["healthy", "damaged", "healthy"], beyond=None, alarm=("f", "NOSPACE"), in_place=True)
 def test_the_advised_command_never_refuses_with_other_advice(fates, beyond, alarm, in_place):
     observed = observation(fates, beyond, alarm)
-    action = assess(observed, in_place=in_place).next
+    action = assess(observed, procedure=procedure_for(in_place=in_place)).next
     start, recover = refusals_of_start(observed, in_place), refusals_of_recover(observed, fates, in_place)
     # Only the volumes show a second history, and the recovery then asks which is right.
     questions = [check for check in recover if check.name == "which history"]
@@ -154,7 +155,7 @@ def test_the_advised_command_never_refuses_with_other_advice(fates, beyond, alar
     ],
 )
 def test_each_kind_of_action(fates, beyond, kind, words):
-    action = assess(observation(fates.split(), beyond), in_place=False).next
+    action = assess(observation(fates.split(), beyond), procedure=procedure_for(in_place=False)).next
     assert (action.kind, words in str(action.way_out)) == (kind, True), action
 
 
@@ -185,7 +186,7 @@ ETCD = "--user-cluster tenant --stateful-set etcd --source"
 )
 def test_start_refuses_with_one_command_for_each_choice_and_accepts_its_own(fates, outsiders, survivor):
     observed = observation(fates.split(", "))
-    action = assess(observed, in_place=True).next
+    action = assess(observed, procedure=procedure_for(in_place=True)).next
     recoveries = [f"replace-etcd recover {ETCD} {pod}" for pod in outsiders]
     assert action.kind is ActionKind.DECIDE
     assert action.way_out.commands == [*recoveries, f"replace-etcd start {ETCD} {survivor}"]
