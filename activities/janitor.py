@@ -52,6 +52,7 @@ VERDICTS = {
 WAITING = (Phase.WAITING_FOR_APPROVAL, Phase.WAITING_FOR_NODE, Phase.HELD)
 LONGEST_WAIT = timedelta(days=30)
 BY_HAND = "follow the instructions in the ConfigMap, then delete it"
+WITHOUT_PLAN = f"the record was written by an older release, and lacks the plan: {BY_HAND}"
 
 
 class JanitorActivities(Activities):
@@ -101,7 +102,8 @@ class JanitorActivities(Activities):
     async def take_over_recovery(self, input: TakeOverInput) -> RecoveryTakenOver:
         """Like `take_over_record`, for the record of a recovery."""
         record = await self._of_recoveries._take(input)
-        target, note = record.recovery, ""
+        target = record.recovery
+        note = ""
         assert target is not None  # noqa: S101 - the search has returned only such records
         if record.furthest in IRREVERSIBLE:
             closed = record.model_copy(update={"outcome": Outcome.INTERRUPTED})
@@ -206,8 +208,7 @@ class JanitorActivities(Activities):
         chain = await self._run_state(record)
         held = f"held by {record.held_by} in local mode" if record.held_by else ""
         idle = datetime.now(UTC) - record.updated_at
-        # A recovery takes no PodDisruptionBudget away, and writes no phase while it waits for its approval.
-        if chain is not Chain.CLOSED and record.recovery is None and idle > self._longest_idle(record):
+        if chain is not Chain.CLOSED and record.kind.can_be_stuck and idle > self._longest_idle(record):
             why = (
                 f"{record.workflow_id} has made no progress in phase {record.phase.value}"
                 f" for {idle.total_seconds() / 60:.0f} minutes; its run is {chain.value}{held and f', and {held}'}"
@@ -245,8 +246,8 @@ class JanitorActivities(Activities):
             raise LockLost(f"the record now belongs to {record.workflow_id}, run {record.first_run_id}")
         if record.outcome is not None and not input.by_hand:
             raise LockLost(f"the record has an outcome now: {record.outcome.value}")
-        if record.recovery is None:
-            _target_of(record)
+        if record.any_target is None:
+            raise LockLost(WITHOUT_PLAN)
         chain = await self._run_state(record)
         if chain is Chain.CLOSED or (chain is Chain.UNKNOWN and input.by_hand):
             return
@@ -279,7 +280,7 @@ class JanitorActivities(Activities):
 
 def _target_of(record: Record) -> ReplacementTarget:
     if record.target is None:
-        raise LockLost(f"the record was written by an older release, and lacks the plan: {BY_HAND}")
+        raise LockLost(WITHOUT_PLAN)
     return record.target
 
 
@@ -291,6 +292,6 @@ def _found(user_cluster: str, record: Record, verdict: JanitorAction, reason: st
         reason=reason,
         workflow_id=record.interrupted_workflow_id or record.workflow_id,
         run_id=record.interrupted_run_id or record.run_id,
-        action=record.recovery.action if record.recovery else None,
+        action=record.action,
         **fields,
     )

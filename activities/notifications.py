@@ -11,10 +11,10 @@ from temporalio.exceptions import ApplicationError
 
 from activities import Activities
 from replace_etcd.audit.views import NOT_RECORDED
+from replace_etcd.models import kinds
 from replace_etcd.models.notice import Notice
-from replace_etcd.models.recovery import WORKFLOW_TYPE as RECOVERY
 from replace_etcd.models.steps import NoticeInput, StepResult
-from replace_etcd.runs.answers import answers_of, command
+from replace_etcd.runs.answers import command
 from replace_etcd.step import HOUR, report_progress, step
 
 TAKEN = "told: "  # a stable heartbeat format: the next attempt may run in another release
@@ -55,9 +55,11 @@ class NotificationActivities(Activities):
 
         The commands name the run by its id: by the time they are copied, the namespace may stand for another run.
         """
-        pages, kind = self._tools.settings.notify_link_url.rstrip("/"), RECOVERY if notice.action else ""
-        known = answers_of(notice.workflow_id, kind)
-        answers = [command(choice, notice.run_id, kind) for choice in notice.choices if choice in known]
+        pages = self._tools.settings.notify_link_url.rstrip("/")
+        kind = kinds.of_action(notice.action)
+        answers = [
+            command(choice, notice.run_id, kind) for choice in notice.choices if choice in kind.answers
+        ]
         link = f"{pages}/replacements/{quote(notice.run_id, safe='')}" if pages else ""
         show = f"replace-etcd status {notice.run_id}"
         admin_cluster = self._tools.settings.admin_cluster  # the workflow cannot read settings

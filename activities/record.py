@@ -128,17 +128,16 @@ async def _close(tools: Toolbox, input: FencedInput, outcome: Outcome, reason: s
 async def _find_or_take_over(tools: Toolbox, input: FencedInput, wanted: Record) -> str:
     config_map, record = await _read(tools, input)
     ownership.must_not_be_taken_by_hand(record)
-    procedure = "recovery" if wanted.recovery else "replacement"
     if record.belongs_to(*wanted.chain):
-        return f"the record belongs to this {procedure} already"
+        return f"the record belongs to this {wanted.kind.noun} already"
     if record.first_run_id not in input.fence.previous_run_ids:
         raise LockLost(
-            f"another {procedure} is under way: {record.workflow_id} is in phase {record.phase.value} since "
+            f"another {wanted.kind.noun} is under way: {record.workflow_id} is in phase {record.phase.value} since "
             f"{record.updated_at:%Y-%m-%d %H:%M:%S} UTC (ConfigMap {tools.settings.record})"
         )
     await ownership.wait_for_lease_end(record)
     # The undo of an unfinished restore has its own switch before it.
-    is_undo = record.recovery and wanted.recovery and record.recovery.action is not wanted.recovery.action
+    is_undo = record.action is not wanted.action
     kept = {} if is_undo else record.model_dump(include={"furthest", "backup", "new_member_id", "learners"})
     inherited = Record.model_validate(wanted.model_dump() | kept)
     await tools.cluster.replace(CONFIG_MAP, config_map | {"data": record_data(tools, inherited)})
@@ -149,8 +148,9 @@ async def _delete(tools: Toolbox, input: FencedInput, config_map: Object, record
     name, namespace = tools.settings.record, input.target.user_cluster
     uid, version = config_map["metadata"]["uid"], config_map["metadata"]["resourceVersion"]
     await tools.cluster.delete(CONFIG_MAP, name, namespace, uid=uid, version=version)
-    finished = Outcome.RECOVERED if record.recovery else Outcome.REPLACED
-    send_event(tools, record, Outcome.ROLLED_BACK if input.fence.phase is Phase.ROLLING_BACK else finished)
+    send_event(
+        tools, record, Outcome.ROLLED_BACK if input.fence.phase is Phase.ROLLING_BACK else record.kind.success
+    )
 
 
 async def _get(tools: Toolbox, input: FencedInput) -> Object | None:

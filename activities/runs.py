@@ -8,12 +8,13 @@ from temporalio.exceptions import ApplicationError, ApplicationErrorCategory
 
 from activities import Activities
 from replace_etcd.errors import NotYet
+from replace_etcd.models import kinds
 from replace_etcd.models.failed_replicas import ReplacementEnded, RunningQuery, RunningReplacements
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import RunReference, StepResult
 from replace_etcd.step import FIRST, step
 from replace_etcd.temporal import any_id, replacements
-from replace_etcd.temporal.admin_clusters import REPLACEMENT_PREFIX, prefix_of
+from replace_etcd.temporal.admin_clusters import prefix_of
 from replace_etcd.temporal.search_attributes import FAILED_REPLICA, USER_CLUSTER
 
 TURN_SECONDS = 60.0
@@ -47,8 +48,8 @@ class ReplacementRunActivities:
     @step(attempt=30, total=120)
     async def find_running_replacements(self, question: RunningQuery) -> RunningReplacements:
         """Find the replacements of these user clusters that are running now, whatever their workflow ids are."""
-        query = f"WorkflowType = '{replacements.WORKFLOW}' AND ExecutionStatus = 'Running'"
-        prefix = prefix_of(REPLACEMENT_PREFIX, self._admin_cluster)
+        query = f"WorkflowType = '{kinds.REPLACEMENT.workflow_type}' AND ExecutionStatus = 'Running'"
+        prefix = prefix_of(kinds.REPLACEMENT.id_prefix, self._admin_cluster)
         names = {f"{prefix}{name}": name for name in question.user_clusters}
         wanted, running = set(question.user_clusters), dict[str, WorkflowExecution]()
         async for run in self._client.list_workflows(query):

@@ -14,9 +14,9 @@ from replace_etcd.api.authentication import Caller
 from replace_etcd.api.problems import Problem, unavailable
 from replace_etcd.api.services import Services, temporal_errors
 from replace_etcd.models import Input, Message, shown_question
+from replace_etcd.models.answers import ARGUMENTS
 from replace_etcd.models.recovery import RecoveryApproval
 from replace_etcd.models.request import Approval, Choice, FreeText, NodeDown, Who
-from replace_etcd.runs.answers import ARGUMENTS
 from replace_etcd.runs.view import FoundRun
 from replace_etcd.temporal import any_id, replacements, search_attributes
 
@@ -78,8 +78,7 @@ async def answer(
     found = await lookup.find(services, name)
     argument = _argument(found, caller, update, body)
     if update == "approve" and await _requested_by(services, found) == caller.name:
-        what = "recovery" if found.is_recovery else "replacement"
-        why = f"{caller.name} requested this {what}, so somebody else has to approve it"
+        why = f"{caller.name} requested this {found.kind.noun}, so somebody else has to approve it"
         await _record_rejected(services, found, update, argument, why)
         raise Problem(403, "four-eyes", why)
     run, timeout = found.handle(services.client), timedelta(seconds=services.settings.answer_seconds)
@@ -102,11 +101,13 @@ async def answer(
 def _argument(found: FoundRun, caller: Caller, update: str, body: ApprovalBody | ReasonBody) -> Input:
     if isinstance(body, ReasonBody):
         return ARGUMENTS[update].model_validate(body.model_dump() | {"by": caller.name})
-    if update == "approve" and found.is_recovery:
+    if update == "approve" and found.kind.approval_needs_name:
         return RecoveryApproval(approver=caller.name, comment=body.comment, confirm=body.confirm or "")
     if update == "approve" and body.confirm is not None:
         raise Problem(
-            422, "invalid-input", f"confirm approves a recovery, and {found.workflow_id} is a replacement"
+            422,
+            "invalid-input",
+            f"confirm approves a recovery, and {found.workflow_id} is a {found.kind.noun}",
         )
     return Approval(approver=caller.name, comment=body.comment)
 

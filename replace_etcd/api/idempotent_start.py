@@ -21,8 +21,8 @@ from replace_etcd.api.authentication import Caller
 from replace_etcd.api.problems import Problem
 from replace_etcd.api.services import Services, temporal_errors
 from replace_etcd.audit.store import AuditUnavailable, KeyConflict, KeyEntry
+from replace_etcd.models import kinds
 from replace_etcd.models.audit import AuditEvent, EventKind
-from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.temporal import replacements
 from replace_etcd.temporal.admin_clusters import prefix_of
 from replace_etcd.temporal.any_id import describe, literal
@@ -79,11 +79,9 @@ def key_of(
         return Key(f"{prefix}key/{caller.name}/{given}", caller.name, digest)
     if request.incident is None:
         return None
-    kind = "plan" if request.dry_run else "replacement"
-    if isinstance(request, RecoveryRequest):
-        kind = f"{request.action.value}{'-plan' if request.dry_run else ''}"
+    purpose = kinds.of_request(request).purpose(request)
     incident = hashlib.sha256(request.incident.encode()).hexdigest()
-    return Key(f"{prefix}incident/{request.user_cluster}/{kind}/{incident}", "incident", digest)
+    return Key(f"{prefix}incident/{request.user_cluster}/{purpose}/{incident}", "incident", digest)
 
 
 def _digest(request: replacements.Request) -> str:
@@ -167,7 +165,7 @@ async def _start_claimed(
         if claim.taken_over and (run_id := await _find_older_run(services, claim.workflow_id, key)):
             started = StartResult(claim.workflow_id, run_id, repeated=True)
         else:
-            is_new = request.dry_run and not (claim.taken_over or isinstance(request, RecoveryRequest))
+            is_new = not (claim.taken_over or kinds.of_request(request).holds_record(request))
             started = await _start(services, request, claim.workflow_id, key, is_new=is_new)
     except AlreadyRunningProblem:
         await services.try_to_store("a key stays claimed", lambda store: store.release(key.text))

@@ -17,7 +17,7 @@ from replace_etcd.api.problems import Problem, not_found, unavailable
 from replace_etcd.api.services import Services, temporal_errors
 from replace_etcd.audit.store import AuditStore, BadCursor
 from replace_etcd.audit.views import Filters, Page, ReplacementDetails
-from replace_etcd.models import failed_replicas
+from replace_etcd.models import kinds
 from replace_etcd.runs.view import FoundRun, RunView, read_run
 from replace_etcd.temporal import any_id, replacements
 
@@ -56,7 +56,7 @@ async def find_details(services: Services, name: str) -> ReplacementDetails:
     def newest_run(store: AuditStore) -> ReplacementDetails | None:
         usual = [replacements.workflow_id_of(wanted, chosen.admin_cluster)]
         is_name = is_user_cluster(wanted)
-        newest = is_name and store.newest_of(wanted, chosen.admin_cluster, usual, recoveries=False)
+        newest = is_name and store.newest_of(wanted, chosen.admin_cluster, usual, kinds=[kinds.REPLACEMENT])
         if newest:
             return store.show(newest)
         found = store.show(store.find(wanted) or "")
@@ -127,8 +127,7 @@ def _in_audit(details: ReplacementDetails) -> FoundRun:
 
 def _audited_as(run: WorkflowExecutionDescription) -> str:
     """The run's id in the audit, where the run of a whole node keeps its first id when it continues as new."""
-    is_fleet = run.workflow_type == failed_replicas.WORKFLOW_TYPE
-    return (is_fleet and run.raw_info.first_run_id) or run.run_id
+    return (kinds.of_type(run.workflow_type).continues_as_new and run.raw_info.first_run_id) or run.run_id
 
 
 def admin_cluster_of(services: Services, found: FoundRun) -> str:
@@ -167,7 +166,7 @@ async def _in_temporal(
     services, name = _in_admin_cluster(services, name)
     if is_user_cluster(name) and (
         found := await replacements.of_user_cluster(
-            services.client, name, services.admin_cluster, services.task_queue, [replacements.WORKFLOW]
+            services.client, name, services.admin_cluster, services.task_queue, [kinds.REPLACEMENT]
         )
     ):
         return found

@@ -16,13 +16,13 @@ from temporalio.api.enums.v1 import EventType, WorkflowTaskFailedCause
 from temporalio.api.history.v1 import HistoryEvent
 from temporalio.client import WorkflowHistory
 
+from replace_etcd.models import kinds
 from replace_etcd.models.audit import AuditEvent, EventKind
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.shown import member_of
 from replace_etcd.models.steps import StepResult
 from replace_etcd.temporal.encryption import CannotDecrypt, Encryption, decrypt
 
-WORKFLOW = "ReplaceEtcdReplica"
 NOT_STEPS = ("append_audit_events", "send_notification", "request_cancellation", "stand_guard")
 ANSWERS = {
     "approve": EventKind.APPROVED,
@@ -54,9 +54,9 @@ def events_of(text: str, encryption: Encryption | None = None) -> list[AuditEven
             raise InvalidHistory(f"cannot be read: {error}") from None
     if not events or not events[0].HasField("workflow_execution_started_event_attributes"):
         raise InvalidHistory("is a history without its first event; export all of it")
-    kind = events[0].workflow_execution_started_event_attributes.workflow_type.name
-    if kind != WORKFLOW:
-        raise InvalidHistory(f"is the history of a {kind}, not of a {WORKFLOW}")
+    name = events[0].workflow_execution_started_event_attributes.workflow_type.name
+    if kinds.BY_TYPE.get(name) is not kinds.REPLACEMENT:
+        raise InvalidHistory(f"is the history of a {name}, not of a {kinds.REPLACEMENT.workflow_type}")
     try:
         return list(_HistoryReader(events).read())
     except ValidationError as error:

@@ -15,12 +15,12 @@ from typing import Any, Self
 import aiohttp
 
 from replace_etcd.audit.log import DeliveryResult
-from replace_etcd.models import failed_replicas, recovery
+from replace_etcd.models import kinds
 from replace_etcd.models.notice import Notice, WaitReason, paragraphs, sentence
 from replace_etcd.models.result import Outcome
 from replace_etcd.runtime.sessions import create_session, proxy_for
 from replace_etcd.settings import Settings
-from replace_etcd.temporal.admin_clusters import REPLACEMENT_PREFIX, prefix_of
+from replace_etcd.temporal.admin_clusters import usual_id
 
 Headers = dict[str, str]
 SIGNATURE, TIMESTAMP, DELIVERY = "Replace-Etcd-Signature", "Replace-Etcd-Timestamp", "Replace-Etcd-Delivery"
@@ -158,15 +158,14 @@ def _dedup_key(workflow_id: str, event: WaitReason | Outcome) -> str:
 
 def _usual_id(notice: Notice, admin_cluster: str) -> str:
     """The run's workflow id, unless a person chose it: the user cluster's next run has to resolve the alert."""
-    if notice.workflow_id.startswith((REPLACEMENT_PREFIX, recovery.ID_PREFIX, failed_replicas.ID_PREFIX)):
+    if kinds.of_usual_id(notice.workflow_id):
         return notice.workflow_id
-    prefix = recovery.ID_PREFIX if notice.action else REPLACEMENT_PREFIX
-    return f"{prefix_of(prefix, admin_cluster)}{notice.user_cluster}"
+    return usual_id(kinds.of_action(notice.action), notice.user_cluster, admin_cluster)
 
 
 def _plan_keys(notice: Notice, admin_cluster: str) -> dict[WaitReason | Outcome, str]:
     """Each plan has a workflow id of its own, so its alert is named after the replacement, whose end resolves it."""
-    replacement = f"{prefix_of(REPLACEMENT_PREFIX, admin_cluster)}{notice.user_cluster}"
+    replacement = usual_id(kinds.REPLACEMENT, notice.user_cluster, admin_cluster)
     return {event: f"replace-etcd/{replacement}/{name}" for event, name in PLAN_ALERTS.items()}
 
 

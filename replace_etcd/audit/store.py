@@ -13,6 +13,7 @@ from replace_etcd.audit.queries import BadCursor
 from replace_etcd.audit.schema import AuditUnavailable
 from replace_etcd.audit.views import Filters, ReplacementDetails, details_of
 from replace_etcd.models.audit import AuditEvent, EventKind
+from replace_etcd.models.kinds import RunKind
 from replace_etcd.temporal.admin_clusters import belongs_to_another_admin_cluster
 
 __all__ = ["AuditStore", "AuditUnavailable", "BadCursor", "KeyConflict", "KeyEntry"]
@@ -63,16 +64,16 @@ class AuditStore(queries.Queries, idempotency.Keys):
         return details_of(found) if found else None
 
     def newest_of(
-        self, user_cluster: str, admin_cluster: str, workflow_ids: Sequence[str], *, recoveries: bool
+        self, user_cluster: str, admin_cluster: str, workflow_ids: Sequence[str], *, kinds: Sequence[RunKind]
     ) -> str | None:
-        """The newest run that has one of the user cluster's usual workflow ids, or another id and is no plan."""
+        """The newest run that has one of the user cluster's usual workflow ids, or is of these kinds and no plan."""
         usual = map(self._newest_with_id, workflow_ids)
         others = (
             view.run_id
             for view in self.each(Filters(user_cluster=user_cluster))
             if view.admin_cluster == admin_cluster
             and not view.dry_run
-            and (recoveries or not view.action)
+            and view.kind in kinds
             and not belongs_to_another_admin_cluster(admin_cluster, view.workflow_id, user_cluster)
         )
         found = filter(None, [*usual, next(others, None)])

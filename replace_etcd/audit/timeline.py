@@ -138,7 +138,7 @@ def windows(details: ReplacementDetails, end: datetime) -> list[Window]:
         for span in without_budget(details.steps, end)
     ]
     view = details.replacement
-    if len(details.steps) > 1 and view.outcome not in CHANGED_NOTHING and not view.action:
+    if len(details.steps) > 1 and view.outcome not in CHANGED_NOTHING and view.kind.replaces_members:
         span = without_fault_tolerance(view.started_at, details.steps, end)
         found.append(Window("no fault tolerance", "nofault", span.begin, span.end, span.is_open))
     return found + _waits(details, end)

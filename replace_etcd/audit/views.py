@@ -6,9 +6,9 @@ from typing import Any
 
 from pydantic import Field, field_serializer
 
-from replace_etcd.models import Input, Message
+from replace_etcd.models import Input, Message, kinds
 from replace_etcd.models.audit import ANSWERS, AuditEvent, EventKind
-from replace_etcd.models.notice import event_in_words, recovery_in_words
+from replace_etcd.models.notice import event_in_words, subject_in_words
 from replace_etcd.models.plan import Member, Plan
 from replace_etcd.models.request import FreeText
 from replace_etcd.models.result import Outcome, ReplacementResult, Step
@@ -65,9 +65,14 @@ class ReplacementView(Message):
     """Why the requester has started the run."""
 
     @property
+    def kind(self) -> kinds.RunKind:
+        """The kind of the run. The run of many replicas is shown like one replacement."""
+        return kinds.of_action(self.action)
+
+    @property
     def subject(self) -> str:
         """What the run is about, for display: the replica, or the recovery; empty if the replica is not known."""
-        return recovery_in_words(self.action) if self.action else self.replica or ""
+        return subject_in_words(self.action, self.replica)
 
     @property
     def where(self) -> str:

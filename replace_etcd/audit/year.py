@@ -78,7 +78,7 @@ def year_of(store: AuditStore, number: int, filters: Filters) -> Year:
 
 def sum_up(number: int, runs: Sequence[ReplacementView]) -> Year:
     """Summarise the replacements of a year."""
-    views = [view for view in runs if not view.action]
+    views = [view for view in runs if view.kind.replaces_members]
     took = [view.took.total_seconds() for view in views if view.outcome is Outcome.REPLACED and view.took]
     outcomes = Counter(view.outcome_in_words or "no end recorded" for view in views)
     replacements = [view for view in views if view.outcome is Outcome.REPLACED]

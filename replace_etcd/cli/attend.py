@@ -19,16 +19,16 @@ from temporalio.client import Client, WorkflowExecutionDescription, WorkflowExec
 from replace_etcd.cli import invocation, questions, terminal
 from replace_etcd.cli.exits import SIGNALS, CliError, Exit, print_message
 from replace_etcd.cli.follow import follow
-from replace_etcd.cli.questions import PROCEDURES, Answer
+from replace_etcd.cli.questions import Answer
 from replace_etcd.cli.render.progress import Narrator, ProgressView
+from replace_etcd.models import kinds
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.recovery import WORKFLOW_TYPE as RECOVERY
+from replace_etcd.models.phase_tables import Changes, Standing
 from replace_etcd.models.recovery import RecoveryApproval
 from replace_etcd.models.request import Approval, Choice, Resolution, SignedReason
 from replace_etcd.models.result import Progress, Step
 from replace_etcd.runs import answers
 from replace_etcd.runs.answers import APPROVAL
-from replace_etcd.runs.phases import Changes, Standing
 from replace_etcd.runtime.gather import first_of
 from replace_etcd.temporal import any_id, replacements, search_attributes
 
@@ -62,21 +62,22 @@ async def root_of(client: Client, run: Run) -> Run:
 
 def is_suspended(session: Session, run: Run) -> bool:
     """Whether a run has not ended, and no command attends it."""
-    is_open = run.status is WorkflowExecutionStatus.RUNNING and run.workflow_type in PROCEDURES
+    is_open = run.status is WorkflowExecutionStatus.RUNNING and run.workflow_type in kinds.BY_TYPE
     return is_open and not session.state.is_attended(run.task_queue)
 
 
 def standing_of(run: Run, progress: Progress | None = None) -> Standing:
     """The state in which a suspended run has left the cluster."""
     phase = run.typed_search_attributes.get(search_attributes.PHASE)
-    return PROCEDURES[run.workflow_type].standing(phase, progress)
+    return kinds.of_type(run.workflow_type).standing(phase, progress)
 
 
 def how_to_go_on(run: Run, *, can_roll_back: bool | None = None) -> str:
     """The commands for a suspended run; by default, its phase decides whether a rollback is offered."""
     if can_roll_back is None:
         can_roll_back = standing_of(run).changes is not Changes.IRREVERSIBLE
-    text = f"{run.id} is suspended; continue it with:\n  {PROCEDURES[run.workflow_type].command(run.id)}"
+    command = kinds.of_type(run.workflow_type).command_to_continue(run.id)
+    text = f"{run.id} is suspended; continue it with:\n  {command}"
     abort = f"\nor roll it back with:\n  replace-etcd abort {answers.user_cluster_of(run.id)}"
     return text + (abort if can_roll_back else "")
 
@@ -136,7 +137,7 @@ class Approver:
         if self._yes:
             return Answer("approve", Approval(approver=self._by, comment="with --yes"))
         self.lacked_terminal = not terminal.is_present()
-        option = "--confirm" if run.workflow_type == RECOVERY else "--yes"
+        option = kinds.of_type(run.workflow_type).approval_option[0]
         return self._decline(NO_TERMINAL.format(option)) if self.lacked_terminal else None
 
     def _decline(self, why: str) -> Answer:
@@ -191,7 +192,7 @@ class Attendant:
         """Stop every run. Each rolls back if it can, and is finished otherwise."""
         stops = [
             _send(self._client, run, Answer("abort", reason))
-            if PROCEDURES[run.workflow_type].has_abort
+            if kinds.of_type(run.workflow_type).has_abort
             else self._client.get_workflow_handle(run.id).cancel()
             for run in await self._open_runs()
         ]
@@ -239,7 +240,7 @@ class Attendant:
         ids = dict.fromkeys([*_children_of(own), *listed, *self._seen])
         found = [own, *[await open_run(self._client, each) for each in ids if each != self._run.id]]
         of_queue = [run for run in found if run and run.task_queue == self._run.task_queue]
-        return [run for run in of_queue if run.workflow_type in PROCEDURES]
+        return [run for run in of_queue if run.workflow_type in kinds.BY_TYPE]
 
     # Progress and questions
 
@@ -256,7 +257,7 @@ class Attendant:
             open_questions = [await self._handle(run, progress, view)]
             children = _children_of(await open_run(self._client, run.id))
             for child in [await open_run(self._client, each) for each in children]:
-                if child and child.workflow_type in PROCEDURES:
+                if child and child.workflow_type in kinds.BY_TYPE:
                     open_questions.append(await self._handle_child(child, view))
             await self._end_if_stuck(open_questions[1:] or open_questions, has_children=bool(children))
 
@@ -324,7 +325,10 @@ class Attendant:
             progress = self._seen.get(run.id)
             if progress and (run.id, progress.waiting_since) in self._unanswered:
                 lines.append(f"{run.id} is suspended until it gets one of these answers:")
-                lines += [f"  {answers.command(choice, run.id)}" for choice in progress.choices]
+                lines += [
+                    f"  {answers.command(choice, run.id, kinds.of_type(run.workflow_type))}"
+                    for choice in progress.choices
+                ]
             if standing_of(run, progress).changes is Changes.IRREVERSIBLE:
                 code = Exit.INCOMPLETE
         if lines:
@@ -383,7 +387,7 @@ async def _ask(
                 return now
 
     with view.paused():
-        asking = questions.ask(PROCEDURES[run.workflow_type], asked, by)
+        asking = questions.ask(kinds.of_type(run.workflow_type), asked, by)
         reply: Answer | Progress | None = await first_of(asking, answered_elsewhere())
     return reply
 

@@ -48,9 +48,9 @@ async def follow(
 async def _poll(
     run: replacements.Handle, view: ProgressView, on_progress: OnProgress | None, only_approval: bool
 ) -> NoReturn:
-    if view.is_of_fleet:  # that workflow continues as a new run when its history grows long
+    if view.kind.continues_as_new:
         run = _handle(run, run.id, None)
-    if view.action:
+    if len(view.kind.phases) > 1:  # the request selects the phases
         with suppress(RPCError):  # the phases of a restore are shown then
             view.action = str((await any_id.request_of(run._client, run)).get("action", view.action))
     running: dict[str, str] = {}

@@ -1,6 +1,7 @@
 """The released names of the command line, the API, the audit and local mode."""
 
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
 from datetime import datetime
 from importlib import import_module
 from pathlib import Path
@@ -22,6 +23,41 @@ class Wanted:
     plans: bool
 
 
+@dataclass(frozen=True)
+class Procedure:
+    """What the command line of 0.3.0 knew about a workflow type. Today's `RunKind` serves every medium."""
+
+    approval: Callable[..., Any]
+    standing: Callable[..., Any]
+    command: Callable[[str], str]
+    has_abort: bool = True
+    answers: Mapping[str, Any] = field(default_factory=lambda: _kinds().REPLACEMENT.answers)
+    moves_volume: bool = True
+
+
+def _kinds() -> Any:
+    return import_module("replace_etcd.models.kinds")
+
+
+def _newest_with_recoveries(newest_of: Function) -> Function:
+    """Release 0.3.0 took whether recoveries count, instead of the kinds of run."""
+
+    def adapted(
+        self: Any,
+        user_cluster: str,
+        admin_cluster: str,
+        workflow_ids: Any,
+        *,
+        recoveries: bool = False,
+        kinds: Any = None,
+    ) -> Any:
+        if kinds is None:
+            kinds = _kinds().OF_ONE_ETCD if recoveries else [_kinds().REPLACEMENT]
+        return newest_of(self, user_cluster, admin_cluster, workflow_ids, kinds=kinds)
+
+    return adapted
+
+
 def _server_with_descriptor(init: Function) -> Function:
     """Release 0.3.0 took a descriptor of the directory instead of the socket's path, and no version."""
 
@@ -34,6 +70,8 @@ def _server_with_descriptor(init: Function) -> Function:
 
     return renaming(descriptor="socket")(adapted)
 
+
+_ANSWERS = "replace_etcd.runs.answers replace_etcd.models.answers replace_etcd.temporal.admin_clusters"
 
 NAMES = OldNames(
     moved={
@@ -81,7 +119,7 @@ NAMES = OldNames(
         "replace_etcd.cli.panels": "replace_etcd.cli.render.help",
         "replace_etcd.cli.plain_help": "replace_etcd.cli.render.help",
         "replace_etcd.cli.plan_view": "replace_etcd.cli.render.plan",
-        "replace_etcd.cli.procedures": "replace_etcd.cli.questions replace_etcd.runs.phases",
+        "replace_etcd.cli.procedures": "replace_etcd.cli.questions replace_etcd.models.phase_tables",
         "replace_etcd.cli.replacement": "replace_etcd.cli.commands.start",
         "replace_etcd.cli.running": "replace_etcd.cli.exits",
         "replace_etcd.cli.runs": "replace_etcd.cli.commands.status",
@@ -97,8 +135,8 @@ NAMES = OldNames(
         "replace_etcd.cli.views": "replace_etcd.cli.render.progress",
         "replace_etcd.monitoring.figures": "replace_etcd.monitoring.replacements",
         "replace_etcd.temporal": "replace_etcd.temporal.service replace_etcd.temporal.described_runs",
-        "replace_etcd.temporal.answer_commands": "replace_etcd.runs.answers replace_etcd.temporal.admin_clusters",
-        "replace_etcd.temporal.answers": "replace_etcd.runs.answers replace_etcd.temporal.admin_clusters",
+        "replace_etcd.temporal.answer_commands": _ANSWERS,
+        "replace_etcd.temporal.answers": _ANSWERS,
         "replace_etcd.temporal.compression": "replace_etcd.temporal.encryption",
         "replace_etcd.temporal.questions": "replace_etcd.temporal.worker_queries",
     },
@@ -145,10 +183,11 @@ NAMES = OldNames(
         "replace_etcd.cli.lab_extra": {"load": "require_lab"},
         "replace_etcd.cli.listing": {"Wanted": "Filters"},
         "replace_etcd.cli.outage": {"outlast": "retry_during_outage"},
+        "replace_etcd.cli.procedures": {"Procedure": "replace_etcd.compat.clients.Procedure"},
         "replace_etcd.cli.running": {"run": "run_command"},
         "replace_etcd.monitoring.etcd_clusters": {"EtcdClusters": "EtcdClusterMetrics"},
         "replace_etcd.monitoring.replacements": {"Replacements": "ReplacementMetrics"},
-        "replace_etcd.runs.answers": {"Answer": "AnswerCommand"},
+        "replace_etcd.models.answers": {"Answer": "AnswerCommand"},
         "replace_etcd.temporal.admin_clusters": {"is_of_another": "belongs_to_another_admin_cluster"},
         "replace_etcd.temporal.replacements": {
             "AlreadyRuns": "ReplacementAlreadyRunning",
@@ -159,7 +198,12 @@ NAMES = OldNames(
         "replace_etcd.temporal.service": {"see_to_schedule": "ensure_schedule"},
     },
     members={
-        "replace_etcd.runs.view.FoundRun": {"story": "details", "runs": "is_running"},
+        "replace_etcd.runs.view.FoundRun": {
+            "story": "details",
+            "runs": "is_running",
+            "is_recovery": property(lambda self: self.kind is _kinds().RECOVERY),
+        },
+        "replace_etcd.cli.render.progress.ProgressView": {"is_of_fleet": "kind.has_children"},
         "replace_etcd.api.metrics.Metrics": {"answered": "count_request", "page": "response"},
         "replace_etcd.api.probes.ReadinessCheck": {"look": "check"},
         "replace_etcd.cli.exits.CliError": {"sentence": property(str)},
@@ -176,6 +220,7 @@ NAMES = OldNames(
         "replace_etcd.temporal.replacements.AnswerRejected",
     ),
     adapters={
+        "replace_etcd.audit.store": {"AuditStore.newest_of": _newest_with_recoveries},
         "replace_etcd.local.server": {"Server.__init__": _server_with_descriptor},
     },
 )

@@ -34,7 +34,7 @@ from replace_etcd.etcd.etcdctl import (
 )
 from replace_etcd.etcd.health import largest_group_with_leader, read_statuses, unplanned_members
 from replace_etcd.models.plan import Member
-from replace_etcd.models.recovery import RecoveryTarget, Target
+from replace_etcd.models.recovery import Target
 from replace_etcd.models.result import EtcdNow
 from replace_etcd.models.target import ReplacementTarget, Survivor
 from replace_etcd.runtime.gather import gather
@@ -93,11 +93,9 @@ class Survivors(EtcdClient):
 
     async def health_now(self, target: Target) -> EtcdNow:
         """Ask every member once, so that a run can say how etcd is when it holds or ends. No answer is an error."""
-        if isinstance(target, RecoveryTarget):
-            pods, size = [each.pod for each in target.members], len(target.members)
-            down = [each.pod for each in target.members if each.lost_node]
-        else:
-            pods, size, down = [*target.replicas, *pods_of_survivors(target)], target.voters, target.replicas
+        pods = target.member_pods
+        size = target.voters
+        down = target.pods_known_down
         health = await read_statuses(self, target, pods, seconds=PROBE_SECONDS)
         following = {pod: each for pod, each in health.statuses.items() if each.leader_id != NOBODY}
         majority = largest_group_with_leader(following)

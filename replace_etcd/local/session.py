@@ -25,7 +25,7 @@ from replace_etcd.kubernetes.client.kubeconfig import default_kubeconfig, read_k
 from replace_etcd.local import LocalError
 from replace_etcd.local.server import START_SECONDS, NoPrivateNetwork, Server, server_of
 from replace_etcd.local.state import State, state_of
-from replace_etcd.models.recovery import RECORD_SUFFIX
+from replace_etcd.models import kinds
 from replace_etcd.runtime import logs
 from replace_etcd.runtime.token_bucket import TokenBucket
 from replace_etcd.runtime.waiting import waiting_for
@@ -118,7 +118,7 @@ class Session:
         """Apply the rule for old snapshots. A namespace has a record until its replacement or recovery is finished."""
 
         async def is_unfinished(namespace: str) -> bool:
-            names = (self._settings.record, self._settings.record + RECORD_SUFFIX)
+            names = [self._settings.record + kind.record_suffix for kind in kinds.OF_ONE_ETCD]
             try:
                 records = [await self._cluster.get(CONFIG_MAP, name, namespace) for name in names]
             except ReplacementError:

@@ -68,6 +68,11 @@ def recovery_in_words(action: str) -> str:
     )
 
 
+def subject_in_words(action: str, replica: str | None) -> str:
+    """Name what a run is about: its action if it has one, else its replica; empty if neither is known."""
+    return recovery_in_words(action) if action else replica or ""
+
+
 def event_in_words(event: WaitReason | Outcome, action: str = "") -> str:
     """Name an event for people. Every action of a recovery ends as `recovered`, but only a restore recovers etcd."""
     ends = {"undo": "undone", "delete_old_data": "old data deleted"} if event is Outcome.RECOVERED else {}
@@ -77,7 +82,7 @@ def event_in_words(event: WaitReason | Outcome, action: str = "") -> str:
 def _statements(notice: Notice) -> list[str]:
     """How etcd is, and what has happened. A notice of release 0.3.0 or older has only a reason."""
     told = notice.situation or Situation(cause=notice.reason)
-    what = recovery_in_words(notice.action) if notice.action else notice.replica or "the failed replica"
+    what = subject_in_words(notice.action, notice.replica) or "the failed replica"
     event = PLAN_IN_WORDS[notice.event] if notice.dry_run else event_in_words(notice.event, notice.action)
     incident = f" ({notice.incident})" if notice.incident else ""
     cause = f": {one_line(told.what_happened)}" if told.cause else ""

@@ -6,6 +6,7 @@
 from collections import defaultdict
 from collections.abc import Sequence
 
+from replace_etcd.models import kinds
 from replace_etcd.models.failed_replicas import FailedReplica, Stage
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import TAKE_SNAPSHOT, Check, Plan, Verdict
@@ -18,7 +19,7 @@ def changes_of(plan: Plan) -> list[str]:
     """Return the changes of a plan, each a clause that follows "will"; none if the plan is refused."""
     target = plan.target
     if target is None:
-        return plan.actions if plan.recovery else []
+        return plan.actions if kinds.of_plan(plan).actions_are_overview else []
     begins_at = plan.resume.step if plan.resume else Phase.PROTECTING
     snapshot = "take a snapshot, then " if TAKE_SNAPSHOT in plan.actions else ""
     removal = [] if target.is_removed else [f"{snapshot}remove member {target.member_id} (no way back)"]

@@ -11,10 +11,10 @@ from typing import Self
 from pydantic import Field, ValidationError
 
 from replace_etcd.errors import UnknownRecord
-from replace_etcd.models import Successor
+from replace_etcd.models import Successor, kinds
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Backup
-from replace_etcd.models.recovery import RecoveryTarget
+from replace_etcd.models.recovery import Action, RecoveryTarget, Target
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.shown import to_show, unknown_values
 from replace_etcd.models.target import IfSet, ReplacementTarget
@@ -85,6 +85,21 @@ class Record(Successor):
     def chain(self) -> tuple[str, str, str, str]:
         """The identity of the workflow across resets: Temporal cluster, namespace, workflow id and first run id."""
         return (self.temporal_cluster_id, self.temporal_namespace, self.workflow_id, self.first_run_id)
+
+    @property
+    def any_target(self) -> Target | None:
+        """The target of the replacement or of the recovery; None in a record of the first release."""
+        return self.target or self.recovery
+
+    @property
+    def action(self) -> Action | None:
+        """The action of a recovery."""
+        return self.recovery.action if self.recovery else None
+
+    @property
+    def kind(self) -> kinds.RunKind:
+        """The kind of the run that has created the record."""
+        return kinds.of_action(self.action)
 
     def belongs_to(self, temporal: str, namespace: str, workflow_id: str, first_run_id: str) -> bool:
         """Whether the record belongs to this workflow, even if the worker's Temporal token has changed meanwhile."""

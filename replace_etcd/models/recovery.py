@@ -339,6 +339,26 @@ class RecoveryTarget(UtilityPodPart, CredentialsPart):
     addition: IfSet[Addition | None] = None
     """Set if the remaining members have a quorum, so that the others are added and nothing is restored."""
 
+    @property
+    def voters(self) -> int:
+        """The number of voting members after the recovery."""
+        return len(self.members)
+
+    @property
+    def member_pods(self) -> list[str]:
+        """The pods of all members."""
+        return [member.pod for member in self.members]
+
+    @property
+    def pods_known_down(self) -> list[str]:
+        """The pods in which no member is expected to answer."""
+        return [member.pod for member in self.members if member.lost_node]
+
+    @property
+    def record_fields(self) -> dict[str, Any]:
+        """The record's fields that come from the target."""
+        return {"replica": self.stateful_set, "node": "", "member_id": "", "recovery": self}
+
     def member(self, pod: str) -> RecoveryMember:
         """Return the member of a pod."""
         return next(member for member in self.members if member.pod == pod)

@@ -334,6 +334,21 @@ class ReplacementTarget(
         return [each.replica for each in self.each_replica]
 
     @property
+    def member_pods(self) -> list[str]:
+        """The pods of all members."""
+        return [*self.replicas, *(survivor.pod for survivor in self.survivors)]
+
+    @property
+    def pods_known_down(self) -> list[str]:
+        """The pods in which no member is expected to answer."""
+        return self.replicas
+
+    @property
+    def record_fields(self) -> dict[str, Any]:
+        """The record's fields that come from the target."""
+        return {"replica": self.replica, "node": self.node, "member_id": self.member_id, "target": self}
+
+    @property
     def without_node(self) -> Self:
         """A copy without the fields that change when the node is deleted, which also deletes the node's pods."""
         changing = ("pod_uid", "node_uid", "node_hostname", "node_lease")

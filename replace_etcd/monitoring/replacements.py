@@ -12,14 +12,13 @@ from datetime import UTC, datetime, timedelta
 from temporalio.client import Client, WorkflowExecution
 
 from replace_etcd.audit.unprotected import CHANGED_NOTHING, Span, without_budget, without_fault_tolerance
-from replace_etcd.models.failed_replicas import WORKFLOW_TYPE as WHOLE_NODE
+from replace_etcd.models import kinds
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.recovery import WORKFLOW_TYPE as RECOVERY
 from replace_etcd.models.result import Outcome, Progress, Step
 from replace_etcd.models.shown import member_of
 from replace_etcd.monitoring.gauges import Gauge, Reading
 from replace_etcd.temporal import replacements
-from replace_etcd.temporal.any_id import NO_PLAN, literal
+from replace_etcd.temporal.any_id import NO_PLAN, literal, of_kinds
 from replace_etcd.temporal.search_attributes import PHASE, USER_CLUSTER
 
 DAY = timedelta(days=1)
@@ -141,11 +140,13 @@ class ReplacementMetrics:
 
     async def read(self) -> Reading:
         """List the running and the ended replacements, and compute their metrics."""
-        of_one = f"WorkflowType = '{replacements.WORKFLOW}' AND {NO_PLAN}"
+        of_one = f"{of_kinds([kinds.REPLACEMENT])} AND {NO_PLAN}"
         running = await self._list(f"{of_one} AND ExecutionStatus = 'Running'")
         ended = await self._list(f"{of_one} AND ExecutionStatus != 'Running'", most=MAX_ENDED)
         # These are not counted as replacements, but they may wait for an operator, too.
-        others = await self._list(f"WorkflowType IN {WHOLE_NODE, RECOVERY} AND ExecutionStatus = 'Running'")
+        others = await self._list(
+            f"{of_kinds([kinds.FLEET, kinds.RECOVERY])} AND ExecutionStatus = 'Running'"
+        )
         asked = sorted((*running, *others), key=lambda run: run.start_time)[:MAX_QUERIED]
         answers = await asyncio.gather(*map(self._progress, asked))
         reported = {run.run_id: answer for run, answer in zip(asked, answers, strict=True) if answer}

@@ -6,7 +6,7 @@ from typing import Any
 from replace_etcd.cluster import Object
 from replace_etcd.models.phase import further
 from replace_etcd.models.record import Record
-from replace_etcd.models.recovery import RecoveryTarget, Target
+from replace_etcd.models.recovery import Target
 from replace_etcd.models.recovery_steps import FencedInput
 from replace_etcd.record.by_hand import instructions
 from replace_etcd.toolbox import Toolbox
@@ -36,9 +36,7 @@ def new_record(tools: Toolbox, input: FencedInput) -> Object:
 
 def target_fields(target: Target) -> dict[str, Any]:
     """Return the record's fields that come from the target. Each step rewrites them, since the pod may have moved."""
-    if isinstance(target, RecoveryTarget):
-        return {"replica": target.stateful_set, "node": "", "member_id": "", "recovery": target}
-    return {"replica": target.replica, "node": target.node, "member_id": target.member_id, "target": target}
+    return target.record_fields
 
 
 def record_data(tools: Toolbox, record: Record) -> dict[str, str]:

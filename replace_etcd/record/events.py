@@ -11,13 +11,12 @@ from uuid import uuid4
 from temporalio import activity
 
 from replace_etcd.cluster import EVENT, Object
-from replace_etcd.kubernetes.edits.stateful_set import stateful_set_name
+from replace_etcd.models.kinds import phases_of
 from replace_etcd.models.notice import event_in_words
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.record import Record
-from replace_etcd.models.recovery import RecoveryTarget, Target
+from replace_etcd.models.recovery import Target
 from replace_etcd.models.result import Outcome, one_line
-from replace_etcd.runs.phases import phases_of
 from replace_etcd.toolbox import Toolbox
 
 COMPONENT = "replace-etcd"
@@ -42,11 +41,11 @@ def deserves_event(before: Record, now: Record) -> bool:
 
 def send_event(tools: Toolbox, record: Record, ended: Outcome | None = None) -> None:
     """Send an Event that the record has entered its phase, or that the replacement has ended; return at once."""
-    target = record.target or record.recovery
+    target = record.any_target
     if target is None:
         return
     stage = ended or record.phase
-    action = record.recovery.action if record.recovery else ""
+    action = record.action or ""
     meaning = phases_of(action, record.phase).meanings.get(stage)
     doing = (meaning and meaning.doing) or stage.value
     text = (f"ended: {event_in_words(ended, action)}" if ended else doing).format(
@@ -55,11 +54,11 @@ def send_event(tools: Toolbox, record: Record, ended: Outcome | None = None) -> 
         member=record.member_id,
         reason=one_line(record.reason) or "?",
     )
-    procedure = "recovery" if record.recovery else "replacement"
+    noun = record.kind.noun
     because = f": {record.reason}" if ended and record.reason else ""
-    message = f"{procedure} of {record.replica} {text}{because} ({record.workflow_id}, run {record.run_id})"
+    message = f"{noun} of {record.replica} {text}{because} ({record.workflow_id}, run {record.run_id})"
     kind = "Warning" if stage in WARNINGS else "Normal"
-    reason = procedure.capitalize() + "".join(word.capitalize() for word in stage.value.split("_"))
+    reason = noun.capitalize() + "".join(word.capitalize() for word in stage.value.split("_"))
     event = _event(target, kind, reason, message[:LONGEST_MESSAGE])
     task = asyncio.create_task(_send(tools, event))
     _sending.add(task)
@@ -76,7 +75,7 @@ async def _send(tools: Toolbox, event: Object) -> None:
 
 def _event(target: Target, kind: str, reason: str, message: str) -> Object:
     stamp = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
-    name = target.stateful_set if isinstance(target, RecoveryTarget) else stateful_set_name(target)
+    name = target.stateful_set
     return {
         "apiVersion": EVENT.api_version,
         "kind": EVENT.kind,

@@ -11,12 +11,12 @@ from replace_etcd.errors import Forbidden, UnknownRecord
 from replace_etcd.kubernetes.edits.scale import is_stopped_by_recovery
 from replace_etcd.kubernetes.pods.member_pods import pod_names
 from replace_etcd.models.phase import IRREVERSIBLE
+from replace_etcd.models.phase_tables import ADDITION, RESTORE
 from replace_etcd.models.record import Record
 from replace_etcd.models.recovery import RECORD_SUFFIX, Action
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.value import Observation
 from replace_etcd.record.node_holders import read_record
-from replace_etcd.runs.phases import ADDITION, RESTORE
 from replace_etcd.toolbox import Toolbox
 
 STATES = {

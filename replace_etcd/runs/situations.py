@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from datetime import datetime
 
+from replace_etcd.models import kinds
 from replace_etcd.models.advice_text import is_command, lines_of, way_out_of
 from replace_etcd.models.etcd_diagnosis import Cure
 from replace_etcd.models.plan import Check, Plan
@@ -90,9 +91,7 @@ def with_plan(situation: Situation, plan: Plan, *, is_current: bool) -> Situatio
 
 def pods_of(plan: Plan | None) -> list[str]:
     """The pods of all members; none if the plan was refused before it had a target."""
-    if plan and plan.target:
-        return sorted([*plan.target.replicas, *(each.pod for each in plan.target.survivors)])
-    return [each.pod for each in plan.recovery.members] if plan and plan.recovery else []
+    return kinds.of_plan(plan).pods_of(plan) if plan else []
 
 
 def as_reason(question: Situation) -> str:

@@ -12,8 +12,9 @@ from temporalio.client import Client, WorkflowExecutionDescription
 
 from replace_etcd.audit.views import ReplacementDetails, ReplacementView
 from replace_etcd.audit.year import state_of
-from replace_etcd.models import failed_replicas, recovery
+from replace_etcd.models import kinds
 from replace_etcd.models.audit import ANSWERS, AuditEvent, EventKind
+from replace_etcd.models.kinds import phases_of
 from replace_etcd.models.overview import changes_of
 from replace_etcd.models.phase import IRREVERSIBLE, Phase
 from replace_etcd.models.plan import Check, Plan
@@ -21,7 +22,6 @@ from replace_etcd.models.result import Outcome, Overview, Progress, ReplacementR
 from replace_etcd.models.situation import Situation
 from replace_etcd.runs import situations
 from replace_etcd.runs.answers import question_of
-from replace_etcd.runs.phases import phases_of
 from replace_etcd.runs.web_ui import refusal
 from replace_etcd.temporal import any_id, replacements, search_attributes
 from replace_etcd.temporal.replacements import AttemptStatus
@@ -42,11 +42,12 @@ class FoundRun:
     details: ReplacementDetails | None
 
     @property
-    def is_recovery(self) -> bool:
-        """Whether the run is a recovery, and not a replacement."""
+    def kind(self) -> kinds.RunKind:
+        """The kind of the run."""
         if self.described is not None:
-            return self.described.workflow_type == recovery.WORKFLOW_TYPE
-        return self.details is not None and bool(self.details.replacement.action)
+            return kinds.of_type(self.described.workflow_type)
+        assert self.details is not None  # noqa: S101 - a run that Temporal does not describe has details
+        return kinds.of_audited(self.details.request, self.details.replacement.action)
 
     @property
     def is_running(self) -> bool:
@@ -92,9 +93,7 @@ class RunView:
     @property
     def is_of_many(self) -> bool:
         """Whether the run replaces the failed replicas of a node, or of the admin cluster."""
-        if described := self.found.described:
-            return described.workflow_type == failed_replicas.WORKFLOW_TYPE
-        return bool(self.request) and "user_cluster" not in self.request
+        return self.found.kind.has_children
 
     @property
     def may_change(self) -> bool:
@@ -245,20 +244,19 @@ def _from_request(
 ) -> RunView:
     """A run that the audit lacks. The request may be invalid, so its fields are taken as text."""
     said = {name: str(value) for name, value in request.items() if value}
-    user_cluster, replica = said.get("user_cluster", found.workflow_id), said.get("failed_replica")
-    if described.workflow_type == failed_replicas.WORKFLOW_TYPE:
-        user_cluster, replica = said.get("node", "the cluster"), "the failed replicas"
+    kind = found.kind
+    where, replica = kind.named_in(said)
     view = ReplacementView(
         run_id=found.run_id,
         workflow_id=found.workflow_id,
-        user_cluster=user_cluster,
+        user_cluster=where or found.workflow_id,
         replica=replica,
         incident=said.get("incident"),
         requested_by=said.get("requested_by"),
         dry_run="dry_run" in said,
         started_at=described.start_time,
         admin_cluster=admin_cluster,
-        action=said.get("action", "restore") if found.is_recovery else "",
+        action=kind.default_action and said.get("action", kind.default_action),
         request_reason=said.get("reason", ""),
     )
     return RunView(found, view, request, _progress_of(None))

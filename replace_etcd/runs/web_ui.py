@@ -7,12 +7,15 @@ from collections.abc import Sequence
 
 from pydantic import BaseModel, ValidationError
 
+from replace_etcd.models import kinds
 from replace_etcd.models.advice_text import as_markdown, printable, way_out_of
+from replace_etcd.models.answers import AnswerCommand
 from replace_etcd.models.cluster_identity import ClusterIdentity
 from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
 from replace_etcd.models.failed_replicas import FailedReplica, in_words
 from replace_etcd.models.invalid import problems
 from replace_etcd.models.janitor import Restored
+from replace_etcd.models.kinds import RunKind
 from replace_etcd.models.notice import event_in_words
 from replace_etcd.models.plan import Check, Plan, Verdict
 from replace_etcd.models.recovery import RecoveryRequest
@@ -21,8 +24,7 @@ from replace_etcd.models.result import Progress, Step
 from replace_etcd.models.situation import Situation
 from replace_etcd.models.step_words import doing
 from replace_etcd.models.way_out import WayOut
-from replace_etcd.runs.answers import AnswerCommand, answers_of, command, question_of
-from replace_etcd.temporal.admin_clusters import type_of
+from replace_etcd.runs.answers import command, question_of
 
 VERDICTS = {Verdict.OK: "ok", Verdict.WARN: "**warn**", Verdict.REFUSE: "**refuse**"}
 WORST_FIRST = [Verdict.REFUSE, Verdict.WARN, Verdict.OK]
@@ -37,23 +39,20 @@ def details(
     workflow_id: str, request: ReplacementRequest | RecoveryRequest, plan: Plan | None, progress: Progress
 ) -> str:
     """Render the page of a replacement: how etcd is, any pending question, the steps, the diagnosis and the plan."""
-    target = plan.target if plan else None
-    replica = target.replica if target else request.failed_replica or "the failed replica"
-    if isinstance(request, RecoveryRequest):
-        replica = f"the recovery of {plan.recovery.stateful_set if plan and plan.recovery else 'etcd'}"
-    action = request.action if isinstance(request, RecoveryRequest) else ""
-    outcome = f": {event_in_words(progress.outcome, action)}" if progress.outcome else ""
-    lines = [f"### {replica} of {request.user_cluster}{outcome}", ""]
+    kind = kinds.of_request(request)
+    subject = kind.subject(request, plan)
+    outcome = f": {event_in_words(progress.outcome, kind.action_of(request))}" if progress.outcome else ""
+    lines = [f"### {subject} of {request.user_cluster}{outcome}", ""]
     lines += _situation(progress.situation or Situation(cause=progress.reason))
     lines += in_cluster(progress.cluster)
     lines += rejection(progress.rejected_signal)
     if progress.waiting_for:
-        lines += _question(workflow_id, type_of(request), progress)
+        lines += _question(workflow_id, kind, progress)
     lines += _checklist(progress.steps, progress.current)
     if progress.diagnosis:
         lines += _diagnosis(progress.diagnosis)
     if plan is not None:
-        lines += _plan(plan, replica)
+        lines += _plan(plan, subject)
     return "\n".join(lines)
 
 
@@ -98,27 +97,27 @@ def _diagnosis(diagnosis: EtcdDiagnosis) -> list[str]:
     return lines
 
 
-def _question(workflow_id: str, workflow_type: str, progress: Progress) -> list[str]:
+def _question(workflow_id: str, kind: RunKind, progress: Progress) -> list[str]:
     """Render the pending question, and the commands for each possible answer."""
     waits = question_of(progress.waiting_for or "").waits
     heading = HELD if progress.waiting_for == "resolve" else f"{waits[0].upper()}{waits[1:]}"
     until = f"**{heading}** (until {progress.deadline:%Y-%m-%d %H:%M} UTC)."
-    return [until, "", *_answers(progress.choices, workflow_id, workflow_type)]
+    return [until, "", *_answers(progress.choices, workflow_id, kind)]
 
 
-def _answers(choices: Sequence[str], workflow_id: str, workflow_type: str = "") -> list[str]:
+def _answers(choices: Sequence[str], workflow_id: str, kind: RunKind) -> list[str]:
     lines = []
     for choice in choices:
-        answer = answers_of(workflow_id, workflow_type)[choice]
-        commands = [each(choice, workflow_id, workflow_type) for each in (command, temporal_command)]
+        answer = kind.answers[choice]
+        commands = [each(choice, workflow_id, kind) for each in (command, temporal_command)]
         lines += [f"**{choice}**: {answer.meaning}", "", *_block("\n".join(commands).splitlines()), ""]
         lines += [in_web_ui(answer), ""]
     return lines
 
 
-def temporal_command(choice: str, workflow_id: str, workflow_type: str = "") -> str:
+def temporal_command(choice: str, workflow_id: str, kind: RunKind) -> str:
     """The `temporal` CLI command that gives this answer."""
-    answer = answers_of(workflow_id, workflow_type)[choice]
+    answer = kind.answers[choice]
     return (
         f"temporal workflow update execute \\\n"
         f"  --workflow-id {shlex.quote(workflow_id)} \\\n"
@@ -146,10 +145,10 @@ def _checklist(steps: list[Step], current: str | None) -> list[str]:
     return [*lines, ""]
 
 
-def _plan(plan: Plan, replica: str) -> list[str]:
+def _plan(plan: Plan, subject: str) -> list[str]:
     lines = []
     if plan.actions:
-        lines += [f"#### Plan for {replica}", ""]
+        lines += [f"#### Plan for {subject}", ""]
         lines += [f"{number}. {as_markdown(action)}" for number, action in enumerate(plan.actions, 1)] + [""]
     if evicted := [f"{pod.namespace}/{pod.name}" for pod in plan.drained if pod.evict]:
         lines += [f"The drain evicts: {', '.join(evicted)}", ""]
@@ -183,7 +182,7 @@ def restored_details(records: list[Restored], steps: list[Step], current: str | 
 def page(workflow_id: str, replicas: Sequence[FailedReplica], told: Situation, choices: Sequence[str]) -> str:
     """Render the page of `ReplaceFailedReplicas`: its question, then the replicas in their order of replacement."""
     lines = [f"### Failed replicas: {in_words(replicas) or 'none'}", "", *_situation(told)]
-    lines += _answers(choices, workflow_id)
+    lines += _answers(choices, workflow_id, kinds.FLEET)
     lines += ["| namespace | replica | node | state | |", "|---|---|---|---|---|"]
     lines += [_row(each) for each in replicas[:MOST_ROWS]]
     if (more := len(replicas) - MOST_ROWS) > 0:
@@ -213,5 +212,6 @@ def invalid_input(error: ValidationError, kind: type[BaseModel] = ReplacementReq
 
 def invalid_answer(error: ValidationError, kind: type[BaseModel], name: str, workflow_type: str) -> str:
     """Return the error message for an answer with invalid data: an example, and each invalid field."""
-    example = next(each.argument for each in answers_of("", workflow_type).values() if each.update == name)
+    answers = kinds.of_type(workflow_type).answers.values()
+    example = next(each.argument for each in answers if each.update == name)
     return f"send data such as {json.dumps(example)}; {'; '.join(problems(error, kind))}"

@@ -1,20 +1,10 @@
-"""Workflow types and ids, also of several admin clusters that share one Temporal, and perhaps one audit.
+"""Workflow ids, also of several admin clusters that share one Temporal, and perhaps one audit.
 
 User clusters in two admin clusters may have the same name, so the workflow ids of a named admin cluster include its
 name. The ids of an unnamed admin cluster do not, so it needs a Temporal namespace to itself.
 """
 
-from replace_etcd.models import recovery
-from replace_etcd.models.request import ReplacementRequest
-
-REPLACEMENT_PREFIX = "replace-etcd."
-REPLACEMENT_TYPE = "ReplaceEtcdReplica"
-PLAN_PREFIX = "plan-etcd."
-
-
-def type_of(request: ReplacementRequest | recovery.RecoveryRequest) -> str:
-    """The type of the workflow that takes this request."""
-    return recovery.WORKFLOW_TYPE if isinstance(request, recovery.RecoveryRequest) else REPLACEMENT_TYPE
+from replace_etcd.models import kinds
 
 
 def prefix_of(prefix: str, admin_cluster: str) -> str:
@@ -25,9 +15,14 @@ def prefix_of(prefix: str, admin_cluster: str) -> str:
     return f"{prefix}{admin_cluster}." if admin_cluster else prefix
 
 
+def usual_id(kind: kinds.RunKind, user_cluster: str, admin_cluster: str) -> str:
+    """The workflow id that replace-etcd gives to the user cluster's runs of this kind."""
+    return f"{prefix_of(kind.id_prefix, admin_cluster)}{user_cluster}"
+
+
 def belongs_to_another_admin_cluster(admin_cluster: str, workflow_id: str, user_cluster: str | None) -> bool:
     """Whether the workflow id belongs to a run in another admin cluster; false for a free-form id."""
-    if not workflow_id.startswith((REPLACEMENT_PREFIX, PLAN_PREFIX, recovery.ID_PREFIX)):
+    if not workflow_id.startswith(kinds.PREFIXES_OF_ONE_ETCD):
         return False
     _, *names = workflow_id.split(".")
     named = names[0] if names[1:2] == [user_cluster] else ""

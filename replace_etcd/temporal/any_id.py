@@ -6,6 +6,7 @@ runs that are found by their usual ids, and each match is described before it co
 
 import logging
 import re
+from collections.abc import Iterable
 from datetime import timedelta
 from typing import Any
 
@@ -19,16 +20,14 @@ from temporalio.client import (
 )
 from temporalio.service import RPCError, RPCStatusCode
 
-from replace_etcd.models import failed_replicas, recovery
+from replace_etcd.models import kinds
+from replace_etcd.models.kinds import PLAN_PREFIX, RunKind
 from replace_etcd.models.request import DNS_LABEL
 from replace_etcd.models.result import Outcome
-from replace_etcd.temporal.admin_clusters import PLAN_PREFIX, REPLACEMENT_PREFIX, REPLACEMENT_TYPE
 from replace_etcd.temporal.encryption import CannotDecrypt
 from replace_etcd.temporal.sdk_errors import in_words
 from replace_etcd.temporal.search_attributes import OUTCOME, USER_CLUSTER
 
-TYPES = (REPLACEMENT_TYPE, recovery.WORKFLOW_TYPE, failed_replicas.WORKFLOW_TYPE)
-"""The workflows that people follow and answer."""
 UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 RUNNING = "ExecutionStatus = 'Running'"
 NOT_PLANNED = f"({OUTCOME.name} IS NULL OR {OUTCOME.name} != '{Outcome.PLANNED}')"
@@ -48,6 +47,11 @@ def literal(value: str) -> str:
     return f"'{escaped}'"
 
 
+def of_kinds(wanted: Iterable[RunKind]) -> str:
+    """The list filter for the runs of these kinds."""
+    return f"WorkflowType IN ({', '.join(literal(kind.workflow_type) for kind in wanted)})"
+
+
 async def describe(
     client: Client, workflow_id: str, run_id: str | None = None
 ) -> WorkflowExecutionDescription | None:
@@ -61,7 +65,7 @@ async def describe(
 
 
 async def with_id(client: Client, name: str, task_queue: str | None) -> WorkflowExecutionDescription | None:
-    """The newest run of this workflow id, or the run with this run id; None if it is not one of `TYPES`.
+    """The newest run of this workflow id, or the run with this run id; None if it is of no kind of run.
 
     A name that may mean a user cluster of this task queue never finds a run of another admin cluster.
     """
@@ -72,7 +76,7 @@ async def with_id(client: Client, name: str, task_queue: str | None) -> Workflow
     if found is None and UUID.fullmatch(name):
         async for run in client.list_workflows(f"RunId = {literal(name)}", limit=1):
             found = await describe(client, run.id, run.run_id)
-    return found if found and found.workflow_type in TYPES else None
+    return found if found and found.workflow_type in kinds.BY_TYPE else None
 
 
 async def last_of_chain(client: Client, run: WorkflowExecutionDescription) -> WorkflowExecutionDescription:
@@ -88,21 +92,21 @@ async def last_of_chain(client: Client, run: WorkflowExecutionDescription) -> Wo
 
 
 async def of_user_cluster(
-    client: Client, task_queue: str, workflow_type: str, user_cluster: str, *, only_running: bool = False
+    client: Client, task_queue: str, kind: RunKind, user_cluster: str, *, only_running: bool = False
 ) -> WorkflowExecutionDescription | None:
     """The user cluster's running replacement or recovery, else its newest one.
 
     The task queue stands for the admin cluster. A plan is no replacement, but a recovery's dry run holds the record.
     """
     # A run sets its search attribute when a worker begins it; until then, only its input names the user cluster.
-    prefixes = (REPLACEMENT_PREFIX, PLAN_PREFIX, recovery.ID_PREFIX)
+    prefixes = kinds.PREFIXES_OF_ONE_ETCD
     unusual = " AND ".join([RUNNING, *(f"WorkflowId NOT STARTS_WITH '{each}'" for each in prefixes)])
     which = f"({USER_CLUSTER.name} = {literal(user_cluster)} OR ({USER_CLUSTER.name} IS NULL AND {unusual}))"
     if only_running:
         which += f" AND {RUNNING}"
-    elif workflow_type == REPLACEMENT_TYPE:
+    elif not kind.dry_run_holds_record:
         which += f" AND {NOT_PLANNED}"
-    for run in await search(client, task_queue, workflow_type, which, unusual):
+    for run in await search(client, task_queue, kind, which, unusual):
         if not await _acts_on(client, run, user_cluster):
             continue
         found = await describe(client, run.id, run.run_id)
@@ -117,7 +121,7 @@ async def _acts_on(client: Client, run: WorkflowExecution, user_cluster: str) ->
     if run.id.startswith(PLAN_PREFIX) and attributes.get(OUTCOME) == Outcome.REFUSED:
         return False  # alerts make many of these
     request = await request_of(client, run)
-    is_plan = run.workflow_type == REPLACEMENT_TYPE and request.get("dry_run")
+    is_plan = request.get("dry_run") and not kinds.of_type(run.workflow_type).dry_run_holds_record
     return not is_plan and request.get("user_cluster", attributes.get(USER_CLUSTER)) == user_cluster
 
 
@@ -125,7 +129,7 @@ async def running_on_node(
     client: Client, task_queue: str, node: str | None
 ) -> WorkflowExecutionDescription | None:
     """The running replacement of all failed replicas of this node, or without a node of the admin cluster."""
-    for run in await search(client, task_queue, failed_replicas.WORKFLOW_TYPE, RUNNING):
+    for run in await search(client, task_queue, kinds.FLEET, RUNNING):
         request = await request_of(client, run)
         is_wanted = request.get("node") == node and not request.get("dry_run")
         if is_wanted and is_running(found := await describe(client, run.id)):
@@ -133,12 +137,10 @@ async def running_on_node(
     return None
 
 
-async def search(
-    client: Client, task_queue: str, workflow_type: str, *conditions: str
-) -> list[WorkflowExecution]:
+async def search(client: Client, task_queue: str, kind: RunKind, *conditions: str) -> list[WorkflowExecution]:
     """The runs that meet the first condition which the server understands, the running and the newest ones first."""
     for condition in conditions:
-        query = f"WorkflowType = '{workflow_type}' AND TaskQueue = {literal(task_queue)} AND {condition}"
+        query = f"WorkflowType = '{kind.workflow_type}' AND TaskQueue = {literal(task_queue)} AND {condition}"
         try:
             listed = client.list_workflows(query, limit=MOST_MATCHES, rpc_timeout=TIMEOUT)
             runs = [run async for run in listed]

@@ -11,6 +11,7 @@ from temporalio.client import WorkflowExecutionStatus as Status
 from temporalio.exceptions import ApplicationError
 from temporalio.service import RPCError, RPCStatusCode
 
+from replace_etcd.models import kinds
 from replace_etcd.models.janitor import ID_PREFIX, RestoreResult
 from replace_etcd.models.record import Record, may_be_same_temporal
 from replace_etcd.models.result import Outcome
@@ -92,7 +93,7 @@ class TemporalRuns:
         """Whether a replacement of the user cluster is running on this task queue; false if that is unknown."""
         try:
             run = await any_id.of_user_cluster(
-                self._client, task_queue, replacements.WORKFLOW, user_cluster, only_running=True
+                self._client, task_queue, kinds.REPLACEMENT, user_cluster, only_running=True
             )
         except RPCError:
             return False

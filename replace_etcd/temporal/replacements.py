@@ -7,7 +7,6 @@ import asyncio
 import builtins
 import json
 import re
-import secrets
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -43,10 +42,12 @@ from temporalio.exceptions import (
 )
 from temporalio.service import RPCError, RPCStatusCode
 
-from replace_etcd.models import Input, recovery
+from replace_etcd.models import Input, kinds
 from replace_etcd.models.advice_text import as_markdown, printable
+from replace_etcd.models.failed_replicas import FailedReplicasRequest
+from replace_etcd.models.kinds import RunKind
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.recovery import Action, RecoveryRequest
+from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.models.request import DNS_LABEL, ReplacementRequest
 from replace_etcd.models.result import Outcome, Progress, ReplacementResult, one_line
 from replace_etcd.models.shown import is_known
@@ -54,21 +55,11 @@ from replace_etcd.models.situation import Situation
 from replace_etcd.models.step_words import doing
 from replace_etcd.runtime.waiting import waiting_for
 from replace_etcd.temporal import any_id
-from replace_etcd.temporal.admin_clusters import (
-    PLAN_PREFIX,
-    REPLACEMENT_PREFIX,
-    REPLACEMENT_TYPE,
-    prefix_of,
-    type_of,
-)
+from replace_etcd.temporal.admin_clusters import prefix_of, usual_id
 from replace_etcd.temporal.search_attributes import FAILED_REPLICA, OUTCOME, PHASE, REQUESTED_BY
 from replace_etcd.temporal.task_queues import waits_of
 
-WORKFLOW = REPLACEMENT_TYPE
-"""The type of the workflow, which is `workflows/replace_etcd_replica.py`."""
-WORKFLOWS = (WORKFLOW, recovery.WORKFLOW_TYPE)
-"""The types that act on one etcd cluster, and have the same query, updates and result."""
-OF_WORKFLOWS = f"WorkflowType IN {WORKFLOWS}"
+OF_WORKFLOWS = any_id.of_kinds(kinds.OF_ONE_ETCD)
 Request = ReplacementRequest | RecoveryRequest
 Handle = WorkflowHandle[Any, ReplacementResult]
 
@@ -120,28 +111,15 @@ class AnswerRejected(Exception):
         self.is_running = is_running
 
 
-def workflow_id(request: Request, admin_cluster: str = "") -> str:
-    """The workflow id for a request.
-
-    Replacements have one id per user cluster, so that Temporal refuses a second replacement; each plan has its own id.
-    The dry run of a recovery has the id of the recovery, because it holds the record.
-    """
-    if isinstance(request, RecoveryRequest):
-        return recovery_id_of(request.user_cluster, admin_cluster)
-    if not request.dry_run:
-        return f"{prefix_of(REPLACEMENT_PREFIX, admin_cluster)}{request.user_cluster}"
-    moment = datetime.now(UTC).strftime("%Y%m%d-%H%M%S")
-    return f"{prefix_of(PLAN_PREFIX, admin_cluster)}{request.user_cluster}.{moment}-{secrets.token_hex(2)}"
+def workflow_id(request: kinds.Request, admin_cluster: str = "") -> str:
+    """The workflow id for a request: fixed, so that Temporal refuses a second run, except for a plan."""
+    prefix, name = kinds.of_request(request).id_parts(request)
+    return prefix_of(prefix, admin_cluster) + name
 
 
-def workflow_id_of(name: str, admin_cluster: str = "") -> str:
+def workflow_id_of(name: str, admin_cluster: str = "", kind: RunKind = kinds.REPLACEMENT) -> str:
     """The workflow id for a name that an operator typed: a user cluster, or a workflow id."""
-    return name if "." in name else f"{prefix_of(REPLACEMENT_PREFIX, admin_cluster)}{name}"
-
-
-def recovery_id_of(user_cluster: str, admin_cluster: str = "") -> str:
-    """The workflow id of a user cluster's recoveries."""
-    return f"{prefix_of(recovery.ID_PREFIX, admin_cluster)}{user_cluster}"
+    return name if "." in name else usual_id(kind, name, admin_cluster)
 
 
 async def find(
@@ -164,40 +142,32 @@ async def of_user_cluster(
     user_cluster: str,
     admin_cluster: str,
     task_queue: str | None,
-    types: Sequence[str] = WORKFLOWS,
+    wanted: Sequence[RunKind] = kinds.OF_ONE_ETCD,
 ) -> WorkflowExecutionDescription | None:
-    """The user cluster's run of one of these types; with the admin cluster's task queue, whatever its workflow id.
+    """The user cluster's run of one of these kinds; with the admin cluster's task queue, whatever its workflow id.
 
     A running one comes before an ended one, a recovery before a held replacement, and otherwise the newer one.
     """
-    ids = {WORKFLOW: workflow_id_of, recovery.WORKFLOW_TYPE: recovery_id_of}
-    runs = [await any_id.describe(client, ids[each](user_cluster, admin_cluster)) for each in types]
+    runs = [await any_id.describe(client, usual_id(each, user_cluster, admin_cluster)) for each in wanted]
     if task_queue:
-        runs += [await any_id.of_user_cluster(client, task_queue, each, user_cluster) for each in types]
+        runs += [await any_id.of_user_cluster(client, task_queue, each, user_cluster) for each in wanted]
 
     def rank(run: WorkflowExecutionDescription) -> tuple[bool, bool, datetime]:
-        is_held = run.workflow_type == WORKFLOW and run.typed_search_attributes.get(PHASE) == Phase.HELD
-        return any_id.is_running(run), any_id.is_running(run) and not is_held, run.start_time
+        is_held = run.typed_search_attributes.get(PHASE) == Phase.HELD
+        yields = is_held and kinds.of_type(run.workflow_type).yields_when_held
+        return any_id.is_running(run), any_id.is_running(run) and not yields, run.start_time
 
     return max(filter(None, runs), key=rank, default=None)
 
 
-def payload(request: Request) -> dict[str, Any]:
+def payload(request: kinds.Request) -> dict[str, Any]:
     """The request as JSON for the workflow, with only the fields that were set, so that the worker's defaults apply."""
     return request.model_dump(mode="json", exclude_unset=True)
 
 
-def summary(request: Request) -> str:
+def summary(request: kinds.Request) -> str:
     """The one-line summary of a request, for the Web UI's list of workflows."""
-    what = f"replace {request.failed_replica or 'the failed etcd replica'}"
-    if isinstance(request, RecoveryRequest):
-        what = {
-            Action.RESTORE: "recover the etcd",
-            Action.UNDO: "undo the recovery",
-            Action.DELETE_OLD_DATA: "delete the old etcd data",
-        }[request.action]
-    incident = f" ({request.incident})" if request.incident else ""
-    return f"{'plan to ' if request.dry_run else ''}{what} of {request.user_cluster}{incident}"
+    return kinds.of_request(request).summary(request)
 
 
 def static_details(request: Request) -> str:
@@ -222,16 +192,17 @@ async def start(
     cluster with another id. Of two runs with different ids that start at the same moment, the record admits one.
     """
     wanted = wanted_id or workflow_id(request)
-    if isinstance(request, RecoveryRequest) or not request.dry_run:
+    kind = kinds.of_request(request)
+    if kind.holds_record(request):
         other = await any_id.of_user_cluster(
-            client, task_queue, type_of(request), request.user_cluster, only_running=True
+            client, task_queue, kind, request.user_cluster, only_running=True
         )
         if other:
             replica = other.typed_search_attributes.get(FAILED_REPLICA)
             raise ReplacementAlreadyRunning(other.id, other.run_id, replica or "")
     try:
         started = await client.start_workflow(
-            type_of(request),
+            kind.workflow_type,
             payload(request),
             id=wanted,
             task_queue=task_queue,
@@ -248,6 +219,32 @@ async def start(
             replica = running.typed_search_attributes.get(FAILED_REPLICA)
         raise ReplacementAlreadyRunning(wanted, error.run_id, replica or "") from None
     return handle(client, wanted, started.first_execution_run_id)
+
+
+async def start_fleet(
+    client: Client, request: FailedReplicasRequest, task_queue: str, *, wanted_id: str
+) -> Handle:
+    """Like `start`, for all failed replicas of a node or of the admin cluster."""
+    if not request.dry_run and (other := await any_id.running_on_node(client, task_queue, request.node)):
+        raise ReplacementAlreadyRunning(other.id, other.run_id)
+    try:
+        started = await client.start_workflow(
+            kinds.FLEET.workflow_type,
+            payload(request),
+            id=wanted_id,
+            task_queue=task_queue,
+            id_conflict_policy=WorkflowIDConflictPolicy.FAIL,
+            static_summary=summary(request),
+        )
+    except WorkflowAlreadyStartedError as error:
+        raise ReplacementAlreadyRunning(wanted_id, error.run_id) from None
+    return handle_to_follow(client, kinds.FLEET, wanted_id, started.first_execution_run_id)
+
+
+def handle_to_follow(client: Client, kind: RunKind, workflow_id: str, run_id: str | None) -> Handle:
+    """The handle that follows a run to its result; it has no run id if the run may continue as a new run."""
+    run_id = None if kind.continues_as_new else run_id
+    return client.get_workflow_handle(workflow_id, run_id=run_id, result_type=kind.result_model)
 
 
 def handle(client: Client, workflow_id: str, run_id: str | None) -> Handle:
@@ -409,10 +406,10 @@ async def ending(run: Handle) -> Ending:
     try:
         result = await run.result()
     except WorkflowFailureError as error:
-        is_cancelled = isinstance(error.cause, CancelledError)
-        if is_cancelled and (await run.describe()).workflow_type == recovery.WORKFLOW_TYPE:
-            reason = "cancelled before the switch; this run's changes are rolled back"
-            return Ending(Outcome.CANCELLED, reason)
+        if isinstance(error.cause, CancelledError):
+            return Ending(
+                Outcome.CANCELLED, kinds.of_type((await run.describe()).workflow_type).when_cancelled
+            )
         return _failed(error.cause)
     return _with_result(result, result.reason)
 
@@ -426,9 +423,6 @@ def _with_result(result: ReplacementResult, reason: str) -> Ending:
 
 def _failed(cause: BaseException | None) -> Ending:
     """Map the error of a failed run to its outcome, as docs/contract.md, Outcomes, defines it."""
-    if isinstance(cause, CancelledError):
-        reason = "cancelled before the member was removed; all changes are rolled back"
-        return Ending(Outcome.CANCELLED, reason)
     if isinstance(cause, TerminatedError | TimeoutError):
         return Ending(Outcome.INTERRUPTED, f"ended from outside: {cause.message or 'no reason given'}")
     if not isinstance(cause, ApplicationError):

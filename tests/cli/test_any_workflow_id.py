@@ -14,6 +14,7 @@ from temporalio.testing import ActivityEnvironment
 
 from activities.runs import ReplacementRunActivities
 from replace_etcd.api.settings import AlertAction
+from replace_etcd.models import kinds
 from replace_etcd.models.failed_replicas import RunningQuery
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.monitoring.replacements import WAITING, ReplacementMetrics
@@ -34,7 +35,7 @@ async def start(client, script, user_cluster):
     started = []
 
     async def begin(
-        workflow_id=None, kind=replacements.WORKFLOW, queue=script.queue, *, begun=True, **fields
+        workflow_id=None, kind=kinds.REPLACEMENT.workflow_type, queue=script.queue, *, begun=True, **fields
     ):
         request = fields if kind == "ReplaceFailedReplicas" else {"user_cluster": user_cluster, **fields}
         handle = await client.start_workflow(
@@ -202,7 +203,7 @@ async def test_run_is_found_in_a_namespace_without_the_search_attributes(
     async def is_started():
         with suppress(RPCError):  # a new namespace takes a moment
             return await bare.start_workflow(
-                replacements.WORKFLOW, {"user_cluster": "a"}, id="Any", task_queue="q"
+                kinds.REPLACEMENT.workflow_type, {"user_cluster": "a"}, id="Any", task_queue="q"
             )
 
     await until(is_started)

@@ -8,15 +8,15 @@ from pathlib import Path
 
 import pytest
 
-from replace_etcd.cli.questions import PROCEDURES
+from replace_etcd.models import kinds
 from replace_etcd.models.notice import paragraphs
 from replace_etcd.models.phase import IRREVERSIBLE, Phase
+from replace_etcd.models.phase_tables import Changes
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.recovery import Action, RecoveryRequest
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import EtcdNow, Progress
 from replace_etcd.models.steps import StepResult
-from replace_etcd.runs.phases import Changes
 from replace_etcd.temporal import replacements
 from tests.support.command_server import COMMAND, program
 from tests.support.local_mode import person
@@ -162,7 +162,7 @@ async def test_bad_input_starts_nothing(terminal, user_cluster, words, said):
 
 
 def test_ctrl_c_offers_a_rollback_only_before_the_switch():
-    standing = PROCEDURES["RecoverEtcd"].standing
+    standing = kinds.of_type("RecoverEtcd").standing
     assert [
         phase for phase in IRREVERSIBLE if standing(phase, None).changes is not Changes.IRREVERSIBLE
     ] == []

@@ -15,6 +15,7 @@ from temporalio.exceptions import ApplicationError
 from temporalio.worker import UnsandboxedWorkflowRunner, Worker
 
 from replace_etcd.audit.history_import import InvalidHistory, events_of
+from replace_etcd.models import kinds
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.temporal import replacements, service
 from replace_etcd.temporal.encryption import KEY_ID, LARGEST_OVERHEAD, CannotDecrypt, Encryption, decrypt
@@ -111,7 +112,7 @@ async def fails_once(text: str) -> str:
     raise ApplicationError(text, type="Expected")
 
 
-@workflow.defn(name=replacements.WORKFLOW)
+@workflow.defn(name=kinds.REPLACEMENT.workflow_type)
 class Failing:
     """A stand-in for a replacement that has a person's name in all its payloads."""
 

@@ -9,6 +9,7 @@ from temporalio import activity, workflow
 from temporalio.client import Client
 from temporalio.worker import UnsandboxedWorkflowRunner, Worker
 
+from replace_etcd.models import kinds
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.temporal import replacements
 from replace_etcd.temporal.text_limits import DETAILS, SUMMARY, TextLimits, shorten
@@ -23,7 +24,7 @@ async def nothing() -> None:
     """Do nothing."""
 
 
-@workflow.defn(name=replacements.WORKFLOW)
+@workflow.defn(name=kinds.REPLACEMENT.workflow_type)
 class LongTexts:
     """A stand-in for a replacement, with names and reasons in its summaries."""
 

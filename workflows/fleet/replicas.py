@@ -22,6 +22,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.etcd_health import SurveyActivities
     from activities.preflight import PreflightActivities
     from activities.runs import ReplacementRunActivities as Runs
+    from replace_etcd.models import kinds
     from replace_etcd.models.failed_replicas import (
         ApprovedPlan,
         Continued,
@@ -41,7 +42,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.steps import RunReference
     from replace_etcd.models.survey import Replacement, SurveyedEtcd, SurveyRequest
     from replace_etcd.runs.web_ui import refusal
-    from replace_etcd.temporal.admin_clusters import REPLACEMENT_PREFIX, prefix_of
+    from replace_etcd.temporal.admin_clusters import prefix_of
 
 NO_VOLUME_LEFT = (
     "new volume: the free PersistentVolumes that fit its claim are needed by replicas that come first; add a volume,"
@@ -112,7 +113,7 @@ class FailedReplicas:
         return row
 
     def _workflow_id_of(self, row: FailedReplica) -> str:
-        return f"{prefix_of(REPLACEMENT_PREFIX, self.state.admin_cluster)}{row.user_cluster}"
+        return f"{prefix_of(kinds.REPLACEMENT.id_prefix, self.state.admin_cluster)}{row.user_cluster}"
 
     def _room_for(self, row: FailedReplica) -> int:
         return room_for(row, self._workflow_id_of(row), new_volume=self.request.new_volume)
@@ -275,7 +276,7 @@ class FailedReplicas:
         )
         try:
             child = await workflow.start_child_workflow(
-                "ReplaceEtcdReplica",
+                kinds.REPLACEMENT.workflow_type,
                 args=[request.model_dump(mode="json", exclude_unset=True), approved],
                 id=row.workflow_id,
                 result_type=ReplacementResult,

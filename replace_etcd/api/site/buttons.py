@@ -10,11 +10,9 @@ from replace_etcd.api.problems import Problem
 from replace_etcd.api.services import Services
 from replace_etcd.api.site.forms import validated
 from replace_etcd.api.tokens import Role
-from replace_etcd.models import recovery
 from replace_etcd.models.phase import Phase
-from replace_etcd.runs.answers import answers_of, command
+from replace_etcd.runs.answers import command
 from replace_etcd.runs.view import RunView
-from replace_etcd.temporal import replacements
 
 
 @dataclass(frozen=True)
@@ -64,12 +62,11 @@ def _offers_abort(run: RunView, caller: Caller) -> bool:
 
 def _button(run: RunView, caller: Caller, choice: str) -> Button:
     kind = KINDS[choice]
-    named = run.view.run_id, recovery.WORKFLOW_TYPE if run.found.is_recovery else replacements.WORKFLOW
-    meaning = ABORT_MEANS if choice == "abort" else answers_of(*named)[choice].meaning
+    meaning = ABORT_MEANS if choice == "abort" else run.found.kind.answers[choice].meaning
     obstacle = missing_role(caller, *kind.roles)
     if choice == "approve" and run.view.requested_by == caller.name:
         obstacle = "You requested this run, so somebody else has to approve it."
-    return Button(choice, kind, meaning, command(choice, *named), obstacle)
+    return Button(choice, kind, meaning, command(choice, run.view.run_id, run.found.kind), obstacle)
 
 
 def missing_role(caller: Caller, *roles: Role) -> str:

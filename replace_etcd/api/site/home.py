@@ -19,8 +19,9 @@ from replace_etcd.api.site import render
 from replace_etcd.audit.store import AuditStore, AuditUnavailable
 from replace_etcd.audit.views import Filters, ReplacementView, details_of, in_words
 from replace_etcd.audit.year import BAD, GOOD
-from replace_etcd.models import failed_replicas, recovery
+from replace_etcd.models import kinds
 from replace_etcd.models.audit import AuditEvent, EventKind
+from replace_etcd.models.notice import subject_in_words
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovered import needs_no_replacement
 from replace_etcd.models.result import Outcome, one_line
@@ -28,6 +29,7 @@ from replace_etcd.models.situation import Situation
 from replace_etcd.runs.answers import APPROVAL, question_of
 from replace_etcd.runs.view import title_of
 from replace_etcd.temporal import replacements, search_attributes
+from replace_etcd.temporal.any_id import of_kinds
 
 MOST_RUNNING = 1000
 MOST_QUERIES = 20
@@ -92,8 +94,7 @@ async def _noting_problems(runs: Runs, source: str, reading: Awaitable[object]) 
 
 async def _add_running(runs: Runs, services: Services) -> None:
     """Add the runs of one admin cluster that wait for an answer, or for a worker."""
-    types = (*replacements.WORKFLOWS, failed_replicas.WORKFLOW_TYPE)
-    query = f"WorkflowType IN {types} AND ExecutionStatus = 'Running' AND TaskQueue = {services.task_queue!r}"
+    query = f"{of_kinds(kinds.ALL)} AND ExecutionStatus = 'Running' AND TaskQueue = {services.task_queue!r}"
     running = [run async for run in services.client.list_workflows(query, limit=MOST_RUNNING)]
     runs.running |= {run.run_id: (_phase(run) or "running").replace("_", " ") for run in running}
     if running and not await replacements.has_worker(services.client, services.task_queue):
@@ -103,7 +104,7 @@ async def _add_running(runs: Runs, services: Services) -> None:
         ]
         return
     # The run of a whole node does not publish its phase, so only its query tells whether it waits.
-    asked = [run for run in running if run.workflow_type == failed_replicas.WORKFLOW_TYPE]
+    asked = [run for run in running if kinds.of_type(run.workflow_type).has_children]
     waiting = [run for run in running if _may_wait(run)]
     needs = await asyncio.gather(*(_ask(run, services) for run in (*asked, *waiting[:MOST_QUERIES])))
     runs.needs += [*filter(None, needs), *(_by_phase(run, services) for run in waiting[MOST_QUERIES:])]
@@ -139,13 +140,13 @@ def _phase(run: WorkflowExecution) -> str | None:
 
 def _title(run: WorkflowExecution, services: Services) -> str:
     known = run.typed_search_attributes
-    what = known.get(search_attributes.FAILED_REPLICA) or "the failed replica"
-    if run.workflow_type == recovery.WORKFLOW_TYPE:
-        what = "the recovery"
+    kind = kinds.of_type(run.workflow_type)
+    replica = known.get(search_attributes.FAILED_REPLICA)
+    what = subject_in_words(kind.default_action, replica) or "the failed replica"
     if user_cluster := known.get(search_attributes.USER_CLUSTER):
         return f"{what} of {in_words(user_cluster, services.admin_cluster)}"
     _, of_node, node = run.id.partition(".node.")
-    if run.workflow_type == failed_replicas.WORKFLOW_TYPE:
+    if kind.has_children:
         return (
             f"the failed replicas of {in_words(node if of_node else 'the cluster', services.admin_cluster)}"
         )

@@ -17,9 +17,10 @@ from replace_etcd.cli.options import Text, login_name, run_name
 from replace_etcd.cli.render.progress import Narrator
 from replace_etcd.cli.render.replacements import print_ending
 from replace_etcd.cli.render.text import new_console, print_text
-from replace_etcd.models import Input, recovery
+from replace_etcd.models import Input, kinds, recovery
+from replace_etcd.models.answers import ARGUMENTS
 from replace_etcd.models.request import NodeDown, SignedReason
-from replace_etcd.runs.answers import ARGUMENTS, command, user_cluster_of
+from replace_etcd.runs.answers import command, user_cluster_of
 from replace_etcd.temporal import replacements
 
 if TYPE_CHECKING:
@@ -124,8 +125,8 @@ async def confirm_node_down(
 
 async def send_answer(name: str, update: str, fields: Mapping[str, object]) -> int:
     """Send the answer, and wait until a worker has accepted or rejected it."""
-    kind = recovery.RecoveryApproval if "confirm" in fields else ARGUMENTS[update]
-    argument = requests.validated(kind, fields)
+    model = recovery.RecoveryApproval if "confirm" in fields else ARGUMENTS[update]
+    argument = requests.validated(model, fields)
     async with connection.connect_without_worker() as (client, session):
         described = await connection.find_run(client, name)
         _check_fits(described, update, argument)
@@ -140,28 +141,28 @@ async def send_answer(name: str, update: str, fields: Mapping[str, object]) -> i
     accepted = f"{described.id} has accepted the answer; follow it with: replace-etcd watch {user_cluster}"
     print_text(new_console(), accepted)
     is_slow = isinstance(argument, NodeDown) and not argument.out_of_service
-    if is_slow and described.workflow_type != recovery.WORKFLOW_TYPE and not invocation.is_local():
+    if is_slow and kinds.of_type(described.workflow_type).moves_volume and not invocation.is_local():
         new_console().print(SLOW_DETACH, markup=False)
     return Exit.OK
 
 
 def _check_fits(described: WorkflowExecutionDescription, update: str, argument: Input) -> None:
     """Refuse an answer that was meant for the other kind of run: a user cluster names both kinds."""
-    is_recovery = described.workflow_type == recovery.WORKFLOW_TYPE
+    kind = kinds.of_type(described.workflow_type)
     has_name = isinstance(argument, recovery.RecoveryApproval)
-    if has_name and not is_recovery:
+    if has_name and not kind.approval_needs_name:
         raise CliError(
-            f"--confirm approves a recovery, and {described.id} is a replacement; nothing was sent"
+            f"--confirm approves a recovery, and {described.id} is a {kind.noun}; nothing was sent"
         )
-    if not is_recovery or described.status is not WorkflowExecutionStatus.RUNNING:
+    if described.status is not WorkflowExecutionStatus.RUNNING:
         return
-    if update == "approve" and not has_name:
+    if update == "approve" and kind.approval_needs_name and not has_name:
         raise CliError(
-            "a recovery may lose writes; approve it with the NAME of etcd's StatefulSet:\n"
-            f"  {command('approve', described.id, described.workflow_type)}"
+            f"a {kind.noun} may lose writes; approve it with the NAME of etcd's StatefulSet:\n"
+            f"  {command('approve', described.id, kind)}"
         )
-    if isinstance(argument, NodeDown) and argument.out_of_service:
-        raise CliError("a recovery moves no volume and taints no node; leave out --out-of-service")
+    if isinstance(argument, NodeDown) and argument.out_of_service and not kind.moves_volume:
+        raise CliError(f"a {kind.noun} moves no volume and taints no node; leave out --out-of-service")
 
 
 async def _send(

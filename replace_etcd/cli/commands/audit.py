@@ -26,6 +26,7 @@ from replace_etcd.cli.options import AsJson, OutcomeName, Since, Text, time_opti
 from replace_etcd.cli.render.audit import print_details, print_page, print_verification, print_year
 from replace_etcd.cli.render.help import App
 from replace_etcd.cli.render.text import print_json
+from replace_etcd.models import kinds
 from replace_etcd.models.in_words import counted
 from replace_etcd.runtime.text_file import read_text
 from replace_etcd.runtime.waiting import waiting_for
@@ -131,8 +132,8 @@ def year(
 def _newest_run(store: AuditStore, name: str) -> str:
     """The newest replacement or recovery of this user cluster, else the run with this id."""
     admin_cluster = connection.settings().admin_cluster
-    ids = (replacements.workflow_id_of(name, admin_cluster), replacements.recovery_id_of(name, admin_cluster))
-    return store.newest_of(name, admin_cluster, ids, recoveries=True) or store.find(name) or ""
+    ids = [replacements.workflow_id_of(name, admin_cluster, kind) for kind in kinds.OF_ONE_ETCD]
+    return store.newest_of(name, admin_cluster, ids, kinds=kinds.OF_ONE_ETCD) or store.find(name) or ""
 
 
 @app.command()

@@ -6,11 +6,10 @@ An option that was not given is not sent, so that the value from `--input` or th
 from __future__ import annotations
 
 import asyncio
-import secrets
 import shlex
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import asdict, dataclass
-from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -18,8 +17,7 @@ import rich.text
 import typer
 from rich.console import Console
 from temporalio.client import Client, WorkflowFailureError, WorkflowHandle
-from temporalio.common import WorkflowIDConflictPolicy
-from temporalio.exceptions import ApplicationError, WorkflowAlreadyStartedError
+from temporalio.exceptions import ApplicationError
 from temporalio.service import RPCError
 
 from replace_etcd.cli import attend, connection, invocation, options, requests, same_cluster, terminal
@@ -32,27 +30,27 @@ from replace_etcd.cli.render.plan import print_cluster, print_next_start
 from replace_etcd.cli.render.progress import Narrator, ProgressView
 from replace_etcd.cli.render.replacements import print_ending, print_failed_replicas, print_started, started
 from replace_etcd.cli.render.text import new_console
+from replace_etcd.models import kinds
 from replace_etcd.models.failed_replicas import (
-    ID_PREFIX,
-    WORKFLOW_TYPE,
-    FailedReplicasRequest,
     FailedReplicasResult,
 )
 from replace_etcd.models.in_words import counted
+from replace_etcd.models.kinds import Request
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.recovery import RecoveryRequest
-from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import Outcome, Progress
 from replace_etcd.runs.answers import APPROVAL, user_cluster_of
 from replace_etcd.temporal import any_id, replacements
-from replace_etcd.temporal.admin_clusters import prefix_of
 from replace_etcd.temporal.search_attributes import FAILED_REPLICA
 
 if TYPE_CHECKING:
     from replace_etcd.local.session import Session
 
 Run = WorkflowHandle[Any, Any]
-Request = ReplacementRequest | FailedReplicasRequest | RecoveryRequest
+_STARTERS: dict[kinds.RunKind, Callable[..., Awaitable[Run]]] = {
+    kinds.REPLACEMENT: replacements.start,
+    kinds.RECOVERY: replacements.start,
+    kinds.FLEET: replacements.start_fleet,
+}
 ONLY_FOR_THE_AUDIT = {"requested_by", "incident", "reason", "require_approval", "take_over"}
 NO_NAME = "the command line"
 ONE_INTERRUPTED = "stopped watching; a replacement that has started continues"
@@ -211,7 +209,7 @@ def plan(*, given: PlanOptions, verbose: Verbose = False, as_json: options.AsJso
 
 async def _start(input_text: Text, fields: dict[str, Any], show: Show, *, is_fleet: bool, yes: bool) -> int:
     """Start the workflow; return the exit code of its outcome if the command waits for that."""
-    request = (requests.fleet_request_of if is_fleet else requests.request_of)(input_text, fields)
+    request: Request = (requests.fleet_request_of if is_fleet else requests.request_of)(input_text, fields)
     if "dry_run" in fields or (request.dry_run and (is_fleet or invocation.is_local())):
         return await wait_for_plan(request, show)
     if invocation.is_local():
@@ -219,8 +217,8 @@ async def _start(input_text: Text, fields: dict[str, Any], show: Show, *, is_fle
     # Whoever gives --require-approval wants a person to approve, so --yes does not answer that.
     for_a_person = "require_approval" in fields or getattr(request, "require_approval", False)
     asks = plugin_asks() and not request.dry_run and not (yes and for_a_person)
-    if asks and isinstance(request, ReplacementRequest):
-        request = request.model_copy(update={"require_approval": True})
+    if asks:
+        request = kinds.of_request(request).with_approval(request)
     async with connection.connect() as client:
         run = await start_on_shared_worker(client, request)
         approver = attend.Approver(client, by=request.requested_by or NO_NAME, yes=yes) if asks else None
@@ -290,9 +288,10 @@ async def wait_for_plan(request: Request, show: Show) -> int:
 
 async def start_locally(request: Request, show: Show, *, yes: bool = False, confirm: Text = None) -> int:
     """Continue the suspended run of this request, or start one, and attend it. Only `yes` saves the approval."""
-    if isinstance(request, ReplacementRequest) and not yes:
-        request = request.model_copy(update={"require_approval": True})
-    narrator, is_recovery = Narrator(show.console), isinstance(request, RecoveryRequest)
+    kind = kinds.of_request(request)
+    if not yes:
+        request = kind.with_approval(request)
+    narrator = Narrator(show.console)
     async with connection.connect_without_worker(needs_worker=True) as (client, session):
         assert session is not None  # noqa: S101 - local mode has one
         while True:
@@ -310,23 +309,22 @@ async def start_locally(request: Request, show: Show, *, yes: bool = False, conf
         # After any other outcome the quorum may be lost, and an old snapshot may be needed to recover.
         if ending.outcome is Outcome.REPLACED and (removed := await session.remove_old_snapshots()):
             narrator.say(f"removed {counted(len(removed), 'old file')} from {session.state.snapshots}")
-        if described.workflow_type == WORKFLOW_TYPE:
-            run = _fleet_handle(client, described.id)
-        else:
-            run = replacements.handle(client, described.id, described.run_id)
+        attended = kinds.of_type(described.workflow_type)  # a replacement's parent, if that is what continues
+        run = replacements.handle_to_follow(client, attended, described.id, described.run_id)
         code = await report(run, request, ending, show)
     if attendant.approver.lacked_terminal:
-        option = ["--confirm", "NAME"] if is_recovery else ["--yes"]
-        hint = ", with the StatefulSet's NAME" if is_recovery else ""
-        again = f"{invocation.current.program} {shlex.join([*invocation.current.words, *option])}"
-        new_console(stderr=True).print(rich.text.Text(f"to approve without a terminal{hint}:\n  {again}"))
+        again = (
+            f"{invocation.current.program} {shlex.join([*invocation.current.words, *kind.approval_option])}"
+        )
+        advice = f"to approve without a terminal{kind.approval_hint}:\n  {again}"
+        new_console(stderr=True).print(rich.text.Text(advice))
     return code
 
 
 async def _continue_or_start(session: Session, request: Request, narrator: Narrator) -> attend.Run:
     client = session.client
-    if isinstance(request, RecoveryRequest) and request.from_snapshot:
-        link = session.link_snapshot(_workflow_id(request), Path(request.from_snapshot))
+    if snapshot := kinds.of_request(request).snapshot_file(request):
+        link = session.link_snapshot(_workflow_id(request), Path(snapshot))
         request = request.model_copy(update={"from_snapshot": link})
     found = await attend.open_run(client, _workflow_id(request))
     if found is None:
@@ -369,12 +367,12 @@ async def _differences(client: Client, run: attend.Run, request: Request) -> lis
 
 async def report(run: Run, request: Request, ending: replacements.Ending, show: Show) -> int:
     """Print how the run has ended, and return the exit code."""
-    is_fleet = run.id.startswith(ID_PREFIX)
-    fleet = await _fleet_result(run) if is_fleet else None
+    kind = kinds.of_run(run.id)
+    fleet = await _fleet_result(run) if kind.has_children else None
     if show.as_json:
         json_output.print_json(
             json_output.ended_fleet_run(run.id, ending, fleet)
-            if is_fleet
+            if kind.has_children
             else json_output.ended_run(run.id, run.run_id, ending)
         )
         return report_ending(ending)
@@ -385,45 +383,18 @@ async def report(run: Run, request: Request, ending: replacements.Ending, show: 
     print_ending(console, ending, verbose=show.verbose)
     if ending.outcome is Outcome.PLANNED:
         made = ending.result.plan if ending.result else None
-        command = "recover" if isinstance(request, RecoveryRequest) else "start"
-        print_next_start(console, made.checks if made else (), command)
+        print_next_start(console, made.checks if made else (), kind.command)
     return report_ending(ending)
 
 
 def _workflow_id(request: Request) -> str:
     """A fixed id for each user cluster, node and `--all-failed`, so that none runs twice; a plan's id is unique."""
-    admin_cluster = connection.settings().admin_cluster
-    if not isinstance(request, FailedReplicasRequest):
-        return replacements.workflow_id(request, admin_cluster)
-    prefix = prefix_of(ID_PREFIX, admin_cluster)
-    if request.dry_run:
-        return f"{prefix}plan.{datetime.now(UTC):%Y%m%d-%H%M%S}-{secrets.token_hex(2)}"
-    return f"{prefix}node.{request.node}" if request.node else f"{prefix}all"
+    return replacements.workflow_id(request, connection.settings().admin_cluster)
 
 
 async def _start_workflow(client: Client, request: Request, task_queue: str) -> Run:
-    wanted = _workflow_id(request)
-    if not isinstance(request, FailedReplicasRequest):
-        return await replacements.start(client, request, task_queue, wanted_id=wanted)
-    if not request.dry_run and (other := await any_id.running_on_node(client, task_queue, request.node)):
-        raise replacements.ReplacementAlreadyRunning(other.id, other.run_id)
-    try:
-        await client.start_workflow(
-            WORKFLOW_TYPE,
-            request.model_dump(mode="json", exclude_unset=True),
-            id=wanted,
-            task_queue=task_queue,
-            id_conflict_policy=WorkflowIDConflictPolicy.FAIL,
-            static_summary=f"replace every failed etcd replica {request.where}",
-        )
-    except WorkflowAlreadyStartedError as error:
-        raise replacements.ReplacementAlreadyRunning(wanted, error.run_id) from None
-    return _fleet_handle(client, wanted)
-
-
-def _fleet_handle(client: Client, workflow_id: str) -> Run:
-    """A handle without a run id: the workflow continues as a new run when its history grows long."""
-    return client.get_workflow_handle(workflow_id, result_type=FailedReplicasResult)
+    start = _STARTERS[kinds.of_request(request)]
+    return await start(client, request, task_queue, wanted_id=_workflow_id(request))
 
 
 async def _fleet_result(run: Run) -> FailedReplicasResult | None:

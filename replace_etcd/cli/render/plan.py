@@ -13,6 +13,7 @@ from rich.text import Text
 
 from replace_etcd.cli import invocation
 from replace_etcd.cli.render.text import new_console, print_line, print_prose, print_text, without_commands
+from replace_etcd.models import kinds
 from replace_etcd.models.advice_text import printable, way_out_of
 from replace_etcd.models.cluster_identity import ClusterIdentity
 from replace_etcd.models.doctor import DoctorReport
@@ -37,7 +38,9 @@ def print_plan(console: Console, plan: Plan, *, verbose: bool = False) -> None:
         print_prose(console, plan.refusals[0].evidence, "bold")
     print_diagnosis(console, plan.diagnosis)
     if verbose:
-        _print_details(console, checks, [] if plan.recovery else plan.actions, plan.drained)
+        _print_details(
+            console, checks, [] if kinds.of_plan(plan).actions_are_overview else plan.actions, plan.drained
+        )
     print_cluster(console, plan.cluster)
     print_changes(console, changes_of(plan))
     print_findings(console, checks, offers_more=not verbose)

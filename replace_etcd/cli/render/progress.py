@@ -28,17 +28,15 @@ from replace_etcd.cli.render.text import (
     print_text,
     without_commands,
 )
+from replace_etcd.models import kinds
 from replace_etcd.models.advice_text import printable
-from replace_etcd.models.failed_replicas import ID_PREFIX
-from replace_etcd.models.failed_replicas import WORKFLOW_TYPE as FLEET_TYPE
+from replace_etcd.models.kinds import phases_of
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovered import news_of_step
-from replace_etcd.models.recovery import Action
 from replace_etcd.models.result import Progress, Step
 from replace_etcd.models.situation import Situation
 from replace_etcd.models.step_words import STEP_WORDS, doing
-from replace_etcd.runs.answers import APPROVAL, answers_of, command, is_recovery, question_of
-from replace_etcd.runs.phases import phases_of
+from replace_etcd.runs.answers import APPROVAL, command, question_of
 from replace_etcd.runtime.waiting import reported_by
 from replace_etcd.temporal.replacements import AttemptStatus
 
@@ -97,10 +95,10 @@ class ProgressView:
         self._narrator = narrator
         self._is_approved = self._owes_plan = is_approved
         self._since = since or datetime.min.replace(tzinfo=UTC)
-        self._workflow_id, self._workflow_type = workflow_id, workflow_type
-        self.is_of_fleet = workflow_type == FLEET_TYPE if workflow_type else workflow_id.startswith(ID_PREFIX)
-        self.action: str = Action.RESTORE if is_recovery(workflow_id, workflow_type) else ""
-        """The action of a recovery, which selects its phases; empty for a replacement."""
+        self._workflow_id = workflow_id
+        self.kind = kinds.of_run(workflow_id, workflow_type)
+        self.action = self.kind.default_action
+        """The action of the run's request, which selects the phases."""
         self._verbose = verbose
         self._now = now
         self._progress: Progress | None = None
@@ -174,7 +172,7 @@ class ProgressView:
         is_asked = progress.waiting_for == APPROVAL
         has_begun = progress.phase not in (Phase.PREFLIGHT, Phase.WAITING_FOR_APPROVAL) and progress.actions
         is_new = all(step.finished_at >= self._since for step in progress.steps)
-        if self._owes_plan and (is_asked or (has_begun and is_new and not self.action)):
+        if self._owes_plan and (is_asked or (has_begun and is_new and not self.kind.approval_needs_name)):
             self._owes_plan = False
             self.finished(progress.steps if is_asked else progress.steps[:1])
             as_asked = progress.model_copy(update={"waiting_for": APPROVAL})
@@ -244,14 +242,14 @@ class ProgressView:
         if progress.waiting_for and workflow_id not in self._questions:
             self._questions[workflow_id] = progress
             print_plan_to_approve(self._narrator.console, progress, verbose=self._verbose)
-            kind = self._workflow_type if workflow_id == self._workflow_id else ""
-            print_question(self._narrator.console, workflow_id, progress, about=about, workflow_type=kind)
+            kind = self.kind if workflow_id == self._workflow_id else kinds.REPLACEMENT  # a child
+            print_question(self._narrator.console, workflow_id, kind, progress, about=about)
 
     def _status_line(self) -> RenderableType:
         progress = self._progress
         if progress is None or not self._worker_answers:
             return self._spinning(Text(NO_PROGRESS, "bold"))
-        if not self.is_of_fleet:
+        if not self.kind.has_children:
             phases = phase_line(progress, phases_of(self.action, progress.phase).order)
             return Group(self._spinning(self._activity_line(progress, self._attempt)), _one_row(phases))
         running = f"{len(self._replicas)} running, {len(progress.steps)} ended"
@@ -315,7 +313,7 @@ def attempt_note(
 
 
 def print_question(
-    console: Console, workflow_id: str, progress: Progress, *, about: str = "", workflow_type: str = ""
+    console: Console, workflow_id: str, kind: kinds.RunKind, progress: Progress, *, about: str = ""
 ) -> None:
     """Print the decision that the run waits for, and the command for each choice."""
     if not progress.waiting_for:
@@ -325,10 +323,10 @@ def print_question(
     if progress.waiting_for == APPROVAL and progress.diagnosis:  # the plan above begins with the diagnosis
         told = Situation(state="" if told.state == progress.diagnosis.summary else told.state)
     print_situation(console, told, Text(f"{about}{_waiting(progress)}{until}", "bold yellow"))
-    answers = answers_of(workflow_id, workflow_type)
+    answers = kind.answers
     for choice in (each for each in progress.choices if each in answers):
         print_prose(console, f"{answers[choice].meaning}:")
-        print_line(console, f"  {command(choice, workflow_id, workflow_type)}", "bold")
+        print_line(console, f"  {command(choice, workflow_id, kind)}", "bold")
 
 
 def phase_line(progress: Progress, phases: tuple[Phase, ...]) -> Text:

@@ -19,12 +19,12 @@ from replace_etcd.cli.render.plan import (
 )
 from replace_etcd.cli.render.progress import attempt_note, print_question, step_line
 from replace_etcd.cli.render.text import new_console, print_line, print_prose, print_situation, print_text
+from replace_etcd.models import kinds
 from replace_etcd.models.failed_replicas import FailedReplica, Stage
 from replace_etcd.models.janitor import Restored
 from replace_etcd.models.notice import event_in_words
 from replace_etcd.models.overview import changes_of_replicas, findings_of_replicas
 from replace_etcd.models.recovered import needs_no_replacement, news_of_result, news_of_step
-from replace_etcd.models.recovery import ID_PREFIX as RECOVERY_PREFIX
 from replace_etcd.models.recovery import Action
 from replace_etcd.models.result import Outcome, Step, one_line
 from replace_etcd.models.situation import Situation
@@ -89,7 +89,7 @@ def print_status(
         step = progress.current if verbose else doing(progress.current)
         console.print(f"now: {step} for {seconds:.1f} s{attempt_note(run.attempt)}", soft_wrap=True)
     print_plan_to_approve(console, progress, verbose=verbose)
-    print_question(console, described.id, progress, workflow_type=described.workflow_type)
+    print_question(console, described.id, kinds.of_type(described.workflow_type), progress)
     if suspension:
         console.print(suspension, markup=False)
     if run.ending:
@@ -116,7 +116,7 @@ def print_ending(console: Console, ending: Ending, *, verbose: bool = False) -> 
         if needs_no_replacement(plan) or not reason:
             return
         told = Situation(stays=told.stays)
-    action = plan.recovery.action if plan and plan.recovery else ""
+    action = kinds.action_of_plan(plan)
     colour = "green" if ending.outcome in GOOD else "red"
     label = Text(
         event_in_words(ending.outcome, action), "bold yellow" if action == Action.UNDO else f"bold {colour}"
@@ -128,7 +128,7 @@ def print_ending(console: Console, ending: Ending, *, verbose: bool = False) -> 
         replaced = f"{result.replica}: member {result.old_member_id} was replaced by {result.new_member_id}"
         told = told.model_copy(update={"stays": [replaced, *told.stays]})
     if result and result.snapshot:
-        which = "of the source" if action else "from before the removal"
+        which = kinds.of_plan(plan).snapshot_origin
         kept = f"the snapshot {which} is {result.snapshot.path} on {result.snapshot.host}"
         told = told.model_copy(update={"stays": [*told.stays, kept]})
     print_situation(console, told, label)
@@ -146,8 +146,8 @@ def print_started(run: Handle, *, as_json: bool) -> None:
         return
     console, of_many = new_console(), "; it waits for approval once the plans are made"
     console.print(started(run) + ("" if run.run_id else of_many), markup=False)
-    if run.id.startswith(RECOVERY_PREFIX):
-        print_line(console, "it waits for approval once its plan is made")
+    if after_start := kinds.of_run(run.id).after_start:
+        print_line(console, after_start)
     print_text(console, f"follow it with: replace-etcd watch {user_cluster_of(run.id)}")
 
 

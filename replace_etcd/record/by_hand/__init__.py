@@ -7,6 +7,7 @@ must not be done. The remaining steps follow, and each step can be repeated safe
 
 from typing import Protocol
 
+from replace_etcd.models import kinds
 from replace_etcd.models.phase import Phase, further
 from replace_etcd.models.record import BY_HAND, Record
 from replace_etcd.models.request import Procedure
@@ -34,9 +35,14 @@ _SCRIPTS: dict[Procedure, _Script] = {Procedure.RUNBOOK: runbook, Procedure.IN_P
 
 def instructions(record: Record, settings: Settings) -> str:
     """Return the manual instructions for the record's phase, as a shell script with comments."""
-    if record.recovery:
-        return recovery_instructions(record, record.recovery, settings)
+    return _INSTRUCTIONS[record.kind](record, settings)
+
+
+def _replacement_instructions(record: Record, settings: Settings) -> str:
     return "\n\n".join([_opening(record, settings), _state(record), numbered(_steps(record, settings))])
+
+
+_INSTRUCTIONS = {kinds.REPLACEMENT: _replacement_instructions, kinds.RECOVERY: recovery_instructions}
 
 
 def _opening(record: Record, settings: Settings) -> str:

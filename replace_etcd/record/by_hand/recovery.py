@@ -6,7 +6,6 @@ from replace_etcd.kubernetes.edits.held_pod import FINALIZER
 from replace_etcd.kubernetes.kubectl_commands import kubectl
 from replace_etcd.models.phase import IRREVERSIBLE, Phase
 from replace_etcd.models.record import Record
-from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.result import one_line
 from replace_etcd.record.by_hand.shell import remark
 from replace_etcd.settings import Settings
@@ -27,8 +26,10 @@ ADDING = (
 )
 
 
-def recovery_instructions(record: Record, target: RecoveryTarget, settings: Settings) -> str:
+def recovery_instructions(record: Record, settings: Settings) -> str:
     """Return the instructions for the record's phase, as a shell script with comments."""
+    target = record.recovery
+    assert target is not None  # noqa: S101 - the record is that of a recovery
     namespace, name = target.user_cluster, target.stateful_set
     state = SWITCHING if record.furthest is Phase.SWITCHING else AFTER
     resume = ["replace-etcd", "--local", "recover", "--user-cluster", namespace, "--stateful-set", name]

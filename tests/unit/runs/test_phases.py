@@ -8,10 +8,11 @@ from temporalio.common import SearchAttributePair, TypedSearchAttributes
 
 from replace_etcd.cli import attend
 from replace_etcd.cli.exits import CliError, Exit
+from replace_etcd.models import phase_tables as phases
+from replace_etcd.models.kinds import phases_of
 from replace_etcd.models.phase import IRREVERSIBLE, Phase
+from replace_etcd.models.phase_tables import Changes
 from replace_etcd.models.result import Progress, Step
-from replace_etcd.runs import phases
-from replace_etcd.runs.phases import Changes, phases_of
 from replace_etcd.temporal.search_attributes import PHASE
 
 TABLES = (phases.REPLACEMENT, phases.RESTORE, phases.UNDO, phases.DELETION, phases.ADDITION)

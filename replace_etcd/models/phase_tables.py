@@ -5,7 +5,6 @@ from dataclasses import dataclass, replace
 from enum import Enum, auto
 
 from replace_etcd.models.phase import PAST_THE_REMOVAL, Phase
-from replace_etcd.models.recovery import Action
 from replace_etcd.models.result import Progress
 
 _PROMOTIONS = {"run_learner", "promote_member", "wait_for_voter"}
@@ -181,12 +180,3 @@ ADDITION = replace(
     order=(*_EXAMINATION, Phase.ADDING_MEMBERS),
     meanings={**RESTORE.meanings, Phase.ADDING_MEMBERS: _ADDING},
 )
-_OF_ACTION: dict[str, Phases] = {"": REPLACEMENT, Action.UNDO: UNDO, Action.DELETE_OLD_DATA: DELETION}
-
-
-def phases_of(action: str, phase: str | None) -> Phases:
-    """The table of a run. `action` is that of a recovery's request, and empty for a replacement.
-
-    No request asks for an addition: a restore becomes one if its examination finds a quorum.
-    """
-    return ADDITION if phase == Phase.ADDING_MEMBERS else _OF_ACTION.get(action, RESTORE)

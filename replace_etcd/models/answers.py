@@ -1,0 +1,68 @@
+"""The answers that a person can give to a run: their meanings, their commands and their updates. No I/O."""
+
+from dataclasses import dataclass, replace
+
+from replace_etcd.models import Input
+from replace_etcd.models.request import Approval, NodeDown, Resolution, SignedReason
+
+
+@dataclass(frozen=True)
+class AnswerCommand:
+    """One possible answer: what it does, its `replace-etcd` command, and the workflow update that the command sends."""
+
+    meaning: str
+    command: str
+    update: str
+    argument: dict[str, str]
+
+
+ARGUMENTS: dict[str, type[Input]] = {
+    "approve": Approval,
+    "decline": Approval,
+    "resolve": Resolution,
+    "abort": SignedReason,
+    "confirm_node_down": NodeDown,
+}
+"""The argument of each update."""
+_SIGNED = {"by": "YOU", "reason": "WHY"}
+ANSWERS = {
+    "approve": AnswerCommand("carry out this plan", "approve {}", "approve", {"approver": "YOU"}),
+    "decline": AnswerCommand(
+        "change nothing", "decline {}", "decline", {"approver": "YOU", "comment": "WHY"}
+    ),
+    "resolve retry": AnswerCommand(
+        "check everything again and continue from the present state",
+        "resolve retry {}",
+        "resolve",
+        {"choice": "retry", "by": "YOU"},
+    ),
+    "resolve abandon": AnswerCommand(
+        "end the run now in a safe state; the next start continues from there",
+        "resolve abandon {} --reason WHY",
+        "resolve",
+        {"choice": "abandon", **_SIGNED},
+    ),
+    "abort": AnswerCommand("stop and roll back all changes", "abort {} --reason WHY", "abort", _SIGNED),
+    "confirm_node_down": AnswerCommand(
+        "only if the machine is off: the pod is deleted by force and starts on another node",
+        "confirm-node-down {} --reason WHY",
+        "confirm_node_down",
+        _SIGNED,
+    ),
+}
+RECOVERY_ANSWERS = ANSWERS | {
+    "approve": AnswerCommand(
+        "carry out this plan; NAME is the name of etcd's StatefulSet",
+        "approve {} --confirm NAME",
+        "approve",
+        {"approver": "YOU", "confirm": "NAME"},
+    ),
+    "resolve retry": replace(ANSWERS["resolve retry"], meaning="repeat what has failed, and continue"),
+    "resolve abandon": replace(
+        ANSWERS["resolve abandon"],
+        meaning="end the run, with the clients stopped; the next recovery continues",
+    ),
+    "confirm_node_down": replace(
+        ANSWERS["confirm_node_down"], meaning="only if each machine is off: its member gets a new volume"
+    ),
+}
