@@ -19,10 +19,10 @@ from workflows.recovery.run import Ended, Run
 with workflow.unsafe.imports_passed_through():
     from activities.record import RecoveryRecordActivities as Record
     from activities.recovery_cluster import RecoveryPlanActivities as Planning
-    from replace_etcd.models import Input
+    from replace_etcd.models import Input, kinds
     from replace_etcd.models.audit import EventKind
     from replace_etcd.models.phase import IRREVERSIBLE, Phase
-    from replace_etcd.models.recovery import WORKFLOW_TYPE, Action, RecoveryApproval, RecoveryRequest
+    from replace_etcd.models.recovery import Action, RecoveryApproval, RecoveryRequest
     from replace_etcd.models.result import Outcome, ReplacementResult
     from replace_etcd.recovery.actions import actions_of
     from replace_etcd.runs.web_ui import refusal
@@ -40,12 +40,11 @@ _PROCEDURES: dict[Action, _Procedure] = {
 }
 
 
-@workflow.defn(name=WORKFLOW_TYPE)
+@workflow.defn(name=kinds.RECOVERY.workflow_type)
 class RecoverEtcd(RunWorkflow):
     """Recovers one etcd cluster that has lost its quorum."""
 
     ANSWERS = MappingProxyType({**RunWorkflow.ANSWERS, "approve": RecoveryApproval})
-    _NOUN = "recovery"
 
     def __init__(self) -> None:
         self._run = Run()
@@ -111,7 +110,8 @@ class RecoverEtcd(RunWorkflow):
 
     async def _take_over(self) -> None:
         """Claim the record of the unfinished run. Past the switch, no failure may lead to that run's rollback."""
-        run, resume = self._run, self._run.plan.resume
+        run = self._run
+        resume = run.plan.resume
         assert resume is not None  # noqa: S101 - both callers have checked
         is_switched = resume.step in IRREVERSIBLE
         furthest = resume.step if is_switched else Phase.PREFLIGHT
@@ -122,15 +122,12 @@ class RecoverEtcd(RunWorkflow):
         await run.compensate(Record.claim_recovery_record)
 
     async def _wait_for_approval(self) -> None:
-        run, limit = self._run, self._run.request.limits.approval
-        run.steps.enter(Phase.WAITING_FOR_APPROVAL)
-        is_answered = await run.questions.wait_for_approval(limit)
+        run = self._run
+        declined = await run.ask_for_approval(run.request.limits.approval, UNCHANGED)
         if run.steps.stop_requested:
             raise Stopped
-        if not is_answered:
-            raise Ended(Outcome.DECLINED, f"nobody approved within {limit}; {UNCHANGED}")
-        if declined := run.questions.declined:
-            raise Ended(Outcome.DECLINED, f"declined by {declined.approver}: {declined.comment or '-'}")
+        if declined:
+            raise Ended(Outcome.DECLINED, "; ".join(declined))
 
     def check_answer(self, name: str, answer: Input) -> None:
         """An approval must name etcd's StatefulSet."""

@@ -13,32 +13,34 @@ from workflows.engine import versions
 from workflows.engine.activities import start
 from workflows.engine.answers import accept
 from workflows.engine.errors import StepFailed, Stopped
-from workflows.engine.parent import Parent
 from workflows.engine.run import RunWorkflow
 from workflows.replacement import planning
-from workflows.replacement.in_place import replace_in_place
+from workflows.replacement.parent import Parent
+from workflows.replacement.procedures import PROCEDURES
 from workflows.replacement.run import Run
-from workflows.replacement.runbook import replace_member
 
 with workflow.unsafe.imports_passed_through():
     from activities.node import NodeActivities as Node
+    from replace_etcd.models import kinds
     from replace_etcd.models.failed_replicas import ApprovedPlan
     from replace_etcd.models.request import ReplacementRequest
     from replace_etcd.models.result import Outcome, ReplacementResult
     from replace_etcd.models.steps import NodeGuardInput
 
+REMOVAL_FORGOTTEN = "RemovalForgotten"
+"""The error of a step if the workflow was reset to a point before a removal that has already happened."""
+VOLUME_IS_LOST = ("UtilityPodGone", "VolumeTaken")
+"""The errors of a step if the utility Pod is gone, or another pod has mounted the failed member's volume."""
 MAX_UTILITY_POD_RECREATIONS = 3
 """Recreate the utility Pod at most this often after it was deleted or lost its volume, then fail the step."""
 
 
-@workflow.defn(name="ReplaceEtcdReplica")
+@workflow.defn(name=kinds.REPLACEMENT.workflow_type)
 class ReplaceEtcdReplica(RunWorkflow):
     """Replaces one failed etcd replica of one user cluster."""
 
-    _NOUN = "replacement"
-
     def __init__(self) -> None:
-        self._run = Run()
+        self._run = Run(PROCEDURES)
         super().__init__(self._run)
         self._utility_pods_lost = 0
 
@@ -50,7 +52,9 @@ class ReplaceEtcdReplica(RunWorkflow):
         """
         self._run.report.begin(accept(ReplacementRequest, submitted))
         self.listen()
-        parent = self._run.audit.parent = self._run.rollback.parent = Parent(approved) if approved else None
+        parent = Parent(approved) if approved else None
+        self._run.audit.parent = parent
+        self._run.rollback.parent = parent
         return await self._carry_out(self._replace(parent))
 
     async def _replace(self, parent: Parent | None) -> ReplacementResult:
@@ -74,7 +78,7 @@ class ReplaceEtcdReplica(RunWorkflow):
         with _letting_survivors_start(run):
             while True:
                 try:
-                    await (replace_in_place(run) if run.target.in_place else replace_member(run))
+                    await PROCEDURES[run.target.procedure.name].replace_member(run)
                     if not run.target.other_members:
                         several = f"replaced {' and '.join(replicas)}" if len(replicas) > 1 else ""
                         return run.report.finish(Outcome.REPLACED, several)
@@ -85,11 +89,11 @@ class ReplaceEtcdReplica(RunWorkflow):
     async def _recover(self, error: Stopped | StepFailed) -> None:
         """Roll back, or hold until somebody answers `retry`. Returns at once if a new plan is enough to continue."""
         run = self._run
-        if isinstance(error, StepFailed) and error.forgets_the_removal:
+        if isinstance(error, StepFailed) and error.kind == REMOVAL_FORGOTTEN:
             if run.steps.can_roll_back:
                 run.steps.member_removal.note_sent()
             return
-        if isinstance(error, StepFailed) and error.lacks_the_volume:
+        if isinstance(error, StepFailed) and error.kind in VOLUME_IS_LOST:
             self._utility_pods_lost += 1
             if self._utility_pods_lost <= MAX_UTILITY_POD_RECREATIONS:
                 return

@@ -14,17 +14,21 @@ from temporalio.exceptions import ActivityError, ApplicationError, WorkflowAlrea
 from workflows.engine.activities import Activity, ResultT, start
 from workflows.engine.answers import accept
 from workflows.engine.audit import of_interrupted
-from workflows.engine.compensations import Compensations
 from workflows.engine.delivery import hand_over
 from workflows.engine.errors import GIVES_UP, StepFailed, reason_of
 from workflows.engine.run import outlast_cancellation
-from workflows.engine.steps import Steps
+from workflows.engine.steps import StepRunner
 from workflows.recovery.rollback import roll_back_or_close
+from workflows.recovery.steps import Steps as RecoverySteps
+from workflows.replacement.compensations import Compensations
+from workflows.replacement.procedures import PROCEDURES
+from workflows.replacement.steps import Steps as ReplacementSteps
 
 with workflow.unsafe.imports_passed_through():
     from activities.etcd_members import EtcdMemberActivities as Members
     from activities.janitor import JanitorActivities as Janitor
     from activities.record import RecordActivities as Record
+    from replace_etcd.models import kinds
     from replace_etcd.models.janitor import (
         ID_PREFIX,
         WORKFLOW_TYPE,
@@ -61,8 +65,8 @@ class RestoreInterruptedReplacement:
     """Rolls back a replacement that was terminated, or leaves it in a safe state if its member is removed."""
 
     def __init__(self) -> None:
-        self._steps = Steps(self._publish)
-        self._compensations = Compensations(self._steps)
+        self._steps: StepRunner = ReplacementSteps(self._publish)
+        """The steps for the record that was taken over last."""
         self._records: list[Restored] = []
 
     @workflow.run
@@ -89,9 +93,8 @@ class RestoreInterruptedReplacement:
         self._publish()
         for record in self._records:
             if record.outcome is Outcome.INTERRUPTED:
-                is_last = (
-                    record is self._records[-1]
-                )  # the steps know etcd only as the last record has left it
+                # The steps know etcd only as the last record has left it.
+                is_last = record is self._records[-1]
                 await hand_over(*of_interrupted(record, self._steps.etcd if is_last else None))
         return RestoreResult(records=self._records)
 
@@ -129,16 +132,9 @@ class RestoreInterruptedReplacement:
         by_hand = _takeover_reason(request) if found.verdict in NEEDS_A_PERSON else None
         if found.verdict is not JanitorAction.INTERRUPTED and by_hand is None:
             return found
+        restore = {kinds.REPLACEMENT: self._restore_replacement, kinds.RECOVERY: self._restore_recovery}
         try:
-            if found.action:
-                # The steps so far belong to a replacement in this namespace.
-                self._steps = Steps(self._publish)
-                recovery = await self._take_over(Janitor.take_over_recovery, found, None)
-                ended = f"{found.workflow_id} was ended from outside while {found.phase.value}"
-                reason = await roll_back_or_close(self._steps, recovery, ended)
-            else:
-                taken = await self._take_over(Janitor.take_over_record, found, by_hand)
-                reason = await self._compensate(found, taken, by_hand)
+            reason = await restore[kinds.of_action(found.action)](found, by_hand)
         except StepFailed as lost:
             return self._with_result(found, JanitorAction.LOST, f"{lost.why}; {GIVES_UP}")
         workflow.upsert_search_attributes([OUTCOME.value_set(Outcome.INTERRUPTED.value)])
@@ -165,12 +161,23 @@ class RestoreInterruptedReplacement:
                 raise StepFailed(step.__name__, "LockLost", error.cause.message) from error
             raise
 
-    async def _compensate(self, found: Restored, taken: TakenOver, by_hand: str | None) -> str:
+    async def _restore_recovery(self, found: Restored, _by_hand: str | None) -> str:
+        """Roll back before the switch, and otherwise close the record; returns the reason to record."""
+        steps = RecoverySteps(self._publish)
+        self._steps = steps
+        taken = await self._take_over(Janitor.take_over_recovery, found, None)
+        ended = f"{found.workflow_id} was ended from outside while {found.phase.value}"
+        return await roll_back_or_close(steps, taken, ended)
+
+    async def _restore_replacement(self, found: Restored, by_hand: str | None) -> str:
         """Run the same compensations as the replacement itself would; returns the reason to record."""
-        steps = self._steps
+        steps = ReplacementSteps(self._publish)
+        self._steps = steps
+        taken = await self._take_over(Janitor.take_over_record, found, by_hand)
         steps.bind(taken.target, Limits(), previous_run_ids=taken.previous_run_ids)
         steps.enter(taken.furthest)
-        self._compensations.expect_everything(taken.backup)
+        compensations = Compensations(steps, PROCEDURES)
+        compensations.expect_everything(taken.backup)
         ended = f"{found.workflow_id} was ended from outside while {found.phase.value}"
         if by_hand:
             ended = f"{found.workflow_id} was taken over by hand while {found.phase.value}: {by_hand}"
@@ -178,12 +185,12 @@ class RestoreInterruptedReplacement:
             ended = f"{ended}; before that: {found.reason}"
         settled = await self._settle_removal(taken)
         if not settled.may_be_sent:
-            await self._compensations.roll_back()
+            await compensations.roll_back()
             return f"{ended}; {steps.rollback_summary}"
         removed = settled.is_removed
         stays = taken.target.what_stays(taken.furthest, removed=removed)
         reason = f"{ended}; {stays}; the next start continues from there"
-        if more := await self._compensations.rest_safely(removed=removed):
+        if more := await compensations.rest_safely(removed=removed):
             reason = f"{reason}; {more}"
         await steps.run_compensation(
             Record.close_replacement_record, outcome=Outcome.INTERRUPTED, reason=reason

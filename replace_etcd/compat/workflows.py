@@ -57,7 +57,7 @@ class _Saga:
         return await _Saga.compensations(self).rest_safely(removed=removed)
 
     def compensations(self: Any) -> Any:
-        created = import_module("workflows.engine.compensations").Compensations(self)
+        created = import_module("workflows.replacement.compensations").Compensations(self)
         return vars(self).setdefault("_saga_compensations", created)
 
     def start_guard(self: Any, activity: Any, order: Any, summary: str) -> Any:
@@ -94,6 +94,42 @@ def _bind_with_target(bind: Function) -> Function:
     return renaming(pins="replica")(adapted)
 
 
+def _announce_plan(self: Any, request: Any, result: Any) -> None:
+    import_module("workflows.replacement.report").announce_plan(self, request, result)
+
+
+async def _hold_for_node(self: Any, limit: Any, why: Any, *, may_move: bool) -> Any:
+    choices = ["resolve retry", "resolve abandon", "abort", *(["confirm_node_down"] if may_move else [])]
+    return await self.ask_about_nodes(limit, why, choices)
+
+
+async def _wait_for_node_down(self: Any, limit: Any, why: Any) -> Any:
+    _, confirmation = await self.ask_about_nodes(limit, why, ["confirm_node_down", "abort"])
+    return confirmation
+
+
+def _procedures() -> Any:
+    return import_module("workflows.replacement.procedures").PROCEDURES
+
+
+def _compensations_of_both_procedures(init: Function) -> Function:
+    """Up to 0.3.0 there was one procedure, so nobody passed the procedures."""
+
+    def adapted(self: Any, steps: Any, procedures: Any = None) -> None:
+        init(self, steps, procedures or _procedures())
+
+    return adapted
+
+
+def _run_of_both_procedures(init: Function) -> Function:
+    """The same for the run of a replacement."""
+
+    def adapted(self: Any, procedures: Any = None) -> None:
+        init(self, procedures or _procedures())
+
+    return adapted
+
+
 _UPDATE = renaming(approval="data", reason="data", resolution="data", word="data")
 
 
@@ -108,12 +144,18 @@ NAMES = OldNames(
         "workflows.discover": "workflows.inspections",
         "workflows.doctor": "workflows.inspections",
         "workflows.endings": "workflows.engine.report",
-        "workflows.engine.deleted_node": "workflows.engine.approval",
+        "workflows.engine.approval": "workflows.replacement.approval",
+        "workflows.engine.compensations": "workflows.replacement.compensations",
+        "workflows.engine.deleted_node": "workflows.replacement.approval",
         "workflows.engine.failed_replicas": "workflows.fleet.replicas",
         "workflows.engine.input": "workflows.engine.answers",
         "workflows.engine.one_approval": "workflows.fleet.approval",
+        "workflows.engine.parent": "workflows.replacement.parent",
         "workflows.engine.recovery": "workflows.replacement.rollback",
+        "workflows.engine.removal": "workflows.replacement.removal_state",
+        "workflows.engine.report": "workflows.replacement.report",
         "workflows.engine.shown_question": "workflows.engine.answers",
+        "workflows.engine.steps": "workflows.replacement.steps",
         "workflows.options": "workflows.engine.activities",
         "workflows.recovery.addition": "workflows.recovery.add_members",
         "workflows.recovery.interrupted": "workflows.recovery.rollback",
@@ -124,11 +166,11 @@ NAMES = OldNames(
         "workflows.replacement.recovery": "workflows.replacement.rollback",
         "workflows.replacement.todo": "workflows.replacement.run",
         "workflows.replacement.without_claim": "workflows.replacement.removal",
-        "workflows.saga": "workflows.engine.steps workflows.engine.errors",
+        "workflows.saga": "workflows.replacement.steps workflows.engine.errors",
         "workflows.survey": "workflows.inspections",
         "workflows.survey_etcd": "workflows.inspections",
         "workflows.telling": "workflows.engine.delivery",
-        "workflows.ways_back": "workflows.engine.compensations",
+        "workflows.ways_back": "workflows.replacement.compensations",
     },
     renamed={
         "workflows.conversation": {
@@ -138,9 +180,9 @@ NAMES = OldNames(
         "workflows.endings": {"Endings": "workflows.replace_etcd_replica.ReplaceEtcdReplica"},
         "workflows.engine.activities": {"Patience": "Timeouts"},
         "workflows.engine.audit": {"Chronicle": "AuditTrail"},
-        "workflows.engine.steps": {"Saga": "Steps"},
         "workflows.fleet.approval": {"OneApproval": "FleetApproval"},
         "workflows.replacement.rollback": {"Recovery": "Rollback"},
+        "workflows.replacement.steps": {"Saga": "Steps"},
     },
     members={
         "workflows.engine.audit.AuditTrail": {
@@ -148,15 +190,22 @@ NAMES = OldNames(
             "asks": "note_question",
             "ends": "note_result",
             "heard": "note_answer",
+            "announce_plan": _announce_plan,
         },
         "workflows.engine.errors.StepFailed": {
             "is_late": "lost_lock",
             "forgets_what_was_begun": "lacks_earlier_changes",
             "lacks_room": "lacks_the_volume",
+            "forgets_the_removal": property(lambda self: self.kind == "RemovalForgotten"),
+            "lacks_the_volume": property(lambda self: self.kind in ("UtilityPodGone", "VolumeTaken")),
         },
-        "workflows.engine.parent.Parent": {"tell": "notify"},
-        "workflows.engine.removal.Removal": {"has_way_back": "can_roll_back"},
-        "workflows.engine.steps.Steps": {
+        "workflows.engine.questions.Questions": {
+            "hold_for_node": _hold_for_node,
+            "wait_for_node_down": _wait_for_node_down,
+        },
+        "workflows.replacement.parent.Parent": {"tell": "notify"},
+        "workflows.replacement.removal_state.Removal": {"has_way_back": "can_roll_back"},
+        "workflows.replacement.steps.Steps": {
             "removal": "member_removal.state",
             "how_much_is_back": "rollback_summary",
             "knows_all_that_was_begun": "covers_earlier_runs",
@@ -181,12 +230,14 @@ NAMES = OldNames(
         "workflows.replacement.run.Run": {"recovery": "rollback"},
     },
     classes_with_keywords=(
-        "workflows.engine.parent.Parent",
-        "workflows.engine.removal.Removal",
-        "workflows.engine.steps.Steps",
+        "workflows.replacement.parent.Parent",
+        "workflows.replacement.removal_state.Removal",
+        "workflows.replacement.steps.Steps",
         "workflows.replacement.rollback.Rollback",
     ),
     adapters={
+        "workflows.replacement.compensations": {"Compensations.__init__": _compensations_of_both_procedures},
+        "workflows.replacement.run": {"Run.__init__": _run_of_both_procedures},
         "workflows.engine.audit": {
             "AuditTrail.bind": _bind_with_target,
             "AuditTrail.note_answer": renaming(word="answer"),

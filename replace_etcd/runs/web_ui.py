@@ -4,6 +4,7 @@ import json
 import re
 import shlex
 from collections.abc import Sequence
+from typing import Protocol
 
 from pydantic import BaseModel, ValidationError
 
@@ -18,7 +19,6 @@ from replace_etcd.models.janitor import Restored
 from replace_etcd.models.kinds import RunKind
 from replace_etcd.models.notice import event_in_words
 from replace_etcd.models.plan import Check, Plan, Verdict
-from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import Progress, Step
 from replace_etcd.models.situation import Situation
@@ -35,9 +35,15 @@ LONGEST_REASON = 120
 HELD = "Held: a person has to decide"
 
 
-def details(
-    workflow_id: str, request: ReplacementRequest | RecoveryRequest, plan: Plan | None, progress: Progress
-) -> str:
+class Request(Protocol):
+    """The input of a run that changes one etcd."""
+
+    @property
+    def user_cluster(self) -> str:
+        """The namespace of the etcd pods."""
+
+
+def details(workflow_id: str, request: Request, plan: Plan | None, progress: Progress) -> str:
     """Render the page of a replacement: how etcd is, any pending question, the steps, the diagnosis and the plan."""
     kind = kinds.of_request(request)
     subject = kind.subject(request, plan)

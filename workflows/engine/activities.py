@@ -51,7 +51,7 @@ def start(
     timeouts: Timeouts | None = None,
     final: Sequence[str] = FINAL,
 ) -> workflow.ActivityHandle[ResultT]:
-    """Start an activity that is not a step of a replacement: it has no fence, and the result does not list it."""
+    """Start an activity that is not a step of a run: it has no fence, and the result does not list it."""
     config = config_of(activity, summary, timeouts or timeouts_of(activity), final)
     return workflow.start_activity_method(activity, input, **config)
 
@@ -62,18 +62,21 @@ def config_of(
     timeouts: Timeouts,
     final: Sequence[str],
     *,
-    removed: bool = False,
+    is_urgent: bool = False,
     cancellation: ActivityCancellationType = ActivityCancellationType.TRY_CANCEL,
 ) -> workflow.ActivityConfig:
     """Return Temporal's options for an activity. `final` are the error types that are not retried.
 
-    A replacement whose member is `removed` gets a higher priority, because its etcd lacks a voter
+    A run past its point of no return `is_urgent`, and gets a higher priority, because its etcd is degraded
     (https://docs.temporal.io/develop/task-queue-priority-fairness; older servers ignore priorities).
     """
-    options, task_queue = options_of(activity), workflow.info().task_queue
+    options = options_of(activity)
+    task_queue = workflow.info().task_queue
     return workflow.ActivityConfig(
         task_queue=waits_of(task_queue) if options.waits else task_queue,
-        priority=Priority(priority_key=min(options.priority, BEFORE_OTHERS) if removed else options.priority),
+        priority=Priority(
+            priority_key=min(options.priority, BEFORE_OTHERS) if is_urgent else options.priority
+        ),
         summary=summary,
         start_to_close_timeout=timeouts.attempt,
         schedule_to_close_timeout=timeouts.total,

@@ -7,32 +7,34 @@ attempted at the start, at the point of no return, when a question is asked or a
 import asyncio
 from collections.abc import Callable, Sequence
 from datetime import datetime
-from typing import Any
+from typing import Any, Protocol
 
 from temporalio import workflow
 
 from workflows.engine import delivery, versions
-from workflows.engine.parent import Parent
+from workflows.engine.request import EtcdRequest, Request
 
 with workflow.unsafe.imports_passed_through():
     from replace_etcd import __version__
-    from replace_etcd.models import Input
+    from replace_etcd.models import Input, kinds
     from replace_etcd.models.audit import AuditEvent, EventKind
-    from replace_etcd.models.failed_replicas import FailedReplicasRequest
     from replace_etcd.models.janitor import Restored
     from replace_etcd.models.notice import Notice, WaitReason
     from replace_etcd.models.phase import Phase
-    from replace_etcd.models.recovery import RecoveryRequest
-    from replace_etcd.models.request import ReplacementRequest
     from replace_etcd.models.result import EtcdNow, Outcome, ReplacementResult, Step
     from replace_etcd.models.situation import Situation
     from replace_etcd.models.steps import PreflightResult, StepResult, Undelivered
     from replace_etcd.runs import situations
-    from replace_etcd.temporal import announcements
 
-Request = ReplacementRequest | FailedReplicasRequest | RecoveryRequest
 # The fields of a result that the audit gets as events of their own.
 SEPARATE_EVENTS = {"steps", "plan", "replicas"}
+
+
+class Parent(Protocol):
+    """The workflow that has started this run."""
+
+    async def notify(self, event: WaitReason | Outcome, reason: str) -> bool:
+        """Report an event; False if the parent has ended."""
 
 
 class AuditTrail:
@@ -41,12 +43,14 @@ class AuditTrail:
     def __init__(self, changed: Callable[[], None]) -> None:
         self._changed = changed
         self._events: list[AuditEvent] = []
-        self._delivered = self._due = 0
+        self._delivered = 0
+        self._due = 0
         self._answered_before_start: list[tuple[EventKind, dict[str, Any]]] = []
         self._subject: dict[str, str | None] = {}
         self._requested_by: str | None = None
         self._dry_run = False
-        self._action = self._diagnosis = ""
+        self._action = ""
+        self._diagnosis = ""
         self._delivery: asyncio.Task[None] | None = None
         self._sending: asyncio.Task[None] | None = None
         self._last_notice: Notice | None = None
@@ -61,14 +65,15 @@ class AuditTrail:
         """The number of events, including the events of the runs that this run continues."""
         return self._earlier_events + len(self._events)
 
-    def begin(self, request: ReplacementRequest | RecoveryRequest) -> None:
-        """Note the start of one replacement. The events of a dry run are delivered only at its end."""
+    def begin(self, request: EtcdRequest) -> None:
+        """Note the start of a run for one etcd. The events of a dry run are delivered only at its end."""
         self.begin_about(request, request.user_cluster, request.failed_replica)
 
     def begin_about(self, request: Request, where: str, what: str | None, told: int = 0) -> None:
         """Note the start of a run for one replica or many. `told` counts the events from before a continue-as-new."""
         self._subject = {"user_cluster": where, "replica": what, "incident": request.incident}
-        self._requested_by, self._dry_run = request.requested_by, request.dry_run
+        self._requested_by = request.requested_by
+        self._dry_run = request.dry_run
         self._earlier_events = told
         if not told:
             self._note_start(request)
@@ -77,11 +82,14 @@ class AuditTrail:
         self.deliver()
 
     def _note_start(self, request: Request) -> None:
-        submitted, info = request.model_dump(mode="json", exclude_unset=True), workflow.info()
+        submitted = request.model_dump(mode="json", exclude_unset=True)
+        info = workflow.info()
         versions = {"replace-etcd": __version__, "namespace": info.namespace, "task_queue": info.task_queue}
-        if isinstance(request, RecoveryRequest):
-            # The audit and the notices tell a recovery from a replacement by its action.
-            submitted["action"] = self._action = request.action.value
+        self._action = kinds.of_request(request).action_of(request)
+        if (
+            self._action
+        ):  # the audit and the notices know the kind of a run by its action, also by the default one
+            submitted["action"] = self._action
         self.note(
             EventKind.STARTED, request=submitted, versions=versions, first_run_id=info.first_execution_run_id
         )
@@ -128,14 +136,9 @@ class AuditTrail:
         self.note(EventKind.FINISHED, outcome=result.outcome, reason=result.reason, result=details)
         self._last_notice = None if self._dry_run else self._notice(result.outcome, result.reason)
 
-    def announce_plan(self, request: ReplacementRequest, result: ReplacementResult) -> None:
-        """Notify people of this dry run's result, if an alert has made the plan and the result is news."""
-        memo = workflow.memo_value(announcements.MEMO, None, type_hint=announcements.Announcement)
-        if memo is None or not announcements.is_news(result.outcome, result.plan, memo.earlier_findings):
-            return
-        if versions.plan_of_an_alert_is_announced():
-            commands = announcements.next_commands(request, result)
-            self._last_notice = self._notice(result.outcome, result.reason, dry_run=True, commands=commands)
+    def announce(self, result: ReplacementResult, commands: list[str]) -> None:
+        """Notify people of a dry run's result after all, with the commands that come next."""
+        self._last_notice = self._notice(result.outcome, result.reason, dry_run=True, commands=commands)
 
     def note(self, kind: EventKind, *, outcome: Outcome | None = None, **data: Any) -> None:
         """Note an event. Its key is its number in the run, so that the database ignores a repeated delivery."""
@@ -211,7 +214,9 @@ class AuditTrail:
 
 def of_interrupted(restored: Restored, etcd: EtcdNow | None = None) -> tuple[list[AuditEvent], list[Notice]]:
     """Return the events and the notification that the janitor delivers on behalf of an interrupted run."""
-    info, now = workflow.info(), workflow.now()
+    info = workflow.info()
+    now = workflow.now()
+    replica = restored.replica if kinds.of_action(restored.action).replaces_members else None
 
     def event(number: int, kind: EventKind, outcome: Outcome | None = None, **data: Any) -> AuditEvent:
         return AuditEvent(
@@ -221,7 +226,7 @@ def of_interrupted(restored: Restored, etcd: EtcdNow | None = None) -> tuple[lis
             kind=kind,
             at=now,
             user_cluster=restored.user_cluster,
-            replica=None if restored.action else restored.replica,
+            replica=replica,
             outcome=outcome,
             data=data | {"by": f"{info.workflow_id}, run {info.run_id}"},
         )
@@ -241,7 +246,7 @@ def of_interrupted(restored: Restored, etcd: EtcdNow | None = None) -> tuple[lis
         workflow_id=restored.workflow_id,
         run_id=restored.run_id,
         user_cluster=restored.user_cluster,
-        replica=None if restored.action else restored.replica,
+        replica=replica,
         reason=restored.reason,
         situation=told,
         action=restored.action or "",

@@ -1,4 +1,4 @@
-"""The two exceptions that interrupt the runbook: a requested stop, and a step that has failed after all retries."""
+"""The two exceptions that interrupt a run: a requested stop, and a step that has failed after all retries."""
 
 from temporalio.exceptions import ApplicationError, TimeoutError, TimeoutType
 
@@ -6,7 +6,7 @@ GIVES_UP = "this run changes nothing any more"
 
 
 class Stopped(Exception):
-    """Somebody has stopped the replacement while it could still be rolled back."""
+    """Somebody has stopped the run while it could still be rolled back."""
 
 
 class StepFailed(Exception):
@@ -17,16 +17,6 @@ class StepFailed(Exception):
         self.name = name
         self.kind = kind
         self.why = why
-
-    @property
-    def forgets_the_removal(self) -> bool:
-        """Whether the workflow was reset to a point before a removal that has already happened."""
-        return self.kind == "RemovalForgotten"
-
-    @property
-    def lacks_the_volume(self) -> bool:
-        """Whether the utility Pod is gone, or another pod has mounted the failed member's volume."""
-        return self.kind in ("UtilityPodGone", "VolumeTaken")
 
     @property
     def lacks_earlier_changes(self) -> bool:

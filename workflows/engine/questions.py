@@ -1,4 +1,4 @@
-"""The questions that a replacement asks people, and their answers, which `answers.py` receives."""
+"""The questions that a run asks people, and their answers, which `answers.py` receives."""
 
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -8,7 +8,7 @@ from temporalio import workflow
 from temporalio.exceptions import ApplicationError
 
 from workflows.engine.audit import AuditTrail
-from workflows.engine.steps import Steps
+from workflows.engine.steps import StepRunner
 
 with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.audit import EventKind
@@ -17,7 +17,10 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.situation import Situation
     from replace_etcd.runs.situations import as_reason
 
-APPROVAL, HELD, NODE_DOWN = "approval", "resolve", "node"
+APPROVAL = "approval"
+HELD = "resolve"
+NODE_DOWN = "node"
+RESOLVE = ["resolve retry", "resolve abandon"]
 Why = Situation | str
 
 
@@ -62,12 +65,21 @@ class Asker:
         self._resolved = resolution
         self._audit.note_answer(EventKind.RESOLVED, resolution)
 
+    def why_declined(self, limit: timedelta, *, is_answered: bool) -> str:
+        """Say why the question for approval has ended without an approval; empty if it was approved or stopped."""
+        if not is_answered:
+            return f"nobody approved within {limit}"
+        if self.declined:
+            return f"declined by {self.declined.approver}: {self.declined.comment or '-'}"
+        return ""
+
     async def _ask(
         self, waiting_for: str, choices: list[str], limit: timedelta, why: Why, until: Callable[[], bool]
     ) -> bool:
         """Keep the question open until the condition holds; False if it did not hold in time."""
         now = workflow.now()
-        reason, told = (why, Situation(cause=why)) if isinstance(why, str) else (as_reason(why), why)
+        reason = why if isinstance(why, str) else as_reason(why)
+        told = Situation(cause=why) if isinstance(why, str) else why
         self.open = Question(waiting_for, choices, now, now + limit, reason, told)
         self._changed()
         wait_reason = WaitReason.WAITING_FOR_APPROVAL if waiting_for == APPROVAL else WaitReason.HELD
@@ -83,9 +95,9 @@ class Asker:
 
 
 class Questions(Asker):
-    """The open question of one replacement, and the answers that were given."""
+    """The open question of a run that changes one etcd, and the answers that were given."""
 
-    def __init__(self, steps: Steps, audit: AuditTrail, changed: Callable[[], None]) -> None:
+    def __init__(self, steps: StepRunner, audit: AuditTrail, changed: Callable[[], None]) -> None:
         super().__init__(audit, changed)
         self._steps = steps
         self.approved: Approval | None = None
@@ -134,29 +146,21 @@ class Questions(Asker):
     async def hold(self, limit: timedelta, why: Why) -> tuple[Resolution | None, bool]:
         """Wait for `resolve`, or a stop; returns the answer, and whether the wait ended before its limit."""
         until = self._or_stopped(lambda: self._resolved is not None)
-        in_time = await self._ask(HELD, ["resolve retry", "resolve abandon"], limit, why, until)
-        resolution, self._resolved = self._resolved, None
+        in_time = await self._ask(HELD, RESOLVE, limit, why, until)
+        resolution = self._resolved
+        self._resolved = None
         return resolution, in_time
 
-    async def hold_for_node(
-        self, limit: timedelta, why: Why, *, may_move: bool
+    async def ask_about_nodes(
+        self, limit: timedelta, why: Why, choices: list[str]
     ) -> tuple[Resolution | None, NodeDown | None]:
-        """Wait for a node that is not Ready; returns the answer, or the confirmation that the machine is off."""
-        choices = ["resolve retry", "resolve abandon", "abort"]
-        if may_move:
-            choices.append("confirm_node_down")
+        """Wait for one of the choices, or a stop; returns `resolve`, or the confirmation that the machines are off."""
         until = self._or_stopped(lambda: self._resolved is not None or self._node_down is not None)
         await self._ask(NODE_DOWN, choices, limit, why, until)
-        resolution, down = self._resolved, self._node_down
-        self._resolved = self._node_down = None
-        return resolution, down
-
-    async def wait_for_node_down(self, limit: timedelta, why: Why) -> NodeDown | None:
-        """Wait only for the confirmation that a machine is off; None after a stop, or if nobody answered in time."""
-        until = self._or_stopped(lambda: self._node_down is not None)
-        await self._ask(NODE_DOWN, ["confirm_node_down", "abort"], limit, why, until)
-        down, self._node_down = self._node_down, None
-        return down
+        answers = self._resolved, self._node_down
+        self._resolved = None
+        self._node_down = None
+        return answers
 
     def _or_stopped(self, answered: Callable[[], bool]) -> Callable[[], bool]:
         """A request to stop also ends a wait, unless that request is older than the question."""

@@ -1,7 +1,7 @@
-"""Publishes a replacement's progress and outcome: the page in the Web UI, search attributes, query and result."""
+"""Publishes a run's progress and outcome: the page in the Web UI, search attributes, query and result."""
 
 import asyncio
-from typing import NoReturn
+from typing import Any, Generic, NoReturn, TypeVar
 
 from temporalio import workflow
 from temporalio.exceptions import ApplicationError
@@ -10,16 +10,16 @@ from workflows.engine.activities import start
 from workflows.engine.answers import Rejections
 from workflows.engine.audit import AuditTrail
 from workflows.engine.questions import APPROVAL, Questions
-from workflows.engine.steps import Steps
+from workflows.engine.request import EtcdRequest
+from workflows.engine.steps import StepRunner
 
 with workflow.unsafe.imports_passed_through():
     from activities.runs import RunActivities
     from replace_etcd.errors import ALWAYS_FINAL
+    from replace_etcd.models import kinds
     from replace_etcd.models.overview import changes_of
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.plan import Member, Plan
-    from replace_etcd.models.recovery import RecoveryRequest
-    from replace_etcd.models.request import ReplacementRequest
     from replace_etcd.models.result import Outcome, Overview, Progress, ReplacementResult, Snapshot
     from replace_etcd.models.situation import Situation
     from replace_etcd.models.steps import RunReference
@@ -42,28 +42,33 @@ ERROR_TYPES = {
     Outcome.LEFT_INCOMPLETE: "LeftIncomplete",
 }
 BEFORE_ANY_CHANGE = (Phase.PREFLIGHT, Phase.WAITING_FOR_APPROVAL, Phase.EXAMINING)
+RequestT = TypeVar("RequestT", bound=EtcdRequest)
 
 
-class Report:
-    """The externally visible state of one replacement."""
+class RunReport(Generic[RequestT]):
+    """The externally visible state of one run."""
 
-    def __init__(self, steps: Steps, questions: Questions, audit: AuditTrail) -> None:
+    def __init__(self, steps: StepRunner, questions: Questions, audit: AuditTrail) -> None:
         self._steps = steps
         self._questions = questions
         self._audit = audit
         self.rejections = Rejections(audit, self.show)
-        self.request: ReplacementRequest | RecoveryRequest  # set as soon as the input is accepted
+        self.request: RequestT  # set as soon as the input is accepted
         self.plan: Plan | None = None
         self.snapshot: Snapshot | None = None
-        self.new_member_id: str | None = None
         self.members: list[Member] = []
         self.outcome: Outcome | None = None
         self._reason = ""
         self._ending = Situation()
         audit.situation = self.situation
 
-    def begin(self, request: ReplacementRequest | RecoveryRequest) -> None:
-        """Set the search attributes by which the replacement is found, and start its audit trail."""
+    @property
+    def kind(self) -> kinds.RunKind:
+        """The kind of the run."""
+        return kinds.of_request(self.request)
+
+    def begin(self, request: RequestT) -> None:
+        """Set the search attributes by which the run is found, and start its audit trail."""
         self.request = request
         workflow.upsert_search_attributes(
             [
@@ -84,7 +89,8 @@ class Report:
 
     def progress(self) -> Progress:
         """Return the answer to the query `progress`."""
-        steps, question = self._steps, self._questions.open
+        steps = self._steps
+        question = self._questions.open
         return Progress(
             phase=steps.phase,
             outcome=self.outcome,
@@ -109,7 +115,9 @@ class Report:
 
     def situation(self) -> Situation:
         """Return how etcd is, with the open question or with the end of the run."""
-        steps, question, plan = self._steps, self._questions.open, self.plan
+        steps = self._steps
+        question = self._questions.open
+        plan = self.plan
         told = (question and question.situation) or self._ending
         if steps.etcd:
             return situations.with_health(
@@ -127,7 +135,7 @@ class Report:
 
     async def end_as_cancelled(self, what: str) -> NoReturn:
         """End the workflow as cancelled. Temporal requires a cancellation for that, so `abort` requests one here."""
-        point = "switch" if isinstance(self.request, RecoveryRequest) else "removal"
+        point = self.kind.point_of_no_return
         self.finish(Outcome.CANCELLED, f"stopped before the {point}{self._questions.stopped_by}", what)
         if workflow.cancellation_reason() is None:
             await request_cancellation()
@@ -145,20 +153,23 @@ class Report:
 
         `reason` is the cause of the end, and `stays` says what the run has undone or leaves.
         """
-        self.outcome, self._reason = outcome, "; ".join(filter(None, [reason, *stays]))
+        self.outcome = outcome
+        self._reason = "; ".join(filter(None, [reason, *stays]))
         self._ending = self._explain(outcome, reason, stays)
-        steps, approved = self._steps, self._questions.approved
-        if outcome in (Outcome.REPLACED, Outcome.RECOVERED):
-            steps.enter(Phase.DONE)
+        if outcome is self.kind.success:
+            self._steps.enter(Phase.DONE)
         workflow.upsert_search_attributes([OUTCOME.value_set(outcome.value)])
-        target = self.plan.target if self.plan else None
         self.show()
-        result = ReplacementResult(
+        result = self._result(outcome)
+        self._audit.note_result(result)
+        return result
+
+    def _result(self, outcome: Outcome) -> ReplacementResult:
+        steps = self._steps
+        approved = self._questions.approved
+        return ReplacementResult(
             outcome=outcome,
             user_cluster=self.request.user_cluster,
-            replica=target.replica if target else self.request.failed_replica,
-            old_member_id=target.member_id if target else None,
-            new_member_id=self.new_member_id,
             reason=self._reason,
             restored=steps.restored,
             left=steps.left,
@@ -171,20 +182,26 @@ class Report:
             plan=self.plan,
             etcd=steps.etcd,
             situation=self.situation(),
+            **self._subject_of_result(),
         )
-        self._audit.note_result(result)
-        if isinstance(self.request, ReplacementRequest) and self.request.dry_run:
-            self._audit.announce_plan(self.request, result)
-        return result
+
+    def _subject_of_result(self) -> dict[str, Any]:
+        """The fields of the result that name what the run has acted on."""
+        return {"replica": self.request.failed_replica}
+
+    def _after_success(self, told: Situation) -> Situation:
+        """Add what people have to know or do when the run has succeeded."""
+        return told
 
     def _explain(self, outcome: Outcome, reason: str, stays: tuple[str, ...]) -> Situation:
-        plan, etcd = self.plan, self._steps.etcd
+        plan = self.plan
+        etcd = self._steps.etcd
         if plan and plan.refusals and refusal(plan) in reason:
             rest = reason.partition(refusal(plan))[2].removeprefix("; ")
             return situations.with_left(situations.refused(plan.refusals, rest, *stays), self._steps.left)
         told = situations.with_left(situations.explained(reason, *stays), self._steps.left)
-        if plan and plan.recovery and outcome is Outcome.RECOVERED:
-            told = situations.after_recovery(told, plan.recovery)
+        if outcome is self.kind.success:
+            told = self._after_success(told)
         is_whole = etcd is not None and not etcd.failed and etcd.healthy == etcd.voters
         if outcome is Outcome.PLANNED or (is_whole and outcome is not Outcome.LEFT_INCOMPLETE):
             return told

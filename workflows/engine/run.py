@@ -2,8 +2,9 @@
 
 import asyncio
 from collections.abc import Callable, Coroutine
+from datetime import timedelta
 from types import MappingProxyType
-from typing import Any, ClassVar, Generic, TypeVar, cast
+from typing import Any, Generic, TypeVar, cast
 
 from temporalio import workflow
 from temporalio.exceptions import ApplicationError
@@ -12,12 +13,13 @@ from workflows.engine.activities import Activity, InputT, ResultT
 from workflows.engine.answers import TakesAnswers, update
 from workflows.engine.audit import AuditTrail
 from workflows.engine.questions import Questions
-from workflows.engine.report import Report
-from workflows.engine.steps import Steps
+from workflows.engine.report import RequestT, RunReport
+from workflows.engine.steps import Changed, Noted, StepRunner
 
 with workflow.unsafe.imports_passed_through():
     from replace_etcd.models import Input
     from replace_etcd.models.audit import EventKind
+    from replace_etcd.models.phase import Phase
     from replace_etcd.models.plan import Plan
     from replace_etcd.models.request import SignedReason
     from replace_etcd.models.result import Progress, ReplacementResult
@@ -25,21 +27,27 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.step import options_of
 
 T = TypeVar("T")
+StepsT = TypeVar("StepsT", bound=StepRunner)
+ReportT_co = TypeVar("ReportT_co", bound=RunReport[Any], covariant=True)
 
 
-class BaseRun(Generic[T]):
-    """The plan of one run with a request of type `T`, and the engine that runs its steps."""
+class BaseRun(Generic[RequestT, StepsT, ReportT_co]):
+    """The plan of one run, and the engine that runs its steps."""
 
-    def __init__(self) -> None:
+    def __init__(
+        self,
+        steps: Callable[[Changed, Noted], StepsT],
+        report: Callable[[StepsT, Questions, AuditTrail], ReportT_co],
+    ) -> None:
         self.audit = AuditTrail(self.publish)
-        self.steps = Steps(self.publish, self.audit.step)
+        self.steps = steps(self.publish, self.audit.step)
         self.questions = Questions(self.steps, self.audit, self.publish)
-        self.report = Report(self.steps, self.questions, self.audit)
+        self.report = report(self.steps, self.questions, self.audit)
 
     @property
-    def request(self) -> T:
+    def request(self) -> RequestT:
         """The input of the workflow."""
-        return cast("T", self.report.request)
+        return cast("RequestT", self.report.request)
 
     @property
     def plan(self) -> Plan:
@@ -52,6 +60,18 @@ class BaseRun(Generic[T]):
         result = await self.steps.run(activity, summary, **self._fields(activity) | fields)
         self._remember(result)
         return result
+
+    async def ask_for_approval(self, limit: timedelta, unchanged: str) -> list[str]:
+        """Wait for `approve`, and return the statements of why the plan is declined; none after an approval or a stop.
+
+        `unchanged` says that the run has changed nothing, which a person who declines knows already.
+        """
+        self.steps.enter(Phase.WAITING_FOR_APPROVAL)
+        is_answered = await self.questions.wait_for_approval(limit)
+        why = self.questions.why_declined(limit, is_answered=is_answered)
+        if not is_answered:
+            return [why, unchanged]
+        return [why] if why else []
 
     def publish(self, upserts_phase: bool = True) -> None:
         """Update the run's page in the Web UI, and the search attribute of its phase."""
@@ -73,10 +93,9 @@ class RunWorkflow(TakesAnswers):
     """The base of the workflows that change one etcd."""
 
     ANSWERS = MappingProxyType({**TakesAnswers.ANSWERS, "abort": SignedReason})
-    _NOUN: ClassVar[str]
     abort = update("abort")
 
-    def __init__(self, run: BaseRun[Any]) -> None:
+    def __init__(self, run: BaseRun[Any, Any, RunReport[Any]]) -> None:
         super().__init__(run.questions, run.report.rejections)
         self._base = run
 
@@ -90,7 +109,7 @@ class RunWorkflow(TakesAnswers):
         if name != "abort":
             super().check_answer(name, answer)
         elif outcome := self._base.report.outcome:
-            raise ApplicationError(f"this {self._NOUN} has ended: {outcome.value}")
+            raise ApplicationError(f"this {self._base.report.kind.noun} has ended: {outcome.value}")
 
     async def _carry_out(self, work: Coroutine[Any, Any, ReplacementResult]) -> ReplacementResult:
         done = await outlast_cancellation(self._conclude_audit_after(work), self._handle_cancellation)

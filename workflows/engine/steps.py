@@ -1,11 +1,10 @@
-"""Runs the steps of a replacement as activities, one at a time, and remembers the result of each."""
+"""Runs the steps of a run as activities, one at a time, and remembers the result of each."""
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Sequence
-from contextlib import asynccontextmanager, suppress
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
-from typing import Any
+from typing import Any, Protocol
 
 from temporalio import workflow
 from temporalio.exceptions import ActivityError, ApplicationError, CancelledError
@@ -14,39 +13,48 @@ from temporalio.workflow import ActivityCancellationType
 from workflows.engine import versions
 from workflows.engine.activities import Activity, InputT, ResultT, Timeouts, config_of, timeouts_of
 from workflows.engine.errors import StepFailed, Stopped, reason_of
-from workflows.engine.removal import MemberRemoval, Removal
 
 with workflow.unsafe.imports_passed_through():
-    from activities.etcd_members import EtcdMemberActivities as Members
-    from activities.stateful_set import GuardActivities as Guard
     from replace_etcd.errors import ALWAYS_FINAL, FINAL
-    from replace_etcd.models.phase import BEFORE_THE_REMOVAL, Phase, further
+    from replace_etcd.models.phase import Phase, further
     from replace_etcd.models.recovery_steps import FencedInput
     from replace_etcd.models.request import Limits
     from replace_etcd.models.result import EtcdNow, Step
     from replace_etcd.models.steps import Fence, LeftInPlace, StepResult
-    from replace_etcd.models.target import ReplacementTarget
     from replace_etcd.step import options_of
 
 
-class Steps:
+Changed = Callable[[bool], None]
+"""Publishes the progress; the argument says whether to upsert the phase."""
+Noted = Callable[[Step, Phase, StepResult | None], None]
+"""Receives each step that has ended."""
+
+
+class PointOfNoReturn(Protocol):
+    """Where a run stands towards the one change that no compensation undoes."""
+
+    @property
+    def can_roll_back(self) -> bool:
+        """Whether every change of the run can still be reverted."""
+
+    @property
+    def may_be_applied(self) -> bool:
+        """Whether that change may have been made, so that the best outcome of a failed step is to retry it."""
+
+
+class StepRunner:
     """The steps of one run: the current phase, the running step, and the steps that have ended."""
 
-    def __init__(
-        self,
-        changed: Callable[[bool], None],
-        noted: Callable[[Step, Phase, StepResult | None], None] = lambda *_: None,
-    ) -> None:
-        """`changed` publishes the progress, with whether to upsert the phase; `noted` receives each ended step."""
+    def __init__(self, point_of_no_return: PointOfNoReturn, changed: Changed, noted: Noted | None) -> None:
         self.done: list[Step] = []
         self.restored: list[str] = []
-        self.phase = self.furthest = Phase.PREFLIGHT
+        self.phase = Phase.PREFLIGHT
+        self.furthest = Phase.PREFLIGHT
         self.current: str | None = None
         self.current_since: datetime | None = None
         self.stops = 0
         self.etcd: EtcdNow | None = None
         """etcd's health according to the last step that has asked; None once a later step may have changed it."""
-        self.member_removal = MemberRemoval()
         self.to_undo: set[str] = set()
         """The names of the compensations that a rollback has to run."""
         self.covers_earlier_runs = False
@@ -54,7 +62,7 @@ class Steps:
         self.final_errors = FINAL
         """The errors that are not retried before the point of no return."""
         self.final_errors_afterwards = ALWAYS_FINAL
-        self.target: ReplacementTarget  # bound before the first step that changes anything
+        self._point_of_no_return = point_of_no_return
         self._changed = changed
         self._noted = noted
         self._published_phase: Phase | None = None
@@ -75,7 +83,7 @@ class Steps:
     @property
     def can_roll_back(self) -> bool:
         """Whether every change of the run can still be reverted."""
-        return self.member_removal.can_roll_back
+        return self._point_of_no_return.can_roll_back
 
     @property
     def left(self) -> list[str]:
@@ -90,34 +98,15 @@ class Steps:
             return f"the changes of this run are rolled back{but}"
         return f"everything is restored{but}"
 
-    def bind(
-        self,
-        target: ReplacementTarget,
-        limits: Limits,
-        *,
-        previous_run_ids: Sequence[str] = (),
-        furthest: Phase = Phase.PREFLIGHT,
-    ) -> None:
-        """Give every later step this target.
-
-        `previous_run_ids` are the runs whose record this run takes over, and `furthest` is the phase that they reached.
-        """
-        self.target = target
-        self.inherit(limits, previous_run_ids, furthest)
-
     def inherit(self, limits: Limits, previous_run_ids: Sequence[str], furthest: Phase) -> None:
-        """Like `bind`, for a run that passes a target to each step itself."""
+        """Take the request's limits, and the runs whose record this run takes over, with the phase they reached."""
         self.furthest = further(self.furthest, furthest)
         self._limits = limits
         self._previous_run_ids = list(previous_run_ids)
 
     def enter(self, phase: Phase) -> None:
-        """Begin a phase.
-
-        A run that evicts the pod again after the removal reports `cleaning`: the earlier phases promise a rollback.
-        """
-        repeats_early_phase = phase in BEFORE_THE_REMOVAL and not self.can_roll_back
-        self.phase = Phase.CLEANING if repeats_early_phase else phase
+        """Begin a phase."""
+        self.phase = phase
         self.furthest = further(self.furthest, self.phase)
         self._publish(step_ended=False)
 
@@ -141,41 +130,6 @@ class Steps:
         self.to_undo.update(options_of(activity).undo)
         return await self._run_forward(activity, self._input(activity, fields), summary)
 
-    async def run_point_of_no_return(
-        self, activity: Activity[InputT, ResultT], summary: str = "", **fields: Any
-    ) -> ResultT:
-        """Run the removal of the member: no stop interrupts this step, and no compensation undoes it.
-
-        If the step fails, the removal counts as sent until the survivors show that it was not.
-        """
-        if self.stop_requested and (self.can_roll_back or not versions.second_removal_ignores_a_stop()):
-            raise Stopped
-        self.member_removal.note_sent()
-        is_second = self.target.follows_earlier_removal
-        # The activity writes `removing` itself, right before the command; a retry must not write a later phase.
-        input = self._input(activity, fields, Phase.SNAPSHOTTING if is_second else None)
-        self.enter(Phase.REMOVING)
-        try:
-            result = await self._run(activity, input, summary, timeouts_of(activity), FINAL)
-        except StepFailed as error:
-            if error.kind == "RemovalDidNotStart":
-                self.member_removal.note_not_sent(follows_earlier_removal=is_second)
-            else:
-                await self.confirm_removal()
-            raise
-        self.member_removal.note_sent(is_applied=True)
-        return result
-
-    async def confirm_removal(self) -> Removal:
-        """Ask the survivors whether a removal was applied, even if the record is gone or belongs to another run."""
-        settled = await self.run_compensation(Members.settle_removal, phase=Phase.REMOVING)
-        if settled.may_be_sent and not settled.only_an_earlier_one:
-            self.member_removal.note_sent(is_applied=settled.is_removed)
-        else:  # a worker of release 0.1.0 never reports `only_an_earlier_one`, so the target counts, too
-            is_second = settled.only_an_earlier_one or self.target.follows_earlier_removal
-            self.member_removal.note_not_sent(follows_earlier_removal=is_second)
-        return self.member_removal.state
-
     async def run_compensation(
         self,
         activity: Activity[InputT, ResultT],
@@ -191,40 +145,14 @@ class Steps:
         timeouts = replace(timeouts_of(activity), total=within)
         return await self._run(activity, input, summary, timeouts, ALWAYS_FINAL)
 
-    @asynccontextmanager
-    async def survivors_guarded(self) -> AsyncIterator[None]:
-        """Within this block, repeat the edit of the StatefulSet if somebody reverts it, so that no survivor restarts.
-
-        The guard runs in the background and is not listed among the steps.
-        """
-        guard, publishing = self._start_guard(Guard.stand_guard)
-        yield
-        guard.cancel()
-        with suppress(ActivityError):
-            await guard
-        del publishing  # referenced until here, so that the task is not garbage-collected
-
-    def _start_guard(
-        self, activity: Activity[InputT, ResultT], summary: str = ""
-    ) -> tuple[workflow.ActivityHandle[ResultT], asyncio.Task[None]]:
-        input = self._input(activity, {})
-        summary = summary or options_of(activity).summary_of(input)
-        timeouts = timeouts_of(activity, self._limits)
-        guard = self._start(activity, input, summary, timeouts, ALWAYS_FINAL, removed=True)
-        return guard, asyncio.create_task(self._publish_end_of(guard))
-
-    async def _publish_end_of(self, guard: workflow.ActivityHandle[Any]) -> None:
-        await workflow.wait([guard])
-        versions.mark_command_after_background_task()
-        self._publish(step_ended=True)
-
     def _raise_if_stopped(self) -> None:
         if self.stop_requested and self.can_roll_back:
             raise Stopped
 
     async def _run_forward(self, activity: Activity[InputT, ResultT], input: InputT, summary: str) -> ResultT:
         self._raise_if_stopped()
-        final = self.final_errors_afterwards if self.member_removal.may_be_applied else self.final_errors
+        is_afterwards = self._point_of_no_return.may_be_applied
+        final = self.final_errors_afterwards if is_afterwards else self.final_errors
         result = await self._run(activity, input, summary, timeouts_of(activity, self._limits), final)
         self._raise_if_stopped()
         return result
@@ -247,7 +175,6 @@ class Steps:
             unsettled=[*self._unsettled],
         )
         self._unsettled.append(self._generation)
-        fields = fields if "target" in fields else {"target": self.target, **fields}
         input: Any = options_of(activity).input(fence=fence, **fields)
         return input  # type: ignore[no-any-return]
 
@@ -259,14 +186,18 @@ class Steps:
         timeouts: Timeouts,
         final: Sequence[str],
     ) -> ResultT:
-        name, options = activity.__name__, options_of(activity)
+        name = activity.__name__
+        options = options_of(activity)
         summary = summary or options.summary_of(input)
         # If a new worker answers a query before its first task, `now()` is still the time of the previous step.
         ended = [step.finished_at for step in self.done[-1:]]
-        self.current, self.current_since = name, max([workflow.now(), *ended])
+        self.current = name
+        self.current_since = max([workflow.now(), *ended])
         self._publish(step_ended=False)
         self._running_is_interruptible = options.interruptible
-        self._running = self._start(activity, input, summary, timeouts, final, removed=not self.can_roll_back)
+        self._running = self._start(
+            activity, input, summary, timeouts, final, is_urgent=not self.can_roll_back
+        )
         try:
             result: ResultT = await self._running
         except ActivityError as error:
@@ -276,7 +207,8 @@ class Steps:
                 raise Stopped from None
             raise
         finally:
-            self._running, self.current = None, None
+            self._running = None
+            self.current = None
         if isinstance(input, FencedInput):
             self._unsettled.remove(input.fence.generation)
         self._note_success(name, summary, result, restores=options.gives_back)
@@ -290,10 +222,10 @@ class Steps:
         timeouts: Timeouts,
         final: Sequence[str],
         *,
-        removed: bool,
+        is_urgent: bool,
     ) -> workflow.ActivityHandle[ResultT]:
         wait = ActivityCancellationType.WAIT_CANCELLATION_COMPLETED
-        config = config_of(activity, summary, timeouts, final, removed=removed, cancellation=wait)
+        config = config_of(activity, summary, timeouts, final, is_urgent=is_urgent, cancellation=wait)
         return workflow.start_activity_method(activity, input, **config)
 
     def _note_success(self, name: str, summary: str, result: StepResult, *, restores: bool) -> None:
@@ -333,7 +265,8 @@ class Steps:
 
     def _note(self, step: Step, result: StepResult | None) -> None:
         self.done.append(step)
-        self._noted(step, self.phase, result)
+        if self._noted:
+            self._noted(step, self.phase, result)
 
     def _publish(self, *, step_ended: bool) -> None:
         """Publish the progress. The phase is upserted when it changes, and also whenever a step ends.

@@ -6,7 +6,7 @@ from temporalio import workflow
 from temporalio.exceptions import ApplicationError
 
 from workflows.engine.audit import AuditTrail
-from workflows.engine.questions import APPROVAL, HELD, NODE_DOWN, Asker
+from workflows.engine.questions import APPROVAL, HELD, NODE_DOWN, RESOLVE, Asker
 from workflows.fleet.replicas import FailedReplicas
 
 with workflow.unsafe.imports_passed_through():
@@ -16,7 +16,6 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.request import Approval, Choice, NodeDown
 
 MAX_NAMED_REPLICAS = 20
-RESOLVE = ["resolve retry", "resolve abandon"]
 
 
 class FleetApproval(Asker):
@@ -66,11 +65,9 @@ class FleetApproval(Asker):
         why = f"{found}; to be replaced, {request.at_once} at once: {named}{more}"
         why += _claims_and_volumes(planned)
         answers = ["approve", "decline"]
-        if not await self._ask(APPROVAL, answers, request.limits.approval, why, self._is_answered):
-            return f"nobody approved within {request.limits.approval}"
-        if self.declined:
-            return f"declined by {self.declined.approver}: {self.declined.comment or '-'}"
-        return ""
+        limit = request.limits.approval
+        is_answered = await self._ask(APPROVAL, answers, limit, why, self._is_answered)
+        return self.why_declined(limit, is_answered=is_answered)
 
     async def why_stopped_by_failures(self, why: str) -> str:
         """Hold until `retry`, or until the held children continue; returns why the remaining replicas are left."""

@@ -1,5 +1,6 @@
 """The four procedures of `RecoverEtcd`: `restore`, `undo`, `delete` and `add_members`.
 
 Each has `examine`, which reads the volumes for the plan, and `carry_out`, which follows the approval. A step that fails
-raises. `run.py` has what the procedures share, and `rollback.py` what follows a failure before the point of no return.
+raises. `run.py` has what the procedures share, `rollback.py` what follows a failure before the point of no return, and
+`holds.py` what follows a failure afterwards.
 """

@@ -4,6 +4,7 @@ from temporalio import workflow
 
 from workflows.engine import versions
 from workflows.engine.errors import StepFailed
+from workflows.recovery.holds import wait_until_nodes_are_off, with_holds
 from workflows.recovery.run import Run
 
 with workflow.unsafe.imports_passed_through():
@@ -39,13 +40,13 @@ async def examine(run: Run) -> None:
 async def carry_out(run: Run) -> str:
     """Restore, or finish the switch of an earlier run. Return what the result has to add."""
     if not run.plan.resume:
-        await run.wait_until_nodes_are_off()
+        await wait_until_nodes_are_off(run)
         run.steps.enter(Phase.PREPARING)
         await run.step(Data.keep_source_snapshot)
         if not run.target.is_provisional:                                     # before the first pod stops
             await run.step(Data.restore_beside_old_data, pods=_mountable(run))
         await _stop(run)
-    return await run.with_holds(_switch_and_start)
+    return await with_holds(run, _switch_and_start)
 
 
 async def _stop(run: Run) -> None:

@@ -3,8 +3,8 @@
 from temporalio import workflow
 
 from workflows.engine.errors import GIVES_UP, StepFailed, Stopped
-from workflows.engine.steps import Steps
 from workflows.recovery.run import Ended, Run
+from workflows.recovery.steps import Steps
 
 with workflow.unsafe.imports_passed_through():
     from activities.record import RecoveryRecordActivities as Record
@@ -41,7 +41,8 @@ async def roll_back(run: Run, *, after: Phase | None = None) -> None:
     Each compensation undoes only the changes that it finds marked as a recovery's.
     """
     run.steps.enter(Phase.ROLLING_BACK)
-    due, everything = run.steps.to_undo, after is not None
+    due = run.steps.to_undo
+    everything = after is not None
     if run.target.addition:
         due = due | {"delete_recovery_pods", "delete_recovery_record"}
         everything = after is Phase.ADDING_MEMBERS
@@ -83,9 +84,9 @@ async def roll_back_or_close(steps: Steps, taken: RecoveryTakenOver, ended: str)
     The janitor never switches data, because that needs an approval.
     """
     run = Run()  # the interrupted run, whose compensations become steps of the janitor
-    run.steps, run.target = steps, taken.target
+    run.steps = steps
+    run.target = taken.target
     run.report.request = RecoveryRequest(user_cluster=taken.target.user_cluster, action=taken.target.action)
-    steps.covers_earlier_runs = True
     steps.inherit(Limits(), taken.previous_run_ids, taken.furthest)
     steps.enter(taken.furthest)
     if taken.furthest in IRREVERSIBLE:

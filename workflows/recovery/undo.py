@@ -3,6 +3,7 @@
 from temporalio import workflow
 
 from workflows.engine import versions
+from workflows.recovery.holds import with_holds
 from workflows.recovery.rollback import UNCHANGED
 from workflows.recovery.run import Ended, Run
 
@@ -27,7 +28,7 @@ async def carry_out(run: Run) -> str:
             await _confirm_old_data(run)
         run.steps.enter(Phase.STOPPING)
         await run.step(Workloads.stop_clients)
-    return await run.with_holds(_switch_and_start)
+    return await with_holds(run, _switch_and_start)
 
 
 async def _confirm_old_data(run: Run) -> None:

@@ -3,28 +3,38 @@
 A step that fails raises, and `ReplaceEtcdReplica` then rolls back or holds.
 """
 
+from collections.abc import Sequence
+from typing import Any
+
 from temporalio import workflow
 
+from workflows.engine.activities import Activity
+from workflows.engine.errors import StepFailed
+from workflows.replacement.compensations import UTILITY_POD_DELETION_TIMEOUT
 from workflows.replacement.removal import move_to_new_volume, remove_member
 from workflows.replacement.reservation import reserve
 from workflows.replacement.run import Run
+from workflows.replacement.steps import Steps
 
 with workflow.unsafe.imports_passed_through():
     from activities.data_directory import DataDirectoryActivities as Data
     from activities.data_directory import OldDataActivities as OldData
     from activities.etcd_members import EtcdMemberActivities as Members
     from activities.in_place import InPlaceActivities as InPlace
+    from activities.node import NodeActivities as Node
     from activities.record import RecordActivities as Record
     from activities.utility_pod import UtilityPodActivities as Utility
     from activities.verification import VerificationActivities as Verification
     from replace_etcd.models.phase import Phase
+    from replace_etcd.models.target import UNSEEN, ReplacementTarget
 
 
 # fmt: off
-async def replace_in_place(run: Run) -> None:
+async def replace_member(run: Run) -> None:
     """Replace the first failed member. A resumed run skips the parts that the preflight found done."""
     await reserve(run)                                            # lock the record
     while run.target.volume_to_leave:                             # --new-volume
+        run.enter(Phase.DRAINING)
         await move_to_new_volume(run)                             # removes the member, then plans again
         await reserve(run)
 
@@ -60,3 +70,38 @@ async def replace_in_place(run: Run) -> None:
     if not run.target.other_members:                              # otherwise the next member follows
         await run.step(Record.delete_replacement_record)
 # fmt: on
+
+
+COMPENSATIONS: Sequence[Activity[Any, Any]] = (
+    Utility.delete_utility_pod,
+    InPlace.release_failed_pod,
+    Node.uncordon_node,  # removes the out-of-service taint, if somebody has asked for one
+    Record.delete_replacement_record,
+)
+"""The rollback."""
+
+
+def compensations_of(target: ReplacementTarget) -> Sequence[Activity[Any, Any]]:
+    """Return the compensations without that of the node, if nodes may not be read: no taint was set then."""
+    if target.node_uid == UNSEEN:
+        return [activity for activity in COMPENSATIONS if activity is not Node.uncordon_node]
+    return COMPENSATIONS
+
+
+def describe_stuck_utility_pod() -> str:
+    """Say what stays if the utility Pod does not terminate."""
+    return "the utility Pod is not gone"
+
+
+async def rest_after_removal(steps: Steps) -> str:
+    """Finish an interrupted hand-over, which would leave a voter without a pod. Otherwise the pod stays held."""
+    summary = "checking that no voter is without its pod"
+    try:
+        await steps.run_compensation(
+            InPlace.hand_over_member, summary, within=UTILITY_POD_DELETION_TIMEOUT, only_if_begun=True
+        )
+    except StepFailed as error:
+        if error.lost_lock:
+            raise
+        return f"the new member may be without a pod: {error.why}"
+    return ""

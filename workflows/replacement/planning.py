@@ -5,9 +5,9 @@ from datetime import timedelta
 from temporalio import workflow
 
 from workflows.engine import versions
-from workflows.engine.approval import approval_holds, differs_only_as_expected
 from workflows.engine.errors import StepFailed
-from workflows.engine.parent import Parent
+from workflows.replacement.approval import approval_holds, differs_only_as_expected
+from workflows.replacement.parent import Parent
 from workflows.replacement.run import Run
 
 with workflow.unsafe.imports_passed_through():
@@ -32,12 +32,9 @@ async def make_plan(run: Run) -> None:
 
 async def wait_for_approval(run: Run) -> None:
     """Wait for `approve`, and then check that the approved plan still describes the cluster."""
-    approved, limit = run.target, run.request.limits.approval
-    run.enter(Phase.WAITING_FOR_APPROVAL)
-    if not await run.questions.wait_for_approval(limit):
-        run.report.fail(Outcome.DECLINED, f"nobody approved within {limit}", nothing_changed())
-    if declined := run.questions.declined:
-        run.report.fail(Outcome.DECLINED, f"declined by {declined.approver}: {declined.comment or '-'}")
+    approved = run.target
+    if declined := await run.ask_for_approval(run.request.limits.approval, nothing_changed()):
+        run.report.fail(Outcome.DECLINED, *declined)
     run.enter(Phase.PREFLIGHT)
     await make_plan(run)
     if not approval_holds(approved, run.target):
@@ -52,7 +49,8 @@ async def take_approval_of_parent(run: Run, parent: Parent) -> None:
             map(parent.has_approved, (run.target, run.target.model_copy(update={"keeps_old_data": False})))
         )
 
-    if not is_approved() and run.target.in_place:  # a release up to 0.4.0 may have made the approved plan
+    # A release up to 0.4.0 may have made the approved plan, without a choice of the procedure.
+    if not is_approved() and run.target.procedure.has_to_be_chosen:
         run.may_choose = False
         await make_plan(run)
     if not is_approved():

@@ -95,12 +95,6 @@ async def move_to_new_volume(run: Run) -> None:
 
     The pod is deleted before the removal, so that nothing starts on the old data if the node returns after all.
     """
-    if not run.target.in_place:
-        await run.step(Budget.protect_survivors)
-        await run.step(Template.join_existing_on_delete)
-    run.enter(Phase.DRAINING)
-    if not run.target.in_place:
-        await run.step(Node.cordon_node)
     await run.step(Utility.create_utility_pod, f"create the utility Pod on {run.target.utility_node}")
     await run.rollback.delete_pod_of_dead_node(run.target)
     if run.todo.remove:

@@ -1,4 +1,4 @@
-"""The beginning of the runbook: take the locks and back up the PodDisruptionBudget, before etcd's objects change."""
+"""The beginning of a procedure: decide what is left to do and take the locks, before etcd's objects change."""
 
 from temporalio import workflow
 
@@ -18,7 +18,7 @@ with workflow.unsafe.imports_passed_through():
 
 
 async def reserve(run: Run) -> None:
-    """Decide what is left to do, lock the record and the node, and back up the PodDisruptionBudget (step 1)."""
+    """Decide what is left to do, lock the record, and wait until the node is usable."""
     resume = run.plan.resume
     run.todo = todo_after(resume)
     await _inherit_earlier_changes(run, resume)
@@ -29,8 +29,10 @@ async def reserve(run: Run) -> None:
         versions.mark_left_alarm_disarmed()
         await run.step(Members.disarm_alarm_of_removed_member)
     await _wait_for_usable_node(run)
-    if run.target.in_place:
-        return
+
+
+async def reserve_node(run: Run) -> None:
+    """Lock the node if the replacement disturbs its other pods, and back up the PodDisruptionBudget."""
     while run.todo.wipe and _needs_node_lock(run):
         await _lock_node(run)
         if run.target.node_ready or not versions.node_is_checked_after_the_lock():

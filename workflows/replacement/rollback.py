@@ -4,19 +4,21 @@ Before the removal every change is rolled back. After the removal the best outco
 what is safe to restore, and asks people how to continue (docs/contract.md, Stop and resume, 2 to 4).
 """
 
-from contextlib import nullcontext
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, nullcontext
 from typing import NoReturn
 
 from temporalio import workflow
 
 from workflows.engine import versions
-from workflows.engine.approval import is_deleted
-from workflows.engine.compensations import Compensations
 from workflows.engine.errors import GIVES_UP, StepFailed, Stopped
-from workflows.engine.parent import Parent
-from workflows.engine.questions import Questions
-from workflows.engine.report import Report
-from workflows.engine.steps import Steps
+from workflows.engine.holds import Holds
+from workflows.engine.questions import RESOLVE, Questions
+from workflows.replacement.approval import is_deleted
+from workflows.replacement.compensations import Compensations
+from workflows.replacement.parent import Parent
+from workflows.replacement.report import Report
+from workflows.replacement.steps import Steps
 
 with workflow.unsafe.imports_passed_through():
     from activities.dead_node import DeadNodeActivities as DeadNode
@@ -24,8 +26,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.record import RecordActivities as Record
     from activities.stateful_set import GuardActivities as Guard
     from replace_etcd.models.notice import WaitReason
-    from replace_etcd.models.phase import Phase
-    from replace_etcd.models.request import Choice, Limits, NodeDown, Resolution
+    from replace_etcd.models.request import Limits, NodeDown, Resolution
     from replace_etcd.models.result import Outcome
     from replace_etcd.models.situation import Situation
     from replace_etcd.models.steps import EarlierChanges
@@ -33,16 +34,16 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.runs.situations import as_reason, dead_node, held
 
 
-class Rollback:
+class Rollback(Holds):
     """The rollback and the holds of one replacement."""
+
+    _steps: Steps
 
     def __init__(
         self, steps: Steps, compensations: Compensations, questions: Questions, report: Report
     ) -> None:
-        self._steps = steps
+        super().__init__(steps, questions, report)
         self._compensations = compensations
-        self._questions = questions
-        self._report = report
         self.parent: Parent | None = None
         self._node_off: tuple[ReplacementTarget, NodeDown] | None = None
         """The target whose node somebody has confirmed to be off, and that confirmation."""
@@ -77,32 +78,25 @@ class Rollback:
 
     async def hold(self, error: Stopped | StepFailed, limits: Limits) -> None:
         """After the removal, restore what is safe and ask people; returns only if somebody answers `retry`."""
+        versions.mark_earlier_changes_inherited()
+        await super().hold(error, limits)
+
+    async def _rest(self) -> str:
         steps = self._steps
         removed = steps.member_removal.has_removed_a_member
         stays = steps.target.what_stays(
             steps.furthest, removed=removed, steps=[each.name for each in steps.done]
         )
-        versions.mark_earlier_changes_inherited()
-        if isinstance(error, StepFailed) and error.lost_lock:
-            self._report.fail(Outcome.LEFT_INCOMPLETE, str(error), GIVES_UP)
-        steps.enter(Phase.HELD)
-        try:
-            if more := await self._compensations.rest_safely(removed=removed):
-                stays = f"{stays}; {more}"
-            is_refused = isinstance(error, StepFailed) and error.kind == "PreflightRefused"
-            question = held(
-                str(error), self._report.plan.refusals if is_refused and self._report.plan else [], stays
-            )
-            await steps.run_compensation(Guard.note_hold, reason=as_reason(question))
-            resolution, in_time = await self._ask(limits, question)
-        except StepFailed as lost:
-            self._report.fail(Outcome.LEFT_INCOMPLETE, str(error), str(lost), GIVES_UP)
-        if resolution is None:
-            by = f"stopped{self._questions.stopped_by}" if in_time else "nobody answered `retry` in time"
-            await self._leave_incomplete(str(error), stays, by)
-        elif resolution.choice is Choice.ABANDON:
-            by = f"abandoned by {resolution.by}: {resolution.reason or '-'}"
-            await self._leave_incomplete(str(error), stays, by)
+        more = await self._compensations.rest_safely(removed=removed)
+        return f"{stays}; {more}" if more else stays
+
+    def _question(self, error: Stopped | StepFailed, stays: str) -> Situation:
+        plan = self._report.plan
+        is_refused = isinstance(error, StepFailed) and error.kind == "PreflightRefused"
+        return held(str(error), plan.refusals if is_refused and plan else [], stays)
+
+    async def _record_hold(self, question: Situation) -> None:
+        await self._steps.run_compensation(Guard.note_hold, reason=as_reason(question))
 
     async def _ask(self, limits: Limits, question: Situation) -> tuple[Resolution | None, bool]:
         if self._abandoned:
@@ -110,7 +104,7 @@ class Rollback:
         if self.parent:
             await self.parent.notify(WaitReason.HELD, as_reason(question))
         async with self._steps.survivors_guarded():
-            return await self._questions.hold(limits.hold, question)
+            return await super()._ask(limits, question)
 
     async def leave_dead_node(self, target: ReplacementTarget, limits: Limits) -> bool:
         """Ask people about a node that is not Ready, unless they have told the parent workflow that the node is off.
@@ -133,24 +127,25 @@ class Rollback:
         return True
 
     async def _hold_for_node(self, target: ReplacementTarget, limits: Limits) -> NodeDown | None:
-        """Hold for a failed node; returns the confirmation that the machine is off, or None after `retry`."""
-        steps, why = self._steps, dead_node(target)
-        steps.enter(Phase.HELD)
+        choices = [*RESOLVE, "abort"]
+        if target.volume_can_move or target.volume_to_leave:
+            choices.append("confirm_node_down")
+        return await self.confirm_nodes_off(limits, dead_node(target), choices)
+
+    @asynccontextmanager
+    async def _waiting_for_nodes(self, why: Situation) -> AsyncIterator[None]:
+        steps = self._steps
         await steps.run(Guard.note_hold, reason=as_reason(why))
         if not steps.can_roll_back:
             versions.mark_guard_during_node_hold()
-        may_move = target.volume_can_move or bool(target.volume_to_leave)
         async with nullcontext() if steps.can_roll_back else steps.survivors_guarded():
-            resolution, confirmation = await self._questions.hold_for_node(
-                limits.hold, why, may_move=may_move
-            )
-        if confirmation is None and (resolution is None or resolution.choice is Choice.ABANDON):
-            if resolution and not steps.can_roll_back and versions.abandon_is_asked_once():
-                self._abandoned = resolution
-            raise StepFailed(
-                "node", "NodeNotReady", f"{target.node} is not Ready, and nobody answered `retry`"
-            )
-        return confirmation
+            yield
+
+    async def _give_up_on_nodes(self, _why: Situation, resolution: Resolution | None) -> NoReturn:
+        if resolution and not self._steps.can_roll_back and versions.abandon_is_asked_once():
+            self._abandoned = resolution
+        why = f"{self._steps.target.node} is not Ready, and nobody answered `retry`"
+        raise StepFailed("node", "NodeNotReady", why)
 
     def is_known_to_be_off(self, target: ReplacementTarget) -> bool:
         """Whether somebody has confirmed that the node is off, and the node has not renewed its Lease since then."""
@@ -173,7 +168,8 @@ class Rollback:
 
     async def _roll_back_all_changes(self, why: str) -> None:
         """Run the compensations. After a workflow reset, first find the earlier run's changes in the record."""
-        steps, compensations = self._steps, self._compensations
+        steps = self._steps
+        compensations = self._compensations
         try:
             await compensations.roll_back()
         except StepFailed as error:
@@ -192,11 +188,12 @@ class Rollback:
         self._steps.member_removal.note_sent(is_applied=removed)
         self._steps.enter(earlier.furthest)
         stays = earlier.target.what_stays(earlier.furthest, removed=removed)
-        await self._leave_incomplete(why, stays, await self._compensations.rest_safely(removed=removed))
+        await self._give_up(why, stays, await self._compensations.rest_safely(removed=removed))
 
-    async def _leave_incomplete(self, cause: str, *stays: str) -> NoReturn:
+    async def _give_up(self, cause: str, *stays: str) -> NoReturn:
         """Write the reason into the record and end the workflow; the next start resumes the replacement."""
-        outcome, reason = Outcome.LEFT_INCOMPLETE, "; ".join(filter(None, [cause, *stays]))
+        outcome = Outcome.LEFT_INCOMPLETE
+        reason = "; ".join(filter(None, [cause, *stays]))
         try:
             await self._steps.run_compensation(
                 Record.close_replacement_record, outcome=outcome, reason=reason

@@ -1,5 +1,6 @@
 """One run of `ReplaceEtcdReplica`: its plan, the results of its steps so far, and the engine that runs the steps."""
 
+from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Any
@@ -7,14 +8,16 @@ from typing import Any
 from temporalio import workflow
 
 from workflows.engine import versions
-from workflows.engine.compensations import Compensations
 from workflows.engine.run import BaseRun
+from workflows.replacement.compensations import Compensations, ProcedureRollback
+from workflows.replacement.report import Report
 from workflows.replacement.rollback import Rollback
+from workflows.replacement.steps import Steps
 
 with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.plan import Resume
-    from replace_etcd.models.request import DrainMode, ReplacementRequest
+    from replace_etcd.models.request import DrainMode, Procedure, ReplacementRequest
     from replace_etcd.models.steps import BackedUp, MemberAdded, SnapshotTaken, StepResult, UtilityPodReady
     from replace_etcd.models.target import ReplacementTarget
 
@@ -44,12 +47,12 @@ def todo_after(resume: Resume | None) -> Todo:
     return Todo(add=not resume.new_member_id)
 
 
-class Run(BaseRun[ReplacementRequest]):
+class Run(BaseRun[ReplacementRequest, Steps, Report]):
     """What the procedures of one replacement share."""
 
-    def __init__(self) -> None:
-        super().__init__()
-        self.compensations = Compensations(self.steps)
+    def __init__(self, procedures: Mapping[Procedure, ProcedureRollback]) -> None:
+        super().__init__(Steps, Report)
+        self.compensations = Compensations(self.steps, procedures)
         self.rollback = Rollback(self.steps, self.compensations, self.questions, self.report)
         self.target: ReplacementTarget
         """The target of the latest plan that was not refused."""

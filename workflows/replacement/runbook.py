@@ -4,16 +4,21 @@ The numbers are the runbook's. Steps without a number are missing there (docs/co
 step that fails raises, and `ReplaceEtcdReplica` then rolls back or holds.
 """
 
+from collections.abc import Sequence
+from typing import Any
+
 from temporalio import workflow
 
+from workflows.engine.activities import Activity
 from workflows.replacement.removal import (
     evict_and_mount_volume,
     move_to_new_volume,
     remove_member,
     remove_member_then_pod,
 )
-from workflows.replacement.reservation import reserve
+from workflows.replacement.reservation import reserve, reserve_node
 from workflows.replacement.run import Run
+from workflows.replacement.steps import Steps
 
 with workflow.unsafe.imports_passed_through():
     from activities.data_directory import DataDirectoryActivities as Data
@@ -28,15 +33,22 @@ with workflow.unsafe.imports_passed_through():
     from activities.utility_pod import UtilityPodActivities as Utility
     from activities.verification import VerificationActivities as Verification
     from replace_etcd.models.phase import Phase
+    from replace_etcd.models.target import ReplacementTarget
 
 
 # fmt: off
 async def replace_member(run: Run) -> None:
     """Replace the failed member. A resumed run skips the parts that the preflight found done."""
-    await reserve(run)                                            # lock the record and the node; 1: back up the PDB
+    await reserve(run)                                            # lock the record
+    await reserve_node(run)                                       # lock the node; 1: back up the PDB
     while run.target.volume_to_leave:                             # --new-volume
+        await run.step(Budget.protect_survivors)
+        await run.step(Template.join_existing_on_delete)          # 3
+        run.enter(Phase.DRAINING)
+        await run.step(Node.cordon_node)                          # 4
         await move_to_new_volume(run)                             # removes the member, then plans again
         await reserve(run)
+        await reserve_node(run)
 
     if run.todo.wipe and run.target.pod_volume:                   # a hostPath or an emptyDir
         await remove_member_then_pod(run)
@@ -78,3 +90,30 @@ async def replace_member(run: Run) -> None:
         await run.step(OldData.delete_old_data)
     await run.step(Record.delete_replacement_record)
 # fmt: on
+
+
+COMPENSATIONS: Sequence[Activity[Any, Any]] = (
+    Budget.restore_pod_disruption_budget,
+    Template.restore_flag_and_strategy,
+    Restart.replace_pod_with_wrong_flag,
+    Utility.delete_utility_pod,
+    Node.uncordon_node,
+    Record.delete_replacement_record,
+)
+"""The rollback, which is not the steps in reverse. Restoring the PodDisruptionBudget is always safe, so it comes first,
+and the node is uncordoned last (docs/contract.md, Stop and resume, 2)."""
+
+
+def compensations_of(_target: ReplacementTarget) -> Sequence[Activity[Any, Any]]:
+    """Return all compensations: each may have something to undo."""
+    return COMPENSATIONS
+
+
+def describe_stuck_utility_pod() -> str:
+    """Say what stays if the utility Pod does not terminate."""
+    return "the utility Pod is not gone, and the node stays cordoned"
+
+
+async def rest_after_removal(_steps: Steps) -> str:
+    """Do nothing more: `existing` and `OnDelete` stay, which is safe for members with data."""
+    return ""

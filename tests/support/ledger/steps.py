@@ -7,7 +7,7 @@ from temporalio.service import RPCError
 
 from tests.support import ledger
 from tests.support.declared import DECLARED, REPORTING
-from workflows.engine.compensations import IN_ORDER
+from workflows.replacement.procedures import PROCEDURES
 
 CHANGE_NOTHING = REPORTING | {
     *("diagnose", "discover_etcd", "survey_etcd", "find_interrupted_replacements", "request_cancellation"),
@@ -24,7 +24,8 @@ WITHIN = 30.0
 
 def required():
     """Return every step that changes something, and every compensation once more as part of a rollback."""
-    compensations = {name for options in DECLARED.values() for name in options.undo} | set(IN_ORDER)
+    compensations = {name for options in DECLARED.values() for name in options.undo}
+    compensations |= {each.__name__ for procedure in PROCEDURES.values() for each in procedure.COMPENSATIONS}
     return (set(DECLARED) - CHANGE_NOTHING - OF_RELEASE_0_3) | {
         name + IN_A_ROLLBACK for name in compensations
     }

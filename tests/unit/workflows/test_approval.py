@@ -11,8 +11,8 @@ from replace_etcd.preflight.state import PreflightState
 from tests.support.records import record
 from tests.support.script import TARGET
 from tests.support.scripted_etcd import ScriptedEtcd
-from workflows.engine.approval import approval_holds
-from workflows.engine.parent import Parent
+from workflows.replacement.approval import approval_holds
+from workflows.replacement.parent import Parent
 
 LOST = TARGET.model_copy(update={"node_ready": False, "node_lease": "2026-01-01T00:00:00Z"})
 DELETED = LOST.model_copy(update={"node_uid": "", "node_hostname": "", "node_lease": "", "pod_uid": "next"})

@@ -6,7 +6,7 @@ The parent asks people once for all replicas, and sends one notification when al
 from temporalio import workflow
 from temporalio.exceptions import FailureError
 
-from workflows.engine.approval import is_deleted
+from workflows.replacement.approval import is_deleted
 
 with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.failed_replicas import ApprovedPlan, ReplicaEvent, digest

@@ -1,0 +1,139 @@
+"""What a recovery asks people after its approval: whether lost nodes are off, and how to go on after a failure."""
+
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
+from typing import NoReturn
+
+from temporalio import workflow
+
+from workflows.engine import versions
+from workflows.engine.errors import StepFailed, Stopped
+from workflows.engine.holds import Holds
+from workflows.engine.questions import RESOLVE
+from workflows.recovery.run import Ended, Run
+
+with workflow.unsafe.imports_passed_through():
+    from activities.record import RecoveryRecordActivities as Record
+    from activities.recovery_cluster import RecoveryMemberActivities as Members
+    from replace_etcd.models.phase import Phase
+    from replace_etcd.models.recovery import Action
+    from replace_etcd.models.request import Resolution
+    from replace_etcd.models.result import Outcome
+    from replace_etcd.models.situation import Situation
+    from replace_etcd.models.way_out import WayOut
+    from replace_etcd.runs.situations import as_reason, held
+
+STAYS = "the clients stay stopped, and the old data is kept on each volume; do not scale etcd yourself"
+OR_NEW_VOLUME = ("a member that has lost its node or its claim gets a new volume after retry",)
+OR_UNDO = (
+    "if a majority serves, retry finishes without the other members",
+    "to return to the old data instead, resolve abandon, and then recover with --undo",
+)
+
+
+async def wait_until_nodes_are_off(run: Run) -> None:
+    """Ask people to confirm that no member runs on a node that is not Ready."""
+    if not run.target.lost_nodes:
+        return
+    confirm = WayOut(sentence="if you know that each machine is off, confirm it")
+    abort = WayOut(sentence="if a node can come back, abort, because its data may be newer")
+    why = Situation(
+        cause=f"not Ready: {_lost_nodes(run)}. A member may still run there", remedy=[confirm, abort]
+    )
+    await _Holds(run).confirm_nodes_off(run.request.limits, why, ["confirm_node_down", "abort"])
+
+
+async def with_holds(run: Run, steps: Callable[[Run], Awaitable[str]]) -> str:
+    """Run these steps. If one fails past the point of no return, hold, and after `retry` run them again."""
+    is_continued = run.plan.resume is not None
+    while True:
+        try:
+            if is_continued and versions.recovery_observes_members():
+                await _observe_members(run)
+            return await steps(run)
+        except StepFailed as error:
+            if run.steps.can_roll_back:
+                raise
+            await _Holds(run).hold(error, run.request.limits)
+        is_continued = True
+
+
+async def _observe_members(run: Run) -> None:
+    """Bring the target up to date. A member leaves a node only once somebody has confirmed that the node is off.
+
+    After the switch the members keep their volumes: a member may have voted, and must not start again without its data.
+    """
+    while True:
+        run.steps.enter(Phase.STARTING if run.is_switched else Phase.SWITCHING)
+        found = await run.step(Members.observe_members)
+        run.observed = found
+        uid = found.stateful_set_uid or run.target.stateful_set_uid
+        run.target = run.target.model_copy(update={"stateful_set_uid": uid})
+        if run.is_switched:
+            return
+        now = run.target.with_members(found.members)
+        nodes = ", ".join(node.name for node in now.lost_nodes if node not in run.target.lost_nodes)
+        if not nodes or await _are_off(run, nodes, ", ".join(found.lost)):
+            break
+    # A member can leave a claim or a hostPath only while it has no pod.
+    if any(each.needs_volume and each.volume.outlives_pod for each in found.members):
+        now = now.model_copy(update={"keeps_pods": False})
+    run.target = now
+
+
+async def _are_off(run: Run, nodes: str, pods: str) -> bool:
+    """Return True if somebody confirms that the machines are off, and False after `retry`."""
+    retry = WayOut(sentence="bring each node back and resolve retry")
+    confirm = WayOut(
+        sentence="or, if you know that each machine is off, confirm it, and the recovery continues without the"
+        f" volume of {pods}, which is kept"
+    )
+    why = Situation(cause=f"not Ready: {nodes}", remedy=[retry, confirm])
+    choices = [*RESOLVE, "abort", "confirm_node_down"]
+    return await _Holds(run).confirm_nodes_off(run.request.limits, why, choices) is not None
+
+
+def _lost_nodes(run: Run) -> str:
+    return ", ".join(node.name for node in run.target.lost_nodes)
+
+
+class _Holds(Holds):
+    """Before the switch, a recovery that gets no answer rolls back. Afterwards its record is left for the next run."""
+
+    def __init__(self, run: Run) -> None:
+        super().__init__(run.steps, run.questions, run.report)
+        self._run = run
+
+    async def _rest(self) -> str:
+        return STAYS
+
+    def _question(self, error: Stopped | StepFailed, stays: str) -> Situation:
+        otherwise = OR_UNDO if self._run.is_switched else OR_NEW_VOLUME
+        return held(str(error), [], stays, otherwise if self._run.target.action is Action.RESTORE else ())
+
+    async def _record_hold(self, question: Situation) -> None:
+        await self._write_into_record(as_reason(question))
+
+    async def _give_up(self, cause: str, stays: str, _why_not_retried: str = "") -> NoReturn:
+        stays = f"{stays}; the next recovery continues here"
+        await self._write_into_record(f"{cause}; {stays}", Outcome.LEFT_INCOMPLETE)
+        self._report.fail(Outcome.LEFT_INCOMPLETE, cause, stays)
+
+    @asynccontextmanager
+    async def _waiting_for_nodes(self, why: Situation) -> AsyncIterator[None]:
+        if not self._steps.can_roll_back:
+            await self._record_hold(why)
+        yield
+
+    async def _give_up_on_nodes(self, why: Situation, _resolution: Resolution | None) -> NoReturn:
+        if not self._steps.can_roll_back:
+            await self._give_up(why.cause, STAYS)
+        if self._steps.stop_requested:
+            raise Stopped
+        raise Ended(Outcome.DECLINED, f"nobody confirmed that {_lost_nodes(self._run)} is off")
+
+    async def _write_into_record(self, reason: str, outcome: Outcome | None = None) -> None:
+        try:
+            await self._run.compensate(Record.note_recovery_reason, reason=reason, outcome=outcome)
+        except StepFailed as lost:
+            self._report.fail(Outcome.LEFT_INCOMPLETE, reason, str(lost))

@@ -1,0 +1,44 @@
+"""What a replacement adds to the report of a run: the old and the new member, and the notice of an alert's plan."""
+
+from typing import Any
+
+from temporalio import workflow
+
+from workflows.engine import versions
+from workflows.engine.audit import AuditTrail
+from workflows.engine.report import RunReport
+
+with workflow.unsafe.imports_passed_through():
+    from replace_etcd.models.request import ReplacementRequest
+    from replace_etcd.models.result import Outcome, ReplacementResult
+    from replace_etcd.temporal import announcements
+
+
+class Report(RunReport[ReplacementRequest]):
+    """The externally visible state of one replacement."""
+
+    new_member_id: str | None = None
+
+    def finish(self, outcome: Outcome, reason: str = "", *stays: str) -> ReplacementResult:
+        """Set the outcome, and announce the plan of a dry run."""
+        result = super().finish(outcome, reason, *stays)
+        if self.request.dry_run:
+            announce_plan(self._audit, self.request, result)
+        return result
+
+    def _subject_of_result(self) -> dict[str, Any]:
+        target = self.plan.target if self.plan else None
+        return {
+            "replica": target.replica if target else self.request.failed_replica,
+            "old_member_id": target.member_id if target else None,
+            "new_member_id": self.new_member_id,
+        }
+
+
+def announce_plan(audit: AuditTrail, request: ReplacementRequest, result: ReplacementResult) -> None:
+    """Notify people of a dry run's result, if an alert has made the plan and the result is news."""
+    memo = workflow.memo_value(announcements.MEMO, None, type_hint=announcements.Announcement)
+    if memo is None or not announcements.is_news(result.outcome, result.plan, memo.earlier_findings):
+        return
+    if versions.plan_of_an_alert_is_announced():
+        audit.announce(result, announcements.next_commands(request, result))

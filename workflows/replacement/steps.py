@@ -1,0 +1,123 @@
+"""The steps of a replacement: each has the plan's target, and the point of no return is the member's removal."""
+
+import asyncio
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager, suppress
+from typing import Any
+
+from temporalio import workflow
+from temporalio.exceptions import ActivityError
+
+from workflows.engine import versions
+from workflows.engine.activities import Activity, InputT, ResultT, timeouts_of
+from workflows.engine.errors import StepFailed, Stopped
+from workflows.engine.steps import Changed, Noted, StepRunner
+from workflows.replacement.removal_state import MemberRemoval, Removal
+
+with workflow.unsafe.imports_passed_through():
+    from activities.etcd_members import EtcdMemberActivities as Members
+    from activities.stateful_set import GuardActivities as Guard
+    from replace_etcd.errors import ALWAYS_FINAL, FINAL
+    from replace_etcd.models.phase import BEFORE_THE_REMOVAL, Phase
+    from replace_etcd.models.request import Limits
+    from replace_etcd.models.target import ReplacementTarget
+    from replace_etcd.step import options_of
+
+
+class Steps(StepRunner):
+    """The steps of one replacement, with its target and the state of its removal."""
+
+    def __init__(self, changed: Changed, noted: Noted | None = None) -> None:
+        self.member_removal = MemberRemoval()
+        super().__init__(self.member_removal, changed, noted)
+        self.target: ReplacementTarget  # bound before the first step that changes anything
+
+    def bind(
+        self,
+        target: ReplacementTarget,
+        limits: Limits,
+        *,
+        previous_run_ids: Sequence[str] = (),
+        furthest: Phase = Phase.PREFLIGHT,
+    ) -> None:
+        """Give every later step this target.
+
+        `previous_run_ids` are the runs whose record this run takes over, and `furthest` is the phase that they reached.
+        """
+        self.target = target
+        self.inherit(limits, previous_run_ids, furthest)
+
+    def enter(self, phase: Phase) -> None:
+        """Begin a phase.
+
+        A run that evicts the pod again after the removal reports `cleaning`: the earlier phases promise a rollback.
+        """
+        repeats_early_phase = phase in BEFORE_THE_REMOVAL and not self.can_roll_back
+        super().enter(Phase.CLEANING if repeats_early_phase else phase)
+
+    async def run_point_of_no_return(
+        self, activity: Activity[InputT, ResultT], summary: str = "", **fields: Any
+    ) -> ResultT:
+        """Run the removal of the member: no stop interrupts this step, and no compensation undoes it.
+
+        If the step fails, the removal counts as sent until the survivors show that it was not.
+        """
+        if self.stop_requested and (self.can_roll_back or not versions.second_removal_ignores_a_stop()):
+            raise Stopped
+        self.member_removal.note_sent()
+        is_second = self.target.follows_earlier_removal
+        # The activity writes `removing` itself, right before the command; a retry must not write a later phase.
+        input = self._input(activity, fields, Phase.SNAPSHOTTING if is_second else None)
+        self.enter(Phase.REMOVING)
+        try:
+            result = await self._run(activity, input, summary, timeouts_of(activity), FINAL)
+        except StepFailed as error:
+            if error.kind == "RemovalDidNotStart":
+                self.member_removal.note_not_sent(follows_earlier_removal=is_second)
+            else:
+                await self.confirm_removal()
+            raise
+        self.member_removal.note_sent(is_applied=True)
+        return result
+
+    async def confirm_removal(self) -> Removal:
+        """Ask the survivors whether a removal was applied, even if the record is gone or belongs to another run."""
+        settled = await self.run_compensation(Members.settle_removal, phase=Phase.REMOVING)
+        if settled.may_be_sent and not settled.only_an_earlier_one:
+            self.member_removal.note_sent(is_applied=settled.is_removed)
+        else:  # a worker of release 0.1.0 never reports `only_an_earlier_one`, so the target counts, too
+            is_second = settled.only_an_earlier_one or self.target.follows_earlier_removal
+            self.member_removal.note_not_sent(follows_earlier_removal=is_second)
+        return self.member_removal.state
+
+    @asynccontextmanager
+    async def survivors_guarded(self) -> AsyncIterator[None]:
+        """Within this block, repeat the edit of the StatefulSet if somebody reverts it, so that no survivor restarts.
+
+        The guard runs in the background and is not listed among the steps.
+        """
+        guard, publishing = self._start_guard(Guard.stand_guard)
+        yield
+        guard.cancel()
+        with suppress(ActivityError):
+            await guard
+        del publishing  # referenced until here, so that the task is not garbage-collected
+
+    def _start_guard(
+        self, activity: Activity[InputT, ResultT], summary: str = ""
+    ) -> tuple[workflow.ActivityHandle[ResultT], asyncio.Task[None]]:
+        input = self._input(activity, {})
+        summary = summary or options_of(activity).summary_of(input)
+        timeouts = timeouts_of(activity, self._limits)
+        guard = self._start(activity, input, summary, timeouts, ALWAYS_FINAL, is_urgent=True)
+        return guard, asyncio.create_task(self._publish_end_of(guard))
+
+    async def _publish_end_of(self, guard: workflow.ActivityHandle[Any]) -> None:
+        await workflow.wait([guard])
+        versions.mark_command_after_background_task()
+        self._publish(step_ended=True)
+
+    def _input(
+        self, activity: Activity[InputT, ResultT], fields: dict[str, Any], phase: Phase | None = None
+    ) -> InputT:
+        return super()._input(activity, {"target": self.target, **fields}, phase)
