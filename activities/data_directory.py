@@ -129,13 +129,15 @@ class DataDirectoryActivities(Activities):
 
     async def _must_be_removed(self, input: UtilityPodInput) -> None:
         """Fail if the member is still listed. A member that somebody added is allowed until it starts or has data."""
-        members, added = await self._survivors.members(input.target), input.target.added_member_id
+        members = await self._survivors.members(input.target)
+        added = input.target.added_member_id
         must_leave_no_member(members, input.target)
         if is_listed(members, added) and belongs_to_member(await self._beginning_of_log(input), added):
             raise PreconditionFailed(f"the directory has data of member {added}: nothing was deleted")
 
     async def _beginning_of_log(self, input: UtilityPodInput) -> bytes:
-        target, read = input.target, bytearray()
+        target = input.target
+        read = bytearray()
 
         async def keep(chunk: bytes) -> None:
             read.extend(chunk)
@@ -181,7 +183,8 @@ def belongs_to_member(log: bytes, member_id: str) -> bool:
     The id is protobuf field 1 of the log's metadata, and the cluster id follows it:
     https://github.com/etcd-io/etcd/blob/1423693b34904d4c432ea534e5f85adb7a97be71/api/etcdserverpb/etcdserver.proto
     """
-    number, encoded = int(member_id, 16), bytearray(b"\x08")
+    number = int(member_id, 16)
+    encoded = bytearray(b"\x08")
     while number > 0x7F:
         encoded.append(number & 0x7F | 0x80)
         number >>= 7
@@ -218,7 +221,8 @@ class OldDataActivities(Activities):
 
     async def _delete(self, target: ReplacementTarget) -> CommandResult:
         """Delete the data from the new member's container or, if that fails, from a second Pod on the same node."""
-        cluster, settings = self._tools.cluster, self._tools.settings
+        cluster = self._tools.cluster
+        settings = self._tools.settings
         pod = await cluster.get(POD, target.replica, target.user_cluster)
         if pod is None or not pod["spec"].get("nodeName"):
             raise NotStarted(f"pod {target.replica} is not on a node")
@@ -244,7 +248,8 @@ class OldDataActivities(Activities):
             return None
 
     async def _execute(self, pod: Object, container: str, directory: str) -> CommandResult:
-        metadata, command = pod["metadata"], ["/bin/sh", "-c", DELETE_OLD_DATA, "sh", directory]
+        metadata = pod["metadata"]
+        command = ["/bin/sh", "-c", DELETE_OLD_DATA, "sh", directory]
         return await self._tools.cluster.execute(
             metadata["namespace"], metadata["name"], container, command, seconds=DELETE_SECONDS
         )

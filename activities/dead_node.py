@@ -75,7 +75,8 @@ class DeadNodeActivities(Activities):
         `PreconditionFailed` if the node has renewed its Lease since the confirmation, if the node was re-created, or if
         the volume can neither move to another node nor be left behind.
         """
-        target, confirmed = input.target, f"{input.by} confirmed that {input.target.node} is off"
+        target = input.target
+        confirmed = f"{input.by} confirmed that {input.target.node} is off"
         async with fenced(self._tools, input) as attempt:
             if not target.volume_can_move and not target.volume_to_leave:
                 raise PreconditionFailed(
@@ -108,7 +109,8 @@ class DeadNodeActivities(Activities):
         The taint is removed earlier if the node answers. A container that fails is left to the next plan's diagnosis.
         Idempotent: the only change is the removal of a taint that this user cluster holds.
         """
-        target, turn_ends = input.target, time.monotonic() + TURN_SECONDS
+        target = input.target
+        turn_ends = time.monotonic() + TURN_SECONDS
         async with (
             fenced(self._tools, input) as attempt,
             explaining_timeout(self._tools, target, target.replica),

@@ -87,7 +87,8 @@ class EtcdMemberActivities(Activities):
         list that all survivors confirm decides the outcome. All checks are repeated before the command is sent again,
         and a deviation then raises `OutcomeUnknown`.
         """
-        target, attempt = input.target, Attempt(self._tools, input)
+        target = input.target
+        attempt = Attempt(self._tools, input)
         try:
             record = await (attempt.begin_or_defer() if _is_first_attempt(input) else attempt.begin())
         except PreconditionFailed as error:  # the record is gone, and with it any sign of an earlier attempt
@@ -288,7 +289,8 @@ class EtcdMemberActivities(Activities):
             outcome = await self._removal_outcome(target)
         else:
             outcome = SentRemoval.LOST if listed else SentRemoval.APPLIED
-        can_roll_back, removed = outcome is SentRemoval.LOST, outcome is SentRemoval.APPLIED
+        can_roll_back = outcome is SentRemoval.LOST
+        removed = outcome is SentRemoval.APPLIED
         note = f"{'a' if can_roll_back else 'no'} rollback is possible; there is {'a' if record else 'no'} record"
         return EarlierChanges(
             target=target, can_roll_back=can_roll_back, furthest=Phase.REMOVING, is_removed=removed, note=note
@@ -340,7 +342,8 @@ class EtcdMemberActivities(Activities):
         Only etcd knows when a learner is in sync, and it refuses an earlier promotion. Raises `NoProgress` if the
         learner makes no progress for too long.
         """
-        target, new_id = input.target, input.new_member_id
+        target = input.target
+        new_id = input.new_member_id
         done = StepResult(note=f"{new_id} is a voter")
         async with fenced(self._tools, input) as attempt, guarded_edit(self._tools, attempt, target):
             runs = partial(container_runs, container=target.container)
@@ -361,7 +364,8 @@ class EtcdMemberActivities(Activities):
         Changes nothing, except to repeat the edit of the template if somebody reverts it. Raises `NoProgress` if the
         member makes no progress for too long.
         """
-        target, new_id = input.target, input.new_member_id
+        target = input.target
+        new_id = input.new_member_id
         members: list[Member] = []
         async with (
             fenced(self._tools, input, defer=True, writes_phase=False) as attempt,

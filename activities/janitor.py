@@ -87,7 +87,8 @@ class JanitorActivities(Activities):
         or if the record has an outcome and no person has asked for the takeover.
         """
         record = await self._take(input)
-        target, backup = _target_of(record), record.backup
+        target = _target_of(record)
+        backup = record.backup
         if backup is None:  # a re-created record has none, but the temporary PodDisruptionBudget stores it
             backup = backup_of(await self._tools.cluster.get(PDB, target.pdb, target.user_cluster), None)
         return TakenOver(
@@ -255,7 +256,9 @@ class JanitorActivities(Activities):
 
     def _assign_to_this_run(self, record: Record, input: TakeOverInput) -> Record:
         """Return the record with this run as its holder. The progress, the target and the backup are kept."""
-        now, identity, fence = datetime.now(UTC), self._tools.temporal, input.fence
+        now = datetime.now(UTC)
+        identity = self._tools.temporal
+        fence = input.fence
         taken = f"taken over by hand: {input.by_hand}" if input.by_hand else ""
         return record.model_copy(
             update={

@@ -31,7 +31,8 @@ class NotificationActivities(Activities):
         """Send the notice to every receiver. Fails, and is retried, if a receiver had a temporary error."""
         if self._tools.messenger is None:
             return StepResult(note="nobody to notify: no receiver is set up")
-        task_queue, user_cluster = self._tools.settings.task_queue, input.notice.user_cluster
+        task_queue = self._tools.settings.task_queue
+        user_cluster = input.notice.user_cluster
         if input.notice.dry_run and await self._tools.runs.is_being_replaced(task_queue, user_cluster):
             # That run notifies people itself, and its steps make alerts fire.
             return StepResult(note="the plan is not announced: a replacement is running")

@@ -104,7 +104,8 @@ class RecoveryRecordActivities(RecoveryActivities):
 
 async def _claim(tools: Toolbox, input: FencedInput) -> str:
     """Create the record, or take it over from a run that this run resumes; return which was done."""
-    manifest, namespace = new_record(tools, input), input.target.user_cluster
+    manifest = new_record(tools, input)
+    namespace = input.target.user_cluster
     try:
         created = await tools.cluster.create(CONFIG_MAP, manifest, namespace)
     except Conflict:
@@ -145,8 +146,10 @@ async def _find_or_take_over(tools: Toolbox, input: FencedInput, wanted: Record)
 
 
 async def _delete(tools: Toolbox, input: FencedInput, config_map: Object, record: Record) -> None:
-    name, namespace = tools.settings.record, input.target.user_cluster
-    uid, version = config_map["metadata"]["uid"], config_map["metadata"]["resourceVersion"]
+    name = tools.settings.record
+    namespace = input.target.user_cluster
+    uid = config_map["metadata"]["uid"]
+    version = config_map["metadata"]["resourceVersion"]
     await tools.cluster.delete(CONFIG_MAP, name, namespace, uid=uid, version=version)
     send_event(
         tools, record, Outcome.ROLLED_BACK if input.fence.phase is Phase.ROLLING_BACK else record.kind.success

@@ -51,7 +51,8 @@ class ReplacementRunActivities:
         query = f"WorkflowType = '{kinds.REPLACEMENT.workflow_type}' AND ExecutionStatus = 'Running'"
         prefix = prefix_of(kinds.REPLACEMENT.id_prefix, self._admin_cluster)
         names = {f"{prefix}{name}": name for name in question.user_clusters}
-        wanted, running = set(question.user_clusters), dict[str, WorkflowExecution]()
+        wanted = set(question.user_clusters)
+        running = dict[str, WorkflowExecution]()
         async for run in self._client.list_workflows(query):
             name = run.typed_search_attributes.get(USER_CLUSTER) or ""
             if run.id in names:

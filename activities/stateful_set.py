@@ -56,10 +56,12 @@ class StatefulSetActivities(Activities):
 
         The flag is not edited if the image adds the new member, nor the strategy if a controller would revert it.
         """
-        target, temporary = input.target, strategy_during_replacement(input.target)
+        target = input.target
+        temporary = strategy_during_replacement(input.target)
 
         def decide(found: Object) -> Patch:
-            flag, strategy = flag_of(found, target), found["spec"]["updateStrategy"]
+            flag = flag_of(found, target)
+            strategy = found["spec"]["updateStrategy"]
             hooks = suspend_hooks(target.flag, found)
             if flag == target.flag.existing and strategy == temporary:
                 return hooks
@@ -155,7 +157,8 @@ class StatefulSetActivities(Activities):
             try:
                 left = await self._restore_template(attempt, target)
             except PreconditionFailed:
-                note, left = "nothing to do: the StatefulSet was deleted", []
+                note = "nothing to do: the StatefulSet was deleted"
+                left = []
             left += await self._restore_service(attempt, target)
         return LeftInPlace(note="; ".join(left) or note, left=left)
 

@@ -81,7 +81,8 @@ async def answer(
         why = f"{caller.name} requested this {found.kind.noun}, so somebody else has to approve it"
         await _record_rejected(services, found, update, argument, why)
         raise Problem(403, "four-eyes", why)
-    run, timeout = found.handle(services.client), timedelta(seconds=services.settings.answer_seconds)
+    run = found.handle(services.client)
+    timeout = timedelta(seconds=services.settings.answer_seconds)
     update_id = shown_question.update_id(question, secrets.token_hex(8)) if question else None
     try:
         async with temporal_errors():

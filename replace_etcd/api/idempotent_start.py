@@ -74,7 +74,8 @@ def key_of(
     It is the key that the caller gave, or else a key for the incident, which all callers share; None if the request has
     neither.
     """
-    digest, prefix = _digest(request), prefix_of("", admin_cluster)
+    digest = _digest(request)
+    prefix = prefix_of("", admin_cluster)
     if given is not None:
         return Key(f"{prefix}key/{caller.name}/{given}", caller.name, digest)
     if request.incident is None:

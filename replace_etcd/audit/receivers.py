@@ -23,7 +23,9 @@ from replace_etcd.settings import Settings
 from replace_etcd.temporal.admin_clusters import usual_id
 
 Headers = dict[str, str]
-SIGNATURE, TIMESTAMP, DELIVERY = "Replace-Etcd-Signature", "Replace-Etcd-Timestamp", "Replace-Etcd-Delivery"
+SIGNATURE = "Replace-Etcd-Signature"
+TIMESTAMP = "Replace-Etcd-Timestamp"
+DELIVERY = "Replace-Etcd-Delivery"
 SEVERITIES = {
     WaitReason.WAITING_FOR_APPROVAL: "warning",
     WaitReason.HELD: "critical",
@@ -68,7 +70,8 @@ class Receivers:
         if settings.notify_slack_url:
             found.append(Receiver("slack", settings.notify_slack_url.get_secret_value(), chat))
         if settings.notify_pagerduty_key:
-            routing_key, named = settings.notify_pagerduty_key.get_secret_value(), settings.admin_cluster
+            routing_key = settings.notify_pagerduty_key.get_secret_value()
+            named = settings.admin_cluster
             found.append(
                 Receiver(
                     "pagerduty",

@@ -12,7 +12,10 @@ from replace_etcd.audit.unprotected import CHANGED_NOTHING, without_budget, with
 from replace_etcd.audit.views import ReplacementDetails, StepView
 from replace_etcd.models.audit import EventKind
 
-LEFT, WIDTH, ROW, TOP = 330.0, 1000.0, 24.0, 26.0
+LEFT = 330.0
+WIDTH = 1000.0
+ROW = 24.0
+TOP = 26.0
 THINNEST = 3.0
 LONGEST_GAP = 0.12  # longer gaps are shortened; a fraction of the time that all steps took
 GAP_WIDTH = 46.0
@@ -82,7 +85,8 @@ class _Scale:
 
     def __init__(self, begin: datetime, end: datetime, busy: Sequence[tuple[datetime, datetime]]) -> None:
         self.gaps = _gaps(begin, end, busy)
-        self._begin, self._end = begin, end
+        self._begin = begin
+        self._end = end
         left_out = sum((until - since).total_seconds() for since, until in self.gaps)
         self.seconds_shown = max((end - begin).total_seconds() - left_out, 0.001)
         self._unit = (WIDTH - LEFT - 14 - GAP_WIDTH * len(self.gaps)) / self.seconds_shown
@@ -90,7 +94,8 @@ class _Scale:
     def x(self, moment: datetime) -> float:
         """The x coordinate of a time."""
         moment = min(max(moment, self._begin), self._end)
-        shown, gaps = (moment - self._begin).total_seconds(), 0.0
+        shown = (moment - self._begin).total_seconds()
+        gaps = 0.0
         for since, until in self.gaps:
             if moment > since:
                 left_out = (min(moment, until) - since).total_seconds()
@@ -101,7 +106,9 @@ class _Scale:
     def ticks(self) -> list[Tick]:
         """At most eight marks, and one in the middle of each gap."""
         step = next((seconds for seconds in TICK_SECONDS if self.seconds_shown / seconds <= 7), 7 * 86400)
-        found, offset, total = [], 0.0, (self._end - self._begin).total_seconds()
+        found = []
+        offset = 0.0
+        total = (self._end - self._begin).total_seconds()
         while offset <= total:
             moment = self._begin + timedelta(seconds=offset)
             gap = next((until for since, until in self.gaps if since < moment < until), None)
@@ -170,7 +177,8 @@ def _gaps(
     begin: datetime, end: datetime, busy: Sequence[tuple[datetime, datetime]]
 ) -> list[tuple[datetime, datetime]]:
     """Times without a step that are too long to be drawn to scale."""
-    free, reached = [], begin
+    free = []
+    reached = begin
     for since, until in sorted(busy):
         if since > reached:
             free.append((reached, since))

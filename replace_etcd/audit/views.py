@@ -171,8 +171,10 @@ def view_of(events: Sequence[AuditEvent]) -> ReplacementView:
 
 def details_of(events: Sequence[AuditEvent]) -> ReplacementDetails:
     """Compute the details of one run from all its events."""
-    started, planned = _last(events, EventKind.STARTED), _last(events, EventKind.PLANNED)
-    finished, end = _last(events, EventKind.FINISHED), _last(events, *ENDS)
+    started = _last(events, EventKind.STARTED)
+    planned = _last(events, EventKind.PLANNED)
+    finished = _last(events, EventKind.FINISHED)
+    end = _last(events, *ENDS)
     first_plan = next((event for event in events if event.kind is EventKind.PLANNED), None)
     result = finished.data.get("result") if finished else None
     steps = [StepView.model_validate(event.data) for event in events if event.kind is EventKind.STEP]

@@ -104,7 +104,10 @@ class Approver:
     """Answers the question for approval: from the options, else in the terminal, else by declining."""
 
     def __init__(self, client: Client, *, by: str, yes: bool = False, confirm: str | None = None) -> None:
-        self._client, self._by, self._yes, self._confirm = client, by, yes, confirm
+        self._client = client
+        self._by = by
+        self._yes = yes
+        self._confirm = confirm
         self._answered: set[tuple[str, datetime | None]] = set()
         self.approves = yes or confirm is not None
         """Whether an option answers, so that nobody is asked."""
@@ -158,14 +161,19 @@ class Attendant:
         confirm: str | None = None,
         verbose: bool = False,
     ) -> None:
-        self._session, self._client, self._run, self._narrator = session, session.client, run, narrator
-        self._by, self._verbose = by, verbose
+        self._session = session
+        self._client = session.client
+        self._run = run
+        self._narrator = narrator
+        self._by = by
+        self._verbose = verbose
         self.approver = Approver(session.client, by=by, yes=yes, confirm=confirm)
         self._seen: dict[str, Progress] = {}
         self._answered: set[tuple[str, datetime | None]] = set()
         self._unanswered: set[tuple[str, datetime | None]] = set()
         self._stuck_since: float | None = None
-        self._back_at, self._last_poll = datetime.now(UTC), time.time()
+        self._back_at = datetime.now(UTC)
+        self._last_poll = time.time()
         self._signals: asyncio.Queue[signal.Signals] = asyncio.Queue()
 
     async def attend(self, first: Callable[[], Awaitable[None]] | None = None) -> replacements.Ending:
@@ -201,7 +209,8 @@ class Attendant:
     # The worker
 
     async def _start_worker(self, first: Callable[[], Awaitable[None]] | None) -> None:
-        self._back_at, self._last_poll = datetime.now(UTC), time.time()
+        self._back_at = datetime.now(UTC)
+        self._last_poll = time.time()
         if first is None:
             await self._session.start_worker(self._run.task_queue)
             return
@@ -261,7 +270,9 @@ class Attendant:
                     open_questions.append(await self._handle_child(child, view))
             await self._end_if_stuck(open_questions[1:] or open_questions, has_children=bool(children))
 
-        narrator, approves, since = self._narrator, self.approver.approves, self._back_at
+        narrator = self._narrator
+        approves = self.approver.approves
+        since = self._back_at
         with ProgressView(
             narrator, workflow_id=run.id, verbose=self._verbose, is_approved=approves, since=since
         ) as view:
@@ -320,7 +331,8 @@ class Attendant:
         self._stuck_since = self._stuck_since or time.monotonic()
         if has_children and time.monotonic() - self._stuck_since < SETTLE_SECONDS:
             return
-        lines, code = [], Exit.REFUSED
+        lines = []
+        code = Exit.REFUSED
         for run in await self._open_runs():
             progress = self._seen.get(run.id)
             if progress and (run.id, progress.waiting_since) in self._unanswered:

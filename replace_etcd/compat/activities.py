@@ -87,7 +87,8 @@ NAMES = OldNames(
         "activities.survey": "activities.etcd_health",
         "activities.template_guard": "activities.stateful_set",
         "activities.volume_claim": "activities.dead_node",
-        "replace_etcd.answers": "replace_etcd.runs.answers replace_etcd.temporal.admin_clusters",
+        "replace_etcd.answers": "replace_etcd.models.answers replace_etcd.runs.answers"
+        " replace_etcd.temporal.admin_clusters",
         "replace_etcd.by_hand": "replace_etcd.record.by_hand",
         "replace_etcd.by_hand.way_back": "replace_etcd.record.by_hand.rollback",
         "replace_etcd.by_hand.way_forward": "replace_etcd.record.by_hand.completion",

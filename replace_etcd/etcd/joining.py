@@ -53,7 +53,8 @@ async def add_until_listed(
     """
     learner = ["--learner"] if target.join_as_learner else []
     command = ["member", "add", target.member_name, f"--peer-urls={','.join(target.peer_urls)}", *learner]
-    refusals, last_error = 0, "the survivors do not list it"
+    refusals = 0
+    last_error = "the survivors do not list it"
     try:
         async with asyncio.timeout(ADD_SECONDS):
             while True:
@@ -65,7 +66,8 @@ async def add_until_listed(
                 await permit.check_before_change()
                 answer = await survivors.run_in_any(target, command, turn=refusals)
                 if answer.exit_code != 0:
-                    refusals, last_error = refusals + 1, error_message(answer.stderr)
+                    refusals = refusals + 1
+                    last_error = error_message(answer.stderr)
                     report_progress(f"etcd does not accept the new member yet: {last_error}")
                     await asyncio.sleep(POLL_SECONDS)
     except TimeoutError:

@@ -175,7 +175,8 @@ class Survivors(EtcdClient):
             await gather(self.must_be_silent(target, seconds=probe), self.must_be_healthy(target))
             probes += 1
             report_progress(f"member {target.member_name} does not answer: probe {probes}")
-            took, left = time.monotonic() - begun, until - time.monotonic()
+            took = time.monotonic() - begun
+            left = until - time.monotonic()
             if left <= 0:
                 return
             await asyncio.sleep(pause_before_next_probe(probes, took, left))

@@ -50,12 +50,15 @@ class Session:
         state: State,
         settings: Settings,
     ) -> None:
-        self.server, self.client, self.state = server, client, state
+        self.server = server
+        self.client = client
+        self.state = state
         self.owner = _owner()
         self.steps_may_run = asyncio.Event()
         """While it is cleared, the worker takes answers and queries, but begins no step."""
         self.steps_may_run.set()
-        self._cluster, self._settings = cluster, settings
+        self._cluster = cluster
+        self._settings = settings
         self._worker = AsyncExitStack()
         self._locks: list[IO[bytes]] = []
 
@@ -233,7 +236,8 @@ async def open_session(
 async def _client_of(server: Server) -> Client:
     """Connect, and wait for the namespace: the server listens before it is ready."""
     service.encryption_keys()  # a bad key file is not worth waiting for
-    runtime, deadline = logs.temporal_runtime(), asyncio.get_running_loop().time() + START_SECONDS
+    runtime = logs.temporal_runtime()
+    deadline = asyncio.get_running_loop().time() + START_SECONDS
     while True:
         try:
             client = await service.connect(runtime, config=server.client_config)

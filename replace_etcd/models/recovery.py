@@ -238,7 +238,8 @@ class Loss(Message):
         nothing = f"nothing that {'could be read' if self.unread else 'any volume has'} is lost"
         if not (any(known) or self.damaged):
             known = [nothing]
-        unread, emptied = ", ".join(self.unread), ", ".join(self.emptied)
+        unread = ", ".join(self.unread)
+        emptied = ", ".join(self.emptied)
         unknown = [
             f"the database of {self.damaged} is damaged, so some values are wrong or missing"
             if self.damaged

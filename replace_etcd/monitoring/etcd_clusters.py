@@ -28,7 +28,8 @@ class EtcdClusterMetrics:
 
     async def read(self) -> Reading:
         """Run a survey and count its etcd clusters by state; workers that read at the same time share one survey."""
-        request, summary = SurveyRequest(failed=True), "health of etcd, for the metrics"
+        request = SurveyRequest(failed=True)
+        summary = "health of etcd, for the metrics"
         prefix = f"{ID_PREFIX}{self._task_queue}."
         survey = await ask_worker(
             self._client, self._task_queue, request, Survey, summary, shared_prefix=prefix
@@ -44,7 +45,8 @@ def states(survey: Survey) -> Counter[str]:
 def state(etcd: SurveyedEtcd) -> str:
     """The state of one etcd cluster, by how many more member failures it can tolerate."""
     health = Counter(member.health for member in etcd.members)
-    voters, failed = len(etcd.members), health[Health.FAILED]
+    voters = len(etcd.members)
+    failed = health[Health.FAILED]
     spare = tolerance(voters, voters - failed)
     if spare < 0:
         return NO_QUORUM

@@ -14,7 +14,9 @@ from replace_etcd.toolbox import Toolbox
 
 def new_record(tools: Toolbox, input: FencedInput) -> Object:
     """Return the ConfigMap manifest of a new record for the run and step in `input`."""
-    now, fence, target = datetime.now(UTC), input.fence, input.target
+    now = datetime.now(UTC)
+    fence = input.fence
+    target = input.target
     record = Record(
         temporal_cluster_id=tools.temporal.cluster_id,
         temporal_namespace=tools.temporal.namespace,

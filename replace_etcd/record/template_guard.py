@@ -34,7 +34,8 @@ from replace_etcd.toolbox import Toolbox
 
 MISSING_A_VOTER = tuple(phase for phase in PAST_THE_REMOVAL if phase not in REJOINED)
 WATCH_SECONDS = 300.0
-RETRY_SECONDS, BUDGET_SECONDS = 0.5, 1.0
+RETRY_SECONDS = 0.5
+BUDGET_SECONDS = 1.0
 NEIGHBOURS_SECONDS = (
     5.0  # Services and ConfigMaps are polled, so the worker needs no permission to watch them
 )

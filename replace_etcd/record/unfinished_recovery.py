@@ -37,7 +37,8 @@ class UnfinishedRecovery:
 
 async def unfinished_recovery(tools: Toolbox, stateful_set: Object) -> UnfinishedRecovery | None:
     """Return the recovery that holds this StatefulSet, whether its run is still open or not."""
-    namespace, name = stateful_set["metadata"]["namespace"], stateful_set["metadata"]["name"]
+    namespace = stateful_set["metadata"]["namespace"]
+    name = stateful_set["metadata"]["name"]
     record_name = tools.settings.record + RECORD_SUFFIX
     try:
         record = await read_record(tools, namespace, record_name)
@@ -68,7 +69,7 @@ async def unfinished_recovery(tools: Toolbox, stateful_set: Object) -> Unfinishe
 
 def how_to_continue(namespace: str, name: str, record: Record | None) -> WayOut:
     """Return the command that finishes the switch; before the switch, it rolls back and plans again."""
-    is_undo = record and record.recovery and record.recovery.action is Action.UNDO
+    is_undo = record and record.action is Action.UNDO
     command = f"replace-etcd recover --user-cluster {namespace} --stateful-set {name}"
     has_ended = record is None or record.outcome is not None
     start = "start the recovery again" if has_ended else "if that run has ended, start the recovery again"

@@ -22,7 +22,8 @@ def explained(error: str, *stays: str) -> Situation:
     """Split an error, which may begin with its step's name and end with commands, into its cause and its remedy."""
     name, _, why = error.partition(": ")
     step, cause = (name, why) if why and name in STEP_WORDS else ("", error)
-    lines, remedy = lines_of(cause), list[WayOut]()
+    lines = lines_of(cause)
+    remedy = list[WayOut]()
     first = next((number for number, line in enumerate(lines) if number and is_command(line)), 0)
     if first:  # the line before the first command introduces it, unless that line is the whole cause
         cause = "; ".join(lines[: first - 1] or [lines[0].removesuffix(":")])
@@ -76,7 +77,8 @@ def with_health(
 
 def with_plan(situation: Situation, plan: Plan, *, is_current: bool) -> Situation:
     """Add the members as the plan has found them, and etcd's state if no step has changed etcd since."""
-    target, diagnosis = plan.target, plan.diagnosis
+    target = plan.target
+    diagnosis = plan.diagnosis
     if diagnosis is None:
         return situation
     state = diagnosis.summary

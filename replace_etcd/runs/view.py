@@ -172,7 +172,8 @@ async def read_run(
     client: Client, found: FoundRun, admin_cluster: str = "", *, has_worker: bool | None = None
 ) -> RunView:
     """The state of a run. `has_worker` says whether a worker can be asked, if the caller knows that."""
-    described, details = found.described, found.details
+    described = found.described
+    details = found.details
     if described is None or (details and details.replacement.outcome and not found.is_running):
         return _from_audit(found)
     if details and details.request:

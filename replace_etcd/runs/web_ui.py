@@ -163,7 +163,8 @@ def _plan(plan: Plan, subject: str) -> list[str]:
 
 def checks_table(checks: list[Check]) -> str:
     """Render the checks as a table, refusals first, followed by each remedy that has commands."""
-    lines, below = ["| verdict | check | evidence |", "|---|---|---|"], []
+    lines = ["| verdict | check | evidence |", "|---|---|---|"]
+    below = []
     for check in sorted(checks, key=lambda check: WORST_FIRST.index(check.verdict)):
         in_table = f" ({check.way_out})" if check.way_out and not check.commands else ""
         lines.append(

@@ -28,7 +28,8 @@ class FleetApproval(Asker):
     @property
     def choices(self) -> list[str]:
         """The answers that the workflow accepts now."""
-        choices, state = super().choices, self._replicas.state
+        choices = super().choices
+        state = self._replicas.state
         may_ask = (self.open or state.approved) and not (state.node_down or self._replicas.starts_no_more)
         one_node = len(self._replicas.lost_nodes()) == 1
         return [*choices, "confirm_node_down"] if may_ask and one_node else choices
@@ -45,7 +46,8 @@ class FleetApproval(Asker):
 
     def must_wait_for(self, choice: str) -> None:
         """Reject an answer unless its question is open and still unanswered."""
-        lost, choices = self._replicas.lost_nodes(), self.choices
+        lost = self._replicas.lost_nodes()
+        choices = self.choices
         if choice == "confirm_node_down" and len(lost) > 1:
             raise ApplicationError(f"{', '.join(lost)} are not Ready: confirm each to the replacements on it")
         if choice not in choices or (choice != "confirm_node_down" and self._is_answered()):
@@ -54,7 +56,8 @@ class FleetApproval(Asker):
 
     async def why_not_approved(self) -> str:
         """Ask for the approval of all plans; returns why they are not approved, or an empty string."""
-        request, planned = self._replicas.request, self._replicas.at(Stage.PLANNED)
+        request = self._replicas.request
+        planned = self._replicas.at(Stage.PLANNED)
         named = ", ".join(f"{each.replica} of {each.user_cluster}" for each in planned[:MAX_NAMED_REPLICAS])
         more = f" and {len(planned) - MAX_NAMED_REPLICAS} more" if len(planned) > MAX_NAMED_REPLICAS else ""
         nodes = self._replicas.lost_nodes()
@@ -71,8 +74,11 @@ class FleetApproval(Asker):
 
     async def why_stopped_by_failures(self, why: str) -> str:
         """Hold until `retry`, or until the held children continue; returns why the remaining replicas are left."""
-        replicas, state, held = self._replicas, self._replicas.state, self._replicas.held
-        incomplete, refused = state.incomplete, state.refused
+        replicas = self._replicas
+        state = self._replicas.state
+        held = self._replicas.held
+        incomplete = state.incomplete
+        refused = state.refused
         left, retried = await self._hold(HELD, why, lambda: not replicas.too_many_failures())
         if retried:  # failures after the question was asked still count
             state.incomplete -= incomplete
@@ -86,7 +92,8 @@ class FleetApproval(Asker):
 
         After `retry`, which is the answer when the node has recovered, each child checks the node itself.
         """
-        replicas, state = self._replicas, self._replicas.state
+        replicas = self._replicas
+        state = self._replicas.state
         why = f"{', '.join(replicas.lost_nodes())} is not Ready, and may still run etcd"
         left, retried = await self._hold(NODE_DOWN, why, lambda: state.node_down is not None)
         if retried:
@@ -103,7 +110,8 @@ class FleetApproval(Asker):
         planned = len(self._replicas.at(Stage.PLANNED))
         why = f"{why}, so {planned} more {'is' if planned == 1 else 'are'} not started"
         in_time = await self._ask(waiting_for, RESOLVE, limit, why, lambda: self._is_answered() or until())
-        resolution, self._resolved = self._resolved, None
+        resolution = self._resolved
+        self._resolved = None
         if not in_time:
             return f"{why}; nobody answered `retry` within {limit}", False
         if resolution and resolution.choice is Choice.ABANDON:

@@ -53,7 +53,8 @@ NO_ROOM_LEFT = (
 )
 MOST_REPLICAS = 2_000
 """With very long names, fewer replicas fit into the state that a run passes to its continue-as-new."""
-MOST_NOT_SEEN, LONGEST_NOT_SEEN = 10, 500
+MOST_NOT_SEEN = 10
+LONGEST_NOT_SEEN = 500
 
 
 class FailedReplicas:
@@ -77,7 +78,8 @@ class FailedReplicas:
         except ActivityError as error:
             why = f"cannot find the failed replicas: {reason_of(error.cause or error)}"
             raise ApplicationError(why, non_retryable=True) from error
-        self.state.admin_cluster, self.state.cluster = running.admin_cluster, found.cluster
+        self.state.admin_cluster = running.admin_cluster
+        self.state.cluster = found.cluster
         rows = [self._row(each, running) for each in etcds[:MOST_REPLICAS]]
         fitting = sum(size <= ROOM_FOR_REPLICAS for size in accumulate(map(self._room_for, rows)))
         if fitting < len(rows) and versions.state_fits_a_payload():
@@ -100,13 +102,15 @@ class FailedReplicas:
         failed = [each for each in etcd.not_healthy if self.request.node in (None, each.node)]
         row = FailedReplica(user_cluster=etcd.namespace, stateful_set=etcd.name)
         if len(failed) == 1:
-            row.replica, row.node = failed[0].pod, failed[0].node
+            row.replica = failed[0].pod
+            row.node = failed[0].node
         replaced = running.replicas.get(etcd.namespace, "")
         if replaced and replaced.rpartition("-")[0] != etcd.name:
             why = f"{replaced} of the same namespace is being replaced: start again when that has ended"
             row.end(Outcome.REFUSED, why, workflow.now())
         elif run_id := running.run_ids.get(etcd.namespace):
-            row.stage, row.run_id = Stage.ALREADY_RUNNING, run_id
+            row.stage = Stage.ALREADY_RUNNING
+            row.run_id = run_id
             row.workflow_id = running.workflow_ids.get(etcd.namespace) or self._workflow_id_of(row)
         elif etcd.replacement in (Replacement.REFUSED, Replacement.RESTORE):
             row.end(Outcome.REFUSED, etcd.why, workflow.now())
@@ -144,7 +148,8 @@ class FailedReplicas:
 
     def too_many_failures(self) -> str:
         """Return why no further replacement may start, or an empty string if the limits are not reached."""
-        incomplete, refused = self.state.incomplete + len(self.held), self.state.refused
+        incomplete = self.state.incomplete + len(self.held)
+        refused = self.state.refused
         if incomplete >= self.request.max_incomplete:
             return f"{incomplete} failed past the removal of the member"
         if refused >= self.request.max_refused:
@@ -192,11 +197,14 @@ class FailedReplicas:
         if why:
             await self._end(row, Outcome.REFUSED, why)
         elif target := plan.target:
-            row.replica, row.node, row.approved_digest = target.replica, target.node, digest(target)
+            row.replica = target.replica
+            row.node = target.node
+            row.approved_digest = digest(target)
             row.digest_without_node = "" if target.node_ready else digest(target.without_node)
             row.lost_lease = None if target.node_ready else target.node_lease
             if target.volume_to_leave:
-                row.claim_to_delete, row.volume_to_keep = target.claim, target.volume_to_leave
+                row.claim_to_delete = target.claim
+                row.volume_to_keep = target.volume_to_leave
             row.explain("; ".join(each.evidence for each in plan.checks if each.verdict is Verdict.WARN))
             row.stage = Stage.PLANNED
             return plan.free_volumes
@@ -215,11 +223,13 @@ class FailedReplicas:
 
     async def replace(self, row: FailedReplica) -> None:
         """Start the replica's replacement, which refuses any plan but the approved one, and wait until it ends."""
-        row.started_at, row.reason = workflow.now(), ""
+        row.started_at = workflow.now()
+        row.reason = ""
         if child := await self._start(row):
             try:
                 result = await child
-                outcome, reason = result.outcome_to_act_on, result.reason
+                outcome = result.outcome_to_act_on
+                reason = result.reason
             except ChildWorkflowError as error:
                 outcome, reason = _ending(error.cause)
             await self._end(row, outcome, reason)
@@ -264,7 +274,8 @@ class FailedReplicas:
     ) -> workflow.ChildWorkflowHandle[None, ReplacementResult] | None:
         """Start the replacement as a child that outlives its parent; None if a replacement already runs."""
         row.workflow_id = self._workflow_id_of(row)
-        request, approval = self.request.replacement_of(row), self.state.approved
+        request = self.request.replacement_of(row)
+        approval = self.state.approved
         if approval is None:
             raise ApplicationError(f"nobody has approved {row.workflow_id}", non_retryable=True)
         approved = ApprovedPlan(
@@ -287,7 +298,8 @@ class FailedReplicas:
         except WorkflowAlreadyStartedError:
             row.stage = Stage.ALREADY_RUNNING
             return None
-        row.stage, row.run_id = Stage.RUNNING, child.first_execution_run_id or ""
+        row.stage = Stage.RUNNING
+        row.run_id = child.first_execution_run_id or ""
         return child
 
     def lost_nodes(self) -> list[str]:

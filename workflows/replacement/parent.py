@@ -37,7 +37,8 @@ class Parent:
 
     def take_node_down(self, target: ReplacementTarget) -> NodeDown | None:
         """Return the parent's confirmation that the node is off. It is valid once, and only if the node stayed off."""
-        confirmation, self._node_down = self._node_down, None
+        confirmation = self._node_down
+        self._node_down = None
         still_off = target.node_lease == self._approved.lost_lease or self._node_was_deleted(target)
         return confirmation if still_off else None
 

@@ -76,7 +76,9 @@ def missing_role(caller: Caller, *roles: Role) -> str:
 
 async def press(services: Services, run_id: str, caller: Caller, form: Mapping[str, str]) -> None:
     """Send the answer of a form to the question that the form has shown."""
-    choice, question, comment = form.get("choice", ""), form.get("question", ""), form.get("comment", "")
+    choice = form.get("choice", "")
+    question = form.get("question", "")
+    comment = form.get("comment", "")
     if choice not in KINDS or not question:
         raise Problem(422, "invalid-input", "the form names no answer or no question")
     require(caller, *KINDS[choice].roles)

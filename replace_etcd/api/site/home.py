@@ -163,7 +163,8 @@ def _left_to_a_person(store: AuditStore) -> list[Need]:
     """For each user cluster: an incomplete run that none has continued, and an alert's plan that no run follows."""
     now = render.now()
     needs: list[Need] = []
-    has_newer, is_continued = set(), set()
+    has_newer = set()
+    is_continued = set()
     for view in store.list(Filters(plans=True, since=now - LONGEST_RUN), limit=MOST_ENDED).items:
         is_open = view.finished_at is not None and now - view.finished_at < STILL_OPEN
         if not view.dry_run:
@@ -190,7 +191,8 @@ def _is_of_an_alert(events: Sequence[AuditEvent]) -> bool:
 def _of_plan(events: Sequence[AuditEvent]) -> list[Need]:
     """An alert's plan needs a person, unless the alerts are resolved or every member answers."""
     details = details_of(events)
-    view, plan = details.replacement, details.plan
+    view = details.replacement
+    plan = details.plan
     if any(map(incidents.ends_incident, events)) or (plan and needs_no_replacement(plan)):
         return []
     state, tone = ("ready to start", "open") if view.outcome is Outcome.PLANNED else ("plan refused", "bad")

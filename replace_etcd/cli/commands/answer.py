@@ -135,7 +135,8 @@ async def send_answer(name: str, update: str, fields: Mapping[str, object]) -> i
         if session and is_suspended and await session.lock_queue(described.task_queue):
             return await _answer_and_attend(session, described, update, argument)
         await _check_can_answer(client, described, name)
-        namespace, context = connection.user_cluster_of_run(described), connection.settings().context
+        namespace = connection.user_cluster_of_run(described)
+        context = connection.settings().context
         await same_cluster.require(client, described.task_queue, namespace, context)
         await _send(client, described, update, argument)
     accepted = f"{described.id} has accepted the answer; follow it with: replace-etcd watch {user_cluster}"

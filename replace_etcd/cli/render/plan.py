@@ -168,7 +168,8 @@ def print_checks(console: Console, checks: Sequence[Check]) -> None:
 def _print_check(
     console: Console, check: Check, label: Text | None = None, name: str = "", *, wrap: bool = True
 ) -> None:
-    label, way_out = label or _label(check.verdict), way_out_of(check)
+    label = label or _label(check.verdict)
+    way_out = way_out_of(check)
     text = f"{name or f'{check.name}: '}{check.evidence}"
     if way_out.sentence:
         sentence = way_out.sentence

@@ -159,7 +159,8 @@ class ProgressView:
         self._print_approved_plan(progress)
         if self._is_approved and progress.waiting_for == APPROVAL:
             progress = progress.model_copy(update={"waiting_for": None, "phase": Phase.PREFLIGHT})
-        self._progress, self._attempt = progress, attempt
+        self._progress = progress
+        self._attempt = attempt
         question = progress if with_answers else progress.model_copy(update={"choices": []})
         self._close_question(self._workflow_id, question)
         self.finished(progress.steps)
@@ -303,7 +304,8 @@ def attempt_note(
     if attempt is None:
         return ""
     shown = as_typed if with_commands else without_commands
-    failure, words = _literal(shown(attempt.failure)), _literal(shown(attempt.words))
+    failure = _literal(shown(attempt.failure))
+    words = _literal(shown(attempt.words))
     error = f"  [yellow]attempt {attempt.number}, last error: {failure}[/]" if failure else ""
     heartbeat = f"  {words}" if words else ""
     silence = (now - attempt.heard_at).total_seconds() if now and attempt.heard_at else 0.0
@@ -343,7 +345,8 @@ def phase_line(progress: Progress, phases: tuple[Phase, ...]) -> Text:
 
 
 def _one_row(line: Text) -> Text:
-    line.no_wrap, line.overflow = True, "ellipsis"
+    line.no_wrap = True
+    line.overflow = "ellipsis"
     return line
 
 

@@ -76,7 +76,9 @@ def print_status(
     run: RunView, described: WorkflowExecutionDescription, suspension: str, *, verbose: bool = False
 ) -> None:
     """Print a run once: its steps, and how it has ended, or its current step and the decision that it waits for."""
-    console, progress, now = new_console(), run.progress, datetime.now(UTC)
+    console = new_console()
+    progress = run.progress
+    now = datetime.now(UTC)
     seconds = ((described.close_time or now) - described.start_time).total_seconds()
     state = "ran" if described.close_time else "has been running"
     console.print(f"{described.id} (run {described.run_id}) {state} for {seconds:.1f} s", markup=False)
@@ -106,7 +108,8 @@ def print_ending(console: Console, ending: Ending, *, verbose: bool = False) -> 
     """Print the plan of a planned or refused run, then the outcome, its reason, and the changes left in place."""
     if ending.outcome is None:
         return
-    result, reason = ending.result, one_line(ending.reason)
+    result = ending.result
+    reason = one_line(ending.reason)
     plan, told = (result.plan, result.situation) if result else (None, ending.situation)
     if told is None:  # a run of release 0.3.0 or older, or one that was ended from outside
         rest = reason.removeprefix(one_line(refusal(plan))).removeprefix("; ") if plan else reason
@@ -144,7 +147,8 @@ def print_started(run: Handle, *, as_json: bool) -> None:
     if as_json:
         print_json({"workflow_id": run.id} | ({"run_id": run.run_id} if run.run_id else {}))
         return
-    console, of_many = new_console(), "; it waits for approval once the plans are made"
+    console = new_console()
+    of_many = "; it waits for approval once the plans are made"
     console.print(started(run) + ("" if run.run_id else of_many), markup=False)
     if after_start := kinds.of_run(run.id).after_start:
         print_line(console, after_start)

@@ -30,7 +30,8 @@ def recovery_instructions(record: Record, settings: Settings) -> str:
     """Return the instructions for the record's phase, as a shell script with comments."""
     target = record.recovery
     assert target is not None  # noqa: S101 - the record is that of a recovery
-    namespace, name = target.user_cluster, target.stateful_set
+    namespace = target.user_cluster
+    name = target.stateful_set
     state = SWITCHING if record.furthest is Phase.SWITCHING else AFTER
     resume = ["replace-etcd", "--local", "recover", "--user-cluster", namespace, "--stateful-set", name]
     lines = [

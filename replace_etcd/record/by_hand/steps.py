@@ -76,7 +76,8 @@ class Steps:
         """Return the step that creates the client Pod, which the record owns, if only that Pod may administer etcd."""
         if not self.target.client_secret:
             return []
-        name, record = quote(client_pod_name(self.settings)), self.settings.record
+        name = quote(client_pod_name(self.settings))
+        record = self.settings.record
         uid = f"$(field configmap {quote(record)} '{{.metadata.uid}}')"
         manifest = client_pod(self.target, self.settings, {"metadata": {"name": record, "uid": RECORD_UID}})
         return [
@@ -101,7 +102,8 @@ class Steps:
     def free_node(self) -> Step:
         """Return the step that removes this replacement's node annotations, and uncordons if no holder is left."""
         target = self.target
-        node, ours = quote(target.node), f"{HOLDER_PREFIX}{target.user_cluster}"
+        node = quote(target.node)
+        ours = f"{HOLDER_PREFIX}{target.user_cluster}"
         held = f"field node {node} '{{.metadata.annotations}}' | grep -o '{HOLDER_PREFIX}[^\":]*'"
         others = f"{held} | grep -qvxF {quote(ours)}"
         exclusive = f"""[ "$(field node {node} '{{.metadata.annotations.{EXCLUSIVE}}}')" !="""
@@ -129,7 +131,8 @@ class Steps:
 
     def budget(self) -> list[Step]:
         """Return the step that restores the PodDisruptionBudget from its backup, or deletes the temporary PDB."""
-        backup, name = self.record.backup, self.target.pdb
+        backup = self.record.backup
+        name = self.target.pdb
         if backup is None:
             return []
         if backup.manifest is None:
@@ -158,7 +161,8 @@ class Steps:
 
     def make_copy(self) -> list[str]:
         """Return the command that re-creates the ConfigMap copy with the flag `existing`, if the copy was deleted."""
-        target, flag = self.target, self.target.flag
+        target = self.target
+        flag = self.target.flag
         if not needs_copy(target):
             return []
         manifest = json.dumps({**copy_of({}, target), "data": None}).removesuffix("null}")
@@ -178,7 +182,8 @@ class Steps:
         """Return the step that deletes the ConfigMap copy with the flag `existing`, once no pod uses that copy."""
         if not needs_copy(self.target):
             return []
-        copy, original = self.target.flag.existing, self.target.flag.original
+        copy = self.target.flag.existing
+        original = self.target.flag.original
         delete = f"{self.kubectl} delete configmap {quote(copy)} --ignore-not-found"
         return [Step(f"Delete ConfigMap {copy}: no pod uses this copy of {original} any more.", [delete])]
 

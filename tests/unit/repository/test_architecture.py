@@ -28,3 +28,19 @@ def test_one_module_knows_the_names_of_products() -> None:
     found = {str(file.relative_to(ROOT)) for file in files if knows.search(file.read_text())}
     found -= {name for name in found if name.startswith(OF_THE_LAB)}
     assert found == {"replace_etcd/kubernetes/shapes/known_shapes.py"}
+
+
+def files_with(pattern: str, *folders: str) -> set[str]:
+    files = (file for folder in folders for file in (ROOT / folder).rglob("*.py"))
+    return {str(file.relative_to(ROOT)) for file in files if re.search(pattern, file.read_text())}
+
+
+def test_engine_knows_neither_target() -> None:
+    of_a_kind = r"(Replacement|Recovery)(Target|Request)|MemberRemoval|workflows\.(replacement|recovery)"
+    assert files_with(of_a_kind, "workflows/engine") == set()
+
+
+def test_only_the_table_tells_the_kinds_of_run_apart() -> None:
+    switches = r"is_recovery|workflow_type [=!]=|isinstance\(\w+, (Re\w+Request|RecoveryTarget)\)"
+    found = files_with(switches, "activities", "replace_etcd", "workflows")
+    assert found == {"replace_etcd/compat/clients.py"}
