@@ -375,7 +375,8 @@ class EtcdMemberActivities(Activities):
 
             async def is_healthy(progress: Progress) -> bool:
                 nonlocal members, ready
-                pod, ready = ready, None  # only the first poll can reuse the pod that was watched
+                pod = ready
+                ready = None  # only the first poll can reuse the pod that was watched
                 members = await serving_members(self._survivors, target, new_id, progress)
                 if not members:
                     return False

@@ -7,7 +7,7 @@ import asyncio
 import builtins
 import json
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
@@ -180,18 +180,24 @@ def static_details(request: Request) -> str:
 
 async def start(
     client: Client,
-    request: Request,
+    request: kinds.Request,
     task_queue: str,
     *,
     wanted_id: str | None = None,
     memo: Mapping[str, Any] | None = None,
 ) -> Handle:
-    """Start a replacement, a plan or a recovery.
+    """Start a run of any kind.
 
     Raises `ReplacementAlreadyRunning` if a run with that workflow id is running, or one of the same kind and user
     cluster with another id. Of two runs with different ids that start at the same moment, the record admits one.
     """
-    wanted = wanted_id or workflow_id(request)
+    start_run = _STARTERS[kinds.of_request(request)]
+    return await start_run(client, request, task_queue, wanted_id or workflow_id(request), memo)
+
+
+async def _start_for_one_etcd(
+    client: Client, request: Request, task_queue: str, wanted: str, memo: Mapping[str, Any] | None
+) -> Handle:
     kind = kinds.of_request(request)
     if kind.holds_record(request):
         other = await any_id.of_user_cluster(
@@ -221,10 +227,13 @@ async def start(
     return handle(client, wanted, started.first_execution_run_id)
 
 
-async def start_fleet(
-    client: Client, request: FailedReplicasRequest, task_queue: str, *, wanted_id: str
+async def _start_fleet(
+    client: Client,
+    request: FailedReplicasRequest,
+    task_queue: str,
+    wanted_id: str,
+    memo: Mapping[str, Any] | None,
 ) -> Handle:
-    """Like `start`, for all failed replicas of a node or of the admin cluster."""
     if not request.dry_run and (other := await any_id.running_on_node(client, task_queue, request.node)):
         raise ReplacementAlreadyRunning(other.id, other.run_id)
     try:
@@ -235,10 +244,18 @@ async def start_fleet(
             task_queue=task_queue,
             id_conflict_policy=WorkflowIDConflictPolicy.FAIL,
             static_summary=summary(request),
+            memo=memo,
         )
     except WorkflowAlreadyStartedError as error:
         raise ReplacementAlreadyRunning(wanted_id, error.run_id) from None
     return handle_to_follow(client, kinds.FLEET, wanted_id, started.first_execution_run_id)
+
+
+_STARTERS: dict[RunKind, Callable[..., Awaitable[Handle]]] = {
+    kinds.REPLACEMENT: _start_for_one_etcd,
+    kinds.RECOVERY: _start_for_one_etcd,
+    kinds.FLEET: _start_fleet,
+}
 
 
 def handle_to_follow(client: Client, kind: RunKind, workflow_id: str, run_id: str | None) -> Handle:

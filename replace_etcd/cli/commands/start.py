@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 import shlex
-from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import asdict, dataclass
 from pathlib import Path
@@ -46,11 +45,6 @@ if TYPE_CHECKING:
     from replace_etcd.local.session import Session
 
 Run = WorkflowHandle[Any, Any]
-_STARTERS: dict[kinds.RunKind, Callable[..., Awaitable[Run]]] = {
-    kinds.REPLACEMENT: replacements.start,
-    kinds.RECOVERY: replacements.start,
-    kinds.FLEET: replacements.start_fleet,
-}
 ONLY_FOR_THE_AUDIT = {"requested_by", "incident", "reason", "require_approval", "take_over"}
 NO_NAME = "the command line"
 ONE_INTERRUPTED = "stopped watching; a replacement that has started continues"
@@ -393,8 +387,7 @@ def _workflow_id(request: Request) -> str:
 
 
 async def _start_workflow(client: Client, request: Request, task_queue: str) -> Run:
-    start = _STARTERS[kinds.of_request(request)]
-    return await start(client, request, task_queue, wanted_id=_workflow_id(request))
+    return await replacements.start(client, request, task_queue, wanted_id=_workflow_id(request))
 
 
 async def _fleet_result(run: Run) -> FailedReplicasResult | None:
