@@ -130,6 +130,8 @@ lint: $(VENV)/.ready
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy
 	$(BIN)/lint-imports
+	@$(FETCH) --optional shellcheck
+	$(BIN)/python -m tests.shell
 
 # Both locks hold for every supported CPython, on x86-64 and arm64: `--universal` writes markers, not one machine's
 # choice. Pins stay as they are; `make lock ARGS=--upgrade` moves them.

@@ -26,6 +26,7 @@ class Program(StrEnum):
     TEMPORAL = "temporal"
     HELM = "helm"
     POSTGRESQL = "postgresql"
+    SHELLCHECK = "shellcheck"
 
 
 # What `make lock-programs` asks the solver for. The first package gives the program its version.
@@ -34,6 +35,7 @@ REQUIREMENTS = {
     Program.TEMPORAL: ("temporalio-cli",),
     Program.HELM: ("kubernetes-helm",),
     Program.POSTGRESQL: ("postgresql",),
+    Program.SHELLCHECK: ("shellcheck",),
 }
 
 

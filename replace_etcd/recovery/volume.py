@@ -44,7 +44,12 @@ CHUNK_BYTES = 2**18
 BREAKS = 3
 """How often in a row a transfer may break off without progress."""
 
-# Every script gets these variables: data, log (the WAL directory), work (this recovery's directory), marker.
+# Every script begins with this: `log` is the WAL directory, and `work` is this recovery's directory. `sync` without a
+# file would flush every file system of the node.
+PREAMBLE = r"""set -eu; data=$1 log=$2 work=$3 marker=$4; shift 4
+flush() { sync -f "$work" 2>/dev/null || sync; }
+give() { [ "$(id -u)" != 0 ] || chown "$@"; }
+"""
 INSPECT = r"""
 [ ! -d "$data" ] || [ -r "$data" ] || { echo "$data is not readable for user $(id -u)" >&2; exit 1; }
 [ ! -d "$data/member" ] || ls "$data/member" >/dev/null
@@ -59,11 +64,6 @@ mkdir -p "$1/member/wal"
 [ ! -d "$data/member/snap" ] || cp -R "$data/member/snap" "$1/member/"
 cp "$log"/*.wal "$1/member/wal/"
 chmod -R a+rwX "$1"
-"""
-# `sync` without a file would flush every file system of the node.
-FUNCTIONS = r"""
-flush() { sync -f "$work" 2>/dev/null || sync; }
-give() { [ "$(id -u)" != 0 ] || chown "$@"; }
 """
 # etcd's user restores into this directory, and with an fsGroup that user is in its group.
 BEGIN = r"""
@@ -454,9 +454,8 @@ class MemberVolume:
         await self.shell("deleting the old data", 'rm -rf "${work%/*}"')
 
     def _script(self, script: str, *arguments: str) -> list[str]:
-        variables = "set -eu; data=$1 log=$2 work=$3 marker=$4; shift 4"
         places = [self.data, self.log, self._work, self._marker]
-        return ["/bin/sh", "-c", variables + FUNCTIONS + script, "sh", *places, *arguments]
+        return ["/bin/sh", "-c", PREAMBLE + script, "sh", *places, *arguments]
 
 
 async def _until_transferred(
