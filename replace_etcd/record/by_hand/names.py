@@ -105,7 +105,8 @@ def _template_functions(target: ReplacementTarget) -> list[str]:
         f"flag() {{ field statefulset {stateful_set} {jsonpath(target.flag.path)}; }}",
         _flag_in(target),
         f'has_old_flag() {{ [ "$(flag_in "$1")" = {as_printed(target.flag.original)} ]; }}',
-        f"observed() ( set -- $(field statefulset {stateful_set} {generations}); [ $# = 2 ] && [ $1 = $2 ] )",
+        f"observed() ( both=$(field statefulset {stateful_set} {generations});"
+        ' [ -n "${both#* }" ] && [ "${both% *}" = "${both#* }" ] )',
         f"revision() {{ field statefulset {stateful_set} '{{.status.updateRevision}}'; }}",
         f'pods_match_template() {{ [ "$({listing} | sort -u)" = "$(revision)" ]; }}',
     ]
