@@ -12,6 +12,7 @@ from tests.robustness.power_cut.truth import History, Line, is_plain_put, keys_o
 SECTOR = 512
 SPARE_ENTRIES = 100
 """About as many of the smallest entries as fit into a destroyed page of a log."""
+SHOWN_OF_A_KEY = 40
 ASKED = {
     "histories": "asked: two histories",
     "incomparable": "asked: cannot be compared",
@@ -45,6 +46,8 @@ class Outcome:
 
     restores: list = field(default_factory=list)
     question: str = ""
+    wording: str = ""
+    """The question as the person reads it."""
     offered: list = field(default_factory=list)
     """The pod of each choice."""
     damaged: list = field(default_factory=list)
@@ -268,13 +271,14 @@ class Judge:
         return [each.pod for each in self._of(match.history) if match.true_changes & each.rows.keys()]
 
     def _is_open_tie(self, restore, match, outcome):
-        """Whether the person is asked, with the true values on offer, because one database stands against another."""
+        """Whether one database stands against another, and the question names the key and offers its true value."""
         holders = self._in_databases(match)
         is_one_against_one = len(holders) == 1 and holders != [restore.pod]
         is_tie = is_one_against_one and not (match.has_zeros or self._is_in_a_log(match))
         others = [self._match(each.database, each.pod) for each in outcome.restores if each.database]
         is_offered = any(not each.wrong_keys & match.wrong_keys for each in others)
-        return is_tie and is_offered and outcome.question == "damage"
+        is_named = any(key[:SHOWN_OF_A_KEY].decode() in outcome.wording for key in match.wrong_keys)
+        return is_tie and is_offered and is_named
 
     def _of_loss(self, restore, match, outcome):
         loss, history = restore.loss, match.history

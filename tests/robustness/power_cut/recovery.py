@@ -39,7 +39,8 @@ async def recover(release, directory, size, *, open_seconds=0):
         account="".join(f"\n  {each.model_dump(mode='json', exclude_defaults=True)}" for each in candidates),
     )
     choices = []
-    if _is_asked(release, directory, found):
+    outcome.wording = _question(release, directory, found)
+    if outcome.wording:
         choices = found.question.choices
         outcome.question = found.question.kind.value
         outcome.offered = [each.pod for each in found.question.shown]
@@ -57,11 +58,12 @@ async def recover(release, directory, size, *, open_seconds=0):
     return outcome
 
 
-def _is_asked(release, directory, found):
+def _question(release, directory, found):
     _, target, _ = member_volumes(release, directory, len(found.pods))
     findings = Findings()
     check_need(findings, _with_choice(target, found), RecoveryRequest(user_cluster=target.user_cluster), [])
-    return any(each.verdict is Verdict.REFUSE and each.name.startswith("which") for each in findings.checks)
+    refusals = [each for each in findings.checks if each.verdict is Verdict.REFUSE]
+    return next((each.evidence for each in refusals if each.name.startswith("which")), "")
 
 
 def _with_choice(target, found):

@@ -67,8 +67,8 @@ def restored(state, **loss):
     return Outcome([restore(state, **loss)])
 
 
-def asked(question, *restores):
-    return Outcome([*restores], question, [each.pod for each in restores])
+def asked(question, *restores, wording="the databases differ in the key 3"):
+    return Outcome([*restores], question, wording, [each.pod for each in restores])
 
 
 def expired():
@@ -201,6 +201,21 @@ CASES = {
         [wrong(), volume(database()), wiped()],
         asked("damage", restore(database(wrong=3)), restore(database(), "etcd-1")),
         None,
+    ),
+    "one database against another, beside another history": (
+        [wrong(), volume(database()), intact(history=OTHER)],
+        asked(
+            "histories",
+            restore(database(wrong=3)),
+            restore(database(), "etcd-1"),
+            restore(database(history=OTHER), "etcd-2"),
+        ),
+        None,
+    ),
+    "one database against another, without the key": (
+        [wrong(), volume(database()), wiped()],
+        asked("damage", restore(database(wrong=3)), restore(database(), "etcd-1"), wording="choose"),
+        "wrong value",
     ),
     "one database against another, in silence": (
         [wrong(), volume(database()), wiped()],
