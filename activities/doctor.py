@@ -3,7 +3,6 @@
 import asyncio
 import os
 from contextlib import suppress
-from dataclasses import replace
 
 from activities import Activities
 from replace_etcd import __version__
@@ -20,6 +19,7 @@ from replace_etcd.observation.lookup import find_stateful_set
 from replace_etcd.observation.namespace import find_budget
 from replace_etcd.observation.observe import observe, read_objects
 from replace_etcd.observation.permissions import missing_rights
+from replace_etcd.observation.surroundings import read_nodes
 from replace_etcd.preflight.credentials.rights import (
     GRANT,
     GRANT_LIST,
@@ -29,11 +29,13 @@ from replace_etcd.preflight.credentials.rights import (
     rights,
     with_names,
 )
+from replace_etcd.preflight.facts import Manifest, Unfinished
 from replace_etcd.preflight.members.cause import warn_of_unread_logs
 from replace_etcd.preflight.members.survivors import warn_of_etcd_version
-from replace_etcd.preflight.stages import check_budget, check_manifest, report_all_node_holders
-from replace_etcd.preflight.state import PreflightState
-from replace_etcd.preflight.template import judge, manifest_state
+from replace_etcd.preflight.node_holders import report_holders
+from replace_etcd.preflight.stages.objects import ExaminedObjects, examine_budget
+from replace_etcd.preflight.stages.site import observe_holders
+from replace_etcd.preflight.template import examine_as_written, judge
 from replace_etcd.runtime.gather import gather
 from replace_etcd.settings import PUBLIC_UTILITY_IMAGE, Settings
 from replace_etcd.snapshot.on_worker import host
@@ -76,7 +78,8 @@ class DoctorActivities(Activities):
 
     async def _rights(self, findings: Findings, user_cluster: str) -> None:
         """Check the permissions of a replacement with the default options, which drain the node only for the vendor."""
-        settings, is_vendors = self._tools.settings, await self._may_be_vendors(user_cluster)
+        settings = self._tools.settings
+        is_vendors = await self._may_be_vendors(user_cluster)
         wanted = common_rights(settings, whole_node=is_vendors)
         missing = await missing_rights(self._tools, wanted)
         findings.judge("permissions, everywhere", not missing, evidence_of(missing, len(wanted)), GRANT)
@@ -94,7 +97,8 @@ class DoctorActivities(Activities):
         findings.judge(f"permissions, {user_cluster}", not missing, evidence_of(missing, len(here)), GRANT)
 
     async def _with_names(self, stateful_set: Object) -> Settings:
-        settings, name = self._tools.settings, stateful_set["metadata"]["name"]
+        settings = self._tools.settings
+        name = stateful_set["metadata"]["name"]
         budget = None if name == settings.stateful_set else await find_budget(self._tools, stateful_set)
         return with_names(settings, name, budget["metadata"]["name"] if budget else "")
 
@@ -135,7 +139,7 @@ class DoctorActivities(Activities):
         findings.judge("stop for the fleet", reason is None, reason or "replacements are allowed", way_out)
 
     async def _node_lock(self, findings: Findings, _: str) -> None:
-        await report_all_node_holders(self._tools, findings)
+        findings.checks += report_holders(await observe_holders(self._tools, await read_nodes(self._tools)))
 
     async def _settings(self, findings: Findings, user_cluster: str) -> None:
         settings = self._tools.settings
@@ -165,54 +169,58 @@ class DoctorActivities(Activities):
 
     async def _etcd(self, stateful_set: Object) -> list[Check]:
         """Return the judgement that `discover` and `plan` have of the StatefulSet, its members' health, and its PDB."""
-        findings, judged = Findings(), await judge(self._tools, stateful_set, with_remedy=True)
-        state = judged.state if judged else manifest_state(self._tools, stateful_set)
-        if judged is None:  # only the settings can say which container runs etcd
-            await check_manifest(state)
-        summary = _summary(state, judged.etcd if judged else None)
-        findings.checks += [summary, *_with_verdict(state.findings, Verdict.WARN)]
-        if state.container and stateful_set["spec"]["replicas"]:
-            await check_health(self._tools, stateful_set, findings)
-        if state.findings.may_go_on:
-            await check_budget(replace(state, findings=findings))
-        return findings.checks
+        tools = self._tools
+        if judged := await judge(tools, stateful_set, with_remedy=True):
+            objects = judged.objects
+        else:  # only the settings can say which container runs etcd
+            objects = await examine_as_written(tools, Manifest.of(stateful_set, tools.settings))
+        checks = [
+            _summary(objects, judged.etcd if judged else None),
+            *_with_verdict(objects.checks, Verdict.WARN),
+        ]
+        if objects.manifest.container and objects.manifest.replicas:
+            checks += await examine_health(tools, stateful_set)
+        if not objects.is_fatal:
+            checks += (await examine_budget(tools, objects.manifest, objects.procedure, Unfinished())).checks
+        return checks
 
 
-async def check_health(tools: Toolbox, stateful_set: Object, findings: Findings) -> None:
+async def examine_health(tools: Toolbox, stateful_set: Object) -> list[Check]:
     """Report the members' health. A failed member is only a warning, because the worker itself is not at fault."""
     try:
         async with asyncio.timeout(MEMBERS_SECONDS):
             observed = await observe(tools, await read_objects(tools, stateful_set))
     except TimeoutError:
-        findings.warn("members", f"the etcd members did not answer within {MEMBERS_SECONDS:.0f} s", SEE_PLAN)
-        return
-    warn_of_etcd_version(observed.statuses.values(), findings)
+        return [
+            Check.warn("members", f"the etcd members did not answer within {MEMBERS_SECONDS:.0f} s", SEE_PLAN)
+        ]
+    of_version = warn_of_etcd_version(observed.statuses.values())
     diagnosis = assess(observed)
     if diagnosis.is_healthy or diagnosis.next is None:
-        findings.ok("members", diagnosis.summary)
-        return
-    findings.warn("members", diagnosis.summary, diagnosis.next.way_out)
-    warn_of_unread_logs(observed.members, findings)
+        return [*of_version, Check.ok("members", diagnosis.summary)]
+    warning = Check.warn("members", diagnosis.summary, diagnosis.next.way_out)
+    return [*of_version, warning, *warn_of_unread_logs(observed.members)]
 
 
-def _summary(state: PreflightState, etcd: HostedEtcd | None) -> Check:
+def _summary(objects: ExaminedObjects, etcd: HostedEtcd | None) -> Check:
     """Return the check `etcd`: the reason why no member can be replaced, or else how a new member joins."""
-    refusals, why_not = _with_verdict(state.findings, Verdict.REFUSE), etcd.why_not if etcd else ""
+    refusals = _with_verdict(objects.checks, Verdict.REFUSE)
+    why_not = etcd.why_not if etcd else ""
     if refusals:
         return refusals[0].model_copy(update={"name": "etcd", "evidence": why_not or refusals[0].evidence})
     if why_not:
         return Check.of("etcd", Verdict.REFUSE, why_not, SEE_PLAN)
     joins = "which adds a new member by itself"
-    if state.joining.edits_flag:
-        joins = state.flag.original
-        if is_in_config_map(state.flag):
+    if objects.procedure.joining.edits_flag:
+        joins = objects.procedure.flag.original
+        if is_in_config_map(objects.procedure.flag):
             joins = f"--initial-cluster-state in ConfigMap {joins}"
     if etcd and etcd.provided_that:
         joins += f", if {etcd.provided_that}"
-    where = f"StatefulSet {state.stateful_set_name}, container {state.container}"
-    image = state.etcd_container.get("image", "no image")
+    where = f"StatefulSet {objects.manifest.name}, container {objects.manifest.container}"
+    image = objects.manifest.etcd_container.get("image", "no image")
     return Check.of("etcd", Verdict.OK, f"{where}: {image}, {joins}", "")
 
 
-def _with_verdict(findings: Findings, verdict: Verdict) -> list[Check]:
-    return [check for check in findings.checks if check.verdict is verdict]
+def _with_verdict(checks: list[Check], verdict: Verdict) -> list[Check]:
+    return [check for check in checks if check.verdict is verdict]

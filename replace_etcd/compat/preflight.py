@@ -1,10 +1,9 @@
 """The released names of the preflight."""
 
 from dataclasses import dataclass, field
-from inspect import Parameter, signature
 from typing import Any
 
-from replace_etcd.runtime.aliases import Function, OldNames, refiled
+from replace_etcd.runtime.aliases import OldNames, refiled
 
 
 @dataclass(frozen=True)
@@ -26,34 +25,12 @@ class NewPodObjects:
     pods: list[dict[str, Any]] = field(default_factory=list)
 
 
-STATE_FIELDS = (
-    "tools request findings stateful_set pods container etcdctl config_maps flag joins_by_itself is_reconciled"
-    " pdb pdb_name service_to_widen etcd observed diagnosis members statuses survivors replica added_member_id"
-    " follows_earlier_removal pods_without_member failed_member claim pod_volume certificates_secret"
-    " certificate_volumes unread_certificates client_secret client_password_key client_endpoint trial_client"
-    " clean_up data_path log_path removal_marker member_id_file node node_ready volume_can_move volume_to_leave"
-    " free_volumes volume_is_lost drained workflow_id run_id record resume cordon_is_ours stray_utility_uid"
-    " node_lease owner_not_read owner_is_missing asked_at asked_in_vain_at patient"
-)
-"""The arguments of `PreflightState` in the order of 0.3.0. Later fields are keywords."""
+@dataclass(frozen=True)
+class Judgement:
+    """An etcd with the `PreflightState` of its checks, up to 0.3.0. Today's `Judgement` has frozen values instead."""
 
-
-def _state_with_released_order(init: Function) -> Function:
-    """An argument that is no field any more, such as the client `etcd`, becomes a plain attribute."""
-    today = dict(signature(init).parameters)
-    gone = [name for name in STATE_FIELDS.split() if name not in today]
-    today |= {name: Parameter(name, Parameter.POSITIONAL_OR_KEYWORD, default=None) for name in gone}
-    ordered = [today.pop(name) for name in ("self", *STATE_FIELDS.split())]
-    later = [each.replace(kind=Parameter.KEYWORD_ONLY) for each in today.values()]
-    released = signature(init).replace(parameters=[*ordered, *later])
-
-    def adapted(self: Any, *args: Any, **kwargs: Any) -> None:
-        given = released.bind(self, *args, **kwargs).arguments
-        vars(self).update({name: given.pop(name, None) for name in gone})
-        init(**given)
-
-    vars(adapted)["__signature__"] = released
-    return adapted
+    etcd: Any
+    state: Any
 
 
 NAMES = OldNames(
@@ -68,7 +45,8 @@ NAMES = OldNames(
             },
         ),
         "activities.preflight_certificates": "replace_etcd.preflight.credentials.certificates",
-        "activities.preflight_checks": "replace_etcd.preflight.state",
+        "activities.preflight_checks": "replace_etcd.compat.preflight_state",
+        "replace_etcd.preflight.state": "replace_etcd.compat.preflight_state",
         "activities.preflight_cluster": "replace_etcd.preflight.objects",
         "activities.preflight_drain": "replace_etcd.preflight.pods.drain",
         "activities.preflight_etcd": "replace_etcd.preflight.etcd",
@@ -101,6 +79,7 @@ NAMES = OldNames(
         "replace_etcd.preflight.who_replaces": "replace_etcd.preflight.stateful_set.controllers",
     },
     renamed={
+        "replace_etcd.survey.hosted_etcds": {"Judgement": "replace_etcd.compat.preflight.Judgement"},
         "replace_etcd.preflight.members.examination": {
             "Examination": "replace_etcd.compat.preflight.Examination"
         },
@@ -108,15 +87,13 @@ NAMES = OldNames(
         "replace_etcd.preflight.certificates": {"needed_for": "required_validity"},
         "replace_etcd.preflight.failed_member": {"listing": "describe_members"},
         "replace_etcd.preflight.placement": {"renewed": "describe_lease"},
-        "replace_etcd.preflight.plan": {"pins_of": "target_of"},
         "replace_etcd.preflight.recheck": {
             "changes_for_good": "permanent_changes",
-            "is_known": "is_planned_new_member",
+            "is_known": "replace_etcd.preflight.deviations.is_planned_new_member",
         },
         "replace_etcd.preflight.recheck_new_pod": {
             "NewPodObjects": "replace_etcd.compat.preflight.NewPodObjects"
         },
-        "replace_etcd.preflight.state": {"Looks": "PreflightState"},
         "replace_etcd.preflight.survey": {
             "is_asked_for": "matches_filters",
             "by_danger": "urgency_key",
@@ -124,15 +101,9 @@ NAMES = OldNames(
         },
     },
     members={
-        "replace_etcd.preflight.state.PreflightState": {
+        "replace_etcd.compat.preflight_state.PreflightState": {
             "in_its_turn": "follows_earlier_removal",
             "evidence": "observed",
-            "etcd": property(
-                lambda self: vars(self)["etcd"], lambda self, client: vars(self).update(etcd=client)
-            ),
         },
-    },
-    adapters={
-        "replace_etcd.preflight.state": {"PreflightState.__init__": _state_with_released_order},
     },
 )

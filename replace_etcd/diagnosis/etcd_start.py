@@ -15,7 +15,7 @@ from replace_etcd.kubernetes.edits.patches import replaced, tested
 from replace_etcd.kubernetes.shapes.config_maps import ORIGIN, Origin, Variable, in_template, variables_of
 from replace_etcd.kubernetes.shapes.known_shapes import has_start_scripts
 from replace_etcd.kubernetes.shapes.pod_template import arguments, container_index, without_comments
-from replace_etcd.models.plan import Findings
+from replace_etcd.models.plan import Check
 from replace_etcd.models.variants import Joining
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.value import Observation
@@ -28,11 +28,13 @@ _TRUE = ("1", "t", "true")
 MEMBERSHIP = re.compile(r"\bmember\s+(?:add|remove|update|promote)\b|\bsnapshot\s+restore\b")
 
 
-def check_etcd_start(findings: Findings, observed: Observation, joining: Joining, allowed: str = "") -> None:
+def check_etcd_start(observed: Observation, joining: Joining, allowed: str = "") -> list[Check]:
     """Check etcd's options, and the scripts that run when a pod starts or stops, except those of the `allowed` kind."""
-    _options(findings, observed)
-    check_force_new_cluster(findings, observed)
-    _other_membership_changes(findings, observed, joining, allowed)
+    return [
+        _check_options(observed),
+        check_force_new_cluster(observed),
+        check_membership_scripts(observed, joining, allowed),
+    ]
 
 
 def _etcd_of(observed: Observation, pod: Object) -> Object:
@@ -51,12 +53,12 @@ def _running(observed: Observation) -> list[Object]:
     return [_etcd_of(observed, pod) for pod in observed.pods.values() if container_runs(pod, name)]
 
 
-def _options(findings: Findings, observed: Observation) -> None:
+def _check_options(observed: Observation) -> Check:
     """Refuse an option that is set both as a flag and as an environment variable: etcd exits at once in that case."""
-    name, (container, _) = "etcd options", _container(observed)
+    name = "etcd options"
+    container, _ = _container(observed)
     if any(getattr(entry.get(ORIGIN), "is_file", False) for entry in observed.container["env"]):
-        findings.ok(name, "etcd takes its options from its config file alone")
-        return
+        return Check.ok(name, "etcd takes its options from its config file alone")
     variables = variables_of(container, observed.config_maps)
     # If a running pod also sets an option twice, its script unsets the variable.
     accepted = {found for each in _running(observed) for found in _set_twice(each, in_template(each))}
@@ -67,15 +69,16 @@ def _options(findings: Findings, observed: Observation) -> None:
         evidence = (
             f"container {observed.container['name']} has {'; '.join(places)}; etcd does not start with both"
         )
-        findings.refuse(name, evidence, _set_once(observed, {each: variables.found[each] for each in twice}))
-    elif variables.unread:
+        return Check.refuse(
+            name, evidence, way_to_set_once(observed, {each: variables.found[each] for each in twice})
+        )
+    if variables.unread:
         sources = ", ".join(variables.unread)
         evidence = (
             f"the variables of {sources} were not read; etcd does not start if one of them is also a flag"
         )
-        findings.warn(name, evidence, _list_variables(observed, variables.unread))
-    else:
-        findings.ok(name, "each option is set only once, as a flag or as a variable")
+        return Check.warn(name, evidence, way_to_list_variables(observed, variables.unread))
+    return Check.ok(name, "each option is set only once, as a flag or as a variable")
 
 
 def _set_twice(container: Object, variables: Iterable[str]) -> set[str]:
@@ -92,20 +95,22 @@ def _where(variable: Variable) -> str:
     return f"in ConfigMap {variable.config_map}" if variable.config_map else "in its env"
 
 
-def _list_variables(observed: Observation, sources: list[str]) -> WayOut:
+def way_to_list_variables(observed: Observation, sources: list[str]) -> WayOut:
+    """Return the remedy that shows the variables of the sources that were not read."""
     commands = [kubectl.kubectl(observed.namespace, "describe", *each.lower().split()) for each in sources]
     return WayOut(sentence="check that no ETCD_INITIAL_CLUSTER_STATE is among them", commands=commands)
 
 
-def _set_once(observed: Observation, variables: dict[str, Variable]) -> WayOut:
+def way_to_set_once(observed: Observation, variables: dict[str, Variable]) -> WayOut:
     """Return the remedy that removes the duplicate variables, or the flags if a running member needs the variables.
 
     Entries of `env` are removed from last to first, because each removal shifts the later indexes.
     """
-    found, (_, base) = observed.stateful_set, _container(observed)
+    found = observed.stateful_set
+    _, base = _container(observed)
     needed = [name for name, each in variables.items() if each.config_map and _is_relied_on(observed, name)]
     if needed:
-        return _remove_flags(observed, needed)
+        return way_to_remove_flags(observed, needed)
     own = [(each.position, name) for name, each in variables.items() if each.position is not None]
     last_first = sorted(own, reverse=True)
     operations = [kubectl.removal(f"{base}/env/{position}", "/name", name) for position, name in last_first]
@@ -128,7 +133,8 @@ def _is_relied_on(observed: Observation, variable: str) -> bool:
     )
 
 
-def _remove_flags(observed: Observation, variables: list[str]) -> WayOut:
+def way_to_remove_flags(observed: Observation, variables: list[str]) -> WayOut:
+    """Return the remedy that removes the flags of these variables from the command line."""
     return WayOut(
         sentence=f"remove {', '.join(map(_flag, variables))} from the command line: running members need the ConfigMap",
         commands=kubectl.edit_by_hand(observed.stateful_set),
@@ -136,13 +142,13 @@ def _remove_flags(observed: Observation, variables: list[str]) -> WayOut:
     )
 
 
-def check_force_new_cluster(findings: Findings, observed: Observation) -> None:
+def check_force_new_cluster(observed: Observation) -> Check:
     """Refuse `--force-new-cluster`: a member that restarts with it drops all others from its member list."""
-    name, (container, base) = "--force-new-cluster", _container(observed)
+    name = "--force-new-cluster"
+    container, base = _container(observed)
     danger = "a member that restarts with it becomes a cluster of its own"
     if origin := _forced_by_config_map(observed.container):
-        findings.refuse(name, f"{origin} has it; {danger}", _unforce_config_map(observed, origin))
-        return
+        return Check.refuse(name, f"{origin} has it; {danger}", way_to_unforce_config_map(observed, origin))
     found = list(_forced(container))
     pods = [pod for pod, each in observed.pods.items() if any(_forced(_etcd_of(observed, each)))]
     if found:
@@ -155,17 +161,16 @@ def check_force_new_cluster(findings: Findings, observed: Observation) -> None:
             commands=[kubectl.edit_template(observed.stateful_set, operations)],
             afterwards=kubectl.afterwards(observed.stateful_set),
         )
-        findings.refuse(name, evidence, way_out)
-    elif pods:
+        return Check.refuse(name, evidence, way_out)
+    if pods:
         way_out = "once every member is healthy, delete these pods one at a time; each comes back without it"
         if kubectl.is_without_claims(observed.stateful_set):
             way_out = f"only a new pod is without it, but {kubectl.LOSES_DATA}"
-        findings.warn(name, f"{', '.join(pods)} started with it; {danger}", way_out)
-    else:
-        findings.ok(name, "not set")
+        return Check.warn(name, f"{', '.join(pods)} started with it; {danger}", way_out)
+    return Check.ok(name, "not set")
 
 
-def _unforce_config_map(observed: Observation, origin: Origin) -> WayOut:
+def way_to_unforce_config_map(observed: Observation, origin: Origin) -> WayOut:
     """Return the remedy that sets the option to false. Deleting the key would break a `configMapKeyRef` to it."""
     change = None if origin.is_file else {"data": {origin.key: "false"}}
     edit = kubectl.edit_config_map(observed.stateful_set, origin.config_map, change)
@@ -201,11 +206,10 @@ def _without(path: str, text: str) -> Patch:
     return [tested(path, text), replaced(path, rest)]
 
 
-def _other_membership_changes(
-    findings: Findings, observed: Observation, joining: Joining, allowed: str
-) -> None:
+def check_membership_scripts(observed: Observation, joining: Joining, allowed: str) -> Check:
     """Refuse a script in the pod that changes members or restores a snapshot: it would race with the replacement."""
-    spec, name = observed.stateful_set["spec"]["template"]["spec"], "membership"
+    spec = observed.stateful_set["spec"]["template"]["spec"]
+    name = "membership"
     found = [
         each for each in membership_scripts(spec, joining) if not (allowed and each[0].startswith(allowed))
     ]
@@ -221,11 +225,10 @@ def _other_membership_changes(
             else kubectl.edit_by_hand(stateful_set),
             afterwards=kubectl.afterwards(stateful_set),
         )
-        findings.refuse(name, evidence, way_out)
-        return
+        return Check.refuse(name, evidence, way_out)
     others = [container["name"] for container in spec.get("initContainers") or []]
     evidence = joining.membership_evidence
-    findings.ok(name, f"{evidence}; init containers: {', '.join(others)}" if others else evidence)
+    return Check.ok(name, f"{evidence}; init containers: {', '.join(others)}" if others else evidence)
 
 
 def membership_scripts(spec: Object, joining: Joining) -> Iterator[tuple[str, str, str]]:
@@ -236,7 +239,8 @@ def membership_scripts(spec: Object, joining: Joining) -> Iterator[tuple[str, st
     base = "/spec/template/spec"
     for field in joining.containers_without_member_changes:
         for index, container in enumerate(spec.get(field) or []):
-            what, pointer = f"{_KINDS[field]} {container['name']}", f"{base}/{field}/{index}"
+            what = f"{_KINDS[field]} {container['name']}"
+            pointer = f"{base}/{field}/{index}"
             if change := _change(arguments(container)):
                 yield what, pointer if field == "initContainers" else "", change
                 continue

@@ -1,5 +1,6 @@
 """The result of the preflight: the verdict of each check, the planned actions, and the target for all later steps."""
 
+from collections.abc import Iterable
 from datetime import datetime
 from enum import StrEnum
 from typing import Any, Self
@@ -49,9 +50,40 @@ class Check(Message):
         commands = way_out.commands if isinstance(way_out, WayOut) else []
         return cls(name=name, verdict=verdict, evidence=evidence, way_out=str(way_out), commands=commands)
 
+    @classmethod
+    def ok(cls, name: str, evidence: str) -> Self:
+        """Return a check that passed."""
+        return cls(name=name, verdict=Verdict.OK, evidence=evidence)
+
+    @classmethod
+    def warn(cls, name: str, evidence: str, way_out: WayOut | str = "") -> Self:
+        """Return a warning, which does not prevent the replacement."""
+        return cls.of(name, Verdict.WARN, evidence, way_out)
+
+    @classmethod
+    def refuse(cls, name: str, evidence: str, way_out: WayOut | str) -> Self:
+        """Return a reason to refuse the replacement."""
+        return cls.of(name, Verdict.REFUSE, evidence, way_out)
+
+    @classmethod
+    def require(cls, name: str, holds: bool, evidence: str, way_out: WayOut | str) -> Self:
+        """Return a check that passed if `holds` is true, and a refusal otherwise."""
+        return cls.ok(name, evidence) if holds else cls.refuse(name, evidence, way_out)
+
+
+def any_refusal(checks: Iterable[Check]) -> bool:
+    """Whether any of the checks refuses."""
+    return any(check.verdict is Verdict.REFUSE for check in checks)
+
+
+def summary_of(checks: list[Check]) -> str:
+    """Return the number of checks with each verdict, such as "20 ok, 1 warn"."""
+    counts = {verdict: sum(check.verdict is verdict for check in checks) for verdict in Verdict}
+    return ", ".join(f"{count} {verdict.value}" for verdict, count in counts.items() if count)
+
 
 class Findings:
-    """Collects the results of checks, in the order in which the checks ran."""
+    """Collects the results of the checks of a recovery and of `doctor`, in the order in which the checks ran."""
 
     def __init__(self) -> None:
         self.checks: list[Check] = []
@@ -59,34 +91,30 @@ class Findings:
 
     def ok(self, name: str, evidence: str) -> None:
         """Record a check that passed."""
-        self.checks.append(Check(name=name, verdict=Verdict.OK, evidence=evidence))
+        self.checks.append(Check.ok(name, evidence))
 
     def warn(self, name: str, evidence: str, way_out: WayOut | str = "") -> None:
         """Record a warning, which does not prevent the replacement."""
-        self.checks.append(Check.of(name, Verdict.WARN, evidence, way_out))
+        self.checks.append(Check.warn(name, evidence, way_out))
 
     def refuse(self, name: str, evidence: str, way_out: WayOut | str, *, fatal: bool = False) -> None:
         """Record a reason to refuse the replacement. `fatal` skips the later checks, which depend on this check."""
-        self.checks.append(Check.of(name, Verdict.REFUSE, evidence, way_out))
+        self.checks.append(Check.refuse(name, evidence, way_out))
         self.may_go_on = self.may_go_on and not fatal
 
     @property
     def refused(self) -> bool:
         """Whether any check refuses."""
-        return any(check.verdict is Verdict.REFUSE for check in self.checks)
+        return any_refusal(self.checks)
 
     @property
     def summary(self) -> str:
         """The number of checks with each verdict, such as "20 ok, 1 warn"."""
-        counts = {verdict: sum(check.verdict is verdict for check in self.checks) for verdict in Verdict}
-        return ", ".join(f"{count} {verdict.value}" for verdict, count in counts.items() if count)
+        return summary_of(self.checks)
 
     def judge(self, name: str, holds: bool, evidence: str, way_out: WayOut | str) -> None:
         """Record a check that passed if `holds` is true, and a refusal otherwise."""
-        if holds:
-            self.ok(name, evidence)
-        else:
-            self.refuse(name, evidence, way_out)
+        self.checks.append(Check.require(name, holds, evidence, way_out))
 
 
 class Member(Message):

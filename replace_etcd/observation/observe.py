@@ -22,6 +22,7 @@ from replace_etcd.etcd.keyspace import difference_of, read_hashes
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
 from replace_etcd.kubernetes.shapes.etcdctl_access import accesses
 from replace_etcd.kubernetes.shapes.hosted_etcd import container_name
+from replace_etcd.models.plan import Check
 from replace_etcd.observation import replica
 from replace_etcd.observation.access import ReachedBy, try_other_accesses
 from replace_etcd.observation.files import read_certificates
@@ -77,16 +78,18 @@ async def observe(
     limits: WaitLimits = BRIEFLY,
     *,
     patience: Callable[[Observation, WaitLimits], float] = during_election,
-    as_root: Callable[[Observation], Awaitable[TrialClient | None]] | None = None,
+    as_root: Callable[[Observation], Awaitable[TrialClient | Check]] | None = None,
     only: Collection[str] | None = None,
 ) -> Observation:
     """Return the etcd as it is now. `NotSent` if this worker's rate limit has kept a member from being asked.
 
     `patience` says for how many seconds since the first query the observation may still change by itself. `as_root` is
-    called once if a member denies its status, to provide a client Pod. A survey of many clusters asks `only` some
-    members, once, and reads nothing about the others: an exec takes CPU from a member, and a hash reads its database.
+    called once if a member denies its status, to provide a client Pod or the refusal. A survey of many clusters asks
+    `only` some members, once, and reads nothing about the others: an exec takes CPU from a member, and a hash reads its
+    database.
     """
-    cluster, etcd = tools.cluster, EtcdClient(tools)
+    cluster = tools.cluster
+    etcd = EtcdClient(tools)
     access = objects.etcdctl or accesses(objects.container, tools.settings, objects.namespace)[0]
     objects = replace(objects, etcdctl=access)
     if only is not None:
@@ -100,8 +103,13 @@ async def observe(
     is_first = True
     while True:
         if as_root and asked.health.denied:
-            asked, as_root, begun = replace(asked, trial_client=await as_root(asked)), None, time.monotonic()
-            asked = await _ask(etcd, asked, limits.answer) if asked.trial_client else asked
+            client = await as_root(asked)
+            as_root = None
+            begun = time.monotonic()
+            if isinstance(client, Check):
+                asked = replace(asked, why_no_trial_client=client)
+            else:
+                asked = await _ask(etcd, replace(asked, trial_client=client), limits.answer)
         observed = await _with_causes(cluster, await _ask_silent_again(etcd, asked, limits))
         if observed.health.leader is None:
             # Raises if the API server is unreachable, so that its outage is not reported as a lost quorum.
@@ -111,7 +119,8 @@ async def observe(
             break
         await asyncio.sleep(limits.pause)
         members = [MemberEvidence(each.name, each.container, each.pod) for each in observed.members]
-        asked, is_first = await _ask(etcd, replace(asked, members=members), limits.answer), False
+        asked = await _ask(etcd, replace(asked, members=members), limits.answer)
+        is_first = False
     majority, observed = await gather(_ask_majority(etcd, observed), _with_the_rest(cluster, observed))
     observed = await with_comparisons(etcd, replace(observed, majority=majority))
     return replace(observed, now=replica.now_of(cluster))

@@ -34,14 +34,9 @@ class PlannedObjects:
     volume_name: str = ""
 
 
-def relies_on_budget(target: ReplacementTarget) -> bool:
-    """Whether the PDB cannot be edited and has to protect the quorum as it is, as the member is not yet removed."""
-    return not (target.edit_policy.allows_edits or target.in_place or target.is_removed)
-
-
 async def read_kept_budget(tools: Toolbox, target: ReplacementTarget) -> Object | None:
-    """Return the PDB, if the target relies on it."""
-    return await tools.cluster.get(PDB, target.pdb, target.user_cluster) if relies_on_budget(target) else None
+    """Return the PDB of a target that relies on its PDB as it is."""
+    return await tools.cluster.get(PDB, target.pdb, target.user_cluster)
 
 
 async def with_own_volume(tools: Toolbox, other: ReplacementTarget) -> ReplacementTarget:
@@ -76,7 +71,9 @@ async def _existing(tools: Toolbox, kind: Kind, name: str, namespace: str | None
     return found
 
 
-async def observe_planned(tools: Toolbox, target: ReplacementTarget, *, with_volume: bool) -> PlannedObjects:
+async def observe_planned(
+    tools: Toolbox, target: ReplacementTarget, *, with_volume: bool, with_budget: bool
+) -> PlannedObjects:
     """Return the target's objects."""
 
     async def get(kind: Kind, name: str, namespace: str | None = None) -> Fact:
@@ -96,7 +93,7 @@ async def observe_planned(tools: Toolbox, target: ReplacementTarget, *, with_vol
         gather(
             storage(),
             get(NODE, "" if target.node_uid == UNSEEN else target.node),
-            or_unread(target.pdb, read_kept_budget(tools, target)),
+            get(PDB, target.pdb if with_budget else "", target.user_cluster),
         ),
         gather(or_unread("the pods", tools.cluster.find(POD, target.user_cluster)), stop()),
     )

@@ -21,7 +21,7 @@ from replace_etcd.kubernetes.edits.field_owners import is_run_by_people, owners
 from replace_etcd.kubernetes.pods.member_pods import pod_names
 from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps, spec_as_started
 from replace_etcd.kubernetes.shapes.pod_template import container_index, expand, is_ready, option
-from replace_etcd.models.plan import Member
+from replace_etcd.models.plan import Check, Member
 from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.runtime.certificates import Certificate
@@ -227,6 +227,8 @@ class Observation:
     """The replica and the workflow ID in the record of a replacement."""
     trial_client: TrialClient | None = None
     """The Pod that has repeated as root the commands that etcd denied."""
+    why_no_trial_client: Check | None = None
+    """The refusal, if such a Pod was needed and does not run."""
     asked_at: float = 0.0
     """When the members were last asked, by the monotonic clock."""
     given_up: frozenset[str] = frozenset()
@@ -293,7 +295,8 @@ class Observation:
 
         The list of a group does not count if as many members follow another leader: the group may have been wiped.
         """
-        following, listed = self.following, self.majority.members or []
+        following = self.following
+        listed = self.majority.members or []
         led = sum(status.leader_id != NOBODY for status in self.statuses.values())
         is_listed = {status.member_id for status in following.values()} <= {member.id for member in listed}
         if listed and is_listed and 2 * len(following) > led:

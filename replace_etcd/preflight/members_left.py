@@ -12,9 +12,10 @@ from replace_etcd.etcd.etcdctl import belongs_to
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
 from replace_etcd.kubernetes.shapes.known_shapes import REMOVAL_MARKER, usual_start
+from replace_etcd.models.plan import Check, Member
 from replace_etcd.models.way_out import WayOut
-from replace_etcd.preflight.members import membership
-from replace_etcd.preflight.state import PreflightState
+from replace_etcd.preflight.facts import Failure, Manifest, Members
+from replace_etcd.preflight.members.membership import initial_cluster_then, listed_by_template
 
 NAME = "members that have left"
 BY_HAND = (
@@ -24,61 +25,76 @@ BY_HAND = (
 PROMOTION_TRIES = 150
 
 
-def refuse_members_left(state: PreflightState, left: list[str], *, has_known_scripts: bool) -> None:
+def first_to_return(manifest: Manifest, listed: list[Member], left: list[str]) -> Failure:
+    """Return the pod that comes back first: a pod whose learner is listed already, or else the first that has left."""
+    begun = [pod for pod in left if _is_listed(pod, listed)]
+    replica = (begun or left)[0]
+    return Failure(replica, listed_by_template(manifest, listed, replica))
+
+
+def refuse_members_left(
+    manifest: Manifest, members: Members, first: Failure, left: list[str], *, has_known_scripts: bool
+) -> Check:
     """Refuse because, without the pods `left`, the voters are no majority of the pods."""
-    state.statuses = {pod: status for pod, status in state.statuses.items() if pod not in left}
-    begun = [pod for pod in left if any(belongs_to(member, pod) for member in state.members)]
-    state.replica = (begun or left)[0]
-    state.failed_member = membership.listed_by_template(state)
     way_out: WayOut | str = BY_HAND
-    if recovery_adds_members(state.stateful_set, state.etcd_container):
-        way_out = state.advice
-    elif has_known_scripts and state.failed_member.peer_urls:
-        way_out = _add_as_learner(state, is_listed=bool(begun))
-    evidence = f"etcd has a quorum in {', '.join(state.statuses)}, but no voting member in {', '.join(left)}"
-    state.findings.refuse(NAME, evidence, way_out, fatal=True)
+    if recovery_adds_members(manifest.stateful_set, manifest.etcd_container):
+        way_out = members.advice
+    elif has_known_scripts and first.member.peer_urls:
+        way_out = way_to_add_as_learner(manifest, members, first)
+    evidence = (
+        f"etcd has a quorum in {', '.join(members.statuses)}, but no voting member in {', '.join(left)}"
+    )
+    return Check.refuse(NAME, evidence, way_out)
 
 
-def _add_as_learner(state: PreflightState, *, is_listed: bool) -> WayOut:
-    """`member add` comes first, because it fails if the pod has become a member since the plan."""
-    member, found, container = state.failed_member, state.stateful_set, state.etcd_container
-    add = ["member", "add", member.name, "--learner", f"--peer-urls={','.join(member.peer_urls)}"]
+def way_to_add_as_learner(manifest: Manifest, members: Members, first: Failure) -> WayOut:
+    """Return the remedy for one pod. `member add` comes first: it fails if the pod has become a member meanwhile."""
+    found = manifest.stateful_set
+    add = ["member", "add", first.member.name, "--learner", f"--peer-urls={','.join(first.member.peer_urls)}"]
+    script = _start_script(manifest, members, first)
     commands = [
-        *([] if is_listed else [membership.command_for_people(state, add)]),
-        kubectl_commands.edit_container(found, state.container, command=["bash", "-c", _start_script(state)]),
-        kubectl_commands.delete_pod(state.namespace, state.replica),
-        _promotion(state),
-        kubectl_commands.edit_container(found, state.container, command=container.get("command")),
+        *([] if _is_listed(first.replica, members.listed) else [members.command_for_people(add)]),
+        kubectl_commands.edit_container(found, manifest.container, command=["bash", "-c", script]),
+        kubectl_commands.delete_pod(manifest.namespace, first.replica),
+        _promotion(members, first.member),
+        kubectl_commands.edit_container(
+            found, manifest.container, command=manifest.etcd_container.get("command")
+        ),
     ]
-    is_lost = data_ends_with_pod(state.pods.get(state.replica), state.container)
+    is_lost = data_ends_with_pod(manifest.pods.get(first.replica), manifest.container)
     old_data = "is deleted with its emptyDir" if is_lost else "stays on its volume"
-    sentence = f"{WHICH_DATA}. Then let {state.replica} join as a learner; its old data {old_data}"
+    sentence = f"{WHICH_DATA}. Then let {first.replica} join as a learner; its old data {old_data}"
     afterwards = ", ".join(filter(None, ["start again for the next pod", kubectl_commands.afterwards(found)]))
     return WayOut(sentence=sentence, commands=commands, afterwards=afterwards)
 
 
-def _start_script(state: PreflightState) -> str:
+def _is_listed(pod: str, listed: list[Member]) -> bool:
+    return any(belongs_to(member, pod) for member in listed)
+
+
+def _start_script(manifest: Manifest, members: Members, first: Failure) -> str:
     """Return a script that starts the one pod on an empty directory, once, and any other pod as before."""
-    index = max(status.raft_index for status in state.statuses.values())
+    index = max(status.raft_index for status in members.statuses.values())
+    initial_cluster = initial_cluster_then(members.listed, first)
     return "; ".join(
         [
             "set -eu",
-            f'[ "$HOSTNAME" = {state.replica} ] || exec {shlex.join(usual_start(state.etcd_container))}',
+            f'[ "$HOSTNAME" = {first.replica} ] || exec {shlex.join(usual_start(manifest.etcd_container))}',
             f"data=$ETCD_DATA_DIR old=$ETCD_DATA_DIR.left-{index}",
             '[ -e "$old" ] || { mkdir -p "$data"; mv "$data" "$old"; }',
             f'rm -f "${{data%/*}}/{REMOVAL_MARKER}"',
             "unset ETCD_ROOT_PASSWORD",  # etcd logs the variables that it does not know
-            f"export ETCD_INITIAL_CLUSTER_STATE=existing ETCD_INITIAL_CLUSTER={membership.initial_cluster_then(state)}",
+            f"export ETCD_INITIAL_CLUSTER_STATE=existing ETCD_INITIAL_CLUSTER={initial_cluster}",
             "exec etcd",
         ]
     )
 
 
-def _promotion(state: PreflightState) -> str:
+def _promotion(members: Members, learner: Member) -> str:
     """Return the command that retries the promotion, which etcd refuses until the learner is in sync."""
-    in_pod, _, listing = membership.command_for_people(state, ["member", "list"]).partition(" -- ")
-    promote = membership.command_for_people(state, ["member", "promote"]).partition(" -- ")[2]
-    own = shlex.quote(state.failed_member.peer_urls[0])
+    in_pod, _, listing = members.command_for_people(["member", "list"]).partition(" -- ")
+    promote = members.command_for_people(["member", "promote"]).partition(" -- ")[2]
+    own = shlex.quote(learner.peer_urls[0])
     script = (
         f'for _ in {{1..{PROMOTION_TRIES}}}; do {promote} "$({listing} | grep -F {own} | cut -d, -f1)" && exit;'
         " sleep 2; done; exit 1"

@@ -1,5 +1,8 @@
 """Preflight: checks the failed pod's volume and node, and the name of the utility Pod."""
 
+from dataclasses import replace
+
+from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.edits.cordon import cordon_holders
 from replace_etcd.kubernetes.kubectl_commands import delete_pod, kubectl
 from replace_etcd.kubernetes.placement.nodes import deleted_node, node_is_ready
@@ -10,100 +13,127 @@ from replace_etcd.kubernetes.pods.utility_pod import RUN_LABEL
 from replace_etcd.kubernetes.shapes.data_directory import locate_data, must_be_of_one_replica
 from replace_etcd.kubernetes.shapes.pod_template import NotFound, uses_claim
 from replace_etcd.models.data_volume import Claim
+from replace_etcd.models.plan import Check
 from replace_etcd.models.target import UNSEEN
 from replace_etcd.models.way_out import WayOut
-from replace_etcd.preflight.members.resume import is_half_done
-from replace_etcd.preflight.state import PreflightState
+from replace_etcd.observation.surroundings import Surroundings
+from replace_etcd.preflight.facts import Failure, Judged, Manifest, Members, ReplicaNode, Resumption, Volume
+from replace_etcd.preflight.procedure import PlannedProcedure
 from replace_etcd.preflight.storage.claims import way_to_new_claim
+from replace_etcd.settings import Settings
 
 
-def check_volume(state: PreflightState) -> None:
-    """Find the volume that holds etcd's data and write-ahead log; refuse if a member cannot be replaced on it."""
+def find_volume(manifest: Manifest, replica: str, claims: dict[str, Object]) -> Judged[Volume | None]:
+    """Find the volume that holds etcd's data and write-ahead log; None if a member cannot be replaced on it.
+
+    If the data's claim is gone, `refuse_missing_claim` has the verdict.
+    """
     try:
-        location = locate_data(state.as_started(state.replica), state.container)
-        must_be_of_one_replica(state.stateful_set, location)
+        location = locate_data(manifest.as_started(replica), manifest.container)
+        must_be_of_one_replica(manifest.stateful_set, location)
     except NotFound as error:
         way_out = (
             "replace this member by hand: the data directory and the write-ahead log must be on one"
             " volume, which is a claim from a volumeClaimTemplate, a hostPath or an emptyDir"
         )
-        state.findings.refuse("volume", str(error), way_out, fatal=True)
-        return
-    volume, state.data_path, state.log_path = location.volume, location.data_path, location.log_path
-    if not isinstance(volume, Claim):
-        state.pod_volume = volume
-        state.findings.ok("volume", f"{volume}, data directory {state.data_path!r}")
-        return
-    claim = state.around.claims.get(volume.name)
-    if claim is None:
-        state.findings.refuse("volume", f"there is no claim {volume}", way_to_new_claim(state))
-        return
-    state.claim = claim
-    state.findings.ok("volume", f"claim {volume}, data directory {state.data_path!r}")
-    _alone(state, volume.name)
+        return Judged(None, [Check.refuse("volume", str(error), way_out)])
+    volume = Volume(location.data_path, location.log_path)
+    evidence = f"{location.volume}, data directory {location.data_path!r}"
+    if not isinstance(location.volume, Claim):
+        return Judged(replace(volume, pod_volume=location.volume), [Check.ok("volume", evidence)])
+    if claim := claims.get(location.volume.name):
+        return Judged(replace(volume, claim=claim), [Check.ok("volume", f"claim {evidence}")])
+    return Judged(volume, [])
 
 
-def _alone(state: PreflightState, claim: str) -> None:
+def refuse_missing_claim(
+    manifest: Manifest, members: Members, failure: Failure, resumption: Resumption, *, is_refused: bool
+) -> Check:
+    """Refuse because the claim that the failed pod mounts for its data does not exist."""
+    missing = locate_data(manifest.as_started(failure.replica), manifest.container).volume
+    way_out = way_to_new_claim(members, failure, resumption, {}, is_refused=is_refused)
+    return Check.refuse("volume", f"there is no claim {missing}", way_out)
+
+
+def check_alone_on_claim(
+    manifest: Manifest, replica: str, claim: str, pods: list[Object], utility: str
+) -> Check:
     """Refuse if a pod other than the failed pod, the utility Pod or a trial Pod mounts the claim."""
-    own = (state.replica, learner_pod_name(state.replica), _utility_name(state))
-    users = [pod for pod in state.around.pods if uses_claim(pod, claim) and not is_trial(pod)]
+    own = (replica, learner_pod_name(replica), utility)
+    users = [pod for pod in pods if uses_claim(pod, claim) and not is_trial(pod)]
     others = [pod["metadata"]["name"] for pod in users if pod["metadata"]["name"] not in own]
-    evidence = f"{', '.join(others)} mount {claim}" if others else f"only {state.replica} mounts {claim}"
-    commands = [delete_pod(state.namespace, pod) for pod in others if pod not in state.pods]
+    evidence = f"{', '.join(others)} mount {claim}" if others else f"only {replica} mounts {claim}"
+    commands = [delete_pod(manifest.namespace, pod) for pod in others if pod not in manifest.pods]
     way_out = WayOut(sentence="delete those pods first", commands=commands)
-    state.findings.judge("no other pod on the volume", not others, evidence, way_out)
+    return Check.require("no other pod on the volume", not others, evidence, way_out)
 
 
-def find_node(state: PreflightState) -> None:
-    """Find the failed pod's node, which may have been deleted; refuse if it is cordoned, but not by a replacement."""
-    name, requested = state.around.node_name, state.request.node
-    node = next((each for each in state.around.nodes if each["metadata"]["name"] == name), None)
-    is_scheduled = bool(state.pods[state.replica]["spec"].get("nodeName"))
+def find_node(
+    pod: Object,
+    procedure: PlannedProcedure,
+    around: Surroundings,
+    resumption: Resumption,
+    requested: str | None,
+) -> Judged[ReplicaNode | None]:
+    """Find the failed pod's node, which may have been deleted; None if the pod is on no node."""
+    replica = pod["metadata"]["name"]
+    name = around.node_name
+    node = next((each for each in around.nodes if each["metadata"]["name"] == name), None)
+    is_scheduled = bool(pod["spec"].get("nodeName"))
     # Only a replacement's own cordon explains why a pod is not scheduled on the Ready node of its volume.
-    if not name or (not is_scheduled and node and node_is_ready(node) and not is_half_done(state)):
-        conditions = (state.pods[state.replica].get("status") or {}).get("conditions") or []
+    if not name or (not is_scheduled and node and node_is_ready(node) and not resumption.is_half_done):
+        conditions = (pod.get("status") or {}).get("conditions") or []
         said = [each.get("message") for each in conditions if each["type"] == "PodScheduled"]
-        evidence = ": ".join(filter(None, [f"pod {state.replica} is not on any node", *said]))
-        state.findings.refuse("node", evidence, "make the pod schedulable first", fatal=True)
-        return
-    if requested not in (None, name) and not state.is_removed:  # after the removal, the pod may move
+        evidence = ": ".join(filter(None, [f"pod {replica} is not on any node", *said]))
+        return Judged(None, [Check.refuse("node", evidence, "make the pod schedulable first")])
+    checks = []
+    if requested not in (None, name) and not resumption.is_removed:  # after the removal, the pod may move
         omit = f"omit node from the request, or set it to {name}"
-        state.findings.refuse("node", f"{state.replica} is on {name}, not on {requested}", omit)
+        checks.append(Check.refuse("node", f"{replica} is on {name}, not on {requested}", omit))
     if node is None:
         unseen = {"metadata": {"name": name, "uid": UNSEEN}, "spec": {}}
-        state.node = deleted_node(name) if state.around.sees_nodes else unseen
-        return
-    state.node = node
-    cordoned = bool(node["spec"].get("unschedulable")) and not cordon_holders(node)
-    if cordoned and is_half_done(state) and not is_scheduled and not state.in_place:
+        return Judged(ReplicaNode(deleted_node(name) if around.sees_nodes else unseen), checks)
+    may_be_ours = procedure.model.cordons_node and resumption.is_half_done and not is_scheduled
+    found, verdicts = check_cordon(node, may_be_ours=may_be_ours)
+    return Judged(found, [*checks, *verdicts])
+
+
+def check_cordon(node: Object, *, may_be_ours: bool) -> Judged[ReplicaNode]:
+    """Refuse if the node is cordoned, but not by a replacement. A runbook that was begun by hand counts as ours."""
+    name = node["metadata"]["name"]
+    is_cordoned = bool(node["spec"].get("unschedulable")) and not cordon_holders(node)
+    if is_cordoned and not may_be_ours:
+        sentence = "uncordon the node so that the new member can start there"
+        way_out = WayOut(
+            sentence=sentence, commands=[kubectl("", "uncordon", name)], afterwards="then start again"
+        )
+        return Judged(ReplicaNode(node), [Check.refuse("no cordon", f"{name} is cordoned", way_out)])
+    checks = [Check.ok("no cordon", f"{name} is not cordoned")]
+    if is_cordoned:
         evidence = (
             f"{name} is cordoned, as in step 4 of the runbook; it is uncordoned when the new member is added"
         )
-        state.findings.warn("no cordon", evidence)
-        state.cordon_is_ours, cordoned = True, False
-    sentence = "uncordon the node so that the new member can start there"
-    commands = [kubectl("", "uncordon", name)]
-    way_out = WayOut(sentence=sentence, commands=commands, afterwards="then start again")
-    evidence = f"{name} is {'' if cordoned else 'not '}cordoned"
-    state.findings.judge("no cordon", not cordoned, evidence, way_out)
+        checks.insert(0, Check.warn("no cordon", evidence))
+    return Judged(ReplicaNode(node, cordon_is_ours=is_cordoned), checks)
 
 
-def _utility_name(state: PreflightState) -> str:
-    return f"{state.tools.settings.utility_name_prefix}-{state.replica.rpartition('-')[2]}"
+def utility_name(settings: Settings, replica: str) -> str:
+    """Return the name of the replica's utility Pod."""
+    return f"{settings.utility_name_prefix}-{replica.rpartition('-')[2]}"
 
 
-def check_utility_pod(state: PreflightState) -> None:
-    """Refuse if a pod with the utility Pod's name exists, unless an unfinished replacement has left it behind."""
-    name = _utility_name(state)
-    pod = next((each for each in state.around.pods if each["metadata"]["name"] == name), None)
+def check_utility_pod(
+    namespace: str, name: str, pods: list[Object], volume: Volume, resumption: Resumption
+) -> Judged[str | None]:
+    """Refuse if a pod has the utility Pod's name, unless an unfinished replacement has left it; then return its UID."""
+    pod = next((each for each in pods if each["metadata"]["name"] == name), None)
+    if pod is None:
+        return Judged(None, [Check.ok("utility Pod", f"the pod name {name} is available")])
     # The utility Pod of a run with --new-volume mounts no claim.
-    is_of_a_run = pod and state.record and RUN_LABEL in labels_of(pod)
-    mounts_claim = pod and state.claim and uses_claim(pod, state.claim["metadata"]["name"])
-    if pod and is_half_done(state) and (is_of_a_run or mounts_claim):
-        state.stray_utility_uid = pod["metadata"]["uid"]
+    is_of_a_run = resumption.unfinished.record and RUN_LABEL in labels_of(pod)
+    mounts_claim = volume.claim and uses_claim(pod, volume.claim["metadata"]["name"])
+    if resumption.is_half_done and (is_of_a_run or mounts_claim):
         evidence = f"pod {name} was left by an earlier attempt; it will be deleted and recreated"
-        state.findings.warn("utility Pod", evidence)
-        return
-    evidence = f"pod {name} already exists" if pod else f"the pod name {name} is available"
-    way_out = WayOut(sentence=f"delete pod {name} first", commands=[delete_pod(state.namespace, name)])
-    state.findings.judge("utility Pod", pod is None, evidence, way_out)
+        return Judged(pod["metadata"]["uid"], [Check.warn("utility Pod", evidence)])
+    way_out = WayOut(sentence=f"delete pod {name} first", commands=[delete_pod(namespace, name)])
+    return Judged(None, [Check.refuse("utility Pod", f"pod {name} already exists", way_out)])

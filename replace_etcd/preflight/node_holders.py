@@ -5,9 +5,9 @@ from replace_etcd.kubernetes.edits import cordon
 from replace_etcd.kubernetes.edits.out_of_service import KEY, TAINT_PREFIX, taint_holders, taint_removal
 from replace_etcd.kubernetes.kubectl_commands import kubectl
 from replace_etcd.kubernetes.placement.nodes import node_is_ready
-from replace_etcd.models.plan import Findings
+from replace_etcd.models.plan import Check
 from replace_etcd.models.way_out import WayOut
-from replace_etcd.preflight.state import PreflightState
+from replace_etcd.preflight.facts import Resumption
 from replace_etcd.record.node_holders import Holder, HolderState
 
 NAME = "node lock"
@@ -19,23 +19,25 @@ REMEDIES = {
 }
 
 
-def check_node_holders(state: PreflightState, held: list[tuple[Object, Holder]]) -> None:
+def check_node_holders(held: list[tuple[Object, Holder]], resumption: Resumption) -> list[Check]:
     """Report the other replacements that hold the node. Refuse if a cordon stays that the new pod would wait for."""
+    checks = []
     for node, holder in held:
-        blocks = holder.state is HolderState.UNFINISHED and node_is_ready(node) and not state.is_removed
-        report = state.findings.refuse if blocks else state.findings.warn
-        report(NAME, _evidence(node, holder), _remedy(node, holder))
+        blocks = holder.state is HolderState.UNFINISHED and node_is_ready(node)
+        verdict = resumption.refuse_unless_removed if blocks else Check.warn
+        checks.append(verdict(NAME, _evidence(node, holder), _remedy(node, holder)))
+    return checks
 
 
-def report_holders(findings: Findings, held: list[tuple[Object, Holder]]) -> None:
+def report_holders(held: list[tuple[Object, Holder]]) -> list[Check]:
     """Report every holder of every node."""
-    if not held:
-        findings.ok(NAME, "every node is free for a replacement")
-    for node, holder in held:
-        if holder.state is HolderState.ACTIVE:
-            findings.ok(NAME, _evidence(node, holder))
-        else:
-            findings.warn(NAME, _evidence(node, holder), _remedy(node, holder))
+    checks = [
+        Check.ok(NAME, _evidence(node, holder))
+        if holder.state is HolderState.ACTIVE
+        else Check.warn(NAME, _evidence(node, holder), _remedy(node, holder))
+        for node, holder in held
+    ]
+    return checks or [Check.ok(NAME, "every node is free for a replacement")]
 
 
 def _evidence(node: Object, holder: Holder) -> str:
@@ -51,11 +53,12 @@ def _evidence(node: Object, holder: Holder) -> str:
 
 def _remedy(node: Object, holder: Holder) -> WayOut | str:
     if holder.state is HolderState.UNKNOWN:
-        return _way_to_release(node, holder.user_cluster)
+        return way_to_release(node, holder.user_cluster)
     return REMEDIES[holder.state].format(user_cluster=holder.user_cluster)
 
 
-def _way_to_release(node: Object, user_cluster: str) -> WayOut:
+def way_to_release(node: Object, user_cluster: str) -> WayOut:
+    """Return the remedy that takes a holder's lock, cordon and taint off the node."""
     name = node["metadata"]["name"]
     keys = [prefix + user_cluster for prefix in (cordon.HOLDER_PREFIX, TAINT_PREFIX, cordon.RUN_PREFIX)]
     keys += [cordon.EXCLUSIVE] if cordon.exclusive_holder(node) == user_cluster else []

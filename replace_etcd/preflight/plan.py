@@ -1,151 +1,120 @@
-"""Runs the preflight checks, and builds the target and the plan from what they found."""
+"""The preflight from top to bottom: observe, judge, try, and build the target and the plan."""
 
 import time
-from datetime import UTC, datetime, timedelta
+from contextlib import AsyncExitStack
+from datetime import UTC, datetime
 from typing import Any
 
-from replace_etcd.kubernetes.placement.scheduling import HOSTNAME, labels_of
-from replace_etcd.kubernetes.shapes.pod_template import template_digest
-from replace_etcd.models.plan import Plan
-from replace_etcd.models.request import DrainMode
+from replace_etcd.models.plan import Check, Plan, any_refusal
 from replace_etcd.models.target import ReplacementTarget
-from replace_etcd.models.variants import ON_DELETE
 from replace_etcd.preflight.actions import actions_of
-from replace_etcd.preflight.credentials.certificates import required_validity
-from replace_etcd.preflight.etcd import check_etcd
-from replace_etcd.preflight.members.resume import original_flag
-from replace_etcd.preflight.members.survivors import check_survivors
-from replace_etcd.preflight.stages import check_objects
-from replace_etcd.preflight.state import PreflightCheck, PreflightState, run_check
-from replace_etcd.step import report_progress
-
-TRIES = 8  # about 45 s including the pauses, enough for an API server to restart
-FATAL = (check_objects, check_etcd, check_survivors)
-
-
-async def run_checks(state: PreflightState, *parts: PreflightCheck) -> None:
-    """Run the checks in order. Stop after an error in a `FATAL` check, because later checks need its results."""
-    for part in parts:
-        report_progress(part.__name__.replace("_", " "))
-        await run_check(state, part, fatal=part in FATAL)
-        if not state.findings.may_go_on:
-            return
+from replace_etcd.preflight.attempt import Attempt
+from replace_etcd.preflight.facts import Placement
+from replace_etcd.preflight.stages.full_volume import name_files_of_full_volume
+from replace_etcd.preflight.stages.members import Unidentified, examine_members
+from replace_etcd.preflight.stages.new_pod import examine_successor
+from replace_etcd.preflight.stages.objects import ExaminedObjects, examine_objects, examine_rights
+from replace_etcd.preflight.stages.old_pod import check_old_data, examine_old_pod
+from replace_etcd.preflight.stages.own_pods import try_own_pods
+from replace_etcd.preflight.stages.site import Site, examine_site
+from replace_etcd.preflight.stages.survivors import ConfirmedEtcd, examine_survivors
+from replace_etcd.preflight.stages.target import target_of
+from replace_etcd.preflight.stages.template import examine_template
 
 
-def target_of(state: PreflightState) -> ReplacementTarget:
-    """Build the target, the objects that the replacement may touch, from what the checks have found."""
-    request, member, node, earlier = state.request, state.failed_member, state.node, state.begun
-    version = state.statuses[state.survivors[0].pod].version
-    strategy = state.stateful_set["spec"]["updateStrategy"]
-    own = state.begun_for(state.replica) if state.in_place else earlier
-    removed_id = own.member_id if own and state.is_removed else member.id
-    if state.resume and state.resume.new_member_id == removed_id:
-        removed_id = ""  # the new member cannot also be the removed member
-    return ReplacementTarget(
-        user_cluster=request.user_cluster,
-        replica=state.replica,
-        ordinal=int(state.replica.rpartition("-")[2]),
-        voters=state.voters,
-        member_id=removed_id,
-        member_name=member.name or state.replica,
-        peer_urls=member.peer_urls,
-        client_urls=member.client_urls,
-        etcd_version=version,
-        join_as_learner=state.joins_as_learner(version),
-        joins_by_itself=state.joins_by_itself,
-        is_reconciled=state.is_reconciled,
-        survivors=state.survivors,
-        service_to_widen=state.service_to_widen or (earlier.service_to_widen if earlier else ""),
-        stateful_set_uid=state.stateful_set["metadata"]["uid"],
-        container=state.container,
-        etcdctl=state.etcdctl,
-        flag=original_flag(state),
-        update_strategy=earlier.update_strategy if earlier and strategy == ON_DELETE else strategy,
-        template_digest=template_digest(state.stateful_set, state.flag),
-        pod_uid=state.pods[state.replica]["metadata"]["uid"],
-        **_volume_fields(state),
-        certificates_secret=state.certificates_secret,
-        certificate_volumes=state.certificate_volumes,
-        unread_certificates=state.unread_certificates,
-        certificates_needed_for=required_validity(request) if state.unread_certificates else timedelta(0),
-        client_secret=state.client_secret,
-        client_password_key=state.client_password_key,
-        client_endpoint=state.client_endpoint,
-        data_path=state.data_path,
-        log_path=state.log_path,
-        removal_marker=state.removal_marker,
-        member_id_file=state.member_id_file,
-        node=node["metadata"]["name"],
-        node_uid=node["metadata"]["uid"],
-        node_hostname=labels_of(node).get(HOSTNAME, ""),
-        tolerations=state.pods[state.replica]["spec"].get("tolerations") or [],
-        pull_secrets=state.pods[state.replica]["spec"].get("imagePullSecrets") or [],
-        **state.utility_image_fields,
-        database_bytes=max(state.statuses[survivor.pod].db_size for survivor in state.survivors),
-        node_ready=state.node_ready,
-        volume_can_move=state.volume_can_move,
-        volume_to_leave=state.volume_to_leave,
-        # A survivor's node is never drained, because a drain would evict the survivor.
-        utility_node=state.pods[state.survivors[0].pod]["spec"]["nodeName"] if state.volume_to_leave else "",
-        pdb=state.pdb_name,
-        pdb_uid=state.pdb["metadata"]["uid"] if state.pdb else None,
-        pdb_mode=state.edit_policy.pdb_mode(request.pod_disruption_budget).value,
-        drain_mode=(DrainMode.NODE if state.drains_node else DrainMode.REPLICA).value,
-        node_lease=state.node_lease,
-        cordon_is_ours=state.cordon_is_ours,
-        stray_utility_uid=state.stray_utility_uid,
-        is_removed=state.is_removed,
-        added_member_id=state.added_member_id,
-        follows_earlier_removal=state.follows_earlier_removal,
-        keeps_old_data=state.keeps_old_data,
-        is_proved_wrong=state.is_proved_wrong,
-        source=state.source,
-        in_place=state.in_place,
-        other_members=state.other_members,
-        has_start_scripts=state.has_start_scripts,
-        member_labels=labels_of(state.stateful_set["spec"]["template"]) if state.in_place else {},
-        shares_node=not state.in_place
-        and any(pod["spec"].get("nodeName") == node["metadata"]["name"] for pod in state.surviving.values()),
-    )
+async def plan_replacement(attempt: Attempt) -> Plan:
+    """Run every check that has something to examine. The plan has a target only if no check refuses."""
+    objects = await examine_objects(attempt)
+    if objects.is_fatal:  # a missing permission may be the cause
+        checks = objects.checks + await examine_rights(attempt, objects)
+        return await _refused(attempt, objects, Unidentified([], objects.members), checks)
+
+    async with AsyncExitStack() as until_the_end:
+        identified = await examine_members(attempt, objects, until_the_end)
+        checks = objects.checks + identified.checks
+        if isinstance(identified, Unidentified):
+            checks += await examine_rights(attempt, objects)
+            return await _refused(attempt, objects, identified, checks)
+
+        etcd = await examine_survivors(attempt, objects, identified)
+        checks += etcd.checks
+        if etcd.is_fatal:
+            return await _refused(attempt, objects, etcd, checks)
+
+        service, verdicts = await examine_template(attempt, objects.procedure, etcd)
+        checks += verdicts
+        site, verdicts = await examine_site(attempt, objects.procedure, etcd, is_refused=any_refusal(checks))
+        checks += verdicts
+        if site is None:
+            return await _refused(attempt, objects, etcd, checks)
+
+        placement, verdicts = await examine_old_pod(attempt, objects, etcd, site)
+        checks += verdicts
+        start, verdicts = await examine_successor(
+            attempt, objects, etcd, site, placement, is_refused=any_refusal(checks)
+        )
+        checks = start.corrected(checks) + verdicts
+        checks += check_old_data(attempt.request.source, etcd, site.volume, placement)
+
+        if not any_refusal(checks):
+            target = target_of(attempt, objects, etcd, site, placement, start=start, service_to_widen=service)
+            target, verdicts = await try_own_pods(attempt, start.procedure, etcd, site, target)
+            checks += verdicts
+        if any_refusal(checks):
+            return await _refused(attempt, objects, etcd, checks, site=site, placement=placement)
+    return with_target(_plan(etcd, checks, placement), target, _actions(attempt, objects, target))
 
 
-def _volume_fields(state: PreflightState) -> dict[str, Any]:
-    if state.pod_volume:
-        return {"claim": "", "claim_uid": "", "pod_volume": state.pod_volume}
-    return {
-        "claim": state.claim["metadata"]["name"],
-        "claim_uid": state.claim["metadata"]["uid"],
-        "claim_is_exclusive": "ReadWriteOncePod" in state.claim["spec"]["accessModes"],
-    }
+async def _refused(
+    attempt: Attempt,
+    objects: ExaminedObjects,
+    etcd: ConfirmedEtcd | Unidentified,
+    checks: list[Check],
+    *,
+    site: Site | None = None,
+    placement: Placement | None = None,
+) -> Plan:
+    of_full_volume = await name_files_of_full_volume(attempt, objects, etcd, site)
+    plan = _plan(etcd, checks, placement or Placement())
+    return plan.model_copy(update={"checks": plan.checks + of_full_volume})
 
 
-def plan_of(state: PreflightState, target: ReplacementTarget | None) -> Plan:
-    """Build the plan from the results of the checks. A plan without a target means that the replacement is refused."""
-    silent_since = state.asked_in_vain_at
-    for_steps = _for_steps(target) if target else {}
-    unset = {name: ReplacementTarget.model_fields[name].default for name in for_steps}
-    return Plan(
-        diagnosis=state.diagnosis,
-        checks=state.findings.checks,
-        actions=_actions(state, target) if target else [],
-        drained=state.drained,
-        free_volumes=state.free_volumes,
-        target=target.model_copy(update=unset) if target else None,
-        for_steps=for_steps,
-        members=state.members,
-        resume=state.resume,
-        silent_seconds=time.monotonic() - silent_since if silent_since else 0.0,
+def _plan(etcd: ConfirmedEtcd | Unidentified, checks: list[Check], placement: Placement) -> Plan:
+    """Return the plan without a target."""
+    plan = Plan(
+        diagnosis=etcd.members.diagnosis if etcd.members else None,
+        checks=checks,
+        actions=[],
+        drained=placement.drained,
+        free_volumes=placement.free_volumes,
+        members=etcd.members.listed if etcd.members else [],
+        resume=etcd.resume,
         made_at=datetime.now(UTC),
     )
+    if isinstance(etcd, Unidentified):
+        return plan
+    silence = etcd.silence
+    plan = plan.model_copy(update={"diagnosis": silence.diagnosis or plan.diagnosis})
+    if silence.since is None:
+        return plan
+    # The probe takes longer than the other checks, so a plan lists its verdicts last.
+    in_order = sorted(checks, key=lambda check: check in silence.checks)
+    return plan.model_copy(update={"checks": in_order, "silent_seconds": time.monotonic() - silence.since})
 
 
-def _actions(state: PreflightState, target: ReplacementTarget) -> list[str]:
-    backup = state.record.backup if state.record else None
-    return actions_of(
-        state.request,
-        target,
-        takes_snapshot=state.tools.settings.snapshot_dir is not None,
-        has_backup=backup is not None and backup.manifest is not None,
+def _actions(attempt: Attempt, objects: ExaminedObjects, target: ReplacementTarget) -> list[str]:
+    record = objects.unfinished.record
+    has_backup = record is not None and record.backup is not None and record.backup.manifest is not None
+    changes = objects.procedure.actions(attempt.request, target, has_backup=has_backup)
+    return actions_of(changes, target, takes_snapshot=attempt.settings.snapshot_dir is not None)
+
+
+def with_target(plan: Plan, target: ReplacementTarget, actions: list[str]) -> Plan:
+    """Return the accepted plan. The fields that no approval covers are kept beside the target."""
+    for_steps = _for_steps(target)
+    unset = {name: ReplacementTarget.model_fields[name].default for name in for_steps}
+    return plan.model_copy(
+        update={"actions": actions, "target": target.model_copy(update=unset), "for_steps": for_steps}
     )
 
 

@@ -1,93 +1,265 @@
-"""Preflight: chooses between the procedure in place and the vendor's runbook, and says why."""
+"""What a procedure contributes to the preflight: its checks, its permissions, and its lines of the plan.
 
-from contextlib import suppress
+`procedures/` has the two procedures, and the choice between them. No other code asks which procedure was chosen.
+"""
+
+from abc import ABC, abstractmethod
+from collections.abc import Collection
+from dataclasses import dataclass, field, replace
+from typing import Any, ClassVar, Self
 
 from replace_etcd.cluster import Object
-from replace_etcd.kubernetes.edits.held_pod import has_finalizer
-from replace_etcd.kubernetes.placement.node_fit import obstacles_in_cluster, obstacles_on
-from replace_etcd.kubernetes.pods.new_pod import new_pod
-from replace_etcd.kubernetes.shapes.data_directory import locate_data
-from replace_etcd.kubernetes.shapes.hosted_etcd import why_not_in_place
-from replace_etcd.kubernetes.shapes.known_shapes import accepts_learners
-from replace_etcd.kubernetes.shapes.pod_template import NotFound
-from replace_etcd.models.data_volume import HostPath
-from replace_etcd.models.plan import PROCEDURE
-from replace_etcd.models.request import Procedure
-from replace_etcd.observation.permissions import InPlaceLimits
-from replace_etcd.preflight.state import PreflightState
+from replace_etcd.diagnosis.next_action import assess, runs_learners
+from replace_etcd.models.data_volume import PodVolume
+from replace_etcd.models.flag import FlagPlace
+from replace_etcd.models.plan import Check
+from replace_etcd.models.procedures import ReplacementProcedure
+from replace_etcd.models.request import DrainMode, ReplacementRequest
+from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.models.variants import EditPolicy, Joining, joining_for
+from replace_etcd.observation.permissions import Right
+from replace_etcd.observation.planned import Fact
+from replace_etcd.observation.surroundings import Surroundings
+from replace_etcd.observation.value import Observation
+from replace_etcd.preflight.facts import (
+    Budget,
+    Entrypoint,
+    Failure,
+    Judged,
+    Manifest,
+    Members,
+    Product,
+    ReplicaNode,
+    Resumption,
+    Unfinished,
+    Volume,
+)
+from replace_etcd.settings import Settings
+
+NO_FLAG = FlagPlace(pointer="", original="", existing="")
 
 
-def choose_by_manifest(state: PreflightState) -> bool:
-    """Choose the procedure, or return False if that depends on the `InPlaceLimits`.
+@dataclass(frozen=True)
+class ProcedureRights:
+    """The permissions that depend on the procedure."""
 
-    A workflow of release 0.3.0 or older names none, and knows only the runbook. A survey reads no pods, and no limits.
-    """
-    wanted, findings = state.request.procedure, state.findings
-    is_begun = state.begun.in_place if state.begun else any(map(has_finalizer, state.pods.values()))
-    if is_begun and wanted is None:
-        evidence = "the unfinished replacement is in place, which this workflow's release cannot continue"
-        findings.refuse(PROCEDURE, evidence, "upgrade the workers, then start again", fatal=True)
-    elif wanted is None:
-        return True
-    elif is_begun or state.begun:
-        _choose(state, "the unfinished replacement has begun so", in_place=is_begun)
-    elif wanted is Procedure.RUNBOOK:
-        _choose(state, "requested with --procedure runbook, --drain node or --pdb delete", in_place=False)
-    elif wanted is Procedure.AUTO and state.is_vendors:
-        _choose(state, "GKE on-prem's default; --procedure in-place edits nothing", in_place=False)
-    elif (why := why_not_in_place(state.stateful_set, state.container, state.config_maps)) or not state.pods:
-        _choose_unless(state, why)
-    else:
-        return False
-    return True
+    required: list[Right]
+    for_node_locks: list[Right] = field(default_factory=list)
+    for_visibility: list[Right] = field(default_factory=list)
+    """Without these permissions the procedure works, but less is checked."""
 
 
-def choose_by_limits(state: PreflightState, limits: InPlaceLimits) -> None:
-    """Choose the procedure in place, unless the permissions, the Service or the nodes rule it out."""
-    why = ""
-    if limits.missing:
-        why = f"this identity may not {limits.missing[0]}"
-    elif limits.closed_service:
-        why = f"Service {limits.closed_service} publishes only Ready pods, and this identity may not patch it"
-    elif (volume := host_path_of(state)) and not _pods_return(state, limits.nodes):
-        why = f"the data is in {volume}, and the next pod may start on another node"
-    _choose_unless(state, why)
+@dataclass(frozen=True)
+class Departure:
+    """How the failed pod leaves its node, which decides what has to be checked there."""
+
+    may_move: bool = False
+    """Whether the next pod could be scheduled on another node."""
+    is_evicted: bool = False
+    affects_neighbours: bool = False
 
 
-def _choose_unless(state: PreflightState, obstacle: str) -> None:
-    why = f"in place is not possible, because {obstacle}"
-    if not obstacle:
-        is_default = state.request.procedure is Procedure.AUTO
-        _choose(state, "the default" if is_default else "requested with --procedure", in_place=True)
-    elif state.request.procedure is Procedure.AUTO:
-        _choose(state, why, in_place=False)
-    else:
-        state.findings.refuse(PROCEDURE, why, "omit --procedure", fatal=True)
+@dataclass(frozen=True)
+class NewMemberStart:
+    """How the new member starts, once the scripts of the image are known."""
+
+    procedure: "PlannedProcedure"
+    corrections: dict[str, str] = field(default_factory=dict)
+    """By name, new evidence for earlier checks, which knew only the template."""
+    has_start_scripts: bool = False
+    removal_marker: str = ""
+    member_id_file: str = ""
+
+    def corrected(self, checks: list[Check]) -> list[Check]:
+        """Return the earlier checks with their new evidence."""
+        evidence = self.corrections
+        return [
+            Check.ok(each.name, evidence[each.name]) if each.name in evidence else each for each in checks
+        ]
 
 
-def _choose(state: PreflightState, why: str, *, in_place: bool) -> None:
-    state.in_place = in_place
-    state.findings.ok(PROCEDURE, f"{'in place' if in_place else 'the runbook'}: {why}")
-    if in_place and accepts_learners(state.stateful_set, state.etcd_container):
-        state.joins_by_itself = False
+@dataclass(frozen=True)
+class PlannedProcedure(ABC):
+    """A procedure for one etcd: with what its product does, and with the place of `--initial-cluster-state`."""
 
+    product: Product = field(default_factory=Product)
+    flag: FlagPlace = NO_FLAG
 
-def host_path_of(state: PreflightState) -> HostPath | None:
-    """Return the volume with the data, if it is a hostPath."""
-    with suppress(NotFound):  # `check_volume` refuses
-        volume = locate_data(state.as_started(next(iter(state.pods))), state.container).volume
-        return volume if isinstance(volume, HostPath) else None
-    return None
+    model: ClassVar[ReplacementProcedure]
+    """What the procedure does to the cluster, as the steps know it."""
+    title: ClassVar[str]
 
+    @property
+    def joining(self) -> Joining:
+        """Who adds the new member, and what follows from that."""
+        return joining_for(joins_by_itself=self.product.joins_by_itself, flag=self.flag)
 
-def _pods_return(state: PreflightState, nodes: list[Object] | None) -> bool:
-    """Whether each pod fits only on its own node, for example by a node selector and an anti-affinity."""
-    for name, pod in state.pods.items():
-        following, others = new_pod(state.stateful_set, name), [p for n, p in state.pods.items() if n != name]
-        for node in nodes or []:
-            if node["metadata"]["name"] != pod["spec"].get("nodeName") and not (
-                obstacles_on(node, following, others=others, nodes=nodes or [])
-                or obstacles_in_cluster(node, following, others=others, nodes=nodes or [])
-            ):
-                return False
-    return nodes is not None
+    def with_joining(self, flag: FlagPlace, *, by_image: bool) -> Self:
+        """Return the procedure with another party that adds the new member."""
+        return replace(self, flag=flag, product=replace(self.product, joins_by_itself=by_image))
+
+    @property
+    def edit_policy(self) -> EditPolicy:
+        """Whether the StatefulSet and the PodDisruptionBudget may be edited, and what follows from that."""
+        return self.model.edit_policy(is_reconciled=self.product.is_reconciled)
+
+    @property
+    def runs_learner(self) -> bool:
+        """Whether the new member starts in the learner Pod."""
+        return self.model.runs_learner_pod and self.joining.workflow_adds_member
+
+    def has_learner_pods(self, observed: Observation) -> bool:
+        """Whether learner Pods can add this etcd's members: several in one run, and whatever the template lists."""
+        return self.model.runs_learner_pod and runs_learners(observed)
+
+    def members_of(self, observed: Observation) -> Members:
+        """Return the observed members with their diagnosis, whose next action is for this procedure."""
+        return Members(observed, assess(observed, procedure=self.model), observed.following)
+
+    # The objects
+
+    @abstractmethod
+    def find_flag(self, manifest: Manifest, copy: str) -> Judged[FlagPlace]:
+        """Find `--initial-cluster-state`, if the procedure needs it; `copy` names a ConfigMap. Raises `NotFound`."""
+
+    @abstractmethod
+    def original_flag(
+        self, manifest: Manifest, unfinished: Unfinished, answering: Collection[str]
+    ) -> FlagPlace:
+        """Return `--initial-cluster-state` as it was before any edit."""
+
+    @abstractmethod
+    def check_managers(self, manifest: Manifest) -> list[Check]:
+        """Check who else manages or owns the StatefulSet."""
+
+    @abstractmethod
+    def check_budget(
+        self, manifest: Manifest, budget: Budget, unfinished: Unfinished, usual_name: str
+    ) -> Check:
+        """Check that the survivors are protected from evictions. `usual_name` is that of the vendor's StatefulSet."""
+
+    @abstractmethod
+    def rights(
+        self, settings: Settings, request: ReplacementRequest, *, is_vendors: bool, is_shared: bool
+    ) -> ProcedureRights:
+        """Return the permissions of the procedure's steps, on a worker that `is_shared` or in local mode."""
+
+    # The members
+
+    @abstractmethod
+    def has_approved(self, unfinished: Unfinished, replica: str) -> bool:
+        """Whether the unfinished replacement continues with this replica, whichever replica the request names."""
+
+    @abstractmethod
+    def earlier_target(self, unfinished: Unfinished, replica: str) -> ReplacementTarget | None:
+        """Return the target that has the ID of the member that was removed for this replica."""
+
+    @abstractmethod
+    def after_stuck_rollout(self, waiting: list[str]) -> str:
+        """Say what becomes of a rollout that stands at the failed pod, and has yet to restart these pods."""
+
+    # The old pod
+
+    @abstractmethod
+    def must_see(self, around: Surroundings) -> None:
+        """Raise `ReplacementError` if this identity may not read enough of the failed pod's surroundings."""
+
+    @abstractmethod
+    def departure(
+        self, volume: Volume, node: ReplicaNode, resumption: Resumption, *, serves: bool
+    ) -> Departure:
+        """Return how the replica's pod leaves its node. In a resumed run, the new member `serves` already."""
+
+    @abstractmethod
+    def drains_node(self, mode: DrainMode, *, is_vendors: bool) -> bool:
+        """Whether the whole node is drained, provided that the failed pod is evicted."""
+
+    @abstractmethod
+    def check_pod_volume(
+        self,
+        manifest: Manifest,
+        volume: PodVolume,
+        node: ReplicaNode,
+        original: FlagPlace,
+        missing: list[str],
+    ) -> list[Check]:
+        """Check that the new pod returns to data without a claim. `missing` are permissions to label that pod."""
+
+    @abstractmethod
+    def check_template_without_claim(self, volume: PodVolume) -> list[Check]:
+        """Return the part of `check_pod_volume` that needs no pod and no node."""
+
+    @abstractmethod
+    def check_pod_adds_itself(
+        self,
+        manifest: Manifest,
+        members: Members,
+        failure: Failure,
+        resumption: Resumption,
+        *,
+        volume: PodVolume,
+        is_refused: bool,
+    ) -> list[Check]:
+        """Check that a failed pod without a claim adds no member, if the pod runs until after the removal."""
+
+    # The new pod
+
+    @abstractmethod
+    def needs_service(self, resumption: Resumption) -> bool:
+        """Whether a pod that is not Ready has yet to be reached by its DNS name."""
+
+    @abstractmethod
+    def choose_who_adds(
+        self, manifest: Manifest, members: Members, resumption: Resumption, entrypoint: Entrypoint, copy: str
+    ) -> Judged[NewMemberStart | None]:
+        """Decide, with the image's start scripts, who adds the new member; None if nothing would add the member."""
+
+    @abstractmethod
+    def new_pod(self, manifest: Manifest, replica: str) -> Object:
+        """Return the pod that the StatefulSet will create for the replica."""
+
+    @abstractmethod
+    def excuses_refusal(self, refusal: str, failed_pod: Object) -> bool:
+        """Whether a Pod of ours that a dry run refuses will be admitted when the run creates that Pod."""
+
+    # The plan
+
+    @abstractmethod
+    def conditions_of_budget(self) -> list[str]:
+        """Return what `plan` will require of the PodDisruptionBudget, for the commands that read none."""
+
+    @abstractmethod
+    def conditions_without_claim(self) -> list[str]:
+        """Return what `plan` will require if the data is on no claim, for the commands that read no pod."""
+
+    @abstractmethod
+    def target_fields(self, manifest: Manifest, failure: Failure, node: ReplicaNode) -> dict[str, Any]:
+        """Return the fields of the target that only this procedure has."""
+
+    @abstractmethod
+    def actions(
+        self, request: ReplacementRequest, target: ReplacementTarget, *, has_backup: bool
+    ) -> list[str]:
+        """Return the lines of the plan, in the order of the steps. An empty line stands for a skipped step."""
+
+    @abstractmethod
+    def start_options(self, target: ReplacementTarget) -> list[str]:
+        """Return the options with which another `start` uses the same procedure."""
+
+    # The recheck
+
+    @abstractmethod
+    def relies_on_budget(self, target: ReplacementTarget) -> bool:
+        """Whether the PDB cannot be edited and has to protect the quorum as it is, as the member is not yet removed."""
+
+    @abstractmethod
+    def must_know_volume(self, volume: Fact) -> None:
+        """Raise the error of the PersistentVolume's read, unless the procedure can do without that object."""
+
+    @abstractmethod
+    def must_have_node(self, target: ReplacementTarget, node: Object, *, before_removal: bool) -> None:
+        """Raise `ReplacementError` unless the node is cordoned or schedulable, as the procedure needs it."""
+
+    @abstractmethod
+    def must_be_stopped(self, target: ReplacementTarget, pod: Object | None) -> None:
+        """Raise `ReplacementError` if the replica's pod can run, although the run has stopped the failed pod."""

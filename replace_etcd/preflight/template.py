@@ -4,7 +4,6 @@
 A verdict that depends on a file in the image or on another object is not guessed, but returned as a condition.
 """
 
-from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
@@ -16,25 +15,28 @@ from replace_etcd.kubernetes.shapes.data_directory import locate_data
 from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
 from replace_etcd.kubernetes.shapes.known_shapes import expects_entrypoint, is_on
 from replace_etcd.kubernetes.shapes.pod_template import NotFound
-from replace_etcd.models.data_volume import Claim
+from replace_etcd.models.data_volume import Claim, EmptyDir
 from replace_etcd.models.discovery import HostedEtcd
-from replace_etcd.models.plan import Findings, Verdict
+from replace_etcd.models.plan import Check, Verdict, any_refusal
 from replace_etcd.models.request import Procedure, ReplacementRequest
 from replace_etcd.observation.namespace import read_options
+from replace_etcd.preflight.attempt import Attempt
+from replace_etcd.preflight.facts import Failure, Manifest, Resumption, Unfinished, Volume
 from replace_etcd.preflight.members.joining import check_joining
-from replace_etcd.preflight.pods.new_pod import check_template_of_new_pod
-from replace_etcd.preflight.stages import check_manifest, check_new_member
-from replace_etcd.preflight.state import PreflightState, run_check
-from replace_etcd.preflight.storage.pod_volume import check_pod_volume_of_template
+from replace_etcd.preflight.pods.new_pod import check_creation, check_old_pod, check_scheduler
+from replace_etcd.preflight.procedure import PlannedProcedure
+from replace_etcd.preflight.stages.objects import ExaminedObjects, examine_manifest
+from replace_etcd.preflight.stateful_set.new_member import check_probes
+from replace_etcd.preflight.storage import pod_volume
 from replace_etcd.toolbox import Toolbox
 
 
 @dataclass(frozen=True)
 class Judgement:
-    """An etcd with the reason why no member can be replaced, and the preflight's state with its checks."""
+    """An etcd with the reason why no member can be replaced, and the checks that have led there."""
 
     etcd: HostedEtcd
-    state: PreflightState
+    objects: ExaminedObjects
 
 
 async def describe(tools: Toolbox, stateful_set: Object) -> HostedEtcd | None:
@@ -53,58 +55,87 @@ async def judge(tools: Toolbox, stateful_set: Object, *, with_remedy: bool = Fal
         return None
     config_maps = await read_options(tools, stateful_set, etcd.container)
     etcd = (read_etcd(stateful_set, config_maps) if config_maps.found or config_maps.unread else None) or etcd
-    state = replace(manifest_state(tools, stateful_set), container=etcd.container, config_maps=config_maps)
-    conditions = await _check(state, with_pods=False) if with_remedy or not etcd.why_not else []
-    if state.findings.refused and not etcd.why_not:
+    manifest = replace(
+        Manifest.of(stateful_set, tools.settings), container=etcd.container, config_maps=config_maps
+    )
+    objects = ExaminedObjects(manifest)
+    conditions: list[str] = []
+    if with_remedy or not etcd.why_not:
+        objects, conditions = _with_template(await examine_as_written(tools, manifest, with_pods=False))
+    if any_refusal(objects.checks) and not etcd.why_not:
         with suppress(Forbidden):  # the refusal stands: the preflight needs this permission, too
-            confirmed = replace(state, findings=Findings())
-            conditions = await _check(confirmed, with_pods=True)
-            state = confirmed
-    refusals = [check.evidence for check in state.findings.checks if check.verdict is Verdict.REFUSE]
+            objects, conditions = _with_template(await examine_as_written(tools, objects.manifest))
+    refusals = [check.evidence for check in objects.checks if check.verdict is Verdict.REFUSE]
     verdict = {
         "why_not": etcd.why_not or "; ".join(refusals),
         "provided_that": ", and ".join(filter(None, [etcd.provided_that, *conditions])),
     }
-    return Judgement(etcd.model_copy(update=verdict), state)
+    return Judgement(etcd.model_copy(update=verdict), objects)
 
 
-def manifest_state(tools: Toolbox, stateful_set: Object) -> PreflightState:
-    """Return the state with which `check_manifest` starts, for a request with the default options."""
-    request = ReplacementRequest(user_cluster=stateful_set["metadata"]["namespace"], procedure=Procedure.AUTO)
-    return PreflightState(tools, request, Findings(), stateful_set)
+async def examine_as_written(
+    tools: Toolbox, manifest: Manifest, *, with_pods: bool = True
+) -> ExaminedObjects:
+    """Check the manifest for a request with the default options. The error of a failed read is raised."""
+    request = ReplacementRequest(user_cluster=manifest.namespace, procedure=Procedure.AUTO)
+    objects = await examine_manifest(Attempt(tools, request), manifest, Unfinished(), with_pods=with_pods)
+    if objects.error:
+        raise objects.error
+    return objects
 
 
-async def _check(state: PreflightState, *, with_pods: bool) -> list[str]:
-    """Add the refusals that hold for every member. Return the conditions that only `plan` can check."""
-    await check_manifest(state, with_pods=with_pods)
-    if not state.findings.may_go_on:
-        return []
-    assumed = _with_new_pod(state)
-    await run_check(
-        assumed, check_pod_volume_of_template, check_joining, check_new_member, check_template_of_new_pod
+def _with_template(objects: ExaminedObjects) -> tuple[ExaminedObjects, list[str]]:
+    """Add the refusals that hold for every member. Also return the conditions that only `plan` can check."""
+    if objects.is_fatal:
+        return objects, []
+    replica = first_pod(objects.manifest.stateful_set)
+    manifest = objects.manifest.with_pods({replica: new_pod(objects.manifest.stateful_set, replica)})
+    volume = _volume_of(manifest, replica)
+    checks = _check_template(manifest, objects.procedure, Failure(replica), volume)
+    refusals = [check for check in checks if check.verdict is Verdict.REFUSE]
+    return replace(objects, checks=objects.checks + refusals), _conditions(
+        manifest, objects.procedure, volume
     )
-    state.findings.checks += [check for check in assumed.findings.checks if check.verdict is Verdict.REFUSE]
-    return list(_conditions(assumed))
 
 
-def _with_new_pod(state: PreflightState) -> PreflightState:
-    replica = first_pod(state.stateful_set)
-    pods = {**state.pods, replica: new_pod(state.stateful_set, replica)}
-    assumed = replace(state, findings=Findings(), replica=replica, pods=pods)
+def _volume_of(manifest: Manifest, replica: str) -> Volume:
     with suppress(NotFound):  # `read_etcd` gives that as its reason to refuse
-        data = locate_data(assumed.as_started(replica), state.container)
-        assumed.data_path, assumed.log_path = data.data_path, data.log_path
-        assumed.pod_volume = None if isinstance(data.volume, Claim) else data.volume
-    return assumed
+        data = locate_data(manifest.as_started(replica), manifest.container)
+        return Volume(
+            data.data_path, data.log_path, pod_volume=None if isinstance(data.volume, Claim) else data.volume
+        )
+    return Volume()
 
 
-def _conditions(state: PreflightState) -> Iterator[str]:
-    container = state.etcd_container
-    if state.is_reconciled and not state.in_place:
-        yield "its PodDisruptionBudget keeps a quorum Ready"
-    if expects_entrypoint(state.stateful_set, container) and is_on(container, "start-from-snapshot"):
-        yield "the image has no start script that restores a snapshot"
-    if state.pod_volume and not state.in_place and not state.joining.workflow_adds_member:
-        yield "you first remove the failed member, with the command that `plan` prints"
-    if state.pod_volume and state.pod_volume.outlives_pod:
-        yield f"no other pod on the node uses the member's directory in {state.pod_volume}"
+def _check_template(
+    manifest: Manifest, procedure: PlannedProcedure, failure: Failure, volume: Volume
+) -> list[Check]:
+    start = Resumption()
+    checks = []
+    if volume.pod_volume:
+        checks += procedure.check_template_without_claim(volume.pod_volume)
+        checks += pod_volume.check_template(manifest, procedure, failure.replica, volume)
+    if isinstance(volume.pod_volume, EmptyDir):
+        checks += pod_volume.check_flag_of_empty_dir(
+            volume.pod_volume, procedure.original_flag(manifest, Unfinished(), [])
+        )
+    return [
+        *checks,
+        check_joining(manifest, procedure, failure, start, listed=[], statuses={}),
+        check_probes(manifest, procedure, {}),
+        check_old_pod(manifest, failure, start, None, None),
+        check_creation(manifest, failure.replica, start, []),
+        *check_scheduler(manifest, procedure, manifest.pods[failure.replica], start),
+    ]
+
+
+def _conditions(manifest: Manifest, procedure: PlannedProcedure, volume: Volume) -> list[str]:
+    container = manifest.etcd_container
+    conditions = procedure.conditions_of_budget()
+    if expects_entrypoint(manifest.stateful_set, container) and is_on(container, "start-from-snapshot"):
+        conditions.append("the image has no start script that restores a snapshot")
+    if volume.pod_volume:
+        conditions += procedure.conditions_without_claim()
+    if volume.pod_volume and volume.pod_volume.outlives_pod:
+        conditions.append(f"no other pod on the node uses the member's directory in {volume.pod_volume}")
+    return conditions

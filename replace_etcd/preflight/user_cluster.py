@@ -11,9 +11,11 @@ import re
 from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
 from replace_etcd.kubernetes.shapes.known_shapes import KUBECEPTION
+from replace_etcd.models.plan import Check
 from replace_etcd.observation.value import Unread
 from replace_etcd.preflight.credentials.rights import GRANT
-from replace_etcd.preflight.state import PreflightState
+from replace_etcd.preflight.facts import Manifest
+from replace_etcd.settings import Settings
 
 OF_VENDOR = ("kubeception", "release of GKE on-prem", "user cluster", "no upgrade")
 NEWEST_RELEASE = (1, 31)
@@ -26,53 +28,59 @@ WORK = re.compile(
 UNDER_WAY = re.compile(rf"{WORK.pattern}\w*ing$|in_?progress$", re.IGNORECASE)
 
 
-def check_user_cluster(state: PreflightState, owner: Object | Unread | None) -> None:
+def check_user_cluster(owner: Object | Unread | None) -> list[Check]:
     """Refuse a user cluster without kubeception, or one that is being upgraded."""
     if owner is None or isinstance(owner, Unread):
-        state.owner_not_read, state.owner_is_missing = owner.why if owner else "", owner is None
-        return
+        return []
+    checks = []
     release = str(owner["spec"].get("gkeOnPremVersion") or "")
     if (parse_version(release) or NEWEST_RELEASE) > NEWEST_RELEASE:
         evidence = f"the user cluster has release {release}, and kubeception ended with 1.31"
         way_out = (
             "this procedure is for kubeception clusters only: follow the vendor's page for Controlplane V2"
         )
-        state.findings.refuse("release of GKE on-prem", evidence, way_out)
-    v2 = owner["spec"].get("enableControlplaneV2") is True
-    evidence = "Controlplane V2 is enabled" if v2 else "kubeception, Controlplane V2 is not enabled"
-    state.findings.judge("user cluster", not v2, evidence, "this procedure is for kubeception clusters only")
-    _check_no_upgrade(state, owner)
+        checks.append(Check.refuse("release of GKE on-prem", evidence, way_out))
+    is_v2 = owner["spec"].get("enableControlplaneV2") is True
+    evidence = "Controlplane V2 is enabled" if is_v2 else "kubeception, Controlplane V2 is not enabled"
+    way_out = "this procedure is for kubeception clusters only"
+    return [*checks, Check.require("user cluster", not is_v2, evidence, way_out), _check_no_upgrade(owner)]
 
 
-def _check_no_upgrade(state: PreflightState, owner: Object) -> None:
+def _check_no_upgrade(owner: Object) -> Check:
     """Refuse during an upgrade, when the user cluster's controllers would overwrite every edit of the StatefulSet."""
     if signs := work_under_way(owner):
-        state.findings.refuse("no upgrade", "; ".join(signs), "wait until it has ended, then start again")
-    elif doubts := unclear_conditions(owner):
+        return Check.refuse("no upgrade", "; ".join(signs), "wait until it has ended, then start again")
+    if doubts := unclear_conditions(owner):
         way_out = "check that no upgrade or update of the user cluster is under way"
-        state.findings.warn("no upgrade", "; ".join(doubts), way_out)
-    else:
-        state.findings.ok("no upgrade", "neither an upgrade nor a change of the user cluster is under way")
+        return Check.warn("no upgrade", "; ".join(doubts), way_out)
+    return Check.ok("no upgrade", "neither an upgrade nor a change of the user cluster is under way")
 
 
-def settle_checks_of_vendor(state: PreflightState) -> None:
-    """Keep the checks of the OnPremUserCluster only for an etcd that may be the vendor's.
+def check_owner_is_known(owner: Object | Unread | None, name: str, settings: Settings) -> list[Check]:
+    """Report a missing or unreadable OnPremUserCluster. That matters only for the vendor's etcd."""
+    if isinstance(owner, Unread):
+        return [Check.refuse("kubeception", f"could not be checked: {owner.why}", GRANT)]
+    if owner is None:
+        missing = f"onpremuserclusters {name}{settings.management_namespace_suffix}/{name}"
+        return [Check.warn("user cluster", f"there is no {missing} that says whether this is kubeception")]
+    return []
+
+
+def for_product(checks: list[Check], manifest: Manifest) -> list[Check]:
+    """Keep the checks of the OnPremUserCluster, and the vendor's words, only for an etcd that may be the vendor's.
 
     Those checks run before the StatefulSet is known, because with Controlplane V2 there is none. An etcd of no known
-    product keeps them if the object exists. A missing or unreadable object matters only for the vendor's etcd.
+    product keeps them if the object exists.
     """
-    settings, name = state.tools.settings, state.namespace
-    etcd = read_etcd(state.stateful_set)
+    etcd = read_etcd(manifest.stateful_set)
     if etcd and etcd.recognised_as not in ("", KUBECEPTION):
-        state.findings.checks[:] = [check for check in state.findings.checks if check.name not in OF_VENDOR]
-    for index, check in enumerate(state.findings.checks):
-        if check.name == "admin cluster" and not state.is_vendors:
-            state.findings.checks[index] = check.model_copy(update={"name": "API server"})
-    if state.is_vendors and state.owner_not_read:
-        state.findings.refuse("kubeception", f"could not be checked: {state.owner_not_read}", GRANT)
-    elif state.is_vendors and state.owner_is_missing:
-        owner = f"onpremuserclusters {name}{settings.management_namespace_suffix}/{name}"
-        state.findings.warn("user cluster", f"there is no {owner} that says whether this is kubeception")
+        checks = [check for check in checks if check.name not in OF_VENDOR]
+    if manifest.is_vendors:
+        return checks
+    return [
+        each.model_copy(update={"name": "API server"}) if each.name == "admin cluster" else each
+        for each in checks
+    ]
 
 
 def parse_version(text: str) -> tuple[int, int] | None:
@@ -83,11 +91,13 @@ def parse_version(text: str) -> tuple[int, int] | None:
 
 def work_under_way(owner: Object) -> list[str]:
     """Return every sign that an upgrade, a change or a deletion is under way."""
-    metadata, status = owner["metadata"], owner.get("status") or {}
+    metadata = owner["metadata"]
+    status = owner.get("status") or {}
     signs = []
     if metadata.get("deletionTimestamp"):
         signs.append(f"it is being deleted since {metadata['deletionTimestamp']}")
-    seen, wanted = status.get("observedGeneration"), metadata.get("generation")
+    seen = status.get("observedGeneration")
+    wanted = metadata.get("generation")
     if seen is not None and wanted is not None and seen < wanted:
         signs.append(f"its controller has observed generation {seen}, not yet {wanted}")
     return signs + [_text(condition) for condition in _conditions(owner) if _is_work(condition)]
@@ -106,7 +116,8 @@ def unclear_conditions(owner: Object) -> list[str]:
 
 
 def _is_work(condition: Object) -> bool:
-    kind, value = condition["type"], condition.get("status")
+    kind = condition["type"]
+    value = condition.get("status")
     reason = condition.get("reason") or ""
     if value == "True":
         return bool(UNDER_WAY.search(kind))

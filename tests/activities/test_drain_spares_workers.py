@@ -7,12 +7,11 @@ import pytest
 from activities.node import NodeActivities
 from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.edits.drain import pods_on
-from replace_etcd.models.plan import Findings, Verdict
+from replace_etcd.models.plan import Verdict
 from replace_etcd.models.request import DrainMode, ReplacementRequest
 from replace_etcd.models.steps import DrainInput
-from replace_etcd.observation.surroundings import Surroundings
-from replace_etcd.preflight.pods.drain import check_drain
-from replace_etcd.preflight.state import PreflightState
+from replace_etcd.preflight.attempt import Attempt
+from replace_etcd.preflight.stages.old_pod import examine_drain
 from replace_etcd.settings import Settings
 from tests.support.activity_harness import ActivityHarness
 from tests.support.lab.kubelet import Kubelet
@@ -49,11 +48,7 @@ async def test_other_worker_on_the_node_is_named_and_not_evicted(
     tools = replace(harness.tools, settings=Settings(own_pod=own))
 
     request = ReplacementRequest(user_cluster=scratch.namespace, drain=DrainMode.NODE, force_drain=True)
-    state = PreflightState(tools, request, Findings(), node={"metadata": {"name": node}}, replica="failed")
-    state.pods = {"failed": {"metadata": {"uid": "failed"}}}
-    state.around = Surroundings(on_node=await pods_on(tools, node))
-    await check_drain(state)
-    (check,) = state.findings.checks
+    _, (check,) = await examine_drain(Attempt(tools, request), await pods_on(tools, node), set())
     assert (check.verdict, check.evidence) == (
         Verdict.REFUSE,
         f"{scratch.namespace}/second is the pod of another worker",

@@ -17,14 +17,13 @@ from lab.control_plane import ControlPlane
 from replace_etcd.cluster import CONFIG_MAP, NAMESPACE, NODE, POD, AdminCluster, Object
 from replace_etcd.models.doctor import DoctorRequest
 from replace_etcd.models.janitor import Search
-from replace_etcd.models.plan import Check, Findings, Verdict
-from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import LONG_AGO, StepInput
 from replace_etcd.preflight.credentials.rights import lock_rights
-from replace_etcd.preflight.node_holders import NAME
-from replace_etcd.preflight.stages import check_node_holders
-from replace_etcd.preflight.state import PreflightState
+from replace_etcd.preflight.facts import Resumption
+from replace_etcd.preflight.node_holders import NAME, check_node_holders
+from replace_etcd.preflight.stages.site import observe_holders
 from replace_etcd.record.node_holders import (
     HolderState,
     examine_holder,
@@ -111,10 +110,8 @@ async def loses_namespace(run: ActivityHarness) -> None:
 
 
 async def planned(harness: ActivityHarness) -> list[Check]:
-    request = ReplacementRequest(user_cluster=harness.target.user_cluster)
-    state = PreflightState(harness.tools, request, Findings(), node=await node_of(harness))
-    await check_node_holders(state)
-    return state.findings.checks
+    held = await observe_holders(harness.tools, [await node_of(harness)], but=harness.target.user_cluster)
+    return check_node_holders(held, Resumption())
 
 
 HISTORIES: list[tuple[list[Event], HolderState]] = [
@@ -240,7 +237,7 @@ async def test_deleted_namespace_is_seen_without_any_right_in_it(
 
 
 @pytest.mark.needs("kubectl")
-@carries_out("preflight.node_holders._way_to_release")
+@carries_out("preflight.node_holders.way_to_release")
 async def test_person_releases_a_holder_whose_state_is_unknown(
     harness: ActivityHarness, other: ActivityHarness, control_plane: ControlPlane, tmp_path: Path
 ) -> None:

@@ -4,11 +4,10 @@ import pytest
 
 from replace_etcd.cluster import CONFIG_MAP
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import Findings
 from replace_etcd.models.record import Record
 from replace_etcd.models.request import ReplacementRequest
-from replace_etcd.preflight.stages import check_record
-from replace_etcd.preflight.state import PreflightState
+from replace_etcd.preflight.attempt import Attempt
+from replace_etcd.preflight.stages.objects import examine_record
 from tests.support.activity_harness import SETTINGS, ActivityHarness
 
 pytestmark = pytest.mark.tier("ci")
@@ -32,12 +31,11 @@ async def test_repeated_preflight_takes_over_the_changes_of_another_run(
     assert config_map is not None
     record = Record.from_data(config_map["data"]).model_copy(update=changes)
     await harness.cluster.replace(CONFIG_MAP, config_map | {"data": record.to_data()})
-    state = PreflightState(
+    attempt = Attempt(
         harness.tools,
         ReplacementRequest(user_cluster=harness.target.user_cluster),
-        Findings(),
         workflow_id=record.workflow_id,
         run_id=record.run_id,
     )
-    await check_record(state)
-    assert (state.record is not None) is bool(changes)
+    unfinished, _ = await examine_record(attempt)
+    assert (unfinished.record is not None) is bool(changes)

@@ -17,12 +17,15 @@ from replace_etcd.cluster import AdminCluster
 from replace_etcd.etcd.health import read_statuses
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.client.admin_cluster import connect
-from replace_etcd.models.plan import Check, Findings
+from replace_etcd.models.plan import Check
 from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.observation.access import ReachedBy
 from replace_etcd.observation.permissions import Right
 from replace_etcd.observation.value import MemberEvidence, Observation
-from replace_etcd.preflight.etcd import check_members
-from replace_etcd.preflight.state import PreflightState
+from replace_etcd.preflight.attempt import Attempt
+from replace_etcd.preflight.facts import Manifest, Unfinished
+from replace_etcd.preflight.procedures.runbook import PlannedRunbook
+from replace_etcd.preflight.stages.members import judge_members
 from replace_etcd.toolbox import Toolbox
 from tests.support.activity_harness import IDENTITY, SETTINGS, ScriptedRuns
 from tests.support.exec_node import node
@@ -45,11 +48,15 @@ async def access(cluster: AdminCluster, scratch: ScratchNamespace, node: str) ->
     status = {"containerStatuses": [running | {"image": "", "imageID": ""}]}
     pod = await scratch.client.patch("pods", POD, {"status": status}, scratch.namespace, subresource="status")
     tools = Toolbox(cluster, SETTINGS, IDENTITY, ScriptedRuns())
-    state = PreflightState(tools, ReplacementRequest(user_cluster=scratch.namespace), Findings())
-    state.container, metadata = "main", {"name": "etcd", "namespace": scratch.namespace}
-    objects = Observation({"metadata": metadata}, [MemberEvidence(POD, "main", pod)], datetime.now(UTC))
-    await check_members(state, objects.with_answers(await read_statuses(Survivors(tools), state, [POD])))
-    check = state.findings.checks[-1]
+    attempt = Attempt(tools, ReplacementRequest(user_cluster=scratch.namespace))
+    stateful_set = {"metadata": {"name": "etcd", "namespace": scratch.namespace}}
+    objects = Observation(stateful_set, [MemberEvidence(POD, "main", pod)], datetime.now(UTC))
+    answers = await read_statuses(Survivors(tools), ReachedBy(scratch.namespace, "main", None), [POD])
+    manifest = Manifest(stateful_set, "main")
+    etcd = await judge_members(
+        attempt, manifest, PlannedRunbook(), Unfinished(), objects.with_answers(answers)
+    )
+    check = etcd.checks[-1]
     assert (check.name, "quorum" in check.evidence) == ("access to etcd", False)
     return check
 

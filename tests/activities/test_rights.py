@@ -4,13 +4,16 @@ import asyncio
 from collections.abc import Callable
 
 import pytest
+from temporalio.testing import ActivityEnvironment
 
-from replace_etcd.cluster import AdminCluster
+from replace_etcd.cluster import AdminCluster, Object
 from replace_etcd.kubernetes.shapes.config_maps import Variables, read_config_maps, variables_of
 from replace_etcd.kubernetes.shapes.flag_in_config_map import copy_name
 from replace_etcd.models.flag import FlagPlace
-from replace_etcd.models.plan import Check, Findings, Verdict
+from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.models.steps import StepResult
+from replace_etcd.preflight.attempt import Attempt
 from replace_etcd.preflight.credentials.rights import (
     copy_rights,
     event_rights,
@@ -21,8 +24,10 @@ from replace_etcd.preflight.credentials.rights import (
     rights,
     template_rights,
 )
-from replace_etcd.preflight.stages import check_rights
-from replace_etcd.preflight.state import PreflightState
+from replace_etcd.preflight.facts import Manifest
+from replace_etcd.preflight.procedures.runbook import PlannedRunbook
+from replace_etcd.preflight.stages.objects import ExaminedObjects, examine_rights
+from replace_etcd.step import step
 from replace_etcd.toolbox import Toolbox
 from tests.support.activity_harness import IDENTITY, SETTINGS, ActivityHarness
 from tests.support.lab.scratch_namespace import ScratchNamespace
@@ -35,6 +40,22 @@ pytestmark = pytest.mark.tier("ci")
 LEFT_OUT = ("persistentvolumes", "leases", "onpremuserclusters")
 IN_ARGUMENTS = FlagPlace(pointer="", original="", existing="")
 IN_CONFIG_MAP = FlagPlace(pointer="#key", original="options", existing=copy_name(SETTINGS))
+
+
+async def checked(
+    tools: Toolbox, request: ReplacementRequest, stateful_set: Object, flag: FlagPlace
+) -> list[Check]:
+    """Check the permissions of the runbook inside an activity."""
+    objects = ExaminedObjects(Manifest.of(stateful_set, SETTINGS), PlannedRunbook(flag=flag))
+    checks = []
+
+    @step(attempt=60)
+    async def activity() -> StepResult:
+        checks.extend(await examine_rights(Attempt(tools, request), objects))
+        return StepResult()
+
+    await ActivityEnvironment().run(activity)
+    return checks
 
 
 async def until(
@@ -50,9 +71,7 @@ async def until(
     async with asyncio.timeout(30):
         while True:
             request = ReplacementRequest(user_cluster=scratch.namespace)
-            state = PreflightState(tools, request, Findings(), flag=flag)
-            await check_rights(state)
-            check, *others = state.findings.checks
+            check, *others = await checked(tools, request, {}, flag)
             assert [other.verdict for other in others] == [Verdict.WARN] * len(others)
             if holds(check) and len(others) == warnings:
                 if heard:
@@ -111,10 +130,8 @@ async def test_missing_rights_for_optional_features_are_named(
     space = scratch.namespace
     tools = Toolbox(worker, SETTINGS, IDENTITY, harness.tools.runs)
     request = ReplacementRequest(user_cluster=space, new_volume=True)
-    state = PreflightState(tools, request, Findings())
-    state.stateful_set = {"metadata": {"name": "another"}, "spec": {"template": {"spec": {"containers": []}}}}
-    await check_rights(state)
-    needed, *optional = state.findings.checks
+    another = {"metadata": {"name": "another"}, "spec": {"template": {"spec": {"containers": []}}}}
+    needed, *optional = await checked(tools, request, another, IN_ARGUMENTS)
     assert needed.verdict is Verdict.REFUSE
     assert all(str(right) in needed.evidence for right in new_volume_rights(space))
     assert {check.name: check.evidence for check in optional} == {

@@ -9,6 +9,7 @@ import pytest
 from replace_etcd.models.orders import Done, Fence, HoldOrder, Order, PdbOrder, UncordonOrder
 from replace_etcd.preflight.members.examination import Examination
 from replace_etcd.preflight.recheck_new_pod import NewPodObjects
+from replace_etcd.preflight.state import PreflightState
 from temporalio import workflow
 from temporalio.testing import ActivityEnvironment
 from temporalio.worker import UnsandboxedWorkflowRunner, Worker
@@ -27,7 +28,6 @@ from replace_etcd.models.failed_replicas import ApprovedPlan, digest
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Pins
 from replace_etcd.models.request import Approval, Limits, ReplacementRequest, Word
-from replace_etcd.preflight.state import PreflightState
 from replace_etcd.runtime.aliases import _accept_old_keywords
 from replace_etcd.step import step
 from replace_etcd.temporal.task_queues import waits_of
@@ -133,6 +133,11 @@ def test_the_state_of_a_preflight_takes_its_arguments_in_the_released_order():
     )
     state = PreflightState(None, None, None, etcd="client", evidence="evidence")
     assert (state.etcd, state.observed, state.members) == ("client", "evidence", [])
+
+
+def test_the_product_does_not_load_the_state_of_a_preflight():
+    statement = "import sys, worker; sys.exit('replace_etcd.compat.preflight_state' in sys.modules)"
+    subprocess.run([sys.executable, "-c", statement], check=True, timeout=120)
 
 
 def test_the_target_is_still_given_as_pins():

@@ -10,7 +10,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from activities.doctor import check_health
+from activities.doctor import examine_health
 from lab.binaries import distributed_etcd_folder, etcd_assets
 from lab.kube_client import KubeClient
 from lab.nodes.tasks import cancelled
@@ -21,7 +21,6 @@ from replace_etcd.etcd.health import read_health
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.shapes.etcdctl_access import documented_access
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import Findings
 from replace_etcd.observation.observe import observe, read_objects
 from replace_etcd.record.by_hand import instructions
 from replace_etcd.settings import Settings
@@ -73,7 +72,7 @@ async def test_hashes_are_compared_after_a_compaction_at_the_newest_revision(bin
         etcd.stop(FAILED)
         state = await check(etcd, deploy(etcd, etcd.initial_cluster))
         assert refusals(state) == {}
-        assert "hashkv" in {each.name for each in state.findings.checks}
+        assert "hashkv" in {each.name for each in state.checks}
         assert (await etcd.status(NAMES[0])).revision == revision, "nothing was written"
 
 
@@ -196,15 +195,15 @@ async def test_status_that_needs_a_password_is_read_from_a_client_pod(series, tm
         await etcd.make_leader(SURVIVORS[0])
         await etcd.enable_authentication()
         etcd.stop(FAILED)
-        stateful_set, of_doctor = deploy(etcd, etcd.initial_cluster), Findings()
+        stateful_set = deploy(etcd, etcd.initial_cluster)
         planned = await check(etcd, stateful_set, dry_run=True, client_secret="root/password")
-        await check_health(etcd.tools(), stateful_set, of_doctor)
-        said = f"{refusals(planned)} {of_doctor.checks}"
+        of_doctor = await examine_health(etcd.tools(), stateful_set)
+        said = f"{refusals(planned)} {of_doctor}"
         assert (list(refusals(planned)), etcd.created) == (["authentication"], [])
         assert "user name is empty" in said
         assert "restore" not in said
         started = await check(etcd, stateful_set, client_secret="root/password")
-        assert (refusals(started), started.replica) == ({}, FAILED)
+        assert (refusals(started), started.etcd.replica) == ({}, FAILED)
 
 
 @pytest.mark.needs("etcd-for-root", "namespaces")

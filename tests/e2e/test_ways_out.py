@@ -207,37 +207,41 @@ async def claim_is_being_deleted(context):
 
 QUICK = [
     Row("diagnosis.etcd_start.check_force_new_cluster", "--force-new-cluster", force_new_cluster),
-    Row("preflight.stateful_set.rollout._way_back", "no rollout", template_that_no_pod_has),
+    Row("preflight.stateful_set.rollout.way_back_to_template", "no rollout", template_that_no_pod_has),
 ]
 OTHERS = [
-    Row("diagnosis.etcd_start._set_once", "etcd options", flag_and_variable),
-    Row("diagnosis.etcd_start._set_once", "etcd options", flag_and_config_map),
+    Row("diagnosis.etcd_start.way_to_set_once", "etcd options", flag_and_variable),
+    Row("diagnosis.etcd_start.way_to_set_once", "etcd options", flag_and_config_map),
     Row(
-        "diagnosis.etcd_start._list_variables",
+        "diagnosis.etcd_start.way_to_list_variables",
         "etcd options",
         variables_of_a_secret,
         only_reads=True,
     ),
-    Row("diagnosis.etcd_start._other_membership_changes", "membership", init_container_rejoins),
+    Row("diagnosis.etcd_start.check_membership_scripts", "membership", init_container_rejoins),
     Row("preflight.objects.way_to_set_flag", FLAG, no_flag),
     Row(
         "preflight.objects.way_to_set_flag", FLAG, flag_twice, editor="/- --initial-cluster-state=existing/d"
     ),
     Row(
-        "preflight.members.membership._set_initial_cluster",
+        "preflight.members.membership.way_to_set_initial_cluster",
         "--initial-cluster",
         initial_cluster_lacks_a_member,
     ),
     Row("preflight.stateful_set.new_member.check_probes", "probes of new pods", impatient_probe),
-    Row("preflight.stateful_set.new_member._name_all_pods", "names of new pods", service_names_ready_pods),
     Row(
-        "preflight.stateful_set.controllers._remove_ownership",
+        "preflight.stateful_set.new_member.way_to_publish_all_pods",
+        "names of new pods",
+        service_names_ready_pods,
+    ),
+    Row(
+        "preflight.stateful_set.controllers.way_to_remove_ownership",
         "no other manager",
         controller_applies_the_strategy,
     ),
     Row("diagnosis.membership.way_to_scale_back", "StatefulSet", scaled_to_two),
-    Row("preflight.objects._delete_config_map", "fleet-wide stop", fleet_is_stopped),
-    Row("preflight.objects._delete_config_map", "StatefulSet", record_of_a_deleted_etcd),
+    Row("preflight.objects.way_to_delete_config_map", "fleet-wide stop", fleet_is_stopped),
+    Row("preflight.objects.way_to_delete_config_map", "StatefulSet", record_of_a_deleted_etcd),
     Row("preflight.members.resume.check_record", "no other replacement", record_is_taken_by_hand),
     Row(
         "diagnosis.remedies._after_edit",
@@ -251,11 +255,11 @@ OTHERS = [
         pod_is_not_admitted,
         repair=admit_pods,
     ),
-    Row("preflight.node.find_node", "no cordon", node_is_cordoned),
-    Row("preflight.pods.new_pod._way_onto", "scheduling of the new pod", node_is_tainted),
+    Row("preflight.node.check_cordon", "no cordon", node_is_cordoned),
+    Row("preflight.pods.new_pod.way_onto_node", "scheduling of the new pod", node_is_tainted),
     Row("preflight.pods.new_pod.check_old_pod", "end of the old pod", pod_has_a_finalizer),
     Row("preflight.pods.new_pod.check_scheduler", "scheduler of the new pod", scheduling_gate),
-    Row("preflight.node._alone", "no other pod on the volume", another_pod_on_the_volume),
+    Row("preflight.node.check_alone_on_claim", "no other pod on the volume", another_pod_on_the_volume),
     Row("preflight.node.check_utility_pod", "utility Pod", name_of_the_utility_pod_is_taken),
 ]
 NEW_CLAIM = Row("preflight.storage.claims.way_to_new_claim", "volume of the new pod", claim_is_being_deleted)
@@ -312,19 +316,23 @@ async def name_of_the_copy_is_taken(context):
 
 WITH_A_CONFIG_MAP = [
     Row(
-        "diagnosis.etcd_start._remove_flags",
+        "diagnosis.etcd_start.way_to_remove_flags",
         "etcd options",
         flag_for_a_variable_in_use,
         editor="/- --data-dir=/d",
     ),
     Row(
-        "diagnosis.etcd_start._unforce_config_map",
+        "diagnosis.etcd_start.way_to_unforce_config_map",
         "--force-new-cluster",
         config_map_forces_a_new_cluster,
     ),
     Row("preflight.objects.way_to_set_flag", FLAG, config_map_has_no_state, editor="s/unheard-of/new/"),
-    Row("preflight.members.membership._set_initial_cluster", "--initial-cluster", config_map_lacks_a_member),
-    Row("preflight.objects._delete_config_map", "copy of the ConfigMap", name_of_the_copy_is_taken),
+    Row(
+        "preflight.members.membership.way_to_set_initial_cluster",
+        "--initial-cluster",
+        config_map_lacks_a_member,
+    ),
+    Row("preflight.objects.way_to_delete_config_map", "copy of the ConfigMap", name_of_the_copy_is_taken),
 ]
 
 
@@ -337,14 +345,16 @@ async def test_each_remedy_works_for_options_in_a_config_map(tmp_path):
 
 
 @pytest.mark.tier("all")
-@carries_out("preflight.pods.placement._report")
+@carries_out("preflight.pods.placement.check_other_nodes")
 async def test_a_pod_whose_volume_can_move_is_kept_on_its_node(tmp_path):
     options = LabOptions(shapes=("network-disks",), spare_nodes=1)
     async with judged_context(options, "kube-etcd-1", tmp_path) as context:
-        await run_rows(context, [Row("preflight.pods.placement._report", "start elsewhere", as_it_is)])
+        await run_rows(
+            context, [Row("preflight.pods.placement.check_other_nodes", "start elsewhere", as_it_is)]
+        )
 
 
-@carries_out(NEW_CLAIM.way_out, "preflight.members.failed_member._has_peer_url")
+@carries_out(NEW_CLAIM.way_out, "preflight.members.failed_member.refuse_without_peer_url")
 async def test_member_is_removed_for_a_new_claim_and_added_with_a_peer_url_by_hand(tmp_path):
     """For the second remedy, the template names no peer URL, and those of the survivors follow no common pattern."""
     options = LabOptions(pod_management="Parallel")
@@ -401,7 +411,7 @@ async def test_a_learner_that_runs_beside_the_failed_member_is_removed(tmp_path)
 
 
 @pytest.mark.tier("all")
-@carries_out("preflight.stateful_set.image_scripts._set")
+@carries_out("preflight.stateful_set.image_scripts.way_to_set_variable")
 async def test_a_start_from_a_snapshot_is_turned_off(tmp_path):
     async with activities_in_lab(LabOptions(shape="bitnami")) as harness:
         kubectl = Kubectl(harness.lab.kubeconfig, NAMESPACE, tmp_path)
@@ -423,7 +433,8 @@ async def test_a_start_from_a_snapshot_is_turned_off(tmp_path):
 
 @pytest.mark.tier("all")
 @carries_out(
-    "preflight.stateful_set.rollout._judge_rollout", "kubernetes.edits.headless_service.way_to_restore"
+    "preflight.stateful_set.rollout.check_outdated_survivors",
+    "kubernetes.edits.headless_service.way_to_restore",
 )
 async def test_a_moving_rollout_is_stopped_and_a_service_is_restored(tmp_path):
     """The controller is stopped at the moment before it would delete kube-etcd-2."""
@@ -450,7 +461,7 @@ async def test_a_moving_rollout_is_stopped_and_a_service_is_restored(tmp_path):
 
 
 @pytest.mark.tier("all")
-@carries_out("preflight.members.resume.check_record", "preflight.objects.check_stateful_set")
+@carries_out("preflight.members.resume.check_record", "preflight.objects.refuse_stateful_set")
 async def test_another_replacement_is_stopped_or_finished(tmp_path):
     async with product_in_lab(LabOptions(), tmp_path) as product:
         kubeconfig, address = product.lab.kubeconfig, product.client.service_client.config.target_host

@@ -72,7 +72,7 @@ async def test_a_rollback_puts_the_hook_back(product):
     assert await chart.spec() == chart.before
 
 
-@carries_out("preflight.members_left._add_as_learner")
+@carries_out("preflight.members_left.way_to_add_as_learner")
 async def test_two_members_in_an_empty_dir_have_left_and_come_back(product):
     """`recover` needs claims. The remedy brings the first member back, and a replacement the second member."""
     chart = await Chart(product).install(volume={"emptyDir": {}})

@@ -1,63 +1,59 @@
-"""Preflight: checks that etcd's certificates stay valid. Members with expired certificates appear to have failed.
+"""Preflight: checks that etcd's certificates stay valid, and finds the volumes from which our Pods get them.
 
-If etcd's image has no `cat`, the utility Pod reads the certificates before the member is removed.
+Members with expired certificates appear to have failed. If etcd's image has no `cat`, the utility Pod reads the
+certificates before the member is removed.
 """
 
 from datetime import UTC, datetime, timedelta
 
-from replace_etcd.errors import PreconditionFailed
-from replace_etcd.kubernetes.pods.utility_pod import CLIENT_DIRECTORY, CONTAINER
-from replace_etcd.models.request import ReplacementRequest
-from replace_etcd.models.target import ReplacementTarget
-from replace_etcd.observation.files import READ_SECONDS
-from replace_etcd.observation.value import Observation
-from replace_etcd.preflight.state import PreflightState
-from replace_etcd.runtime.certificates import (
-    RENEW,
-    Certificate,
-    expire_too_soon,
-    parse_certificates,
-    time_left,
+from replace_etcd.kubernetes.shapes.certificate_volumes import (
+    certificate_volumes,
+    projected_secrets_of,
+    secrets_of,
 )
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.kubernetes.shapes.etcdctl_access import password_file
+from replace_etcd.models.plan import Check
+from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.preflight.facts import CertificateMounts, Judged, Manifest, Members
+from replace_etcd.runtime.certificates import RENEW, Certificate, time_left
 
 MINIMUM_VALIDITY = timedelta(hours=24)
+MOUNTS = "certificates Secret"
 
 
-def check_certificates(state: PreflightState, observed: Observation) -> None:
+def check_certificates(members: Members, needed: timedelta) -> list[Check]:
     """Refuse if a certificate could expire before the replacement ends, including the longest permitted hold."""
-    read = observed.certificates_in_pods
-    paths = ", ".join(read.paths)
-    _report_expiry(state, read.found)
+    certificates = members.observed.certificates_in_pods
+    paths = ", ".join(certificates.paths)
+    checks = [_check_expiry(certificates.found, needed)] if certificates.found else []
     if not paths:
-        signs = observed.etcdctl is not None and observed.etcdctl.skips_verification
-        why = "etcd signs its own" if signs else "etcd serves without TLS"
-        state.findings.ok("certificates", f"no certificates are needed, because {why}")
-    elif state.unread_certificates:
+        access = members.observed.etcdctl
+        why = "etcd signs its own" if access and access.skips_verification else "etcd serves without TLS"
+        checks.append(Check.ok("certificates", f"no certificates are needed, because {why}"))
+    elif members.unread_certificates:
         evidence = (
             "etcd's image has no cat; the utility Pod reads these certificates before the member is removed"
         )
-        state.findings.ok("certificates", f"{evidence}: {paths}")
-    elif read.errors or not read.found:
-        evidence = "; ".join(read.errors) or "the certificates could not be read in any pod"
+        checks.append(Check.ok("certificates", f"{evidence}: {paths}"))
+    elif certificates.errors or not certificates.found:
+        evidence = "; ".join(certificates.errors) or "the certificates could not be read in any pod"
         way_out = f"check that these certificates stay valid during the replacement: {paths}"
-        state.findings.warn("certificates that could not be read", evidence, way_out)
+        checks.append(Check.warn("certificates that could not be read", evidence, way_out))
+    return checks
 
 
-def _report_expiry(state: PreflightState, found: list[Certificate]) -> None:
+def _check_expiry(found: list[Certificate], needed: timedelta) -> Check:
     now = datetime.now(UTC)
-    needed = required_validity(state.request)
     listed = ", ".join(f"{one.subject} {time_left(one, now)}" for one in found)
     if any(one.not_after <= now for one in found):
         evidence = f"{listed}; members with expired certificates reject each other and appear to have failed"
-        state.findings.refuse("certificates", evidence, f"{RENEW}, then check which members still fail")
-    elif any(one.not_after - now < needed for one in found):
+        return Check.refuse("certificates", evidence, f"{RENEW}, then check which members still fail")
+    if any(one.not_after - now < needed for one in found):
         evidence = (
             f"{listed}; certificates must be valid for {needed}, as the replacement may be on hold that long"
         )
-        state.findings.refuse("certificates", evidence, f"{RENEW}, or shorten limits.hold")
-    elif found:
-        state.findings.ok("certificates", listed)
+        return Check.refuse("certificates", evidence, f"{RENEW}, or shorten limits.hold")
+    return Check.ok("certificates", listed)
 
 
 def required_validity(request: ReplacementRequest) -> timedelta:
@@ -65,21 +61,33 @@ def required_validity(request: ReplacementRequest) -> timedelta:
     return max(MINIMUM_VALIDITY, request.limits.hold)
 
 
-async def check_in_utility_pod(tools: Toolbox, target: ReplacementTarget, pod: str) -> str:
-    """A trial: read in the utility Pod the certificates that could not be read in etcd's own image.
+def find_certificate_volumes(
+    manifest: Manifest, members: Members, pod: str
+) -> Judged[CertificateMounts] | None:
+    """Find the pod's volumes with the TLS files for `etcdctl`; None if a Secret has to be found by its name."""
+    access = members.observed.etcdctl
+    if access is None:
+        return None
+    container = manifest.etcd_container
+    other_files = [*members.unread_certificates, password_file(container)]
+    if volumes := certificate_volumes(manifest.pods[pod], container, access, other_files):
+        mounts = CertificateMounts(next(iter(secrets_of(volumes)), ""), volumes)
+        names = [*secrets_of(volumes), *projected_secrets_of(volumes)]
+        return Judged(mounts, [Check.ok(MOUNTS, ", ".join(names) or "not in a Secret")])
+    if access.cacert or access.cert:
+        return None
+    why = "signs its own certificate" if access.skips_verification else "serves without TLS"
+    return Judged(CertificateMounts(), [Check.ok(MOUNTS, f"none, because etcd {why}")])
 
-    Returns a text about unreadable files to append to the step's note, or "". Raises `PreconditionFailed` if a
-    certificate expires too soon.
-    """
-    has_certificate = target.client_secret and not target.client_password_key
-    files = [*target.unread_certificates, *([f"{CLIENT_DIRECTORY}/tls.crt"] if has_certificate else [])]
-    command = ["/bin/sh", "-c", 'cat "$@"', "sh", *files]
-    answer = await tools.cluster.execute(target.user_cluster, pod, CONTAINER, command, seconds=READ_SECONDS)
-    try:
-        found, missing = parse_certificates(answer.stdout), ""
-    except ValueError:
-        found, missing = [], f"there is no certificate in {', '.join(files)}"
-    if why := expire_too_soon(found, target.certificates_needed_for, datetime.now(UTC)):
-        raise PreconditionFailed(why)
-    said = answer.stderr.strip()[-300:] or missing
-    return f"; some certificates could not be read, so check their expiry yourself: {said}" if said else ""
+
+def choose_certificates_secret(names: list[str] | None, prefix: str, pod: str) -> Judged[CertificateMounts]:
+    """Choose the only Secret with the configured name prefix. `names` is None if Secrets may not be listed."""
+    way_out = "set REPLACE_ETCD_CERTIFICATES_SECRET_PREFIX"
+    if names is None:
+        evidence = f"{pod} mounts no Secret that starts with {prefix}, and Secrets may not be listed"
+        way_out += ", or grant list of secrets in the namespace"
+    elif len(set(names)) != 1:
+        evidence = f"{len(set(names))} Secrets start with {prefix}: {', '.join(names) or 'none'}"
+    else:
+        return Judged(CertificateMounts(names[0]), [Check.ok(MOUNTS, names[0])])
+    return Judged(CertificateMounts(), [Check.refuse(MOUNTS, evidence, way_out)])

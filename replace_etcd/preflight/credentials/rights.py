@@ -5,12 +5,15 @@ with what `deploy/` grants.
 """
 
 from collections.abc import Iterable
+from dataclasses import dataclass
 
 from replace_etcd.kubernetes.edits.disruption_budget import usual_budget_name
 from replace_etcd.kubernetes.placement.nodes import NODE_LEASES
 from replace_etcd.kubernetes.shapes.flag_in_config_map import copy_name
+from replace_etcd.models.plan import Check
+from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.observation.permissions import Right
-from replace_etcd.preflight.state import PreflightState
+from replace_etcd.preflight.procedure import PlannedProcedure
 from replace_etcd.settings import Settings
 
 REQUIRED = "permissions"
@@ -31,37 +34,51 @@ GRANT_LIST = (
 )
 
 
-def needed_rights(state: PreflightState) -> dict[str, tuple[list[Right], str]]:
-    """Return, by the name of its check, each group of permissions that this replacement uses, and the remedy."""
-    settings = with_names(state.tools.settings, state.stateful_set_name, state.pdb_name)
-    is_vendors = state.is_vendors
-    wanted = rights(settings, state.namespace, whole_node=state.drains_node, is_vendors=is_vendors)
-    unseen = list[Right]()
-    if state.in_place:
-        wanted, unseen = in_place_rights(settings, state.namespace, is_shared=not state.tools.temporal.owner)
-        wanted += unseen if state.request.new_volume else []
-    wanted += new_volume_rights(state.namespace) if state.request.new_volume else []
-    if copy_name(settings) in (state.flag.original, state.flag.existing):
-        wanted += copy_rights(settings, state.namespace)
-    return {
-        REQUIRED: (wanted, GRANT),
-        "permissions, for people": (event_rights(state.namespace), WITHOUT_EVENTS),
-        "permissions, for the diagnosis": (log_rights(state.namespace), WITHOUT_LOGS),
-        "permissions, for node locks": ([] if state.in_place else lock_rights(), WITHOUT_NAMESPACES),
-        "not visible": (unseen, ""),
-        "permissions, for checks": (template_rights(state.namespace), GRANT_READING),
-        "permissions, for names": ([] if is_vendors else name_rights(state.namespace), GRANT_NAMES),
-    }
+@dataclass(frozen=True)
+class RightsGroup:
+    """Permissions with one purpose: the name of their check, and the remedy if some are missing."""
+
+    name: str
+    rights: list[Right]
+    way_out: str
 
 
-def check_rights(state: PreflightState, lacks: list[str]) -> None:
+def needed_rights(
+    settings: Settings,
+    request: ReplacementRequest,
+    procedure: PlannedProcedure,
+    *,
+    is_vendors: bool,
+    is_shared: bool,
+) -> list[RightsGroup]:
+    """Return each group of permissions that this replacement uses. The settings have the names of its objects."""
+    namespace = request.user_cluster
+    of_procedure = procedure.rights(settings, request, is_vendors=is_vendors, is_shared=is_shared)
+    required = [*of_procedure.required, *(new_volume_rights(namespace) if request.new_volume else [])]
+    if copy_name(settings) in (procedure.flag.original, procedure.flag.existing):
+        required += copy_rights(settings, namespace)
+    return [
+        RightsGroup(REQUIRED, required, GRANT),
+        RightsGroup("permissions, for people", event_rights(namespace), WITHOUT_EVENTS),
+        RightsGroup("permissions, for the diagnosis", log_rights(namespace), WITHOUT_LOGS),
+        RightsGroup("permissions, for node locks", of_procedure.for_node_locks, WITHOUT_NAMESPACES),
+        RightsGroup("not visible", of_procedure.for_visibility, ""),
+        RightsGroup("permissions, for checks", template_rights(namespace), GRANT_READING),
+        RightsGroup("permissions, for names", [] if is_vendors else name_rights(namespace), GRANT_NAMES),
+    ]
+
+
+def check_rights(needed: list[RightsGroup], lacking: list[str]) -> list[Check]:
     """Refuse if the worker lacks a required permission, warn if it lacks an optional one, and list them all."""
-    for name, (wanted, remedy) in needed_rights(state).items():
-        missing = [str(right) for right in wanted if str(right) in lacks]
-        if name == REQUIRED:
-            state.findings.judge(name, not missing, evidence_of(missing, len(wanted)), remedy)
+    checks = []
+    for group in needed:
+        missing = [str(right) for right in group.rights if str(right) in lacking]
+        evidence = evidence_of(missing, len(group.rights))
+        if group.name == REQUIRED:
+            checks.append(Check.require(group.name, not missing, evidence, group.way_out))
         elif missing:
-            state.findings.warn(name, evidence_of(missing, len(wanted)), remedy)
+            checks.append(Check.warn(group.name, evidence, group.way_out))
+    return checks
 
 
 def with_names(settings: Settings, stateful_set: str, pdb: str = "") -> Settings:

@@ -1,86 +1,135 @@
 """Preflight: plans a client Pod with root's credentials, if etcd requires authentication and its pods lack them.
 
-The client Pod is only planned here. If etcd even denies the members' status, `preflight/trial_client.py` starts such
-a Pod for the preflight.
+The client Pod is only planned here. If etcd even denies the members' status, `preflight/trials/client_pod.py` starts
+such a Pod for the preflight.
 """
 
-from replace_etcd.diagnosis.remedies import ASK_FOR_SECRET, SECRET_SETTING
-from replace_etcd.errors import CommandFailed
-from replace_etcd.etcd.survivors import Survivors
+from dataclasses import replace
+
+from replace_etcd.cluster import CommandResult
+from replace_etcd.diagnosis.remedies import ASK_FOR_SECRET, LOGIN_FAILED, SECRET_SETTING, WRONG_PASSWORD
+from replace_etcd.etcd.command_results import denial_in, error_message
+from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.kubernetes.shapes.etcdctl_access import POD
+from replace_etcd.models.plan import Check
 from replace_etcd.models.target import Survivor
 from replace_etcd.observation.access import client_secrets
-from replace_etcd.preflight.state import PreflightState
+from replace_etcd.observation.value import Observation
+from replace_etcd.preflight.facts import Judged, Manifest, RootClient, Unfinished
+from replace_etcd.settings import Settings
 
-PROBE_SECONDS = 3.0
+AUTHENTICATION = "authentication"
+NO_ANSWER = "find out why these members report their status but fail this command, then start again"
+START_INSTEAD = (
+    "run `replace-etcd start --require-approval` with the same options: it asks etcd from that Pod, shows the plan, and"
+    " changes nothing until the plan is approved"
+)
+REPAIR_POD = (
+    "check that the Secret exists and has root's credentials, and that Pods of this namespace may start and may reach"
+    " etcd's client port, then start again"
+)
 NO_ENDPOINT = (
     "a separate client Pod cannot administer etcd, because the members advertise no client URLs that contain their"
     " pod names: give the etcd pods a certificate with the common name root"
 )
 
 
-def check_client_secret(state: PreflightState) -> None:
+def check_client_secret(manifest: Manifest, wanted: str | None, settings: Settings) -> list[Check]:
     """Refuse if the request names a client Secret that the worker's settings do not allow."""
-    wanted, allowed = state.request.client_secret, client_secrets(state.objects, state.tools.settings)[0]
-    if wanted and wanted not in allowed:
-        evidence = f"Secret {wanted} may not be mounted; allowed Secrets: {', '.join(allowed) or 'none'}"
-        way_out = f"add the Secret to the setting {SECRET_SETTING}, a list with commas"
-        state.findings.refuse("client Secret", evidence, way_out)
+    allowed, _ = client_secrets(manifest.objects, settings)
+    if not wanted or wanted in allowed:
+        return []
+    evidence = f"Secret {wanted} may not be mounted; allowed Secrets: {', '.join(allowed) or 'none'}"
+    way_out = f"add the Secret to the setting {SECRET_SETTING}, a list with commas"
+    return [Check.refuse("client Secret", evidence, way_out)]
 
 
-def choose_client_secret(state: PreflightState) -> str:
-    """Choose the Secret of the request, of an unfinished replacement, or the default; return the remedy, or ""."""
-    allowed, default = client_secrets(state.objects, state.tools.settings)
-    begun = state.begun.client_secret if state.begun else ""
-    secret = state.request.client_secret or begun or default
-    if secret not in allowed:
-        if not allowed:
-            return ASK_FOR_SECRET
-        return f"choose the Secret with root's credentials with --client-secret: {', '.join(allowed)}"
-    state.client_secret, state.client_password_key = secret, allowed[secret]
-    return ""
+def choose_client_secret(
+    manifest: Manifest, wanted: str | None, unfinished: Unfinished, settings: Settings
+) -> RootClient | str:
+    """Choose the Secret of the request, of an unfinished replacement, or the default; otherwise return the remedy."""
+    allowed, default = client_secrets(manifest.objects, settings)
+    begun = unfinished.target.client_secret if unfinished.target else ""
+    secret = wanted or begun or default
+    if secret in allowed:
+        return RootClient(secret, allowed[secret])
+    if not allowed:
+        return ASK_FOR_SECRET
+    return f"choose the Secret with root's credentials with --client-secret: {', '.join(allowed)}"
 
 
-def plan_client_pod(state: PreflightState) -> str:
-    """Choose the client Pod's Secret and endpoint; return "" on success, otherwise the remedy."""
-    endpoint = endpoint_of_each(state.survivors)
-    if way_out := choose_client_secret(state) if endpoint else NO_ENDPOINT:
-        return way_out
-    state.client_endpoint, secret = endpoint, state.client_secret
-    evidence = (
-        f"authentication is on, and the etcd pods lack root's credentials: a client Pod with Secret {secret} will"
-        " administer etcd, and will compare the survivors' hashkv before the member is removed"
+def refuse_without_secret(health: ClusterHealth, way_out: str) -> Check:
+    """Refuse because members deny their status, and no Secret has root's credentials."""
+    evidence = _describe_denial(health)
+    is_wrong_password = any(LOGIN_FAILED in said for said in health.denied.values())
+    return Check.refuse(
+        AUTHENTICATION, evidence, WRONG_PASSWORD if is_wrong_password else f"authentication is on: {way_out}"
     )
-    state.findings.ok("authentication", evidence)
-    return ""
 
 
-async def choose_client_endpoint(state: PreflightState) -> None:
-    """A trial: if the members advertise several client URLs, choose the first at which one survivor reaches another."""
-    patterns = _client_url_patterns(state.survivors)
-    if not state.client_secret or state.trial_client or len(patterns) < 2:
-        return
-    asking, asked = state.survivors[0], state.survivors[-1]
-    failures = []
-    for pattern in patterns:
-        url = pattern.replace(POD, asked.pod)
-        try:
-            await Survivors(state.tools).status(state, asking.pod, endpoint=url, seconds=PROBE_SECONDS)
-        except CommandFailed as error:
-            failures.append(f"{url}: {error}")
-        else:
-            state.client_endpoint = pattern
-            return
-    evidence = f"{asking.pod} reaches no client URL of {asked.pod}: {'; '.join(failures)}"
-    state.findings.warn("client URLs", f"{evidence}; the client Pod tries the first URL before the removal")
+def refuse_without_client_pod(health: ClusterHealth, client: RootClient, problem: str | None = None) -> Check:
+    """Refuse because members deny their status, and the client Pod has a `problem`, or may not be created by a plan."""
+    pod = f"a client Pod with Secret {client.secret}"
+    if problem is None:
+        evidence = (
+            f"{_describe_denial(health)}; only {pod} can examine the members, and a plan creates no Pod"
+        )
+        return Check.refuse(AUTHENTICATION, evidence, START_INSTEAD)
+    return Check.refuse(
+        AUTHENTICATION, f"{_describe_denial(health)}; {pod} cannot ask either: {problem}", REPAIR_POD
+    )
+
+
+def _describe_denial(health: ClusterHealth) -> str:
+    said = "; ".join(dict.fromkeys(health.denied.values()))
+    return f"etcd runs in {', '.join(health.denied)}, but denies its status to etcdctl there ({said})"
+
+
+def running_client(observed: Observation, chosen: RootClient | str) -> RootClient:
+    """Return the client through which the members were observed; without a Secret if no client Pod was needed."""
+    if observed.trial_client is None or isinstance(chosen, str):
+        return RootClient()
+    return replace(chosen, endpoint=observed.trial_client.access.endpoint, is_running=True)
+
+
+def check_administration(
+    user_list: CommandResult, client: RootClient, chosen: RootClient | str, survivors: list[Survivor]
+) -> Judged[RootClient]:
+    """Check that the preflight's etcdctl may administer etcd; if not, plan a client Pod with the `chosen` Secret.
+
+    With authentication on, only root can remove, add and hash members. `user list` is the test on 3.4 to 3.7: it needs
+    the same permission, and changes nothing. (`auth status` is newer, and only root may call it.)
+    """
+    said = error_message(user_list.stderr)
+    if user_list.exit_code == 0:
+        evidence = "etcdctl may administer etcd: authentication is off, or etcdctl has root's certificate or password"
+        if client.is_running:
+            evidence = f"authentication is on: a client Pod with Secret {client.secret} may administer etcd"
+        return Judged(client, [Check.ok(AUTHENTICATION, evidence)])
+    if not denial_in(said):
+        evidence = f"could not determine whether etcdctl may administer etcd: {said}"
+        return Judged(client, [Check.refuse(AUTHENTICATION, evidence, NO_ANSWER)])
+    if client.is_running:
+        evidence = f"Secret {client.secret} does not let etcdctl administer etcd: {said}"
+        return Judged(client, [Check.refuse(AUTHENTICATION, evidence, ASK_FOR_SECRET)])
+    endpoint = endpoint_of_each(survivors)
+    if not endpoint or isinstance(chosen, str):
+        evidence = f"etcdctl in the etcd pods may not administer etcd: {said}"
+        way_out = f"authentication is on: {chosen if endpoint else NO_ENDPOINT}"
+        return Judged(client, [Check.refuse(AUTHENTICATION, evidence, way_out)])
+    evidence = (
+        f"authentication is on, and the etcd pods lack root's credentials: a client Pod with Secret {chosen.secret}"
+        " will administer etcd, and will compare the survivors' hashkv before the member is removed"
+    )
+    return Judged(replace(chosen, endpoint=endpoint), [Check.ok(AUTHENTICATION, evidence)])
 
 
 def endpoint_of_each(survivors: list[Survivor]) -> str:
     """Return the URL at which other pods reach a member, with `{pod}` for its pod; empty if there is none."""
-    return next(iter(_client_url_patterns(survivors)), "")
+    return next(iter(client_url_patterns(survivors)), "")
 
 
-def _client_url_patterns(survivors: list[Survivor]) -> list[str]:
+def client_url_patterns(survivors: list[Survivor]) -> list[str]:
     """Return the client URLs that every survivor advertises with the name of its own pod."""
     of_each = [
         [url.replace(each.pod, POD) for url in each.client_urls] for each in survivors if each.client_urls

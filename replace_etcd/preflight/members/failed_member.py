@@ -1,194 +1,264 @@
 """Preflight: identifies the failed member, and the replica that it belongs to."""
 
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 
 from replace_etcd.diagnosis.membership import way_to_remove
-from replace_etcd.diagnosis.next_action import are_replaced_together, runs_learners
+from replace_etcd.diagnosis.next_action import are_replaced_together
 from replace_etcd.etcd.etcdctl import belongs_to, is_address, reachable_urls
-from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.kubernetes.ordinals import ordinal_of
-from replace_etcd.models.plan import NOTHING_TO_REPLACE, Member
+from replace_etcd.models.plan import NOTHING_TO_REPLACE, Check, Member
+from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.target import OtherMember, Survivor
 from replace_etcd.models.way_out import WayOut
+from replace_etcd.preflight.facts import Failure, Manifest, Members, Resumption, Unfinished, Volume
 from replace_etcd.preflight.members import resume
-from replace_etcd.preflight.members.membership import command_for_people, listed_by_template
-from replace_etcd.preflight.state import PreflightState
+from replace_etcd.preflight.members.membership import listed_by_template
+from replace_etcd.preflight.members.old_data import is_proved_wrong, keeps_old_data
+from replace_etcd.preflight.procedure import PlannedProcedure
+
+NAME = "exactly one failed member"
 
 
-def find_failed_member(state: PreflightState, health: ClusterHealth) -> bool:
-    """Identify the one listed member that did not answer, and its replica; refuse and return False if that fails.
+@dataclass(frozen=True)
+class Identification:
+    """The result of the search for the failed member. Without survivors, the preflight cannot go on."""
+
+    failure: Failure
+    resumption: Resumption
+    checks: list[Check]
+
+
+@dataclass(frozen=True)
+class _Suspects:
+    """The listed members and the pods that did not answer, without those whose turn comes later."""
+
+    members: list[Member]
+    pods: list[str]
+    other_members: list[OtherMember] = field(default_factory=list)
+    pods_for_later: list[str] = field(default_factory=list)
+
+    def __str__(self) -> str:
+        failed = describe_members(self.members) or "none"
+        return f"failed: {failed}; pods without an answer: {', '.join(self.pods) or 'none'}"
+
+    def failure_of(self, replica: str, member: Member) -> Failure:
+        return Failure(
+            replica, member, other_members=self.other_members, pods_without_member=self.pods_for_later
+        )
+
+
+def find_failed_member(
+    manifest: Manifest,
+    procedure: PlannedProcedure,
+    members: Members,
+    unfinished: Unfinished,
+    request: ReplacementRequest,
+) -> Identification:
+    """Identify the one listed member that did not answer, its replica, and where an earlier run has stopped.
 
     In a resumed replacement, the member may already be removed, or may be the new member that has not joined yet.
     """
-    answered = {status.member_id for status in state.statuses.values()}
-    failed = [member for member in state.members if member.id not in answered]
-    silent = list(health.silent)
-    if _are_replaced_together(state, failed, silent):
-        silent.sort(key=ordinal_of)  # with OrderedReady, a pod is created only once those before it are Ready
-        state.other_members = [_other_member(state, pod, failed) for pod in silent[1:]]
-        state.pods_without_member, silent = silent[1:], silent[:1]
-        failed = [member for member in failed if belongs_to(member, silent[0])]
-    if len(failed) > 1:
-        evidence = f"{describe_members(failed)} have failed; {len(state.statuses)} of {state.voters} answer"
-        state.findings.refuse("exactly one failed member", evidence, _remove_first(state, failed), fatal=True)
-        return False
-    silent = _without_pods_for_later(state, failed, silent)
-    evidence = (
-        f"failed: {describe_members(failed) or 'none'}; pods without an answer: {', '.join(silent) or 'none'}"
-    )
-    if len(failed) == 1 and len(silent) == 1:
-        state.failed_member, state.replica = failed[0], silent[0]
-        resume.resume_with_silent_member(state, failed[0])
-    elif failed or not (resume.resume_from_removed(state, silent) or resume.resume_with_all_answering(state)):
-        way_out = _nothing_to_replace(state)
-        state.findings.refuse("exactly one failed member", evidence, way_out, fatal=True)
-        return False
-    if not _matches_requested_replica(state) or not _has_peer_url(state):
-        return False
-    if state.other_members:
-        evidence += f"; {', '.join(state.pods_without_member)} failed, too, and will be replaced next"
-    elif others := state.pods_without_member:
-        evidence += f"; {', '.join(others)} has no member and needs its own replacement after this one"
-    state.findings.ok("exactly one failed member", evidence)
-    urls = reachable_urls(state.failed_member, state.members)
-    state.failed_member = state.failed_member.model_copy(update={"client_urls": urls})
-    state.survivors = _survivors(state)
-    _check_member_matches_pod(state)
-    return True
+    start = Resumption(unfinished, resume.is_half_done(manifest, procedure, unfinished, members.statuses))
+    suspects = _suspects(manifest, procedure, members, unfinished)
+    if len(suspects.members) > 1:
+        return Identification(Failure(""), start, [_refuse_several(manifest, members, suspects, unfinished)])
+    suspects = _one_at_a_time(suspects, request.failed_replica)
+    found = _failure_among(suspects, manifest, procedure, members, start, new_volume=request.new_volume)
+    if found is None:
+        refusal = Check.refuse(NAME, str(suspects), way_without_failed_member(manifest, members, unfinished))
+        return Identification(Failure(""), start, [refusal])
+
+    failure, resumption = found
+    checks = resume.warn_of_resumption(resumption)
+    named = None if procedure.has_approved(unfinished, failure.replica) else request.failed_replica
+    if fatal := _refuse_other_replica(failure, named) or refuse_without_peer_url(members, failure):
+        return Identification(failure, resumption, [*checks, fatal])
+    member = failure.member.model_copy(update={"client_urls": reachable_urls(failure.member, members.listed)})
+    failure = replace(failure, member=member, survivors=_survivors(manifest, members, failure.replica))
+    checks += [Check.ok(NAME, f"{suspects}{_later(failure)}"), _check_member_matches_pod(manifest, failure)]
+    return Identification(failure, resumption, checks)
 
 
-def _are_replaced_together(state: PreflightState, failed: list[Member], silent: list[str]) -> bool:
+def _suspects(
+    manifest: Manifest, procedure: PlannedProcedure, members: Members, unfinished: Unfinished
+) -> _Suspects:
+    answered = {status.member_id for status in members.statuses.values()}
+    failed = [member for member in members.listed if member.id not in answered]
+    has_several = len(members.silent) > 1 and procedure.has_learner_pods(members.observed)
+    if not (has_several and _are_replaced_together(members, failed, unfinished)):
+        return _Suspects(failed, members.silent)
+    # With OrderedReady, a pod is created only once the pods before it are Ready.
+    first, *later = sorted(members.silent, key=ordinal_of)
+    others = [_other_member(manifest, members, unfinished, pod, failed) for pod in later]
+    return _Suspects([member for member in failed if belongs_to(member, first)], [first], others, later)
+
+
+def _are_replaced_together(members: Members, failed: list[Member], unfinished: Unfinished) -> bool:
     """A resumed run replaces only the members of its approval, whose causes its own steps have hidden."""
-    if len(silent) < 2 or not (state.in_place and state.observed and runs_learners(state.observed)):
-        return False
-    if state.begun:
-        return set(silent) <= set(state.begun.replicas) and all(
-            any(belongs_to(member, pod) for pod in silent) for member in failed
-        )
-    return state.diagnosis is not None and are_replaced_together(state.observed, state.diagnosis, failed)
+    if unfinished.target is None:
+        return are_replaced_together(members.observed, members.diagnosis, failed)
+    return set(members.silent) <= set(unfinished.target.replicas) and all(
+        any(belongs_to(member, pod) for pod in members.silent) for member in failed
+    )
 
 
-def _other_member(state: PreflightState, pod: str, failed: list[Member]) -> OtherMember:
-    uid = state.pods[pod]["metadata"]["uid"]
-    if earlier := state.begun_for(pod):
+def _other_member(
+    manifest: Manifest, members: Members, unfinished: Unfinished, pod: str, failed: list[Member]
+) -> OtherMember:
+    uid = manifest.pods[pod]["metadata"]["uid"]
+    if earlier := unfinished.target_for(pod):
         return OtherMember.model_validate(dict(earlier) | {"pod_uid": uid})
-    as_first = replace(state, replica=pod)
-    member = next((each for each in failed if belongs_to(each, pod)), None) or listed_by_template(as_first)
+    listed = next((each for each in failed if belongs_to(each, pod)), None)
+    member = listed or listed_by_template(manifest, members.listed, pod)
     return OtherMember(
         replica=pod,
         pod_uid=uid,
         member_id=member.id,
         member_name=member.name or pod,
         peer_urls=member.peer_urls,
-        client_urls=reachable_urls(member, state.members),
-        keeps_old_data=as_first.keeps_old_data,
-        is_proved_wrong=as_first.is_proved_wrong,
+        client_urls=reachable_urls(member, members.listed),
+        keeps_old_data=keeps_old_data(members, pod, Resumption(), Volume()),
+        is_proved_wrong=is_proved_wrong(members, Failure(pod, member), Resumption()),
     )
 
 
-def _without_pods_for_later(state: PreflightState, failed: list[Member], silent: list[str]) -> list[str]:
+def _one_at_a_time(suspects: _Suspects, named: str | None) -> _Suspects:
     """Choose which of several unresponsive pods to replace now; the others, whose members were removed, must wait."""
-    if len(silent) < 2:
-        return silent
-    named = state.request.failed_replica
-    own = [pod for pod in silent if (belongs_to(failed[0], pod) if failed else pod == named)]
-    first = own[0] if own else silent[0]
-    state.pods_without_member = [pod for pod in silent if pod != first]
-    return [first]
+    if len(suspects.pods) < 2:
+        return suspects
+    failed = suspects.members
+    own = [pod for pod in suspects.pods if (belongs_to(failed[0], pod) if failed else pod == named)]
+    first = (own or suspects.pods)[0]
+    return replace(suspects, pods=[first], pods_for_later=[pod for pod in suspects.pods if pod != first])
 
 
-def _matches_requested_replica(state: PreflightState) -> bool:
-    named, name = state.request.failed_replica, "the named replica"
-    is_next = state.in_place and state.begun_for(state.replica) is not None
-    if is_next or named in (None, state.replica, *(each.replica for each in state.other_members)):
-        return True
-    if named in state.pods_without_member:
-        evidence = f"{named} has no member, and the failed member of {state.replica} is still listed"
-        way_out = (
-            f"replace {state.replica} first: etcd adds no member while an existing member is disconnected"
+def _failure_among(
+    suspects: _Suspects,
+    manifest: Manifest,
+    procedure: PlannedProcedure,
+    members: Members,
+    start: Resumption,
+    *,
+    new_volume: bool,
+) -> tuple[Failure, Resumption] | None:
+    if suspects.members and not suspects.pods:
+        return None
+    if suspects.members:
+        failure = suspects.failure_of(suspects.pods[0], suspects.members[0])
+        may_leave_volume = new_volume and len(members.silent) == 1
+        is_lost = may_leave_volume and members.observed.member(failure.replica).is_volume_lost
+        return resume.resume_with_silent_member(
+            manifest, procedure, members, failure, start, volume_is_lost=is_lost
         )
+    if suspects.pods:
+        replica = suspects.pods[0]
+        failure = suspects.failure_of(
+            replica, resume.removed_member(manifest, members, start.unfinished, replica)
+        )
+        if resumption := resume.resume_from_removed(manifest, members, failure, start):
+            return failure, resumption
+    if found := resume.resume_with_all_answering(members, start):
+        replica, member, resumption = found
+        return suspects.failure_of(replica, member), resumption
+    return None
+
+
+def _later(failure: Failure) -> str:
+    pods = ", ".join(failure.pods_without_member)
+    if failure.other_members:
+        return f"; {pods} failed, too, and will be replaced next"
+    return f"; {pods} has no member and needs its own replacement after this one" if pods else ""
+
+
+def _refuse_other_replica(failure: Failure, named: str | None) -> Check | None:
+    replica = failure.replica
+    if named in (None, replica, *(each.replica for each in failure.other_members)):
+        return None
+    if named in failure.pods_without_member:
+        evidence = f"{named} has no member, and the failed member of {replica} is still listed"
+        way_out = f"replace {replica} first: etcd adds no member while an existing member is disconnected"
     else:
         evidence = f"{named} answers and is healthy"
-        way_out = f"the failed replica is {state.replica}; name that replica in the request, or name none"
-    state.findings.refuse(name, evidence, way_out, fatal=True)
-    return False
+        way_out = f"the failed replica is {replica}; name that replica in the request, or name none"
+    return Check.refuse("the named replica", evidence, way_out)
 
 
-def _survivors(state: PreflightState) -> list[Survivor]:
-    urls = {member.id: reachable_urls(member, state.members) for member in state.members}
+def _survivors(manifest: Manifest, members: Members, replica: str) -> list[Survivor]:
+    urls = {member.id: reachable_urls(member, members.listed) for member in members.listed}
     return [
         Survivor(
             pod=pod,
-            pod_uid=state.pods[pod]["metadata"]["uid"],
+            pod_uid=manifest.pods[pod]["metadata"]["uid"],
             member_id=status.member_id,
             client_urls=urls.get(status.member_id, []),
         )
-        for pod, status in state.statuses.items()
-        if pod != state.replica
+        for pod, status in members.statuses.items()
+        if pod != replica
     ]
 
 
-def _remove_first(state: PreflightState, failed: list[Member]) -> WayOut:
-    """Return the remedy for several failed members. An unfinished replacement keeps its own member."""
-    if state.record is None or state.observed is None:
-        return state.advice
-    others = [member for member in failed if not belongs_to(member, state.record.replica)]
+def _refuse_several(
+    manifest: Manifest, members: Members, suspects: _Suspects, unfinished: Unfinished
+) -> Check:
+    """Refuse several failed members. The remedy leaves an unfinished replacement its own member."""
+    voters = manifest.replicas - len(suspects.pods_for_later)
+    evidence = f"{describe_members(suspects.members)} have failed; {len(members.statuses)} of {voters} answer"
+    if unfinished.record is None:
+        return Check.refuse(NAME, evidence, members.advice)
+    others = [member for member in suspects.members if not belongs_to(member, unfinished.record.replica)]
     sentence = "etcd adds no member while another is disconnected: remove it"
-    return way_to_remove(state.observed, others, sentence)
+    return Check.refuse(NAME, evidence, way_to_remove(members.observed, others, sentence))
 
 
-def _has_peer_url(state: PreflightState) -> bool:
-    if state.failed_member.peer_urls:
-        return True
-    evidence = f"the peer URL of {state.replica} cannot be derived from its template or the other members"
-    command = command_for_people(state, ["member", "add", state.failed_member.name, "--peer-urls=URL"])
+def refuse_without_peer_url(members: Members, failure: Failure) -> Check | None:
+    """Refuse if the member is removed, and nothing shows which peer URL it had."""
+    if failure.member.peer_urls:
+        return None
+    evidence = f"the peer URL of {failure.replica} cannot be derived from its template or the other members"
+    command = members.command_for_people(["member", "add", failure.member.name, "--peer-urls=URL"])
     sentence = "add the member with its peer URL, then start again to resume the replacement"
-    way_out = WayOut(sentence=sentence, commands=[command])
-    state.findings.refuse("peer URL", evidence, way_out, fatal=True)
-    return False
+    return Check.refuse("peer URL", evidence, WayOut(sentence=sentence, commands=[command]))
 
 
-def _nothing_to_replace(state: PreflightState) -> WayOut | str:
-    record = state.record
-    if len(state.members) < state.stateful_set["spec"]["replicas"]:
+def way_without_failed_member(manifest: Manifest, members: Members, unfinished: Unfinished) -> WayOut | str:
+    """Return the remedy if there is no member to replace. An earlier run may have changes to roll back."""
+    if len(members.listed) < manifest.replicas:
         return "add the missing member first"
-    if record is not None:
-        take_over = f"replace-etcd take-over {state.user_cluster} --reason 'it has recovered'"
-        if record.run_id == state.run_id:
-            sentence = (
-                "the member has recovered; to roll back the changes, `resolve` with `abandon`, then take over the"
-                " record"
-            )
-            return WayOut(sentence=sentence, commands=[take_over])
-        if record.outcome is not None:
-            sentence = "the member has recovered; roll back the changes of the earlier run with"
-            return WayOut(sentence=sentence, commands=[take_over])
-        return (
-            "the member has recovered; the workflow RestoreInterruptedReplacement rolls back the changes of the"
-            " earlier run"
+    if unfinished.record is None:
+        return NOTHING_TO_REPLACE
+    take_over = f"replace-etcd take-over {manifest.namespace} --reason 'it has recovered'"
+    if unfinished.is_own:
+        sentence = (
+            "the member has recovered; to roll back the changes, `resolve` with `abandon`, then take over the"
+            " record"
         )
-    return NOTHING_TO_REPLACE
+        return WayOut(sentence=sentence, commands=[take_over])
+    if unfinished.record.outcome is not None:
+        sentence = "the member has recovered; roll back the changes of the earlier run with"
+        return WayOut(sentence=sentence, commands=[take_over])
+    return (
+        "the member has recovered; the workflow RestoreInterruptedReplacement rolls back the changes of the"
+        " earlier run"
+    )
 
 
-def _check_member_matches_pod(state: PreflightState) -> None:
+def _check_member_matches_pod(manifest: Manifest, failure: Failure) -> Check:
     """Check that the member matches the pod, by its name or its peer URL, and that a new pod keeps the peer URL."""
-    member, replica = state.failed_member, state.replica
-    hosts = [url.split("//")[-1].split(":")[0].split(".")[0] for url in member.peer_urls]
+    name = "member and pod"
+    member = failure.member
     evidence = f"member {member.id} is {member.name or 'not named'} at {', '.join(member.peer_urls)}"
-    if moving := [url for url in member.peer_urls if is_address(url)]:
+    moving = [url for url in member.peer_urls if is_address(url)]
+    if moving and not manifest.pods[failure.replica]["spec"].get("hostNetwork"):
         way_out = (
             "the new pod will get a different IP address: give the members peer URLs with host names (etcdctl member"
             " update)"
         )
-        refusal = f"{evidence}: {', '.join(moving)} is an IP address, which changes when the pod is recreated"
-        if not state.pods[replica]["spec"].get("hostNetwork"):
-            state.findings.refuse("member and pod", refusal, way_out)
-            return
-    if replica in (member.name, *hosts):
-        state.findings.ok("member and pod", evidence)
-    else:
-        paired = f"{evidence}; paired with {replica} because all other pods answer"
-        state.findings.warn("member and pod", paired)
+        evidence += f": {', '.join(moving)} is an IP address, which changes when the pod is recreated"
+        return Check.refuse(name, evidence, way_out)
+    hosts = [url.split("//")[-1].split(":")[0].split(".")[0] for url in member.peer_urls]
+    if failure.replica in (member.name, *hosts):
+        return Check.ok(name, evidence)
+    return Check.warn(name, f"{evidence}; paired with {failure.replica} because all other pods answer")
 
 
 def describe_members(members: list[Member]) -> str:

@@ -8,87 +8,118 @@ from the etcd options in the pod template.
 import re
 from collections import defaultdict
 
-from replace_etcd.kubernetes.shapes.pod_template import container_index
-from replace_etcd.models.plan import Member
-from replace_etcd.preflight.state import PreflightState, refuse_unless_removed
+from replace_etcd.etcd import etcdctl
+from replace_etcd.etcd.etcdctl import MemberStatus
+from replace_etcd.kubernetes.shapes.etcdctl_access import credentials_of
+from replace_etcd.kubernetes.shapes.pod_template import container_in
+from replace_etcd.models.plan import Check, Member
+from replace_etcd.models.request import JoinAs
+from replace_etcd.preflight.facts import Failure, Manifest, Resumption, RootClient
+from replace_etcd.preflight.procedure import PlannedProcedure
 
 NAME = "member add"
 EDIT = "correct the pod template, and set updateStrategy to OnDelete in the same patch, so that no survivor restarts"
 _MINOR = re.compile(r"(?:^|:)v?3\.(\d+)\.\d+[^/]*$")
 
 
-def check_member_names(state: PreflightState) -> None:
+def joins_as_learner(
+    manifest: Manifest, procedure: PlannedProcedure, client: RootClient, version: str, wanted: JoinAs
+) -> bool:
+    """Whether replace-etcd adds the new member as a learner.
+
+    It does not if the image adds the member, or if the member's status needs a login with a password, which a learner
+    does not allow.
+    """
+    needs_password = credentials_of(manifest.etcd_container) or (client.is_running and client.password_key)
+    is_possible = procedure.runs_learner or (procedure.joining.workflow_adds_member and not needs_password)
+    return is_possible and etcdctl.joins_as_learner(version, wanted.value)
+
+
+def check_member_names(listed: list[Member], failure: Failure) -> list[Check]:
     """Report members that share a name. etcd allows that, but a replacement checks by name that a member is gone."""
     by_name: dict[str, list[Member]] = defaultdict(list)
-    for member in state.members:
+    for member in listed:
         by_name[member.name].append(member)
-    own = state.failed_member
-    if own.name and own.id not in {member.id for member in state.members}:
+    own = failure.member
+    if own.name and own.id not in {member.id for member in listed}:
         by_name[own.name].append(own)
+    checks = []
     for name, members in by_name.items():
         if not name or len(members) == 1:
             continue
-        listed = " and ".join(
+        both = " and ".join(
             f"{each.id or 'the new member'} at {', '.join(each.peer_urls)}" for each in members
         )
-        evidence = f"the member list has the name {name} twice: {listed}"
+        evidence = f"the member list has the name {name} twice: {both}"
         remedy = "once every member is healthy, restart the pod that has the wrong name with its own --name"
         if name == own.name:
-            way_out = (
-                f"replace member {own.id or 'of ' + state.replica} by hand, by its id and peer URL; {remedy}"
-            )
-            state.findings.refuse("member names", evidence, way_out)
+            way_out = f"replace member {own.id or 'of ' + failure.replica} by hand, by its id and peer URL; {remedy}"
+            checks.append(Check.refuse("member names", evidence, way_out))
         else:
-            state.findings.warn("member names", evidence, remedy)
+            checks.append(Check.warn("member names", evidence, remedy))
+    return checks
 
 
-def check_joining(state: PreflightState) -> None:
-    """Check the names, the peer URLs, and the options and the version with which the new member starts."""
-    check_member_names(state)
-    found = (_identity_problem(state), _discovery_problem(state), _version_problem(state))
+def check_joining(
+    manifest: Manifest,
+    procedure: PlannedProcedure,
+    failure: Failure,
+    resumption: Resumption,
+    *,
+    listed: list[Member],
+    statuses: dict[str, MemberStatus],
+) -> Check:
+    """Check the name, the peer URLs, the options and the version with which the new member starts."""
+    found = (
+        _identity_problem(manifest, procedure, failure, listed),
+        _discovery_problem(manifest, procedure, failure.replica),
+        _version_problem(manifest, {each.pod: statuses[each.pod] for each in failure.survivors}),
+    )
     if problems := [each for each in found if each]:
-        refuse_unless_removed(state, NAME, "; ".join(problems), EDIT)
-    else:
-        state.findings.ok(NAME, "the template gives the new member its own peer URL, and lets it join")
+        return resumption.refuse_unless_removed(NAME, "; ".join(problems), EDIT)
+    return Check.ok(NAME, "the template gives the new member its own peer URL, and lets it join")
 
 
-def _identity_problem(state: PreflightState) -> str:
+def _identity_problem(
+    manifest: Manifest, procedure: PlannedProcedure, failure: Failure, listed: list[Member]
+) -> str:
     """Return the problem with the new member's name or peer URL; empty if there is none.
 
     etcd looks up its `--name` in `--initial-cluster`, and takes the ID of the member that has this peer URL.
     """
-    name, cluster = _option(state, "name"), _option(state, "initial-cluster")
+    name = _option(manifest, failure.replica, "name")
+    cluster = _option(manifest, failure.replica, "initial-cluster")
     entries = [entry.strip().partition("=") for entry in cluster.split(",")] if name and cluster else []
     urls = {url for each, _, url in entries if each == name}
-    if entries and not urls and not state.runs_learner:
-        return f"{state.replica} starts with the name {name}, which --initial-cluster lacks"
-    survivors = {survivor.member_id for survivor in state.survivors}
-    for member in state.members:
-        taken = ", ".join({*urls, *state.failed_member.peer_urls} & {*member.peer_urls})
+    if entries and not urls and not procedure.runs_learner:
+        return f"{failure.replica} starts with the name {name}, which --initial-cluster lacks"
+    survivors = {survivor.member_id for survivor in failure.survivors}
+    for member in listed:
+        taken = ", ".join({*urls, *failure.member.peer_urls} & {*member.peer_urls})
         if taken and member.id in survivors:
-            return f"{state.replica} starts with the peer URL {taken}, which member {member.id} has"
+            return f"{failure.replica} starts with the peer URL {taken}, which member {member.id} has"
     return ""
 
 
-def _discovery_problem(state: PreflightState) -> str:
-    if not state.joining.workflow_adds_member or not _option(state, "discovery"):
+def _discovery_problem(manifest: Manifest, procedure: PlannedProcedure, replica: str) -> str:
+    if not procedure.joining.workflow_adds_member or not _option(manifest, replica, "discovery"):
         return ""
     return "the template has --discovery, with which etcd joins no existing cluster"
 
 
-def _version_problem(state: PreflightState) -> str:
+def _version_problem(manifest: Manifest, survivors: dict[str, MemberStatus]) -> str:
     """Return a problem if the template's image is an older minor version than the cluster, which etcd cannot join.
 
     The image tag is trusted only if the survivors' tags match the versions that they report.
     """
     running = []
-    for survivor in state.survivors:
-        spec, minor = state.pods[survivor.pod]["spec"], _minor(state.statuses[survivor.pod].version)
-        tagged = _minor(spec["containers"][container_index(spec, state.container)]["image"])
-        if minor is None or minor != tagged:
+    for pod, status in survivors.items():
+        reported = _minor(status.version)
+        tagged = _minor(container_in(manifest.pods[pod]["spec"], manifest.container)["image"])
+        if reported is None or reported != tagged:
             return ""
-        running.append(minor)
-    image = state.etcd_container["image"]
+        running.append(reported)
+    image = manifest.etcd_container["image"]
     new = _minor(image)
     if new is None or not running or new >= min(running):
         return ""
@@ -100,7 +131,7 @@ def _minor(text: str) -> int | None:
     return int(match[1]) if match else None
 
 
-def _option(state: PreflightState, name: str) -> str:
+def _option(manifest: Manifest, replica: str, name: str) -> str:
     """Return an etcd option of the new pod; empty if it is not set, or if a script computes its value."""
-    value = state.objects.option_of(state.replica, name)
+    value = manifest.objects.option_of(replica, name)
     return "" if re.search(r"[$`]", value) else value

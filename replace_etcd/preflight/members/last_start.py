@@ -9,7 +9,7 @@ from datetime import UTC, datetime, timedelta
 
 from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.kubectl_commands import kubectl
-from replace_etcd.models.plan import Check, Verdict
+from replace_etcd.models.plan import Check
 from replace_etcd.models.way_out import WayOut
 
 RECENTLY = timedelta(minutes=15)
@@ -22,7 +22,7 @@ def last_start(survivors: Collection[Object], container: str, replica: str) -> C
     recent = [pod for pod in survivors if (at := _start(pod, container)) is None or now - at < RECENTLY]
     evidence = "; ".join(_describe(pod, container, now) for pod in recent or survivors)
     if not recent:
-        return Check.of(LAST_START, Verdict.OK, evidence)
+        return Check.ok(LAST_START, evidence)
     way_out = WayOut(
         sentence=f"the data of {replica} cannot be compared with theirs, so find out why they started",
         commands=[_logs_command(pod, container) for pod in recent],
@@ -31,7 +31,7 @@ def last_start(survivors: Collection[Object], container: str, replica: str) -> C
             f" writes that {replica} has acknowledged"
         ),
     )
-    return Check.of(LAST_START, Verdict.WARN, evidence, way_out)
+    return Check.warn(LAST_START, evidence, way_out)
 
 
 def _logs_command(pod: Object, container: str) -> str:
@@ -41,7 +41,8 @@ def _logs_command(pod: Object, container: str) -> str:
 
 
 def _describe(pod: Object, container: str, now: datetime) -> str:
-    name, at = pod["metadata"]["name"], _start(pod, container)
+    name = pod["metadata"]["name"]
+    at = _start(pod, container)
     if at is None:
         return f"{name} reports no start time"
     minutes = (now - at).total_seconds() / 60

@@ -4,58 +4,83 @@ from dataclasses import replace
 
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
 from replace_etcd.models.etcd_diagnosis import Cause, EtcdDiagnosis
-from replace_etcd.models.phase import PAST_THE_REMOVAL
+from replace_etcd.models.plan import Check
 from replace_etcd.observation.value import Observation
+from replace_etcd.preflight.facts import Failure, Manifest, Members, Placement, Resumption, Unfinished, Volume
 from replace_etcd.preflight.members.last_start import last_start
-from replace_etcd.preflight.state import PreflightState
 
-WHOSE_DATA, SOURCE = "whose data is right", "source"
+WHOSE_DATA = "whose data is right"
+SOURCE = "source"
 
 
-def with_decision(state: PreflightState, observed: Observation) -> Observation:
+def with_decision(
+    observed: Observation, container: str, source: str | None, unfinished: Unfinished
+) -> Observation:
     """Mark the pods about whose data nobody is asked.
 
     After its removal, a run can only finish. It then keeps the data, unless that would end with the pod.
     """
-    if state.request.source in observed.following:
+    if source in observed.following:
         return replace(observed, given_up=frozenset(each.name for each in observed.members))
-    begun, record = state.begun, state.record
-    if begun is None or record is None or record.furthest not in PAST_THE_REMOVAL:
+    begun = unfinished.target
+    if begun is None or not unfinished.is_past_the_removal:
         return observed
-    can_keep = not data_ends_with_pod(observed.pods.get(begun.replica), state.container)
+    can_keep = not data_ends_with_pod(observed.pods.get(begun.replica), container)
     return replace(observed, given_up=frozenset(begun.replicas if can_keep or begun.source else ()))
 
 
-def check_decision(state: PreflightState, diagnosis: EtcdDiagnosis) -> bool:
-    """Refuse a source that is no healthy survivor, and a member whose data may be the only copy; return if neither."""
-    source = state.request.source
-    healthy = [pod for pod, status in state.statuses.items() if not status.learner]
+def refuse_undecided_data(members: Members, diagnosis: EtcdDiagnosis, source: str | None) -> Check | None:
+    """Refuse a source that is no healthy survivor, and a member whose data may be the only copy."""
+    healthy = [pod for pod, status in members.statuses.items() if not status.learner]
     undecided = [str(each) for each in diagnosis.failed if each.cause is Cause.NEWER_DATA]
     if source and source not in healthy:
         evidence = f"{source} is not a healthy member of the majority"
-        way_out = state.advice if undecided else f"name {' or '.join(healthy)}, or omit --source"
-        state.findings.refuse(SOURCE, evidence, way_out, fatal=True)
-    elif undecided:
-        state.findings.refuse(WHOSE_DATA, "; ".join(undecided), state.advice, fatal=True)
-    return state.findings.may_go_on
+        way_out = members.advice if undecided else f"name {' or '.join(healthy)}, or omit --source"
+        return Check.refuse(SOURCE, evidence, way_out)
+    return Check.refuse(WHOSE_DATA, "; ".join(undecided), members.advice) if undecided else None
 
 
-def check_old_data(state: PreflightState) -> None:
-    """Say what a chosen source costs. Without one, warn where no step will compare the old data with the survivors'."""
-    if state.joins_only:
-        return
-    ends_with_pod = state.pod_volume is not None and not state.pod_volume.outlives_pod
-    if state.source:
-        fate = "it is kept on its volume if the new member has room beside it, and is otherwise deleted"
-        if ends_with_pod:
-            fate = f"it is deleted with {state.pod_volume}"
-        elif state.volume_to_leave:
-            fate = f"it stays on PersistentVolume {state.volume_to_leave}"
-        evidence = f"the data of {state.source} is chosen, so that of {state.replica} is given up: {fate}"
-        state.findings.warn(SOURCE, evidence)
-        return
-    compared = state.observed.member(state.replica).compared if state.observed else None
+def is_proved_wrong(members: Members, failure: Failure, resumption: Resumption) -> bool:
+    """Whether the failed member answers, but its data differs from the majority's. The record remembers this."""
+    earlier = resumption.unfinished.target
+    if earlier and earlier.replica == failure.replica and earlier.is_proved_wrong:
+        return resumption.is_removed or earlier.member_id == failure.member.id
+    causes = (Cause.OTHER_CLUSTER, Cause.NEWER_DATA, Cause.DIFFERENT_DATA)
+    return members.has_answered(failure.replica) and members.cause_of(failure.replica) in causes
+
+
+def chosen_source(requested: str | None, replica: str, resumption: Resumption) -> str:
+    """Return the survivor whose data a person has declared right. An earlier choice counts only after its removal."""
+    earlier = resumption.unfinished.target_for(replica) if resumption.is_removed else None
+    return requested or (earlier.source if earlier else "")
+
+
+def keeps_old_data(members: Members, replica: str, resumption: Resumption, volume: Volume) -> bool:
+    """Whether the old data is kept until the new member is a voter. A resumed run keeps the earlier decision."""
+    earlier = resumption.unfinished.target_for(replica)
+    if earlier and earlier.keeps_old_data:
+        return True
+    is_unexplained = members.cause_of(replica) is Cause.UNKNOWN_ERROR
+    return is_unexplained and not volume.ends_with_pod and not resumption.is_removed
+
+
+def warn_of_chosen_source(source: str, replica: str, volume: Volume, placement: Placement) -> Check:
+    """Say what it costs that a person has chosen the data of `source`."""
+    fate = "it is kept on its volume if the new member has room beside it, and is otherwise deleted"
+    if volume.ends_with_pod:
+        fate = f"it is deleted with {volume.pod_volume}"
+    elif placement.volume_to_leave:
+        fate = f"it stays on PersistentVolume {placement.volume_to_leave}"
+    return Check.warn(SOURCE, f"the data of {source} is chosen, so that of {replica} is given up: {fate}")
+
+
+def check_uncompared_data(
+    manifest: Manifest, members: Members, failure: Failure, volume: Volume, placement: Placement
+) -> list[Check]:
+    """Show the survivors' last start where no step will compare the old data with the survivors' data."""
+    compared = members.observed.member(failure.replica).compared
     is_compared = compared is not None and compared.comparison.is_one_history
-    is_unread = ends_with_pod or bool(state.volume_to_leave)
-    if not state.is_removed and (state.cause is Cause.LOST_DATA or (is_unread and not is_compared)):
-        state.findings.checks.append(last_start(state.surviving.values(), state.container, state.replica))
+    is_unread = volume.ends_with_pod or bool(placement.volume_to_leave)
+    if members.cause_of(failure.replica) is Cause.LOST_DATA or (is_unread and not is_compared):
+        return [last_start(manifest.pods_of(failure.survivors).values(), manifest.container, failure.replica)]
+    return []

@@ -11,8 +11,9 @@ flag, update strategy and PodDisruptionBudget. The run begins with the phase
 
 import re
 import shlex
+from collections.abc import Collection
+from dataclasses import replace
 
-from replace_etcd.cluster import Object
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.edits.held_pod import has_finalizer, is_held
 from replace_etcd.kubernetes.shapes.flag_in_config_map import copied_from, is_in_config_map
@@ -21,11 +22,13 @@ from replace_etcd.kubernetes.shapes.pod_template import container_in, flag_text_
 from replace_etcd.models.etcd_diagnosis import Cause
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.phase import BEFORE_THE_EDIT, PAST_THE_REMOVAL, Phase
-from replace_etcd.models.plan import Member, Resume
+from replace_etcd.models.plan import Check, Member, Resume
 from replace_etcd.models.record import Record
+from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.way_out import WayOut
+from replace_etcd.preflight.facts import Failure, Judged, Manifest, Members, Resumption, Unfinished
 from replace_etcd.preflight.members.membership import listed_by_template
-from replace_etcd.preflight.state import PreflightState
+from replace_etcd.preflight.procedure import PlannedProcedure
 from replace_etcd.temporal.runs import Chain
 
 NAME = "no other replacement"
@@ -38,90 +41,96 @@ BY_HAND = (
 )
 
 
-def check_record(state: PreflightState, found: tuple[Record, Chain] | None) -> None:
+def check_record(
+    found: tuple[Record, Chain] | None, request: ReplacementRequest, run_id: str, record_name: str
+) -> Judged[Unfinished]:
     """Check whether the record of another replacement exists, and whether this run may take it over."""
-    name, findings = state.tools.settings.record, state.findings
     if found is None:
-        findings.ok(NAME, "no replacement has a record in this namespace")
-        return
+        return Judged(Unfinished(), [Check.ok(NAME, "no replacement has a record in this namespace")])
     record, chain = found
+    namespace = request.user_cluster
     status = record.outcome.value if record.outcome else "under way"
     evidence = f"{record.workflow_id}: {record.phase.value}, {status}"
     if record.held_by:
         evidence += f", by {record.held_by} in local mode"
+    continued = Unfinished(record, is_own=record.run_id == run_id)
     if record.taken_by_hand:
         evidence = f"{record.taken_by_hand} has taken over {record.workflow_id} and continues by hand"
         give = kubectl_commands.patch(
-            state.namespace, "configmap", name, {"data": {"taken-over-by-hand": None}}
+            namespace, "configmap", record_name, {"data": {"taken-over-by-hand": None}}
         )
         sentence = "wait until it is finished, or give the record back"
-        findings.refuse(NAME, evidence, WayOut(sentence=sentence, commands=[give]))
-    elif _is_own_unused_record(state, record):
-        findings.ok(NAME, "the record belongs to this run")
+        verdict = Check.refuse(NAME, evidence, WayOut(sentence=sentence, commands=[give]))
+    elif _is_own_unused_record(record, run_id):
+        verdict = Check.ok(NAME, "the record belongs to this run")
     elif chain is Chain.CLOSED:
-        state.record = record
-        findings.warn(NAME, f"{evidence}; its run has ended, and this run continues it")
-    elif state.request.dry_run:
-        findings.warn(NAME, evidence, "a plan changes nothing; a replacement would be refused")
-    elif chain is Chain.UNKNOWN and state.request.take_over:
-        state.record = record
-        findings.warn(NAME, f"{evidence}; taken over: {state.request.take_over}")
+        return Judged(
+            continued, [Check.warn(NAME, f"{evidence}; its run has ended, and this run continues it")]
+        )
+    elif request.dry_run:
+        verdict = Check.warn(NAME, evidence, "a plan changes nothing; a replacement would be refused")
+    elif chain is Chain.UNKNOWN and request.take_over:
+        return Judged(continued, [Check.warn(NAME, f"{evidence}; taken over: {request.take_over}")])
     elif chain is Chain.UNKNOWN and record.held_by:
         way_out = WayOut(
             sentence=f"ask {record.held_by} to finish or abort it: the same command continues it on that machine."
             " If that machine is gone for good, take the record over",
-            commands=[shlex.join(["replace-etcd", "take-over", state.namespace, "--reason", "WHY"])],
+            commands=[shlex.join(["replace-etcd", "take-over", namespace, "--reason", "WHY"])],
             afterwards="then start again",
         )
-        findings.refuse(NAME, evidence, way_out)
+        verdict = Check.refuse(NAME, evidence, way_out)
     elif chain is Chain.UNKNOWN:
-        findings.refuse(NAME, f"{evidence}; its Temporal cannot be asked", BY_HAND)
+        verdict = Check.refuse(NAME, f"{evidence}; its Temporal cannot be asked", BY_HAND)
     else:
         cancel = shlex.join(["temporal", "workflow", "cancel", "--workflow-id", record.workflow_id])
         way_out = WayOut(sentence=f"wait for {record.workflow_id}, or stop it", commands=[cancel])
-        findings.refuse(NAME, evidence, way_out)
+        verdict = Check.refuse(NAME, evidence, way_out)
+    return Judged(Unfinished(), [verdict])
 
 
-def _is_own_unused_record(state: PreflightState, record: Record) -> bool:
+def _is_own_unused_record(record: Record, run_id: str) -> bool:
     """Whether this run created the record, and has not edited anything yet.
 
     After an edit, even this run's own record is treated as one to resume, because only the record has the original
     state. That happens when the preflight runs again after a removal was sent but never applied.
     """
-    begun_here = state.run_id == record.run_id == record.first_run_id and not record.previous_run_ids
+    begun_here = run_id == record.run_id == record.first_run_id and not record.previous_run_ids
     return begun_here and record.furthest in BEFORE_THE_EDIT
 
 
-def original_flag(state: PreflightState) -> FlagPlace:
-    """Return `--initial-cluster-state` as it was before any edit, from the record or from the survivors' pods."""
-    flag, target = state.flag, state.begun
-    if not state.joining.edits_flag or state.in_place:
-        return flag
+def flag_before_edit(
+    flag: FlagPlace, manifest: Manifest, unfinished: Unfinished, answering: Collection[str]
+) -> FlagPlace:
+    """Return `--initial-cluster-state` as it was before any edit, from the record or from the pods that answer."""
+    target = unfinished.target
     if target is not None and flag.original in (target.flag.original, target.flag.existing):
         return target.flag.model_copy(update={"lifecycles": target.flag.lifecycles | flag.lifecycles})
     if is_in_config_map(flag):
-        name = copied_from(state.config_maps.found.get(flag.original))
+        name = copied_from(manifest.config_maps.found.get(flag.original))
         return flag.model_copy(update={"original": name or flag.original})
-    answering = [pod for name, pod in state.pods.items() if name in state.statuses]
-    in_pods = {flag_text_in(pod, state.container) for pod in answering}
+    in_pods = {
+        flag_text_in(pod, manifest.container) for name, pod in manifest.pods.items() if name in answering
+    }
     if flag.original == flag.existing and len(in_pods) == 1 and flag.existing not in in_pods:
         return flag.model_copy(update={"original": in_pods.pop()})
     return flag
 
 
-def is_half_done(state: PreflightState) -> bool:
+def is_half_done(
+    manifest: Manifest, procedure: PlannedProcedure, unfinished: Unfinished, answering: Collection[str]
+) -> bool:
     """Whether a replacement was begun: a record exists, or the template has `existing` and the survivors do not."""
-    is_held = any(map(has_finalizer, state.pods.values()))
-    return state.record is not None or is_held or original_flag(state).original != state.flag.original
+    if unfinished.record is not None or any(map(has_finalizer, manifest.pods.values())):
+        return True
+    return procedure.original_flag(manifest, unfinished, answering).original != procedure.flag.original
 
 
-def only_the_flag_differs(state: PreflightState, pod: Object) -> bool:
+def only_the_flag_differs(manifest: Manifest, pod: str, original: FlagPlace) -> bool:
     """Whether the pod differs from the template only in initial-cluster flags, which a member with data ignores."""
-    mine = container_in(pod["spec"], state.container)
-    theirs = container_in(state.stateful_set["spec"]["template"]["spec"], state.container)
-    flag = original_flag(state)
+    of_pod = container_in(manifest.pods[pod]["spec"], manifest.container)
+    of_template = container_in(manifest.pod_spec, manifest.container)
     return all(
-        _without_state(mine.get(field), flag) == _without_state(theirs.get(field), flag)
+        _without_state(of_pod.get(field), original) == _without_state(of_template.get(field), original)
         for field in ("image", "command", "args", "env")
     )
 
@@ -133,56 +142,77 @@ def _without_state(value: object, flag: FlagPlace) -> str:
     return _INITIAL_CLUSTER.sub("", text).replace("existing", "new")
 
 
-def resume_from_removed(state: PreflightState, silent: list[str]) -> bool:
-    """Resume at `cleaning` if exactly one pod does not answer and its member is removed; return whether that is so."""
-    answered = {status.member_id for status in state.statuses.values()}
-    others = {member.id for member in state.members} - {each.member_id for each in state.other_members}
-    if len(silent) != 1 or len(others) != state.voters - 1 or others != answered:
-        return False
-    state.replica = silent[0]
-    state.failed_member = _removed_member(state)
-    _resume(state, Phase.CLEANING, f"the member of {silent[0]} is removed, and no new one was added")
-    return True
+def resume_from_removed(
+    manifest: Manifest, members: Members, failure: Failure, start: Resumption
+) -> Resumption | None:
+    """Resume at `cleaning` if the member of the one pod that does not answer is removed."""
+    answered = {status.member_id for status in members.statuses.values()}
+    others = {member.id for member in members.listed} - {each.member_id for each in failure.other_members}
+    if len(others) != failure.voters(manifest) - 1 or others != answered:
+        return None
+    return _at(Phase.CLEANING, start, f"the member of {failure.replica} is removed, and no new one was added")
 
 
-def resume_with_silent_member(state: PreflightState, failed: Member) -> None:
-    """Decide where to resume if a listed member does not answer: it is the failed member, or the new member."""
-    record = state.record
-    is_new = record is not None and record.furthest in AFTER_ADDING and _was_added(failed, record)
-    if is_new and (failed.started or state.volume_is_lost or not _has_started_wrongly(state)):
-        if state.volume_is_lost:
-            why = f"the new member {failed.id} is lost with its node, and is replaced too"
-            _resume(state, Phase.PROTECTING, why)
-        elif failed.started and not failed.learner:
-            why = f"the new member {failed.id} was a voter, but its pod does not answer yet"
-            _resume(state, Phase.RESTORING, why)
-        else:
-            _resume(state, Phase.ADDING, f"the new member {failed.id} was added, but has not joined yet")
-    elif not failed.started and (record is None or failed.id != record.member_id) and _may_be_kept(state):
+def resume_with_silent_member(
+    manifest: Manifest,
+    procedure: PlannedProcedure,
+    members: Members,
+    failure: Failure,
+    start: Resumption,
+    *,
+    volume_is_lost: bool,
+) -> tuple[Failure, Resumption]:
+    """Decide where to resume if a listed member does not answer: it is the failed member, or the new member.
+
+    `volume_is_lost` says that no Ready node can use the pod's volume, and that the request allows a new volume.
+    """
+    silent = failure.member
+    record = start.unfinished.record
+    is_new = record is not None and record.furthest in AFTER_ADDING and _was_added(silent, record)
+    if is_new and (
+        silent.started
+        or volume_is_lost
+        or not _has_started_wrongly(manifest, procedure, members, failure.replica)
+    ):
+        return failure, _resume_with_new_member(silent, start, volume_is_lost=volume_is_lost)
+    if silent.started:
+        why = f"member {silent.id} is not removed yet"
+        return failure, _at(Phase.PROTECTING, start, why) if start.is_half_done else start
+    if (record is None or silent.id != record.member_id) and _may_be_kept(manifest, procedure):
         # This member has no data yet, so it need not be removed: only the old data directory has to be emptied.
-        state.added_member_id = failed.id
-        state.failed_member = _removed_member(state).model_copy(update={"peer_urls": failed.peer_urls})
-        kind = "learner" if failed.learner else "member"
-        why = f"{kind} {failed.id} was added for {state.replica} and never started; it is kept"
-        _resume(state, Phase.CLEANING, why)
-    elif not failed.started:
-        why = f"member {failed.id} was added but never started; it is replaced again"
-        _resume(state, Phase.PROTECTING, why)
-    elif is_half_done(state):
-        _resume(state, Phase.PROTECTING, f"member {failed.id} is not removed yet")
+        removed = removed_member(manifest, members, start.unfinished, failure.replica)
+        failure = replace(failure, member=removed.model_copy(update={"peer_urls": silent.peer_urls}))
+        kind = "learner" if silent.learner else "member"
+        why = f"{kind} {silent.id} was added for {failure.replica} and never started; it is kept"
+        return failure, replace(_at(Phase.CLEANING, start, why), added_member_id=silent.id)
+    why = f"member {silent.id} was added but never started; it is replaced again"
+    return failure, _at(Phase.PROTECTING, start, why)
 
 
-def _has_started_wrongly(state: PreflightState) -> bool:
+def _resume_with_new_member(new: Member, start: Resumption, *, volume_is_lost: bool) -> Resumption:
+    if volume_is_lost:
+        return _at(
+            Phase.PROTECTING, start, f"the new member {new.id} is lost with its node, and is replaced too"
+        )
+    if new.started and not new.learner:
+        why = f"the new member {new.id} was a voter, but its pod does not answer yet"
+        return _at(Phase.RESTORING, start, why, new.id)
+    return _at(Phase.ADDING, start, f"the new member {new.id} was added, but has not joined yet", new.id)
+
+
+def _has_started_wrongly(
+    manifest: Manifest, procedure: PlannedProcedure, members: Members, replica: str
+) -> bool:
     """Whether the replica's pod may have written to the emptied volume, as a member other than the added one."""
-    if state.runs_learner:
-        return not is_held(state.pods[state.replica])
-    has_other_id = state.cause in (Cause.REMOVED, Cause.OTHER_CLUSTER)
-    return state.joining.workflow_adds_member and has_other_id and _may_be_kept(state)
+    if procedure.runs_learner:
+        return not is_held(manifest.pods[replica])
+    has_other_id = members.cause_of(replica) in (Cause.REMOVED, Cause.OTHER_CLUSTER)
+    return procedure.joining.workflow_adds_member and has_other_id and _may_be_kept(manifest, procedure)
 
 
-def _may_be_kept(state: PreflightState) -> bool:
+def _may_be_kept(manifest: Manifest, procedure: PlannedProcedure) -> bool:
     """Whether the pod can start as a member that is listed already: start scripts that add the member cannot."""
-    return state.runs_learner or not expects_entrypoint(state.stateful_set, state.etcd_container)
+    return procedure.runs_learner or not expects_entrypoint(manifest.stateful_set, manifest.etcd_container)
 
 
 def _was_added(member: Member, record: Record) -> bool:
@@ -201,48 +231,54 @@ def _follows_a_removal(record: Record) -> bool:
     return record.furthest in AFTER_THE_REMOVAL or (record.furthest is Phase.REMOVING and known)
 
 
-def resume_with_all_answering(state: PreflightState) -> bool:
-    """Resume if every pod answers, but the new member is a learner or the edits are not restored; else False."""
-    learners = [member for member in state.members if member.learner]
-    pods = {status.member_id: pod for pod, status in state.statuses.items()}
-    record = state.record
+def resume_with_all_answering(members: Members, start: Resumption) -> tuple[str, Member, Resumption] | None:
+    """Resume if the new member answers, but is a learner or the edits are not restored; also return its pod."""
+    learners = [member for member in members.listed if member.learner]
+    pods = {status.member_id: pod for pod, status in members.statuses.items()}
     if len(learners) == 1 and learners[0].id in pods:
-        state.failed_member, state.replica = learners[0], pods[learners[0].id]
-        _resume(state, Phase.ADDING, f"the new member {learners[0].id} is a learner")
-        return True
+        (learner,) = learners
+        why = f"the new member {learner.id} is a learner"
+        return pods[learner.id], learner, _at(Phase.ADDING, start, why, learner.id)
+    record = start.unfinished.record
     if learners or record is None or record.furthest not in PAST_THE_REMOVAL:
-        return False
-    status = state.statuses.get(record.replica)
-    member = next((m for m in state.members if status and m.id == status.member_id), None)
-    if member is None or (record.furthest is Phase.REMOVING and member.id == record.member_id):
-        return False
-    state.failed_member, state.replica = member, record.replica
-    _resume(state, Phase.RESTORING, f"the new member {member.id} is a voter")
-    return True
-
-
-def _resume(state: PreflightState, step: Phase, why: str) -> None:
-    record = state.record
-    state.follows_earlier_removal = (
-        step is Phase.PROTECTING and record is not None and _follows_a_removal(record)
+        return None
+    status = members.statuses.get(record.replica)
+    voter = next((each for each in members.listed if status and each.id == status.member_id), None)
+    if voter is None or (record.furthest is Phase.REMOVING and voter.id == record.member_id):
+        return None
+    return (
+        record.replica,
+        voter,
+        _at(Phase.RESTORING, start, f"the new member {voter.id} is a voter", voter.id),
     )
-    state.resume = Resume(
+
+
+def _at(step: Phase, start: Resumption, why: str, new_member_id: str | None = None) -> Resumption:
+    record = start.unfinished.record
+    resume = Resume(
         step=step,
         why=why,
         backup=record.backup if record else None,
-        new_member_id=state.failed_member.id if step in (Phase.ADDING, Phase.RESTORING) else None,
+        new_member_id=new_member_id,
         previous_run_ids=[record.first_run_id, *record.previous_run_ids] if record else [],
     )
-    state.findings.warn("resume", f"resume from {step.value}: {why}")
+    is_second_removal = step is Phase.PROTECTING and record is not None and _follows_a_removal(record)
+    return replace(start, resume=resume, follows_earlier_removal=is_second_removal)
 
 
-def _removed_member(state: PreflightState) -> Member:
+def warn_of_resumption(resumption: Resumption) -> list[Check]:
+    """Say where the run continues, unless it begins at the start."""
+    resume = resumption.resume
+    return [Check.warn("resume", f"resume from {resume.step.value}: {resume.why}")] if resume else []
+
+
+def removed_member(manifest: Manifest, members: Members, unfinished: Unfinished, replica: str) -> Member:
     """Return the removed member as the record describes it, or else as the options in the pod template do."""
-    if target := state.begun_for(state.replica):
+    if target := unfinished.target_for(replica):
         return Member(
             id=target.member_id,
             name=target.member_name,
             peer_urls=target.peer_urls,
             client_urls=target.client_urls,
         )
-    return listed_by_template(state)
+    return listed_by_template(manifest, members.listed, replica)

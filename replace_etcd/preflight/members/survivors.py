@@ -1,184 +1,160 @@
 """Preflight: checks that the survivors keep the quorum without the failed member, and that they have the same data."""
 
 from collections.abc import Collection
+from dataclasses import replace
+from pathlib import Path
 
 from replace_etcd.diagnosis.judge import NO_QUORUM, WHOSE_DATA
-from replace_etcd.diagnosis.remedies import ASK_FOR_SECRET
-from replace_etcd.errors import CommandFailed, NotYet
-from replace_etcd.etcd.client import EtcdClient
-from replace_etcd.etcd.command_results import denial_in, error_message
 from replace_etcd.etcd.etcdctl import (
     CORRUPT,
     NEWEST_TESTED,
-    USER_LIST,
     Alarm,
+    HashKv,
     MemberStatus,
     is_newer_than_tested,
     known_to_corrupt,
 )
 from replace_etcd.etcd.health import CLOSE_RAFT_INDEXES, ClusterHealth
-from replace_etcd.etcd.keyspace import difference_of, read_hashes
+from replace_etcd.etcd.keyspace import difference_of
 from replace_etcd.etcd.quorum import quorum, tolerance_while_replacing
-from replace_etcd.models.plan import Findings
+from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.way_out import WayOut
-from replace_etcd.preflight.credentials.root_identity import plan_client_pod
-from replace_etcd.preflight.members.membership import command_for_people
-from replace_etcd.preflight.state import PreflightState
-from replace_etcd.snapshot.on_worker import worker_side
-
-NO_ANSWER = "find out why these members report their status but fail this command, then start again"
+from replace_etcd.observation.value import Unread
+from replace_etcd.preflight.facts import Failure, Judged, Members, Resumption
+from replace_etcd.preflight.members.old_data import is_proved_wrong
 
 
-async def check_survivors(state: PreflightState) -> None:
-    """Run the checks of this module. As a trial, the survivors are asked what the observation has not settled."""
-    first, etcd = state.survivors[0].pod, EtcdClient(state.tools)
-    alarms = state.observed.majority.alarms if state.observed else None
-    check_statuses(state)
-    check_alarms(state, await etcd.alarms_by(state, first) if alarms is None else alarms)
-    if not warn_of_etcd_version(state.statuses.values(), state.findings):
-        versions = sorted({status.version for status in state.statuses.values()})
-        state.findings.ok("version", f"etcd {', '.join(versions)}")
-    if await may_administer(state, etcd, first):
-        await check_hashes(state, etcd)
-    check_snapshot(state)
-
-
-def check_statuses(state: PreflightState) -> None:
-    """Check the survivors for learners, a common leader, a common cluster ID, the quorum, and close Raft indexes."""
-    judge, members = state.findings.judge, state.members
-    answering = ClusterHealth(state.statuses)
-    survivors = ClusterHealth({each.pod: state.statuses[each.pod] for each in state.survivors})
-    own = (state.failed_member.id, state.added_member_id)
-    learners = [member.id for member in members if member.learner and member.id not in own]
-    said = f"learners: {', '.join(learners) or 'none'}"
-    commands = [command_for_people(state, ["member", "remove", each]) for each in learners]
-    way_out: WayOut | str = WayOut(
-        sentence="promote the learner at the leader, or remove it", commands=commands
+def check_statuses(members: Members, failure: Failure, resumption: Resumption) -> list[Check]:
+    """Check the survivors for learners, a common leader, and a common cluster ID."""
+    own = (failure.member.id, resumption.added_member_id)
+    learners = [member.id for member in members.listed if member.learner and member.id not in own]
+    removals = [members.command_for_people(["member", "remove", each]) for each in learners]
+    way_out = WayOut(sentence="promote the learner at the leader, or remove it", commands=removals)
+    no_learner = Check.require(
+        "no learner", not learners, f"learners: {', '.join(learners) or 'none'}", way_out
     )
-    judge("no learner", not learners, said, way_out)
-    said = f"leader: {survivors.followed}"
-    is_led = answering.leader is not None or (
-        state.is_proved_wrong and survivors.followed == state.failed_member.id
+
+    survivors = _health_of_survivors(members, failure)
+    is_led = ClusterHealth(members.statuses).leader is not None or (
+        is_proved_wrong(members, failure, resumption) and survivors.followed == failure.member.id
     )
-    judge("leader", is_led, said, "wait for an election, then start again")
-    said = f"cluster ids: {', '.join(survivors.clusters)}"
-    way_out = "the survivors belong to different etcd clusters"
-    judge("one cluster", len(survivors.clusters) == 1, said, way_out)
-    _check_quorum(state)
-    distance = survivors.raft_distance
-    way_out = "wait until the slow survivor has caught up"
-    judge("raft indexes", distance <= CLOSE_RAFT_INDEXES, f"raft indexes are {distance} apart", way_out)
+    leader = Check.require(
+        "leader", is_led, f"leader: {survivors.followed}", "wait for an election, then start again"
+    )
+
+    evidence = f"cluster ids: {', '.join(survivors.clusters)}"
+    otherwise = "the survivors belong to different etcd clusters"
+    return [
+        no_learner,
+        leader,
+        Check.require("one cluster", len(survivors.clusters) == 1, evidence, otherwise),
+    ]
 
 
-def _check_quorum(state: PreflightState) -> None:
-    voters, healthy = state.voters, len(state.survivors)
-    version = next(iter(state.statuses.values())).version
-    spare = tolerance_while_replacing(voters, healthy, learner=state.joins_as_learner(version))
+def check_quorum(voters: int, healthy: int, *, joins_as_learner: bool) -> Check:
+    """Check that the healthy voters are a quorum at every step of the replacement."""
+    spare = tolerance_while_replacing(voters, healthy, learner=joins_as_learner)
     margin = "one more failure would lose the quorum"
     if spare > 0:
         margin = f"{spare} more may fail during the replacement"
     evidence = f"{healthy} of {voters} voters are healthy, and {quorum(voters)} are a quorum; {margin}"
-    state.findings.judge("quorum", spare >= 0, evidence, f"{NO_QUORUM}; bring a failed member back first")
+    return Check.require("quorum", spare >= 0, evidence, f"{NO_QUORUM}; bring a failed member back first")
 
 
-def check_alarms(state: PreflightState, alarms: list[Alarm]) -> None:
-    """Refuse if an alarm is active, unless it belongs to the failed member and is disarmed after the removal."""
-    theirs = [alarm for alarm in alarms if _is_of_failed_member(state, alarm)]
-    others = [str(alarm) for alarm in alarms if alarm not in theirs]
-    if theirs:
-        evidence = f"the failed member has raised {theirs[0].alarm}; it is disarmed after the removal"
-        state.findings.warn("alarm of the failed member", evidence)
-        if state.resume is not None and state.is_removed:
-            state.resume = state.resume.model_copy(update={"alarm_stands": True})
-    way_out: WayOut | str = "fix the cause of the alarm, and disarm the alarm first"
-    if state.diagnosis and state.diagnosis.problem:
-        way_out = state.advice
+def check_raft_indexes(members: Members, failure: Failure) -> Check:
+    """Check that no survivor is far behind the others."""
+    distance = _health_of_survivors(members, failure).raft_distance
+    way_out = "wait until the slow survivor has caught up"
+    return Check.require(
+        "raft indexes", distance <= CLOSE_RAFT_INDEXES, f"raft indexes are {distance} apart", way_out
+    )
+
+
+def _health_of_survivors(members: Members, failure: Failure) -> ClusterHealth:
+    return ClusterHealth({each.pod: members.statuses[each.pod] for each in failure.survivors})
+
+
+def check_alarms(
+    alarms: list[Alarm], members: Members, failure: Failure, resumption: Resumption
+) -> Judged[bool]:
+    """Refuse if an alarm is active, unless it is disarmed after the removal; return whether there is such an alarm."""
+    own = [alarm for alarm in alarms if _is_of_failed_member(alarm, members, failure, resumption)]
+    others = [str(alarm) for alarm in alarms if alarm not in own]
+    checks = []
+    if own:
+        evidence = f"the failed member has raised {own[0].alarm}; it is disarmed after the removal"
+        checks.append(Check.warn("alarm of the failed member", evidence))
+    way_out = (
+        members.advice
+        if members.diagnosis.problem
+        else "fix the cause of the alarm, and disarm the alarm first"
+    )
     evidence = ", ".join(others) or "the survivors have no active alarm"
-    state.findings.judge("no alarm", not others, evidence, way_out)
+    return Judged(bool(own), [*checks, Check.require("no alarm", not others, evidence, way_out)])
 
 
-def _is_of_failed_member(state: PreflightState, alarm: Alarm) -> bool:
+def with_standing_alarm(resumption: Resumption) -> Resumption:
+    """Return the resumption of a run whose failed member has an alarm. If that member is removed, the alarm stands."""
+    if resumption.resume is None or not resumption.is_removed:
+        return resumption
+    return replace(resumption, resume=resumption.resume.model_copy(update={"alarm_stands": True}))
+
+
+def _is_of_failed_member(alarm: Alarm, members: Members, failure: Failure, resumption: Resumption) -> bool:
     """Whether the alarm belongs to the failed member.
 
     In a resumed replacement that member may be removed and its ID unknown. An alarm whose member ID is no longer in the
     member list then counts as the failed member's.
     """
-    if state.is_removed:
-        listed = {member.id for member in state.members}
-        return alarm.goes_with_failed_member(listed, is_proved_wrong=state.is_proved_wrong)
-    survivors = {survivor.member_id for survivor in state.survivors}
-    is_known = alarm.member_id == state.failed_member.id or state.resume is not None or alarm.alarm == CORRUPT
-    return is_known and alarm.goes_with_failed_member(survivors, is_proved_wrong=state.is_proved_wrong)
+    is_wrong = is_proved_wrong(members, failure, resumption)
+    if resumption.is_removed:
+        return alarm.goes_with_failed_member(
+            {member.id for member in members.listed}, is_proved_wrong=is_wrong
+        )
+    survivors = {survivor.member_id for survivor in failure.survivors}
+    is_known = alarm.member_id == failure.member.id or resumption.resume is not None or alarm.alarm == CORRUPT
+    return is_known and alarm.goes_with_failed_member(survivors, is_proved_wrong=is_wrong)
 
 
-async def may_administer(state: PreflightState, survivors: EtcdClient, pod: str) -> bool:
-    """A trial: return whether the preflight's etcdctl may administer etcd; if not, plan a client Pod or refuse.
-
-    With authentication on, only root can remove, add and hash members. `user list` is the test on 3.4 to 3.7: it needs
-    the same permission, and changes nothing. (`auth status` is newer, and only root may call it.)
-    """
-    answer = await survivors.ask(state, pod, USER_LIST)
-    said = error_message(answer.stderr)
-    if answer.exit_code == 0:
-        evidence = "etcdctl may administer etcd: authentication is off, or etcdctl has root's certificate or password"
-        if state.trial_client:
-            evidence = (
-                f"authentication is on: a client Pod with Secret {state.client_secret} may administer etcd"
-            )
-        state.findings.ok("authentication", evidence)
-        return True
-    if not denial_in(said):
-        evidence = f"could not determine whether etcdctl may administer etcd: {said}"
-        state.findings.refuse("authentication", evidence, NO_ANSWER)
-    elif state.trial_client:
-        evidence = f"Secret {state.client_secret} does not let etcdctl administer etcd: {said}"
-        state.findings.refuse("authentication", evidence, ASK_FOR_SECRET)
-    elif way_out := plan_client_pod(state):
-        evidence = f"etcdctl in the etcd pods may not administer etcd: {said}"
-        state.findings.refuse("authentication", evidence, f"authentication is on: {way_out}")
-    return False
-
-
-async def check_hashes(state: PreflightState, survivors: EtcdClient) -> None:
+def check_hashes(hashes: dict[str, HashKv] | Unread) -> Check:
     """Refuse unless all survivors have the same `hashkv`, because the new member could copy corrupt data."""
-    way_out, pods = WHOSE_DATA, [survivor.pod for survivor in state.survivors]
-    known = (state.observed.majority.hashes if state.observed else None) or {}
-    try:
-        hashes = known if set(pods) <= set(known) else await read_hashes(survivors, state, pods)
-        wrong = difference_of({pod: hashes[pod] for pod in pods})
-    except (NotYet, CommandFailed) as error:
-        wrong, way_out = str(error), "wait until the survivors are less busy, then start again"
-    state.findings.judge("hashkv", not wrong, wrong or "all survivors have the same data hash", way_out)
+    if isinstance(hashes, Unread):
+        return Check.refuse("hashkv", hashes.why, "wait until the survivors are less busy, then start again")
+    difference = difference_of(hashes)
+    return Check.require(
+        "hashkv", not difference, difference or "all survivors have the same data hash", WHOSE_DATA
+    )
 
 
-def check_snapshot(state: PreflightState) -> None:
+def check_snapshot(directory: Path | None, size: int, obstacle: str, *, is_required: bool) -> Check:
     """Check that the worker has a directory with room for the snapshot. The utility Pod's space is checked later."""
-    settings, findings = state.tools.settings, state.findings
-    if settings.snapshot_dir is None:
+    if directory is None:
         evidence = "no snapshot will be taken: REPLACE_ETCD_SNAPSHOT_DIR is not set"
         way_out = "set REPLACE_ETCD_SNAPSHOT_DIR to a directory with room for the database, or take a snapshot by hand"
-        report = findings.refuse if state.request.require_snapshot else findings.warn
-        report("snapshot", evidence, way_out)
-        return
-    size = ClusterHealth(state.statuses).database_size
-    problem, _, way_out = worker_side(settings, size).rpartition(": ")
-    evidence = problem or f"a snapshot of {size / 2**20:.1f} MiB fits into {settings.snapshot_dir}"
-    findings.judge("snapshot", not problem, evidence, f"{way_out}, then start again")
+        return Check.of("snapshot", Verdict.REFUSE if is_required else Verdict.WARN, evidence, way_out)
+    problem, _, way_out = obstacle.rpartition(": ")
+    evidence = problem or f"a snapshot of {size / 2**20:.1f} MiB fits into {directory}"
+    return Check.require("snapshot", not problem, evidence, f"{way_out}, then start again")
 
 
-def warn_of_etcd_version(statuses: Collection[MemberStatus], findings: Findings) -> bool:
-    """Warn of a release that corrupts data when killed, or is newer than those tested; return whether there is one."""
+def check_etcd_version(statuses: Collection[MemberStatus]) -> list[Check]:
+    """Report the members' releases."""
     versions = sorted({status.version for status in statuses})
-    corrupting = ", ".join(filter(known_to_corrupt, versions))
-    untested = ", ".join(filter(is_newer_than_tested, versions))
-    if corrupting:
+    return warn_of_etcd_version(statuses) or [Check.ok("version", f"etcd {', '.join(versions)}")]
+
+
+def warn_of_etcd_version(statuses: Collection[MemberStatus]) -> list[Check]:
+    """Warn of a release that corrupts data when killed, or is newer than those tested."""
+    versions = sorted({status.version for status in statuses})
+    checks = []
+    if corrupting := ", ".join(filter(known_to_corrupt, versions)):
         evidence = f"etcd {corrupting} is known to corrupt data when killed"
-        findings.warn("version", evidence, "upgrade etcd after the replacement")
-    if untested:
+        checks.append(Check.warn("version", evidence, "upgrade etcd after the replacement"))
+    if untested := ", ".join(filter(is_newer_than_tested, versions)):
         tested = ".".join(map(str, NEWEST_TESTED))
         evidence = (
             f"etcd {untested} is newer than {tested}, the newest release that replace-etcd was tested with"
         )
         way_out = "upgrade replace-etcd, or read etcd's changelog for changes to membership and to etcdctl"
-        findings.warn("version", evidence, way_out)
-    return bool(corrupting or untested)
+        checks.append(Check.warn("version", evidence, way_out))
+    return checks

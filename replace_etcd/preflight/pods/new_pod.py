@@ -1,5 +1,7 @@
 """Preflight: checks that the old pod will terminate, and that the new pod will be created, scheduled and started."""
 
+from datetime import datetime
+
 from replace_etcd.cluster import SECRET, Object
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.edits.held_pod import is_held
@@ -7,14 +9,33 @@ from replace_etcd.kubernetes.edits.stateful_set import has_other_revision
 from replace_etcd.kubernetes.kubectl_commands import kubectl, patch
 from replace_etcd.kubernetes.ordinals import ordinal_of
 from replace_etcd.kubernetes.placement import node_fit
+from replace_etcd.kubernetes.placement.nodes import node_is_ready
 from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
-from replace_etcd.kubernetes.pods.new_pod import Admission, lasting_finalizers, overdue_seconds, required_keys
+from replace_etcd.kubernetes.pods.new_pod import (
+    Admission,
+    all_containers,
+    lasting_finalizers,
+    overdue_seconds,
+    required_keys,
+)
+from replace_etcd.kubernetes.pods.trial_pod import unproved_images
 from replace_etcd.kubernetes.shapes.certificate_volumes import secrets_of
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
+from replace_etcd.models.plan import Check
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.namespace import References
+from replace_etcd.observation.surroundings import Surroundings
 from replace_etcd.observation.value import Unread
-from replace_etcd.preflight.state import PreflightState, refuse_unless_removed
+from replace_etcd.preflight.facts import (
+    CertificateMounts,
+    Failure,
+    Judged,
+    Manifest,
+    Placement,
+    ReplicaNode,
+    Resumption,
+)
+from replace_etcd.preflight.procedure import PlannedProcedure
 
 IF_TEMPLATE_CHANGES = (
     "if the pod template has to change, set updateStrategy to OnDelete in the same patch, so that no survivor"
@@ -22,153 +43,163 @@ IF_TEMPLATE_CHANGES = (
 )
 DEFAULT_SCHEDULER = "default-scheduler"
 OVERDUE_SECONDS = 60.0
+START = "start of the new pod"
 
 
-def check_template_of_new_pod(state: PreflightState) -> None:
-    """Run the checks that need no node and no trial, for a state whose replica is the first pod."""
-    check_old_pod(state)
-    check_creation(state, [])
-    check_scheduler(state, state.pods[state.replica])
-
-
-def check_old_pod(state: PreflightState) -> None:
+def check_old_pod(
+    manifest: Manifest,
+    failure: Failure,
+    resumption: Resumption,
+    node: ReplicaNode | None,
+    now: datetime | None,
+) -> Check:
     """Check that the old pod will terminate. The eviction's grace period already limits its preStop hook."""
-    name, pod, found = "end of the old pod", state.pods[state.replica], state.stateful_set
-    of_template = (found["spec"]["template"].get("metadata") or {}).get("finalizers") or []
-    is_overdue = not is_held(pod) and overdue_seconds(pod, state.around.now) > OVERDUE_SECONDS
+    name = "end of the old pod"
+    replica = failure.replica
+    pod = manifest.pods[replica]
+    stateful_set = manifest.stateful_set
+    of_template = (stateful_set["spec"]["template"].get("metadata") or {}).get("finalizers") or []
+    is_overdue = not is_held(pod) and overdue_seconds(pod, now) > OVERDUE_SECONDS
     # No controller is expected to remove a finalizer that the template sets, or that is still on an overdue pod.
-    lasting = lasting_finalizers(pod, [] if of_template or is_overdue else [*state.surviving.values()])
+    peers = [] if of_template or is_overdue else [*manifest.pods_of(failure.survivors).values()]
+    lasting = lasting_finalizers(pod, peers)
     if finalizers := list(dict.fromkeys([*lasting, *of_template])):
         change = {"metadata": {"$deleteFromPrimitiveList/finalizers": finalizers}}
-        commands = [patch(state.namespace, "pod", state.replica, change)] if lasting else []
+        commands = [patch(manifest.namespace, "pod", replica, change)] if lasting else []
         if of_template:  # the new pod is restarted once, too
             operation = {"op": "remove", "path": "/spec/template/metadata/finalizers"}
-            commands.insert(0, kubectl_commands.edit_template(found, [operation]))
+            commands.insert(0, kubectl_commands.edit_template(stateful_set, [operation]))
         way_out = WayOut(
             sentence="make sure that the finalizer's controller has finished its work, then remove the finalizer",
             commands=commands,
-            afterwards=kubectl_commands.afterwards(found) if of_template else "",
+            afterwards=kubectl_commands.afterwards(stateful_set) if of_template else "",
         )
-        whose = "the pod template" if of_template else state.replica
+        whose = "the pod template" if of_template else replica
         evidence = (
             f"{whose} has the finalizer {', '.join(finalizers)}, which keeps a deleted pod from terminating"
         )
-        refuse_unless_removed(state, name, evidence, way_out)
-    elif is_overdue and state.node_ready:
-        evidence = f"{state.replica} should have terminated at {pod['metadata']['deletionTimestamp']}, but still exists"
-        node = state.node["metadata"]["name"]
-        why = (
-            f"check the kubelet's log on {node} to see why the pod cannot be stopped; its etcd process may still be"
-            " running"
-        )
-        refuse_unless_removed(state, name, evidence, why)
-    elif shared := lasting_finalizers(pod, []):
-        evidence = f"every etcd pod has the finalizer {', '.join(shared)}"
-        otherwise = "if no controller removes the finalizer, the run rolls back before the removal"
-        state.findings.warn(name, evidence, otherwise)
-    else:
-        state.findings.ok(name, f"{state.replica} can terminate as soon as it is evicted")
-
-
-def pods_to_await(state: PreflightState) -> list[str]:
-    """Return the pods that keep the new pod from being created: with `OrderedReady`, lower ordinals must be Ready."""
-    is_ordered = state.stateful_set["spec"].get("podManagementPolicy") != "Parallel"
-    lower = [each for each in state.pods if is_ordered and ordinal_of(each) < ordinal_of(state.replica)]
-    return [each for each in lower if not is_ready(state.pods[each])]
-
-
-def has_own_alarm(state: PreflightState) -> bool:
-    """Whether the failed member has raised an alarm, which keeps the survivors from being Ready."""
-    return any(check.name == "alarm of the failed member" for check in state.findings.checks)
-
-
-def check_creation(state: PreflightState, unready: list[str]) -> None:
-    """Check that the StatefulSet will create the new pod."""
-    name, found = "creation of the new pod", state.stateful_set
-    if since := found["metadata"].get("deletionTimestamp"):
+        return resumption.refuse_unless_removed(name, evidence, way_out)
+    if is_overdue and node and node.is_ready:
         evidence = (
-            f"StatefulSet {state.stateful_set_name} has been terminating since {since}, and creates no pods"
+            f"{replica} should have terminated at {pod['metadata']['deletionTimestamp']}, but still exists"
         )
-        refuse_unless_removed(
-            state, name, evidence, "create the StatefulSet again once it is gone, then start again"
+        why = (
+            f"check the kubelet's log on {node.name} to see why the pod cannot be stopped; its etcd process may still"
+            " be running"
         )
-        return
+        return resumption.refuse_unless_removed(name, evidence, why)
+    if shared := lasting_finalizers(pod, []):
+        evidence = f"every etcd pod has the finalizer {', '.join(shared)}"
+        return Check.warn(
+            name, evidence, "if no controller removes the finalizer, the run rolls back before the removal"
+        )
+    return Check.ok(name, f"{replica} can terminate as soon as it is evicted")
+
+
+def pods_to_await(manifest: Manifest, replica: str) -> list[str]:
+    """Return the pods that keep the new pod from being created: with `OrderedReady`, lower ordinals must be Ready."""
+    is_ordered = manifest.stateful_set["spec"].get("podManagementPolicy") != "Parallel"
+    lower = [each for each in manifest.pods if is_ordered and ordinal_of(each) < ordinal_of(replica)]
+    return [each for each in lower if not is_ready(manifest.pods[each])]
+
+
+def check_creation(
+    manifest: Manifest,
+    replica: str,
+    resumption: Resumption,
+    unready: list[str],
+    *,
+    has_own_alarm: bool = False,
+) -> Check:
+    """Check that the StatefulSet will create the new pod. An alarm keeps the survivors from being Ready."""
+    name = "creation of the new pod"
+    if since := manifest.stateful_set["metadata"].get("deletionTimestamp"):
+        evidence = f"StatefulSet {manifest.name} has been terminating since {since}, and creates no pods"
+        way_out = "create the StatefulSet again once it is gone, then start again"
+        return resumption.refuse_unless_removed(name, evidence, way_out)
     if not unready:
-        state.findings.ok(
-            name, f"the StatefulSet creates {state.replica} as soon as the old pod has terminated"
-        )
-        return
+        return Check.ok(name, f"the StatefulSet creates {replica} as soon as the old pod has terminated")
     listed = ", ".join(unready)
     evidence = (
-        f"{listed} is not Ready, and with OrderedReady the StatefulSet creates {state.replica} only when all pods with"
+        f"{listed} is not Ready, and with OrderedReady the StatefulSet creates {replica} only when all pods with"
         " lower ordinals are Ready"
     )
-    if has_own_alarm(state):
+    if has_own_alarm:
         cause = "the cause is the failed member's alarm, which is disarmed before the new pod is needed"
-        state.findings.warn(name, f"{evidence}; {cause}")
-    else:
-        way_out = (
-            f"fix the readiness probe failure that the Events of {listed} report, without restarting the pod"
-        )
-        refuse_unless_removed(state, name, evidence, way_out)
+        return Check.warn(name, f"{evidence}; {cause}")
+    way_out = (
+        f"fix the readiness probe failure that the Events of {listed} report, without restarting the pod"
+    )
+    return resumption.refuse_unless_removed(name, evidence, way_out)
 
 
-def check_admission(state: PreflightState, answer: Admission) -> None:
+def check_admission(answer: Admission, replica: str, resumption: Resumption) -> Check:
     """Check the API server's answer to a dry run of the new pod."""
     name = "admission of the new pod"
     if answer.refused:
         way_out = f"create the missing object, or change the policy or the quota; {IF_TEMPLATE_CHANGES}"
-        evidence = f"{state.replica} would not be created again: {answer.refused}"
-        refuse_unless_removed(state, name, evidence, way_out)
-    elif answer.unknown:
-        state.findings.warn(name, f"a dry run is not possible: {answer.unknown}")
-    else:
-        state.findings.ok(name, "admitted in a dry run")
+        evidence = f"{replica} would not be created again: {answer.refused}"
+        return resumption.refuse_unless_removed(name, evidence, way_out)
+    if answer.unknown:
+        return Check.warn(name, f"a dry run is not possible: {answer.unknown}")
+    return Check.ok(name, "admitted in a dry run")
 
 
-def check_scheduler(state: PreflightState, pod: Object) -> None:
+def check_scheduler(
+    manifest: Manifest, procedure: PlannedProcedure, pod: Object, resumption: Resumption
+) -> list[Check]:
     """Check that a scheduler will handle the new pod.
 
     A custom scheduler or a scheduling gate is accepted only if an etcd pod has already been scheduled with it.
     """
-    name, spec, found = "scheduler of the new pod", pod["spec"], state.stateful_set
-    placed = [each for each in state.pods.values() if each["spec"].get("nodeName")]
+    spec = pod["spec"]
+    placed = [each for each in manifest.pods.values() if each["spec"].get("nodeName")]
     scheduler = spec.get("schedulerName") or DEFAULT_SCHEDULER
     problems = {}
-    if spec.get("nodeName") and not state.in_place:
+    if spec.get("nodeName") and procedure.model.cordons_node:
         problems["nodeName"] = (
             f"nodeName {spec['nodeName']}, with which it would start in spite of the cordon"
         )
     if scheduler not in (DEFAULT_SCHEDULER, *(each["spec"].get("schedulerName") for each in placed)):
         problems["schedulerName"] = f"the scheduler {scheduler}, which has scheduled none of the etcd pods"
-    if spec.get("schedulingGates") and all(has_other_revision(each, found) for each in placed):
+    if spec.get("schedulingGates") and all(
+        has_other_revision(each, manifest.stateful_set) for each in placed
+    ):
         gates = ", ".join(gate["name"] for gate in spec["schedulingGates"])
         problems["schedulingGates"] = f"the scheduling gate {gates}, which no etcd pod has passed"
-    if problems:
-        command = kubectl_commands.edit_pod_spec(found, **dict.fromkeys(problems))
-        way_out = state.way_to_edit("remove these fields from the pod template", command)
-        refuse_unless_removed(state, name, f"the pod template has {'; '.join(problems.values())}", way_out)
+    if not problems:
+        return []
+    command = kubectl_commands.edit_pod_spec(manifest.stateful_set, **dict.fromkeys(problems))
+    way_out = manifest.way_to_edit("remove these fields from the pod template", command)
+    evidence = f"the pod template has {'; '.join(problems.values())}"
+    return [resumption.refuse_unless_removed("scheduler of the new pod", evidence, way_out)]
 
 
-def check_scheduling(state: PreflightState, pod: Object) -> None:
-    """Check that the pod, as admission has changed it, fits on the failed pod's node."""
-    name, node = "scheduling of the new pod", state.node["metadata"]["name"]
-    nodes, on_node = state.around.nodes, state.around.on_node  # `check_neighbours` warns if they are unread
-    known = [*state.around.pods, *([] if isinstance(on_node, Unread) else on_node)]
-    leaving = {state.pods[state.replica]["metadata"]["uid"], state.stray_utility_uid}
-    learner = learner_pod_name(state.replica)
-    leaving |= {each["metadata"]["uid"] for each in known if each["metadata"]["name"] == learner}
-    leaving |= {row.uid for row in state.drained if row.evict}
-    others = [each for uid, each in {p["metadata"]["uid"]: p for p in known}.items() if uid not in leaving]
-    found = node_fit.obstacles_on(state.node, pod, others=others, nodes=nodes)
-    found += node_fit.obstacles_in_cluster(state.node, pod, others=others, nodes=nodes)
-    if found:
-        refuse_unless_removed(state, name, "; ".join(each.reason for each in found), _way_onto(node, found))
-    else:
-        state.findings.ok(name, f"{node} can run a pod from the current template")
+def pods_that_stay(old_pod: Object, around: Surroundings, placement: Placement) -> list[Object]:
+    """Return the known pods that still exist when the new pod is scheduled."""
+    on_node = [] if isinstance(around.on_node, Unread) else around.on_node  # `check_neighbours` warns
+    by_uid = {pod["metadata"]["uid"]: pod for pod in (*around.pods, *on_node)}
+    learner = learner_pod_name(old_pod["metadata"]["name"])
+    leaving = {old_pod["metadata"]["uid"], placement.stray_utility_uid}
+    leaving |= {row.uid for row in placement.drained if row.evict}
+    return [pod for uid, pod in by_uid.items() if uid not in leaving and pod["metadata"]["name"] != learner]
 
 
-def _way_onto(node: str, found: list[node_fit.Obstacle]) -> WayOut:
+def check_scheduling(
+    pod: Object, node: ReplicaNode, others: list[Object], nodes: list[Object], resumption: Resumption
+) -> Check:
+    """Check that the pod, as admission has changed it, fits on the failed pod's node beside the `others`."""
+    name = "scheduling of the new pod"
+    obstacles = node_fit.obstacles_on(node.found, pod, others=others, nodes=nodes)
+    obstacles += node_fit.obstacles_in_cluster(node.found, pod, others=others, nodes=nodes)
+    if not obstacles:
+        return Check.ok(name, f"{node.name} can run a pod from the current template")
+    evidence = "; ".join(each.reason for each in obstacles)
+    return resumption.refuse_unless_removed(name, evidence, way_onto_node(node.name, obstacles))
+
+
+def way_onto_node(node: str, found: list[node_fit.Obstacle]) -> WayOut:
+    """Return the remedy for what keeps the new pod off the node."""
     taints = [f"{node_fit.format_taint(each.taint)}-" for each in found if each.taint]
     labels = [f"{key}={value}" for each in found for key, value in each.labels.items()]
     changes = {"taint": taints, "label": labels}
@@ -180,10 +211,15 @@ def _way_onto(node: str, found: list[node_fit.Obstacle]) -> WayOut:
     return WayOut(sentence=sentence, commands=commands)
 
 
-def check_references(state: PreflightState, pod: Object, seen: References) -> list[str]:
+def check_references(
+    pod: Object, seen: References, certificates: CertificateMounts, resumption: Resumption
+) -> Judged[list[str]]:
     """Check that the pod's Secrets and ConfigMaps exist; return those that cannot be verified before the removal."""
-    name, needed, missing, unread = "Secrets and ConfigMaps of the new pod", required_keys(pod), [], []
-    of_utility_pod = {*secrets_of(state.certificate_volumes), state.certificates_secret}
+    name = "Secrets and ConfigMaps of the new pod"
+    needed = required_keys(pod)
+    of_utility_pod = {*secrets_of(certificates.volumes), certificates.secret}
+    missing = []
+    unread = []
     for (kind, each), found in seen.items():
         if isinstance(found, Unread):
             unread += [] if kind == SECRET.kind and each in of_utility_pod else [found.what]
@@ -193,8 +229,47 @@ def check_references(state: PreflightState, pod: Object, seen: References) -> li
             missing.append(f"{kind} {each} has no key {', '.join(sorted(lacking))}")
     if missing:
         way_out = "restore the missing object or key; until then no etcd pod can start, so do not restart any"
-        refuse_unless_removed(state, name, "; ".join(missing), way_out)
-    elif seen and not unread:
-        mounted = "or is mounted by the utility Pod before the removal"
-        state.findings.ok(name, f"every required Secret and ConfigMap exists, {mounted}")
-    return unread
+        return Judged(unread, [resumption.refuse_unless_removed(name, "; ".join(missing), way_out)])
+    if unread or not seen:
+        return Judged(unread, [])
+    mounted = "or is mounted by the utility Pod before the removal"
+    return Judged(unread, [Check.ok(name, f"every required Secret and ConfigMap exists, {mounted}")])
+
+
+def doubt_about_start(
+    planned: Object, admitted: Object, old_pod: Object, node: str, unread: list[str]
+) -> str:
+    """Return why the failed pod does not prove that the new pod's containers start on the node; empty if it does.
+
+    `planned` is the pod from the template, and `admitted` is that pod after admission. `unread` names the Secrets and
+    ConfigMaps that the worker may not read; only a trial Pod can show that they exist.
+    """
+    unproved = unproved_images(admitted, old_pod, node)
+    doubts = [unproved[each["name"]] for each in all_containers(planned["spec"]) if each["name"] in unproved]
+    doubts += [f"{', '.join(unread)} may not be read"] if unread else []
+    return "; ".join(dict.fromkeys(doubts))
+
+
+def check_start_without_trial(doubt: str, replica: str, node: Object, *, may_try: bool) -> Check | None:
+    """Judge the start of the new pod's containers; None if a trial Pod has to settle the doubt."""
+    where = node["metadata"]["name"]
+    if not doubt:
+        return Check.ok(
+            START, f"{replica} has run the template's images on {where}, and no registry is needed"
+        )
+    if not node_is_ready(node):
+        return Check.warn(START, f"{doubt}; no trial Pod can run on {where} while the node is not Ready")
+    if not may_try:
+        later = "the replacement tests the template's containers in a trial Pod before it changes anything"
+        return Check.warn(START, f"{doubt}; {later}")
+    return None
+
+
+def check_start_in_trial(problem: str, node: str) -> Check:
+    """Judge the result of the trial Pod with the template's containers."""
+    if not problem:
+        return Check.ok(START, f"a trial Pod has started the template's containers on {node}")
+    fix = f"make the image available on {node}, or fix the reported error of the container"
+    return Check.refuse(
+        START, f"the template does not start on {node}: {problem}", f"{fix}; {IF_TEMPLATE_CHANGES}"
+    )

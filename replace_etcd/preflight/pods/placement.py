@@ -6,6 +6,7 @@ deleted, unless the utility Pod keeps the volume on its node.
 """
 
 import re
+from dataclasses import replace
 from datetime import UTC, datetime
 
 from replace_etcd.cluster import Object
@@ -17,60 +18,54 @@ from replace_etcd.kubernetes.placement import scheduling
 from replace_etcd.kubernetes.placement.node_fit import obstacles_in_cluster, obstacles_on
 from replace_etcd.kubernetes.placement.nodes import NODE_LEASES, is_deleted, lease_renewed_at, node_is_ready
 from replace_etcd.kubernetes.pods.new_pod import new_pod
+from replace_etcd.models.plan import Check
 from replace_etcd.models.way_out import WayOut
-from replace_etcd.observation.value import Unread
-from replace_etcd.preflight.state import PreflightState
+from replace_etcd.observation.surroundings import Surroundings
+from replace_etcd.observation.value import Logs, Unread
+from replace_etcd.preflight.facts import Judged, Manifest, ReplicaNode, Resumption, Volume
 
 NODES_SHOWN = 5
 
 
-def check_readiness(state: PreflightState) -> None:
+def check_readiness(node: ReplicaNode, lease: Object | Unread | None) -> Judged[ReplicaNode]:
     """Report whether the node is Ready, its taints, and when its kubelet last renewed the Lease."""
-    node = state.node
-    name = node["metadata"]["name"]
-    if is_deleted(node):
-        state.node_ready = False
+    failed = replace(node, is_ready=False)
+    if is_deleted(node.found):
         way_out = (
             "the run holds until somebody confirms with confirm_node_down that the machine is off, because the etcd"
             " member could still be running on it"
         )
-        state.findings.warn("node", f"{name} was deleted from Kubernetes", way_out)
-        return
-    conditions = node.get("status", {}).get("conditions") or []
-    ready: Object = next((c for c in conditions if c["type"] == "Ready"), {})
-    state.node_ready = node_is_ready(node)
-    lease = None if isinstance(state.around.lease, Unread) else state.around.lease
-    taints = ", ".join(f"{t['key']}:{t['effect']}" for t in node["spec"].get("taints") or [])
+        return Judged(failed, [Check.warn("node", f"{node.name} was deleted from Kubernetes", way_out)])
+    conditions = node.found.get("status", {}).get("conditions") or []
+    ready: Object = next((each for each in conditions if each["type"] == "Ready"), {})
+    is_ready = node_is_ready(node.found)
     since = ready.get("lastTransitionTime", "an unknown time")
-    evidence = (
-        f"{name} is {'Ready' if state.node_ready else 'not Ready'} since {since}, {describe_lease(lease)}"
-    )
-    evidence += f", taints: {taints}" if taints else ""
-    if state.node_ready:
-        state.findings.ok("node", evidence)
-        return
-    if isinstance(state.around.lease, Unread):
+    renewed = describe_lease(None if isinstance(lease, Unread) else lease)
+    evidence = f"{node.name} is {'Ready' if is_ready else 'not Ready'} since {since}, {renewed}"
+    if taints := ", ".join(
+        f"{each['key']}:{each['effect']}" for each in node.found["spec"].get("taints") or []
+    ):
+        evidence += f", taints: {taints}"
+    if is_ready:
+        return Judged(node, [Check.ok("node", evidence)])
+    if isinstance(lease, Unread):
         evidence += f"; without its Lease in {NODE_LEASES}, nothing shows whether the machine is off"
-        state.findings.refuse(
-            "node", evidence, "bring the node back, or let somebody who may read Leases start"
-        )
-        return
-    state.node_lease = lease_renewed_at(lease)  # not stored for a Ready node, whose Lease keeps changing
+        way_out = "bring the node back, or let somebody who may read Leases start"
+        return Judged(failed, [Check.refuse("node", evidence, way_out)])
     way_out = (
         "bring the node back; if the machine is off for good, the run holds until somebody confirms that with"
         " confirm_node_down, because the etcd member could still be running on it"
     )
-    state.findings.warn("node", f"{evidence}; {ready.get('message', 'no reason given')}", way_out)
+    warning = Check.warn("node", f"{evidence}; {ready.get('message', 'no reason given')}", way_out)
+    return Judged(replace(failed, lease=lease_renewed_at(lease)), [warning])
 
 
-def check_unseen_node(state: PreflightState) -> None:
+def check_unseen_node(node: str, logs: Logs) -> list[Check]:
     """Refuse if the kubelet does not answer: the machine may be off, or may still run the member."""
-    node = state.node["metadata"]["name"]
-    said = state.observed.member(state.replica).logs.unread if state.observed else ""
-    if re.search(r"dial tcp|error dialing|has not sent|no route to host|No agent available", said):
-        evidence = f"the kubelet of {node} does not answer, and this identity may not read nodes: {said}"
-        way_out = "bring the node back, or let somebody who may read nodes start"
-        state.findings.refuse("node", evidence, way_out)
+    if not re.search(r"dial tcp|error dialing|has not sent|no route to host|No agent available", logs.unread):
+        return []
+    evidence = f"the kubelet of {node} does not answer, and this identity may not read nodes: {logs.unread}"
+    return [Check.refuse("node", evidence, "bring the node back, or let somebody who may read nodes start")]
 
 
 def describe_lease(lease: Object | None) -> str:
@@ -82,68 +77,62 @@ def describe_lease(lease: Object | None) -> str:
     return f"lease renewed {age.total_seconds():.0f} s ago"
 
 
-def check_other_nodes(state: PreflightState) -> bool:
-    """Check which other nodes the new pod could start on; return whether its volume keeps it on a failed node."""
-    pod, own = _next_pod(state), state.node["metadata"]["name"]
-    nodes, others = state.around.nodes, _others(state)
-    if not state.around.sees_volumes:
+def next_pod(manifest: Manifest, replica: str) -> Object:
+    """Return a model of the new pod: the failed pod, with its defaults from admission, unless the template is newer."""
+    pod = manifest.pods[replica]
+    return new_pod(manifest.stateful_set, replica) if has_other_revision(pod, manifest.stateful_set) else pod
+
+
+def check_other_nodes(
+    pod: Object, volume: Volume, node: ReplicaNode, around: Surroundings, resumption: Resumption
+) -> Judged[bool]:
+    """Check which other nodes the next pod could start on; return whether its volume can move to another node."""
+    if not around.sees_volumes:
         raise ReplacementError(
-            f"{own} is not Ready, and this identity may not read whether the volume can move"
+            f"{node.name} is not Ready, and this identity may not read whether the volume can move"
         )
-    volume = state.around.volumes.get(state.claim.get("spec", {}).get("volumeName"))
-    elsewhere = [node for node in nodes if node["metadata"]["name"] != own]
-    state.volume_can_move = volume is None or any(scheduling.volume_fits(volume, node) for node in elsewhere)
-    repelling = scheduling.excluded_domains(pod, others, nodes)
-    obstacles_by_node = {
-        node["metadata"]["name"]: scheduling.obstacles(pod, node, volume, repelling) for node in elsewhere
+    bound = around.volumes.get(volume.claim.get("spec", {}).get("volumeName"))
+    elsewhere = [each for each in around.nodes if each["metadata"]["name"] != node.name]
+    can_move = bound is None or any(scheduling.volume_fits(bound, each) for each in elsewhere)
+    repelling = scheduling.excluded_domains(pod, _other_pods(pod, around), around.nodes)
+    obstacles = {
+        each["metadata"]["name"]: scheduling.obstacles(pod, each, bound, repelling) for each in elsewhere
     }
-    _report(state, obstacles_by_node, soft=scheduling.soft_anti_affinity(pod))
-    return not state.volume_can_move and not state.node_ready
+    free = [name for name, reasons in obstacles.items() if not reasons]
+    hint = "; the pod's anti-affinity is only a preference" if scheduling.soft_anti_affinity(pod) else ""
+    name = "start elsewhere"
+    if not free:
+        reasons = _grouped(obstacles) or "there is no other node"
+        return Judged(can_move, [Check.ok(name, f"the pod can only start on {node.name} ({reasons}){hint}")])
+    evidence = f"after the eviction, the pod could start on {', '.join(free)}{hint}"
+    if resumption.is_removed or not node.is_ready:
+        return Judged(
+            can_move, [Check.warn(name, evidence, "if the pod starts on another node, nothing is wiped")]
+        )
+    # The pod would start within a second, with `--initial-cluster-state=existing` and while its old member is still
+    # listed, and the run would roll back.
+    sentence = "cordon those nodes for the duration of the replacement"
+    way_out = WayOut(
+        sentence=sentence, commands=[kubectl("", "cordon", *free)], afterwards="then start again"
+    )
+    return Judged(can_move, [Check.refuse(name, evidence, way_out)])
 
 
-def other_fitting_nodes(state: PreflightState) -> list[Object]:
-    """Return the other nodes on which the new pod fits, including nodes that another replacement has cordoned."""
-    pod, nodes, others = _next_pod(state), state.around.nodes, _others(state)
-    elsewhere = [node for node in nodes if node["metadata"]["name"] != state.node["metadata"]["name"]]
-    ready = filter(node_is_ready, elsewhere)
-    candidates = (node for node in ready if not node["spec"].get("unschedulable") or cordon_holders(node))
+def other_fitting_nodes(pod: Object, node: ReplicaNode, around: Surroundings) -> list[Object]:
+    """Return the other nodes on which the next pod fits, including nodes that another replacement has cordoned."""
+    others = _other_pods(pod, around)
+    ready = [each for each in around.nodes if each["metadata"]["name"] != node.name and node_is_ready(each)]
+    candidates = [each for each in ready if not each["spec"].get("unschedulable") or cordon_holders(each)]
     return [
-        node
-        for node in candidates
-        if not obstacles_on(node, pod, others=others, nodes=nodes)
-        and not obstacles_in_cluster(node, pod, others=others, nodes=nodes)
+        each
+        for each in candidates
+        if not obstacles_on(each, pod, others=others, nodes=around.nodes)
+        and not obstacles_in_cluster(each, pod, others=others, nodes=around.nodes)
     ]
 
 
-def _next_pod(state: PreflightState) -> Object:
-    """Return a model of the new pod: the failed pod, with its defaults from admission, unless the template is newer."""
-    pod = state.pods[state.replica]
-    return new_pod(state.stateful_set, state.replica) if has_other_revision(pod, state.stateful_set) else pod
-
-
-def _others(state: PreflightState) -> list[Object]:
-    return [other for other in state.around.pods if other["metadata"]["name"] != state.replica]
-
-
-def _report(state: PreflightState, obstacles_by_node: dict[str, list[str]], *, soft: bool) -> None:
-    own = state.node["metadata"]["name"]
-    free = [name for name, reasons in obstacles_by_node.items() if not reasons]
-    hint = "; the pod's anti-affinity is only a preference" if soft else ""
-    if free:
-        evidence = f"after the eviction, the pod could start on {', '.join(free)}{hint}"
-        if state.node_ready and not state.is_removed:
-            # The pod would start within a second, with `--initial-cluster-state=existing` and while its old member is
-            # still listed, and the run would roll back.
-            sentence = "cordon those nodes for the duration of the replacement"
-            commands = [kubectl("", "cordon", *free)]
-            way_out = WayOut(sentence=sentence, commands=commands, afterwards="then start again")
-            state.findings.refuse("start elsewhere", evidence, way_out)
-        else:
-            otherwise = "if the pod starts on another node, nothing is wiped"
-            state.findings.warn("start elsewhere", evidence, otherwise)
-        return
-    reasons = _grouped(obstacles_by_node) or "there is no other node"
-    state.findings.ok("start elsewhere", f"the pod can only start on {own} ({reasons}){hint}")
+def _other_pods(pod: Object, around: Surroundings) -> list[Object]:
+    return [other for other in around.pods if other["metadata"]["name"] != pod["metadata"]["name"]]
 
 
 def _grouped(obstacles_by_node: dict[str, list[str]]) -> str:

@@ -8,20 +8,24 @@ member only if the image has no scripts, or scripts that accept a listed member.
 
 import posixpath
 import re
+from dataclasses import dataclass, replace
 
 from replace_etcd.cluster import Object
+from replace_etcd.errors import ReplacementError
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.shapes import known_shapes
-from replace_etcd.kubernetes.shapes.flag_in_config_map import copy_name, find_flag_anywhere
+from replace_etcd.kubernetes.shapes.flag_in_config_map import find_flag_anywhere
 from replace_etcd.kubernetes.shapes.pod_template import VARIABLE, NotFound, flag_text_in
 from replace_etcd.models.data_volume import EmptyDir
-from replace_etcd.models.plan import Check, Verdict
+from replace_etcd.models.flag import FlagPlace
+from replace_etcd.models.plan import Check
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.files import NotRead, Scripts, Text, containers_with_hook
 from replace_etcd.observation.value import known
-from replace_etcd.preflight.members.resume import original_flag
-from replace_etcd.preflight.state import PreflightState, refuse_unless_removed, reporting_errors
-from replace_etcd.preflight.stateful_set import controllers as who_replaces
+from replace_etcd.preflight.facts import Entrypoint, Failure, Judged, Manifest, Members, Resumption, Volume
+from replace_etcd.preflight.objects import FLAG
+from replace_etcd.preflight.procedure import NewMemberStart, PlannedProcedure
+from replace_etcd.preflight.stateful_set import controllers
 
 NAME = "scripts of the image"
 HOOK = "preStop hook"
@@ -30,155 +34,198 @@ _REMOVAL = re.compile(r"\bmember\s+remove\b")
 _IDLE = re.compile(r"(?:(?:/usr)?/bin/)?(?:sleep|echo|true|exit|set|:)(?:\s[^$`<>]*)?")
 
 
-def check_image_scripts(state: PreflightState, seen: Scripts) -> None:
+def check_image_scripts(
+    manifest: Manifest,
+    procedure: PlannedProcedure,
+    members: Members,
+    failure: Failure,
+    resumption: Resumption,
+    *,
+    volume: Volume,
+    seen: Scripts,
+    copy: str,
+) -> Judged[NewMemberStart]:
     """Check that exactly one party adds the new member, and that no hook removes it again."""
-    with reporting_errors(state, NAME):
-        if seen.entrypoint is not None:
-            _check_entrypoint(state, seen.entrypoint, seen.recovery_marker)
-        _check_pre_stop_hooks(state, seen)
-
-
-def _check_entrypoint(state: PreflightState, entrypoint: Text, recovery_marker: Text) -> None:
-    scripts, unread = "", ""
+    start = NewMemberStart(procedure)
+    checks: list[Check] = []
     try:
-        scripts = known(entrypoint)
+        if seen.entrypoint is not None:
+            entrypoint = _entrypoint(seen.entrypoint)
+            chosen, checks = procedure.choose_who_adds(manifest, members, resumption, entrypoint, copy)
+            if chosen and entrypoint.may_exist:
+                start = _with_files_of_scripts(chosen, manifest, volume, entrypoint)
+                checks += _check_start_from_snapshot(manifest)
+                checks += _check_disaster_recovery(manifest, resumption, seen.recovery_marker)
+            elif chosen:
+                start = chosen
+        for pointer, container in containers_with_hook(manifest.stateful_set):
+            if does := _what_it_does(container["lifecycle"]["preStop"], seen.hooks[pointer]):
+                hook = _Hook(pointer, container, does)
+                original = start.procedure.original_flag(manifest, resumption.unfinished, members.statuses)
+                start, verdicts = _check_hook(
+                    hook, start, manifest, failure.replica, resumption, original=original, volume=volume
+                )
+                checks += verdicts
+    except ReplacementError as error:  # of a read that `seen` has kept
+        checks.append(resumption.could_not_check(NAME, error))
+    return Judged(start, checks)
+
+
+def _entrypoint(text: Text) -> Entrypoint:
+    try:
+        return Entrypoint(known(text))
     except NotRead as error:
-        unread = f"the start scripts were not read: {error}"
-    if state.in_place:
-        state.has_start_scripts = bool(scripts or unread)
-        _correct(state, {who_replaces.NAME: f"{who_replaces.ADDS}, in a Pod that skips the image's scripts"})
-    elif not state.joining.workflow_adds_member:
-        # Check again now that the ConfigMaps are read: they may set ETCD_INITIAL_CLUSTER_STATE.
-        why = known_shapes.why_not_adding(state.stateful_set, state.etcd_container)
-        why = why or ("" if scripts or unread else f"the image has no scripts in {known_shapes.SCRIPTS}")
-        if why and not _switch_to_adding_by_workflow(state, why):
-            return
-    if state.joining.workflow_adds_member and not state.in_place:
-        _choose_who_adds_after_the_edit(state, scripts, unread)
-    elif unread and not state.in_place:
-        state.findings.warn(NAME, f"{unread}; the template shows that the image adds the new member")
-    if unread or known_shapes.REMOVAL_MARKER in scripts:
-        _plan_to_delete_marker(state)
-    if known_shapes.MEMBER_ID_FILE in scripts and (
-        directory := known_shapes.data_directory(state.etcd_container)
-    ):
-        state.member_id_file = directory + known_shapes.MEMBER_ID_FILE
-    if scripts or unread:
-        _check_restores(state, recovery_marker)
+        return Entrypoint(why_unread=f"the start scripts were not read: {error}")
 
 
-def _choose_who_adds_after_the_edit(state: PreflightState, scripts: str, unread: str) -> None:
+def check_image_adds(
+    start: NewMemberStart, manifest: Manifest, resumption: Resumption, entrypoint: Entrypoint, copy: str
+) -> Judged[NewMemberStart | None]:
+    """Check that the image adds the member, as the template alone has suggested; otherwise replace-etcd does.
+
+    The ConfigMaps are read by now, and may set ETCD_INITIAL_CLUSTER_STATE. None if there is no such flag to edit.
+    """
+    why = known_shapes.why_not_adding(manifest.stateful_set, manifest.etcd_container)
+    why = why or ("" if entrypoint.may_exist else f"the image has no scripts in {known_shapes.SCRIPTS}")
+    if not why:
+        evidence = f"{entrypoint.why_unread}; the template shows that the image adds the new member"
+        return Judged(start, [Check.warn(NAME, evidence)] if entrypoint.why_unread else [])
+    try:
+        flag = find_flag_anywhere(manifest.pod_spec, manifest.container, manifest.config_maps, copy)
+    except NotFound:
+        way_out = way_to_set_variable(
+            manifest, VARIABLE, "new", "set the state, so that replace-etcd adds the member"
+        )
+        evidence = f"nothing would add the new member: {why}, and {VARIABLE} is not set"
+        return Judged(None, [resumption.refuse_unless_removed(NAME, evidence, way_out)])
+    corrections = {
+        controllers.NAME: f"{controllers.ADDS} ({why})",
+        FLAG: f"{flag.original!r} at {flag.path} ({manifest.container})",
+    }
+    return Judged(NewMemberStart(start.procedure.with_joining(flag, by_image=False), corrections), [])
+
+
+def check_who_adds_after_the_edit(
+    start: NewMemberStart,
+    manifest: Manifest,
+    members: Members,
+    resumption: Resumption,
+    entrypoint: Entrypoint,
+) -> Judged[NewMemberStart | None]:
     """Leave the adding to scripts that do it once the state is `existing`. An unfinished run keeps its choice."""
-    begun = state.begun
+    begun = resumption.unfinished.target
+    unread = entrypoint.why_unread
     if unread and not (begun and begun.joining.edits_flag):
         evidence = f"{unread}, so it is not known whether the image accepts a member that replace-etcd adds"
         sentence = "set the variable as an upgrade of the chart does, so that the image adds the member"
-        refuse_unless_removed(state, NAME, evidence, _set(state, VARIABLE, "existing", sentence))
-        return
-    by_scripts = bool(scripts) and known_shapes.ACCEPTS_LISTED_MEMBER not in scripts
-    if by_scripts or (unread and begun and begun.joins_by_itself):
-        state.flag, state.joins_by_itself = original_flag(state), True
-        adds = f"the start script of {state.etcd_container['image']} adds the new member"
-        _correct(state, {who_replaces.NAME: f"replace-etcd, which sets {VARIABLE}=existing: then {adds}"})
+        way_out = way_to_set_variable(manifest, VARIABLE, "existing", sentence)
+        return Judged(start, [resumption.refuse_unless_removed(NAME, evidence, way_out)])
+    by_scripts = bool(entrypoint.text) and known_shapes.ACCEPTS_LISTED_MEMBER not in entrypoint.text
+    if not (by_scripts or (unread and begun and begun.joins_by_itself)):
+        return Judged(start, [])
+    original = start.procedure.original_flag(manifest, resumption.unfinished, members.statuses)
+    adds = f"the start script of {manifest.etcd_container['image']} adds the new member"
+    corrections = start.corrections | {
+        controllers.NAME: f"replace-etcd, which sets {VARIABLE}=existing: then {adds}"
+    }
+    return Judged(NewMemberStart(start.procedure.with_joining(original, by_image=True), corrections), [])
 
 
-def _switch_to_adding_by_workflow(state: PreflightState, why: str) -> bool:
-    """Let replace-etcd add the member, although the template alone suggested that the image would.
-
-    Returns False if the template has no `--initial-cluster-state` to edit.
-    """
-    spec = state.stateful_set["spec"]["template"]["spec"]
-    try:
-        state.flag = find_flag_anywhere(
-            spec, state.container, state.config_maps, copy_name(state.tools.settings)
-        )
-    except NotFound:
-        way_out = _set(state, VARIABLE, "new", "set the state, so that replace-etcd adds the member")
-        evidence = f"nothing would add the new member: {why}, and {VARIABLE} is not set"
-        refuse_unless_removed(state, NAME, evidence, way_out)
-        return False
-    state.joins_by_itself = False
-    place = f"{state.flag.original!r} at {state.flag.path} ({state.container})"
-    corrected = {who_replaces.NAME: f"{who_replaces.ADDS} ({why})", "flag --initial-cluster-state": place}
-    _correct(state, corrected)
-    return True
-
-
-def _correct(state: PreflightState, evidence: dict[str, str]) -> None:
-    """Replace the evidence of earlier checks, which knew only the template."""
-    state.findings.checks[:] = [
-        Check.of(each.name, Verdict.OK, evidence[each.name]) if each.name in evidence else each
-        for each in state.findings.checks
-    ]
-
-
-def _plan_to_delete_marker(state: PreflightState) -> None:
+def _with_files_of_scripts(
+    start: NewMemberStart, manifest: Manifest, volume: Volume, entrypoint: Entrypoint
+) -> NewMemberStart:
     """The marker lies next to the data directory. If it stayed, the new member's next start would delete its data."""
-    if state.data_path not in ("", "."):
-        state.removal_marker = posixpath.join(posixpath.dirname(state.data_path), known_shapes.REMOVAL_MARKER)
+    may_have_marker = entrypoint.why_unread or known_shapes.REMOVAL_MARKER in entrypoint.text
+    if may_have_marker and volume.data_path not in ("", "."):
+        marker = posixpath.join(posixpath.dirname(volume.data_path), known_shapes.REMOVAL_MARKER)
+        start = replace(start, removal_marker=marker)
+    directory = known_shapes.data_directory(manifest.etcd_container)
+    if directory and known_shapes.MEMBER_ID_FILE in entrypoint.text:
+        start = replace(start, member_id_file=directory + known_shapes.MEMBER_ID_FILE)
+    return start
 
 
-def _check_restores(state: PreflightState, recovery_marker: Text) -> None:
-    """Refuse the options with which the scripts would restore a snapshot in the new pod, instead of joining."""
-    if known_shapes.is_on(state.etcd_container, "start-from-snapshot"):
-        evidence = (
-            "with ETCD_START_FROM_SNAPSHOT, a pod without data restores that snapshot instead of joining"
-        )
-        state.findings.refuse(NAME, evidence, _set(state, "ETCD_START_FROM_SNAPSHOT", "no", "turn it off"))
+def _check_start_from_snapshot(manifest: Manifest) -> list[Check]:
+    if not known_shapes.is_on(manifest.etcd_container, "start-from-snapshot"):
+        return []
+    evidence = "with ETCD_START_FROM_SNAPSHOT, a pod without data restores that snapshot instead of joining"
+    way_out = way_to_set_variable(manifest, "ETCD_START_FROM_SNAPSHOT", "no", "turn it off")
+    return [Check.refuse(NAME, evidence, way_out)]
+
+
+def _check_disaster_recovery(
+    manifest: Manifest, resumption: Resumption, recovery_marker: Text
+) -> list[Check]:
     try:
         if not known(recovery_marker):
-            return
+            return []
         found = f"{known_shapes.RECOVERY_MARKER} exists"
     except NotRead as error:
         found = f"{known_shapes.RECOVERY_MARKER} may exist ({error})"
     evidence = f"{found}, and with ETCD_DISASTER_RECOVERY a pod then restores a snapshot instead of joining"
-    refuse_unless_removed(state, NAME, evidence, _set(state, "ETCD_DISASTER_RECOVERY", "no", "turn it off"))
+    way_out = way_to_set_variable(manifest, "ETCD_DISASTER_RECOVERY", "no", "turn it off")
+    return [resumption.refuse_unless_removed(NAME, evidence, way_out)]
 
 
-def _set(state: PreflightState, variable: str, value: str, sentence: str) -> WayOut:
+def way_to_set_variable(manifest: Manifest, variable: str, value: str, sentence: str) -> WayOut:
+    """Return a remedy that sets a variable of the etcd container."""
     entry = {"name": variable, "value": value, "valueFrom": None}
-    command = kubectl_commands.edit_container(state.stateful_set, state.container, env=[entry])
-    return state.way_to_edit(sentence, command)
+    command = kubectl_commands.edit_container(manifest.stateful_set, manifest.container, env=[entry])
+    return manifest.way_to_edit(sentence, command)
 
 
-def _check_pre_stop_hooks(state: PreflightState, seen: Scripts) -> None:
-    """Warn of each hook that may remove the member, and suspend it if the replacement restarts the new pod.
+@dataclass(frozen=True)
+class _Hook:
+    """A preStop hook that may remove the member: the JSON pointer of its `lifecycle`, and what the hook does."""
 
-    A hook is harmless only if all that it runs was read, and only waits or prints.
-    """
-    flag = original_flag(state)
-    for pointer, container in containers_with_hook(state.stateful_set):
-        does = _what_it_does(container["lifecycle"]["preStop"], seen.hooks[pointer])
-        if not does:
-            continue
-        evidence = f"the hook of container {container['name']} {does}"
-        if flag.original == flag.existing or state.in_place:
-            consequence = "the new pod is not restarted"
-        elif does == REMOVES and _new_pod_has_hook(state, container):
-            way_out = "finish by hand without a restart of that pod, and keep updateStrategy OnDelete"
-            evidence += f", and {state.replica} has that hook: its restart would remove the new member"
-            state.findings.refuse(HOOK, evidence, way_out)
-            continue
-        else:
-            lifecycles = {**flag.lifecycles, pointer: container["lifecycle"]}
-            flag = flag.model_copy(update={"lifecycles": lifecycles})
-            state.flag = state.flag.model_copy(update={"lifecycles": lifecycles})
-            consequence = "the hook is taken out of the template until the new member is a voter"
-            if isinstance(state.pod_volume, EmptyDir):
-                consequence += ", and the new pod, which cannot be restarted, stays without the hook"
-        if not state.is_removed and (state.pod_volume is None or state.in_place):
-            consequence += (
-                f". Stopping {state.replica} still runs the hook, so the failed member may be removed before"
-                " the snapshot"
-            )
-        state.findings.warn(HOOK, f"{evidence}; {consequence}")
+    pointer: str
+    container: Object
+    does: str
 
 
-def _new_pod_has_hook(state: PreflightState, container: Object) -> bool:
-    """Whether the new member runs already, in a pod that somebody let start with `existing` and with the hook."""
-    pod = state.pods[state.replica]
-    has_hook = any(each.get("lifecycle") == container["lifecycle"] for each in pod["spec"]["containers"])
-    return state.joins_only and has_hook and flag_text_in(pod, state.container) == state.flag.existing
+def _check_hook(
+    hook: _Hook,
+    start: NewMemberStart,
+    manifest: Manifest,
+    replica: str,
+    resumption: Resumption,
+    *,
+    original: FlagPlace,
+    volume: Volume,
+) -> Judged[NewMemberStart]:
+    """Warn of the hook, and suspend it if the replacement restarts the new pod."""
+    procedure = start.procedure
+    evidence = f"the hook of container {hook.container['name']} {hook.does}"
+    if original.original == original.existing or not procedure.model.uses_template:
+        consequence = "the new pod is not restarted"
+    elif (
+        hook.does == REMOVES
+        and resumption.joins_only
+        and _runs_with_hook(manifest, replica, hook, procedure.flag)
+    ):
+        way_out = "finish by hand without a restart of that pod, and keep updateStrategy OnDelete"
+        evidence += f", and {replica} has that hook: its restart would remove the new member"
+        return Judged(start, [Check.refuse(HOOK, evidence, way_out)])
+    else:
+        lifecycles = {**original.lifecycles, hook.pointer: hook.container["lifecycle"]}
+        flag = procedure.flag.model_copy(update={"lifecycles": lifecycles})
+        start = replace(start, procedure=replace(procedure, flag=flag))
+        consequence = "the hook is taken out of the template until the new member is a voter"
+        if isinstance(volume.pod_volume, EmptyDir):
+            consequence += ", and the new pod, which cannot be restarted, stays without the hook"
+    if not resumption.is_removed and procedure.model.stops_pod_before_removal(volume.kind):
+        consequence += (
+            f". Stopping {replica} still runs the hook,"
+            " so the failed member may be removed before the snapshot"
+        )
+    return Judged(start, [Check.warn(HOOK, f"{evidence}; {consequence}")])
+
+
+def _runs_with_hook(manifest: Manifest, replica: str, hook: _Hook, flag: FlagPlace) -> bool:
+    """Whether somebody has let the replica's pod start with `existing` and with the hook."""
+    pod = manifest.pods[replica]
+    has_hook = any(each.get("lifecycle") == hook.container["lifecycle"] for each in pod["spec"]["containers"])
+    return has_hook and flag_text_in(pod, manifest.container) == flag.existing
 
 
 def _what_it_does(hook: Object, runs: Text) -> str:

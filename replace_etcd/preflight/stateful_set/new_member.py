@@ -1,12 +1,15 @@
 """Preflight: checks that the survivors can resolve the new member's name, and that no probe restarts it too early."""
 
 from replace_etcd.cluster import Object
+from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.shapes.pod_template import container_in, option
+from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.permissions import HeadlessService
-from replace_etcd.preflight.state import PreflightState
+from replace_etcd.preflight.facts import Failure, Judged, Manifest
+from replace_etcd.preflight.procedure import PlannedProcedure
 
 START_SECONDS = 30
 SLOWEST_BYTES_PER_SECOND = 20 * 2**20
@@ -14,43 +17,41 @@ WHEN_IN_SYNC = ("/health", "/readyz")
 LOCAL = "serializable=true"
 
 
-def needed_service(state: PreflightState) -> str | None:
+def needed_service(manifest: Manifest, procedure: PlannedProcedure, failure: Failure) -> str | None:
     """Return the Service that has to publish the new pod before it is Ready; None if the pod is Ready at once."""
-    containers = state.stateful_set["spec"]["template"]["spec"]["containers"]
-    is_late = state.runs_learner or any(map(_may_stay_unready, containers))
-    service = service_of(state.replica, state.failed_member.peer_urls)
-    return service if is_late or _verifies_peers(state.etcd_container) else None
+    is_late = procedure.runs_learner or any(map(_may_stay_unready, manifest.pod_spec["containers"]))
+    service = service_of(failure.replica, failure.member.peer_urls)
+    return service if is_late or _verifies_peers(manifest.etcd_container) else None
 
 
-def check_service(state: PreflightState, seen: HeadlessService | None) -> None:
-    """Check that the Service publishes pods that are not Ready, or that the worker may change it to do so.
+def check_service(seen: HeadlessService | None, namespace: str) -> Judged[str]:
+    """Check that the Service publishes pods that are not Ready; return its name if the run has to change it for that.
 
     The new member does not become Ready until the survivors can resolve its name.
     """
     name = "names of new pods"
     if seen is None:
-        state.findings.ok(name, "a new pod is Ready, and has a DNS name, as soon as it runs")
-        return
-    service, why = seen.name, "the new member cannot become Ready until the survivors can resolve its name"
-    way_out = _name_all_pods(state.namespace, service)
+        return Judged("", [Check.ok(name, "a new pod is Ready, and has a DNS name, as soon as it runs")])
+    service = seen.name
+    why = "the new member cannot become Ready until the survivors can resolve its name"
     if seen.publishes_unready:
-        state.findings.ok(name, f"Service {service} also publishes pods that are not Ready")
-    elif seen.may_patch:
-        state.service_to_widen = service
+        return Judged("", [Check.ok(name, f"Service {service} also publishes pods that are not Ready")])
+    if seen.may_patch:
         evidence = (
             f"Service {service} publishes only Ready pods, and {why}: during the replacement the Service will publish"
             " all pods, also to its other clients"
         )
-        state.findings.ok(name, evidence)
-    elif seen.publishes_unready is None:
+        return Judged(service, [Check.ok(name, evidence)])
+    way_out = way_to_publish_all_pods(namespace, service)
+    if seen.publishes_unready is None:
         evidence = f"it is not known whether Service {service} has publishNotReadyAddresses; {why}"
-        state.findings.warn(name, evidence, way_out)
-    else:
-        evidence = f"Service {service} publishes only Ready pods (no publishNotReadyAddresses), and {why}"
-        state.findings.refuse(name, evidence, way_out)
+        return Judged("", [Check.warn(name, evidence, way_out)])
+    evidence = f"Service {service} publishes only Ready pods (no publishNotReadyAddresses), and {why}"
+    return Judged("", [Check.refuse(name, evidence, way_out)])
 
 
-def _name_all_pods(namespace: str, service: str) -> WayOut:
+def way_to_publish_all_pods(namespace: str, service: str) -> WayOut:
+    """Return the remedy that gives a pod its DNS name before the pod is Ready."""
     change = {"spec": {"publishNotReadyAddresses": True}}
     return WayOut(
         sentence="set publishNotReadyAddresses on the Service, which restarts no pod",
@@ -81,24 +82,23 @@ def service_of(pod: str, peer_urls: list[str]) -> str | None:
     return None
 
 
-def check_probes(state: PreflightState) -> None:
+def check_probes(manifest: Manifest, procedure: PlannedProcedure, statuses: dict[str, MemberStatus]) -> Check:
     """Refuse if a probe would restart the new member while it receives its snapshot, which restarts the transfer.
 
     For the runbook's etcd (kubeception) this is only a warning, as in earlier releases.
     """
-    spec, name = state.stateful_set["spec"]["template"]["spec"], "probes of new pods"
-    container = container_in(spec, state.container)
+    name = "probes of new pods"
+    container = container_in(manifest.pod_spec, manifest.container)
     probe = fatal_probe(container)
-    size = ClusterHealth(state.statuses).database_size
+    size = ClusterHealth(statuses).database_size
     needed = START_SECONDS + size / SLOWEST_BYTES_PER_SECOND
-    if probe is None or state.runs_learner or probe_deadline_seconds(container[probe]) >= needed:
-        state.findings.ok(name, "the probes give the new member enough time to receive its snapshot")
-        return
-    what = f"the snapshot of {size / 2**20:.0f} MiB" if state.statuses else "the start of a new member"
+    if probe is None or procedure.runs_learner or probe_deadline_seconds(container[probe]) >= needed:
+        return Check.ok(name, "the probes give the new member enough time to receive its snapshot")
+    what = f"the snapshot of {size / 2**20:.0f} MiB" if statuses else "the start of a new member"
     evidence = f"{describe_probe(container, probe)}; {what} may take {needed:.0f} s"
-    command = kubectl_commands.edit_container(state.stateful_set, state.container, **{probe: None})
-    way_out = state.way_to_edit("remove the probe until the replacement has finished", command)
-    (state.findings.warn if state.is_vendors else state.findings.refuse)(name, evidence, way_out)
+    command = kubectl_commands.edit_container(manifest.stateful_set, manifest.container, **{probe: None})
+    way_out = manifest.way_to_edit("remove the probe until the replacement has finished", command)
+    return Check.of(name, Verdict.WARN if manifest.is_vendors else Verdict.REFUSE, evidence, way_out)
 
 
 def fatal_probe(container: Object) -> str | None:
@@ -120,7 +120,8 @@ def needs_sync(probe: Object | None) -> bool:
 
 def probe_deadline_seconds(probe: Object) -> int:
     """Return for how many seconds after its start a container may fail the probe, using Kubernetes' defaults."""
-    period, failures = probe.get("periodSeconds", 10), probe.get("failureThreshold", 3)
+    period = probe.get("periodSeconds", 10)
+    failures = probe.get("failureThreshold", 3)
     return int(probe.get("initialDelaySeconds", 0) + period * failures)
 
 

@@ -10,90 +10,113 @@ from replace_etcd.kubernetes.kubectl_commands import delete_pod, kubectl, patch
 from replace_etcd.kubernetes.placement.scheduling import volume_fits
 from replace_etcd.kubernetes.placement.storage import claim_problem, claims_of, volume_problem
 from replace_etcd.kubernetes.pods.new_pod import new_pod
+from replace_etcd.models.plan import Check
 from replace_etcd.models.way_out import WayOut
-from replace_etcd.preflight.members.membership import command_for_people
-from replace_etcd.preflight.state import PreflightState, refuse_unless_removed
+from replace_etcd.observation.surroundings import Surroundings
+from replace_etcd.preflight.facts import Failure, Manifest, Members, ReplicaNode, Resumption, Volume
 from replace_etcd.preflight.storage.new_volume import claim_being_left
 
 NAME = "volume of the new pod"
 
 
-def check_claims(state: PreflightState) -> None:
-    """Check that the new pod can mount its claims. This check runs last, because its remedy removes the member."""
-    if state.claim or state.pod_volume:
-        _check_other_claims(state)
-    if not state.claim:
-        return
-    metadata, bound = state.claim["metadata"], state.claim["spec"].get("volumeName")
+def check_data_claim(
+    members: Members,
+    failure: Failure,
+    resumption: Resumption,
+    claim: Object,
+    *,
+    node: ReplicaNode,
+    around: Surroundings,
+    is_left: bool,
+    is_refused: bool,
+) -> list[Check]:
+    """Check that the new pod can mount the data's claim, unless that claim `is_left` on a dead node.
+
+    The remedy removes the member, so this check runs late, and gives no command if another check refuses.
+    """
+    metadata = claim["metadata"]
     is_deleted = bool(metadata.get("deletionTimestamp"))
-    if metadata["uid"] == claim_being_left(state) or (state.volume_to_leave and not is_deleted):
-        return
-    volume = state.around.volumes.get(bound)
-    of_volume = volume_problem(bound, volume) if bound and state.around.sees_volumes else ""
-    evidence = "; ".join(filter(None, [claim_problem(state.claim), of_volume]))
-    knows_node = state.node_ready and state.around.sees_nodes
-    if not evidence and volume is not None and knows_node and not volume_fits(volume, state.node):
-        node = state.node["metadata"]["name"]
-        evidence = f"the node affinity of PersistentVolume {bound} does not match the labels of {node}"
-        refuse_unless_removed(state, NAME, evidence, f"restore the labels of {node}")
-    elif not evidence:
-        state.findings.ok(NAME, f"claim {metadata['name']} is bound to {bound}")
-    elif is_deleted:  # no pod can mount it, not even the utility Pod
-        is_usable = state.node_ready and not of_volume
-        state.findings.refuse(NAME, evidence, way_to_new_claim(state, same_volume=bound if is_usable else ""))
-    else:
-        way_out = way_to_new_claim(state) if bound else "provide a PersistentVolume for the claim"
-        refuse_unless_removed(state, NAME, evidence, way_out)
+    if metadata["uid"] == claim_being_left(resumption) or (is_left and not is_deleted):
+        return []
+    bound = claim["spec"].get("volumeName")
+    volume = around.volumes.get(bound)
+    of_volume = volume_problem(bound, volume) if bound and around.sees_volumes else ""
+    evidence = "; ".join(filter(None, [claim_problem(claim), of_volume]))
+    knows_node = node.is_ready and around.sees_nodes
+    if not evidence and volume is not None and knows_node and not volume_fits(volume, node.found):
+        evidence = f"the node affinity of PersistentVolume {bound} does not match the labels of {node.name}"
+        return [resumption.refuse_unless_removed(NAME, evidence, f"restore the labels of {node.name}")]
+    if not evidence:
+        return [Check.ok(NAME, f"claim {metadata['name']} is bound to {bound}")]
+    if not bound and not is_deleted:
+        return [resumption.refuse_unless_removed(NAME, evidence, "provide a PersistentVolume for the claim")]
+    same_volume = bound if is_deleted and node.is_ready and not of_volume else ""
+    way_out = way_to_new_claim(members, failure, resumption, claim, same_volume, is_refused=is_refused)
+    if is_deleted:  # no pod can mount it, not even the utility Pod
+        return [Check.refuse(NAME, evidence, way_out)]
+    return [resumption.refuse_unless_removed(NAME, evidence, way_out)]
 
 
-def way_to_new_claim(state: PreflightState, same_volume: str = "") -> WayOut:
-    """Return the remedy that gives the replica a new claim.
+def way_to_new_claim(
+    members: Members,
+    failure: Failure,
+    resumption: Resumption,
+    claim: Object,
+    same_volume: str = "",
+    *,
+    is_refused: bool,
+) -> WayOut:
+    """Return the remedy that gives the replica a new claim; without commands if another check refuses.
 
     If `same_volume` is given, that PersistentVolume is reserved for the new claim, and keeps its data.
     """
-    if state.findings.refused and not state.is_removed:
+    namespace = members.observed.namespace
+    if is_refused and not resumption.is_removed:
         return WayOut(
             sentence=(
-                f"resolve the other refusals, then plan again to get the commands; do not delete {state.replica}: its"
-                " member would rejoin on an empty volume, without the writes that it has acknowledged"
+                f"resolve the other refusals, then plan again to get the commands; do not delete {failure.replica}:"
+                " its member would rejoin on an empty volume, without the writes that it has acknowledged"
             )
         )
-    steps = [delete_pod(state.namespace, state.replica)]
-    if state.claim and not state.claim["metadata"].get("deletionTimestamp"):
-        steps.insert(
-            0, kubectl(state.namespace, "delete", "pvc", state.claim["metadata"]["name"], "--wait=false")
-        )
+    steps = [delete_pod(namespace, failure.replica)]
+    if claim and not claim["metadata"].get("deletionTimestamp"):
+        steps.insert(0, kubectl(namespace, "delete", "pvc", claim["metadata"]["name"], "--wait=false"))
     if same_volume:
         # Without the uid, the reference reserves the volume for the next claim of this name, and nothing reclaims it.
         steps.insert(0, patch("", "pv", same_volume, {"spec": {"claimRef": {"uid": None}}}))
     sentence = "let the StatefulSet create the pod and its claim again"
-    if not state.is_removed:
-        steps.insert(0, command_for_people(state, ["member", "remove", state.failed_member.id]))
+    if not resumption.is_removed:
+        steps.insert(0, members.command_for_people(["member", "remove", failure.member.id]))
         sentence = f"remove the member, and only then {sentence}"
     if not same_volume:
         sentence = f"make sure that the claim's StorageClass can provide a volume; {sentence}"
     return WayOut(sentence=sentence, commands=[" && ".join(steps)], afterwards="then start again")
 
 
-def _check_other_claims(state: PreflightState) -> None:
-    templates = state.stateful_set["spec"].get("volumeClaimTemplates") or []
-    created = {f"{each['metadata']['name']}-{state.replica}" for each in templates}
-    for name in claims_of(new_pod(state.stateful_set, state.replica)):
-        if state.claim and name == state.claim["metadata"]["name"]:
+def check_other_claims(
+    manifest: Manifest, replica: str, volume: Volume, claims: dict[str, Object], resumption: Resumption
+) -> list[Check]:
+    """Check that the new pod can mount the claims that do not have etcd's data."""
+    templates = manifest.stateful_set["spec"].get("volumeClaimTemplates") or []
+    created = {f"{each['metadata']['name']}-{replica}" for each in templates}
+    checks = []
+    for name in claims_of(new_pod(manifest.stateful_set, replica)):
+        if volume.claim and name == volume.claim["metadata"]["name"]:
             continue
-        claim = state.around.claims.get(name)
+        claim = claims.get(name)
         if claim is None and name not in created:
-            refuse_unless_removed(state, NAME, f"claim {name} does not exist", "create the claim")
+            checks.append(
+                resumption.refuse_unless_removed(NAME, f"claim {name} does not exist", "create the claim")
+            )
         elif claim is not None and (problem := claim_problem(claim)):
             # Kubernetes binds a Pending claim when its pod is scheduled, and the controller recreates a deleted claim.
             is_temporary = _is_pending(claim) or (
                 name in created and "deletionTimestamp" in claim["metadata"]
             )
+            verdict = Check.warn if is_temporary else resumption.refuse_unless_removed
             way_out = "make sure that the claim gets a volume on the same node as the data volume"
-            if is_temporary:
-                state.findings.warn(NAME, problem, way_out)
-            else:
-                refuse_unless_removed(state, NAME, problem, way_out)
+            checks.append(verdict(NAME, problem, way_out))
+    return checks
 
 
 def _is_pending(claim: Object) -> bool:

@@ -12,8 +12,9 @@ from replace_etcd.kubernetes.placement.binding import Binding
 from replace_etcd.kubernetes.placement.nodes import is_deleted
 from replace_etcd.kubernetes.placement.storage import claims_of
 from replace_etcd.models.free_volumes import VolumeDemand, has_room
+from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.observation.surroundings import NewStorage
-from replace_etcd.preflight.state import PreflightState
+from replace_etcd.preflight.facts import Judged, Manifest, Placement, ReplicaNode, Resumption
 
 NAME = "new volume"
 NODES_SHOWN = 5
@@ -23,81 +24,88 @@ DEFAULT_CLASS = (
 )
 
 
-def claim_to_bind(state: PreflightState, places: list[Object]) -> Object | None:
-    """Return the replica's next claim. If there is none, report why, or suggest `--new-volume` if it is not set."""
-    consent = state.request.new_volume and not state.joins_only  # a joining member has data on the volume
-    if not consent and state.claim["metadata"]["uid"] != claim_being_left(state):
-        way_out = (
-            "bring the node back; if it is lost, start again with --new-volume (field new_volume): the replica then"
-            " starts on another node with an empty volume, and the old volume is kept"
-        )
-        # A deleted node will not come back.
-        report = state.findings.refuse if is_deleted(state.node) else state.findings.warn
-        report(NAME, _only_there(state), way_out)
-        return None
-    claim = _new_claim(state)
-    if claim is None:
-        problem = f"claim {state.claim['metadata']['name']} has no template, so the StatefulSet would not recreate it"
-    elif others := _other_claims(state):
+def check_consent(
+    replica: str, claim: Object, node: ReplicaNode, resumption: Resumption, *, is_requested: bool
+) -> list[Check]:
+    """Suggest `--new-volume`, unless the request has that option, or an earlier run with it was interrupted."""
+    has_consent = is_requested and not resumption.joins_only  # a joining member has data on the volume
+    if has_consent or claim["metadata"]["uid"] == claim_being_left(resumption):
+        return []
+    way_out = (
+        "bring the node back; if it is lost, start again with --new-volume (field new_volume): the replica then"
+        " starts on another node with an empty volume, and the old volume is kept"
+    )
+    verdict = Verdict.REFUSE if is_deleted(node.found) else Verdict.WARN  # a deleted node will not come back
+    return [Check.of(NAME, verdict, _only_there(replica, claim, node), way_out)]
+
+
+def claim_to_bind(
+    manifest: Manifest, replica: str, claim: Object, node: ReplicaNode, places: list[Object]
+) -> Judged[Object | None]:
+    """Return the replica's next claim; None, with the refusal, if the replica cannot start on one of the `places`."""
+    name = claim["metadata"]["name"]
+    next_claim = _from_template(manifest, replica, name)
+    if next_claim is None:
+        problem = f"claim {name} has no template, so the StatefulSet would not recreate it"
+    elif others := [each for each in claims_of(manifest.pods[replica]) if each != name]:
         problem = f"the pod has other claims, too, which may be on the same node: {', '.join(others)}"
     elif not places:
         problem = "no other node can take the pod"
     else:
-        return claim
-    _refuse(state, problem)
-    return None
+        return Judged(next_claim, [])
+    return Judged(None, [_refuse(replica, claim, node, problem)])
 
 
-def check_new_volume(state: PreflightState, places: list[Object], storage: NewStorage) -> None:
+def check_new_volume(
+    replica: str, claim: Object, node: ReplicaNode, places: list[Object], storage: NewStorage
+) -> Judged[Placement]:
     """Check that the replica's next claim can get a volume on a node in `places`."""
     binding = _after_others(storage.binding, storage.earlier) if storage.earlier else storage.binding
     if binding.problem:
-        _refuse(state, binding.problem)
-        return
-    state.volume_to_leave, state.free_volumes = state.claim["spec"]["volumeName"], binding.volumes
+        return Judged(Placement(), [_refuse(replica, claim, node, binding.problem)])
+    placement = Placement(volume_to_leave=claim["spec"]["volumeName"], free_volumes=binding.volumes)
     where = ", ".join(place["metadata"]["name"] for place in places[:NODES_SHOWN])
-    evidence = f"{_only_there(state)}; that volume is kept, and the replica gets a new volume (possible nodes: {where})"
-    doubt, name = binding.doubt, storage.assumed_class
-    if name and not _is_default(storage.storage_class):
+    evidence = _only_there(replica, claim, node)
+    evidence += f"; that volume is kept, and the replica gets a new volume (possible nodes: {where})"
+    doubt = binding.doubt
+    if storage.assumed_class and not _is_default(storage.storage_class):
         doubt = (
-            f"the new claim gets the default StorageClass, but only the old claim's class {name} was checked"
+            "the new claim gets the default StorageClass, but only the old claim's class"
+            f" {storage.assumed_class} was checked"
         )
-    if doubt:
-        way_out = "if the pod cannot use the new volume, the run holds after the removal, with the scheduler's reason"
-        state.findings.warn(NAME, f"{evidence}; {doubt}", way_out)
-    else:
-        state.findings.ok(NAME, evidence)
+    if not doubt:
+        return Judged(placement, [Check.ok(NAME, evidence)])
+    way_out = (
+        "if the pod cannot use the new volume, the run holds after the removal, with the scheduler's reason"
+    )
+    return Judged(placement, [Check.warn(NAME, f"{evidence}; {doubt}", way_out)])
 
 
-def _only_there(state: PreflightState) -> str:
-    name, node = state.claim["spec"]["volumeName"], state.node["metadata"]["name"]
-    how = "was deleted" if is_deleted(state.node) else "is not Ready"
-    return f"only {node}, which {how}, can use PersistentVolume {name} of {state.replica}"
+def _only_there(replica: str, claim: Object, node: ReplicaNode) -> str:
+    how = "was deleted" if is_deleted(node.found) else "is not Ready"
+    return (
+        f"only {node.name}, which {how}, can use PersistentVolume {claim['spec']['volumeName']} of {replica}"
+    )
 
 
-def _refuse(state: PreflightState, problem: str) -> None:
-    way_out = f"fix this problem, or bring {state.node['metadata']['name']} back"
-    state.findings.refuse(NAME, f"{_only_there(state)}, and {problem}", way_out)
+def _refuse(replica: str, claim: Object, node: ReplicaNode, problem: str) -> Check:
+    way_out = f"fix this problem, or bring {node.name} back"
+    return Check.refuse(NAME, f"{_only_there(replica, claim, node)}, and {problem}", way_out)
 
 
-def claim_being_left(state: PreflightState) -> str:
+def claim_being_left(resumption: Resumption) -> str:
     """Return the UID of the claim that an earlier `--new-volume` run was about to delete; empty if there is none."""
-    target = state.begun if state.is_removed else None
+    target = resumption.unfinished.target if resumption.is_removed else None
     return target.claim_uid if target and target.volume_to_leave else ""
 
 
-def _new_claim(state: PreflightState) -> Object | None:
+def _from_template(manifest: Manifest, replica: str, name: str) -> Object | None:
     """Return the claim that the StatefulSet controller will create; None if the old claim has no template."""
-    name = state.claim["metadata"]["name"]
-    for template in state.stateful_set["spec"].get("volumeClaimTemplates") or []:
-        if name == f"{template['metadata']['name']}-{state.replica}":
-            metadata = {**template["metadata"], "name": name, "namespace": state.namespace}
+    for template in manifest.stateful_set["spec"].get("volumeClaimTemplates") or []:
+        if name == f"{template['metadata']['name']}-{replica}":
+            metadata = {**template["metadata"], "name": name, "namespace": manifest.namespace}
             return {"metadata": metadata, "spec": template["spec"]}
     return None
-
-
-def _other_claims(state: PreflightState) -> list[str]:
-    return [each for each in claims_of(state.pods[state.replica]) if each != state.claim["metadata"]["name"]]
 
 
 def _is_default(storage_class: Object | None) -> bool:

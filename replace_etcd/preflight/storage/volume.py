@@ -5,39 +5,34 @@ that creates the utility Pod repeats them before the removal, which also covers 
 """
 
 import posixpath
-import uuid
 from dataclasses import dataclass
 
-from replace_etcd.cluster import AdminCluster, CommandResult, Object
-from replace_etcd.errors import CommandFailed
-from replace_etcd.kubernetes.pods.utility_pod import CONTAINER, DATA, data_directory, log_directory
+from replace_etcd.cluster import CommandResult, Object
+from replace_etcd.kubernetes.pods.utility_pod import data_directory
 from replace_etcd.kubernetes.pods.volume_contents import (
     Files,
     VolumeContents,
-    contents_command,
-    parse_contents,
     size_in_words,
 )
 from replace_etcd.kubernetes.pods.wipe import (
     NOT_DELETABLE,
-    REFUSALS,
     TOOL_IS_MISSING,
     TOOLS,
-    Mode,
+    old_data_on_volume,
     why_not_wiped,
-    wipe_command,
 )
 from replace_etcd.kubernetes.shapes.known_shapes import FILES_OF_SCRIPTS
 from replace_etcd.models.data_volume import HostPath
 from replace_etcd.models.plan import Check, Verdict
+from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.target import ReplacementTarget
-from replace_etcd.runtime.gather import gather
 
-WIPE, FILES, ROOM = "trial of the wipe", "files that are not etcd's", "room on the volume"
+WIPE = "trial of the wipe"
+FILES = "files that are not etcd's"
+ROOM = "room on the volume"
 ANOTHER_IMAGE = (
     f"set REPLACE_ETCD_UTILITY_IMAGE to an image with {', '.join(TOOLS)} and etcdctl that runs as etcd's user"
 )
-EXEC_SECONDS = 30.0
 BESIDE_THE_DATABASE = 2 * 64_000_000 + 16 * 2**20
 """The bytes that a joining member needs in addition to the database.
 
@@ -57,38 +52,16 @@ class VolumeTrial:
     """Whether the new member would also fit beside the old data."""
 
 
-async def try_volume(cluster: AdminCluster, target: ReplacementTarget, pod: Object, run: str) -> VolumeTrial:
-    """Test the wipe without deleting data, and list the volume's contents, in a trial or utility Pod that mounts it."""
-    metadata = pod["metadata"]
-
-    async def execute(command: list[str]) -> CommandResult:
-        return await cluster.execute(
-            target.user_cluster, metadata["name"], CONTAINER, command, seconds=EXEC_SECONDS
-        )
-
-    trial, listing = await gather(
-        execute(wipe_command(target, Mode.TRY, uid=metadata["uid"], run=run, token=uuid.uuid4().hex)),
-        execute(contents_command(DATA, data_directory(target), log_directory(target))),
-    )
-    if trial.exit_code not in (0, TOOL_IS_MISSING, NOT_DELETABLE, *REFUSALS):  # killed, for example
-        raise CommandFailed("the trial of the wipe", trial.exit_code, trial.stderr)
-    if trial.exit_code != 0 and listing.exit_code != 0:
-        return VolumeTrial([_failed_trial(target, trial)])
-    contents = read_contents(listing, DATA)
-    wipe = _failed_trial(target, trial) if trial.exit_code else _passed_trial(target, contents)
-    checks = [wipe, check_files(target, contents), check_room(target, contents)]
+def check_trial(
+    target: ReplacementTarget, wipe: CommandResult, contents: VolumeContents | None
+) -> VolumeTrial:
+    """Judge the trial of the wipe, and the volume's contents. They are None only if the wipe has failed, too."""
+    if contents is None:
+        return VolumeTrial([_failed_trial(target, wipe)])
+    of_wipe = _failed_trial(target, wipe) if wipe.exit_code else _passed_trial(target, contents)
+    checks = [of_wipe, check_files(target, contents), check_room(target, contents)]
     beside = check_room(target.model_copy(update={"keeps_old_data": True}), contents)
-    return VolumeTrial(checks, trial.stdout.strip(), has_room_to_keep=beside.verdict is Verdict.OK)
-
-
-def read_contents(answer: CommandResult, root: str) -> VolumeContents:
-    """Parse the output of the command that lists the volume; raise `CommandFailed` if the command or parsing failed."""
-    if answer.exit_code != 0:
-        raise CommandFailed("listing the volume", answer.exit_code, answer.stderr)
-    try:
-        return parse_contents(answer.stdout, root)
-    except ValueError as error:
-        raise CommandFailed("listing the volume", 0, str(error)) from error
+    return VolumeTrial(checks, wipe.stdout.strip(), has_room_to_keep=beside.verdict is Verdict.OK)
 
 
 def _failed_trial(target: ReplacementTarget, answer: CommandResult) -> Check:
@@ -98,7 +71,7 @@ def _failed_trial(target: ReplacementTarget, answer: CommandResult) -> Check:
         NOT_DELETABLE: "make the volume writable, and let the user of etcd's pods delete these files",
     }
     way_out = ways_out.get(answer.exit_code, "make the data directory a plain directory of the volume")
-    return Check.of(WIPE, Verdict.REFUSE, evidence, f"{way_out}, then start again")
+    return Check.refuse(WIPE, evidence, f"{way_out}, then start again")
 
 
 def _passed_trial(target: ReplacementTarget, contents: VolumeContents) -> Check:
@@ -107,9 +80,9 @@ def _passed_trial(target: ReplacementTarget, contents: VolumeContents) -> Check:
     if contents.elsewhere.count and not target.is_removed and not isinstance(target.data_volume, HostPath):
         evidence = f"the data is not in {data_directory(target)}, but in {contents.elsewhere}"
         way_out = "set --data-dir to the directory that etcd uses, or move that data off the volume"
-        return Check.of(WIPE, Verdict.REFUSE, evidence, f"{way_out}, then start again")
+        return Check.refuse(WIPE, evidence, f"{way_out}, then start again")
     evidence = f"the utility Pod's user can empty the data directory on {target.data_volume}"
-    return Check.of(WIPE, Verdict.OK, evidence)
+    return Check.ok(WIPE, evidence)
 
 
 def check_files(target: ReplacementTarget, contents: VolumeContents) -> Check:
@@ -121,14 +94,14 @@ def check_files(target: ReplacementTarget, contents: VolumeContents) -> Check:
     others = [(name, size) for name, size in listed if posixpath.basename(name) not in FILES_OF_SCRIPTS]
     deleted = Files(others, contents.deleted.count - len(listed) + len(others))
     if not deleted.count:
-        return Check.of(FILES, Verdict.OK, "the data directory has only etcd's files")
+        return Check.ok(FILES, "the data directory has only etcd's files")
     if isinstance(target.data_volume, HostPath):
         evidence = f"the wipe would delete these files of {target.node} in {target.data_volume}: {deleted}"
         way_out = "move them out of the data directory, then start again"
-        return Check.of(FILES, Verdict.REFUSE, evidence, way_out)
+        return Check.refuse(FILES, evidence, way_out)
     evidence = f"these files will be deleted with the old data on {target.data_volume}: {deleted}"
     way_out = "copy the files that you need before the member is removed"
-    return Check.of(FILES, Verdict.WARN, evidence, way_out)
+    return Check.warn(FILES, evidence, way_out)
 
 
 def check_room(target: ReplacementTarget, contents: VolumeContents) -> Check:
@@ -147,7 +120,7 @@ def check_room(target: ReplacementTarget, contents: VolumeContents) -> Check:
     inodes = INODES if contents.free_inodes is None else contents.free_inodes
     inodes += 0 if keeps else contents.freed_inodes
     if room >= needed and inodes >= INODES:
-        return Check.of(ROOM, Verdict.OK, evidence)
+        return Check.ok(ROOM, evidence)
     if inodes < INODES:
         evidence = f"{target.data_volume} has {inodes} free inodes {when}; the new member needs {INODES}"
     if contents.staying.count:
@@ -155,3 +128,37 @@ def check_room(target: ReplacementTarget, contents: VolumeContents) -> Check:
     expand = f"expand claim {target.claim}, or " if target.claim else ""
     way_out = f"{expand}move other files off the volume, then start again"
     return Check.of(ROOM, Verdict.WARN if target.is_removed else Verdict.REFUSE, evidence, way_out)
+
+
+def check_place_of_old_data(target: ReplacementTarget, etcd_container: Object) -> list[Check]:
+    """Refuse to keep old data inside the data directory if the image's entrypoint could mistake it for member data."""
+    by_entrypoint = not (target.joining.workflow_adds_member or etcd_container.get("command"))
+    if not (target.keeps_old_data and by_entrypoint and target.data_path == ".") or target.is_removed:
+        return []
+    evidence = (
+        f"the old data can only be kept inside the data directory ({old_data_on_volume(target)}), and the image may"
+        " add no new member while that directory has files"
+    )
+    way_out = "repair the error in etcd's log, or move the data off the volume, then start again"
+    return [Check.refuse("place for the old data", evidence, way_out)]
+
+
+def report_unlisted_files(target: ReplacementTarget, request: ReplacementRequest) -> Check:
+    """Say who will list the files. That is a warning if a person has to approve a plan without the list."""
+    who = "a start" if request.dry_run else "the utility Pod"
+    then = "the wipe deletes them" if target.data_volume.follows_replica else "any such file stops the run"
+    evidence = f"not listed yet: {who} lists them before the member is removed, and {then}"
+    is_approved_blindly = request.require_approval and not request.dry_run
+    return Check.warn(FILES, evidence) if is_approved_blindly else Check.ok(FILES, evidence)
+
+
+def check_full_volume(contents: VolumeContents | None, *, is_dry_run: bool) -> Check:
+    """Report which files fill the volume of a member that has failed for lack of space."""
+    if contents is None:
+        why = "a plan creates no Pod; a start lists them" if is_dry_run else "no Pod can mount the volume"
+        return Check.warn(FILES, f"not listed: {why}")
+    size = size_in_words(contents.size)
+    if others := "; ".join(filter(None, map(str, (contents.deleted, contents.staying)))):
+        evidence = f"the volume has {size_in_words(contents.free)} of {size} free: {others}"
+        return Check.refuse(FILES, evidence, "move them off the volume, or expand its claim")
+    return Check.ok(FILES, f"only etcd's files are on the volume of {size}")

@@ -6,7 +6,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).parents[3]
 PRODUCT = ("replace_etcd", "activities", "workflows")
-NOT_BUILDERS = {"models.advice_text.way_out_of", "preflight.state.way_to_edit"}
+NOT_BUILDERS = {"models.advice_text.way_out_of", "preflight.facts.way_to_edit"}
 WORD = re.compile(r"[\w.:/=<>@-]+")
 PLACEHOLDER = re.compile(r"<.*>|\b[A-Z][A-Z_]+\b")
 

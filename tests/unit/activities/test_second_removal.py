@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from activities.verification import health_problems
@@ -9,15 +11,16 @@ from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.etcd.joining import successor_of
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import Findings, Member
-from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.models.plan import Member
 from replace_etcd.models.target import Survivor
-from replace_etcd.preflight.members.resume import resume_with_all_answering, resume_with_silent_member
-from replace_etcd.preflight.plan import target_of
-from replace_etcd.preflight.state import PreflightState
+from replace_etcd.preflight.facts import Failure, Placement
+from replace_etcd.preflight.members.resume import resume_with_all_answering
+from replace_etcd.preflight.procedure import NewMemberStart
+from replace_etcd.preflight.stages.objects import ExaminedObjects
+from replace_etcd.preflight.stages.target import target_of
 from replace_etcd.record.by_hand import instructions
 from replace_etcd.settings import Settings
-from tests.support.activity_harness import stateful_set
+from tests.support.planning import attempt_on, members_of, planning, resumed, resumed_with_silent
 from tests.support.records import record
 from tests.support.script import TARGET
 from tests.support.scripted_etcd import ScriptedEtcd
@@ -27,27 +30,17 @@ CLAIMED = TARGET.model_copy(update={"member_id": "b2", "follows_earlier_removal"
 RECORD = record(Phase.HELD, furthest=Phase.REJOINING, target=CLAIMED, member_id="b2", new_member_id="b2")
 
 
-def state_of(found: object, *, is_lost: bool = False) -> PreflightState:
-    request = ReplacementRequest(user_cluster="user-cluster-1", new_volume=True)
-    state = PreflightState(ScriptedEtcd().tools(), request, Findings(), volume_is_lost=is_lost)
-    state.record = found
-    return state
-
-
 def test_new_member_that_starts_again_is_waited_for() -> None:
-    state = state_of(RECORD)
-    state.failed_member = Member(id="b2", name="kube-etcd-1", peer_urls=["https://b"], learner=True)
-    resume_with_silent_member(state, state.failed_member)
-    assert state.resume.step is Phase.ADDING
+    new = Member(id="b2", name="kube-etcd-1", peer_urls=["https://b"], learner=True)
+    assert resumed_with_silent(new, RECORD).resume.step is Phase.ADDING
 
 
 @pytest.mark.parametrize("furthest", [Phase.REMOVING, Phase.DRAINING])
 def test_record_of_an_earlier_release_also_prevents_a_rollback(furthest: Phase) -> None:
     target = TARGET.model_copy(update={"member_id": "b2"})
-    state = state_of(record(furthest, target=target, member_id="b2", new_member_id="b2"), is_lost=True)
-    state.failed_member = Member(id="b2", name="kube-etcd-1", peer_urls=["https://b"])
-    resume_with_silent_member(state, state.failed_member)
-    assert state.follows_earlier_removal
+    found = record(furthest, target=target, member_id="b2", new_member_id="b2")
+    new = Member(id="b2", name="kube-etcd-1", peer_urls=["https://b"])
+    assert resumed_with_silent(new, found, volume_is_lost=True).follows_earlier_removal
 
 
 @pytest.mark.parametrize(
@@ -58,8 +51,7 @@ def test_record_of_an_earlier_release_also_prevents_a_rollback(furthest: Phase) 
 def test_new_member_that_answers_again_is_not_mistaken_for_the_removed_member(
     recorded: object, learner: bool
 ) -> None:
-    state = state_of(recorded)
-    state.members = [
+    listed = [
         Member(
             id=i,
             name=f"kube-etcd-{n}",
@@ -68,26 +60,22 @@ def test_new_member_that_answers_again_is_not_mistaken_for_the_removed_member(
         )
         for n, i in enumerate(("a", "b2", "c"))
     ]
-    state.statuses = {member.name: status(member) for member in state.members}
-    assert resume_with_all_answering(state)
-    state.survivors = [
-        Survivor(pod=m.name, pod_uid="", member_id=m.id) for m in state.members if m.id != "b2"
-    ]
-    state.stateful_set = stateful_set()
-    state.stateful_set["metadata"] |= {"uid": "", "namespace": "user-cluster-1"}
-    state.stateful_set["spec"]["replicas"] = 3
-    state.container = "kube-etcd"
-    state.flag = TARGET.flag
-    state.pods = {
-        member.name: {"metadata": {"uid": ""}, "spec": {"nodeName": ""}} for member in state.members
-    }
-    state.claim = {"metadata": {"name": "", "uid": ""}, "spec": {"accessModes": []}}
-    state.node = {"metadata": {"name": "", "uid": ""}}
-    target = target_of(state)
+    statuses = {member.name: status(member) for member in listed}
+    situation = planning()
+    members = members_of(situation.manifest, listed, statuses)
+    replica, member, resumption = resume_with_all_answering(members, resumed(record=recorded))
+    survivors = [Survivor(pod=each.name, pod_uid="", member_id=each.id) for each in listed if each.id != "b2"]
+    etcd = replace(
+        situation.etcd, members=members, failure=Failure(replica, member, survivors), resumption=resumption
+    )
+    attempt = attempt_on(ScriptedEtcd(), user_cluster="user-cluster-1", new_volume=True)
+    objects = ExaminedObjects(situation.manifest, situation.procedure)
+    start = NewMemberStart(situation.procedure)
+    target = target_of(attempt, objects, etcd, situation.site, placement=Placement(), start=start)
     if learner:
-        assert successor_of(state.members, target).id == "b2"
+        assert successor_of(listed, target).id == "b2"
     else:
-        health = ClusterHealth(state.statuses, members=state.members, alarms=[])
+        health = ClusterHealth(statuses, members=listed, alarms=[])
         assert health_problems(health, target, "b2") == []
 
 

@@ -18,19 +18,15 @@ from replace_etcd.errors import NotYet
 from replace_etcd.kubernetes.pods.utility_image import security_contexts
 from replace_etcd.kubernetes.pods.utility_pod import SLEEP_UNTIL_TERM, utility_pod, why_not_ready
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import Findings, Verdict
-from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.models.plan import Verdict
 from replace_etcd.models.steps import Fence, StepInput
-from replace_etcd.preflight.state import PreflightState
-from replace_etcd.preflight.trial import check_image_on_node
+from replace_etcd.preflight.facts import Manifest, PodNeeds, ReplicaNode
+from replace_etcd.preflight.pods.utility_image import check_image_on_node
 from replace_etcd.settings import PUBLIC_UTILITY_IMAGE, Settings
 from tests.support.ready_pods import Cluster
 from tests.support.script import TARGET
-from tests.support.scripted_etcd import ScriptedEtcd
 from tests.support.stateful_sets import stateful_set
 from workflows.engine.errors import reason_of
-
-REQUEST = ReplacementRequest(user_cluster="user-cluster-1")
 
 DEDICATED = {"key": "dedicated", "operator": "Equal", "value": "etcd", "effect": "NoSchedule"}
 
@@ -101,22 +97,18 @@ def test_pod_uses_a_public_image_and_etcds_security_context_for_other_products()
 def test_configured_image_takes_precedence_over_the_public_image(
     name: str, settings: dict[str, str], image: str | None
 ) -> None:
-    state = PreflightState(ScriptedEtcd().tools(**settings), REQUEST, Findings(), container="etcd")
-    state.stateful_set = stateful_set(name)
-    assert state.utility_image_fields["utility_image"] == (image or "")
+    fields = PodNeeds().target_fields(Manifest(stateful_set(name), "etcd"), [], Settings(**settings))
+    assert fields["utility_image"] == (image or "")
     if image is None:  # the vendor's two images have the same user
-        assert state.utility_image_fields["security_contexts"] == {}
+        assert fields["security_contexts"] == {}
 
 
 def test_failed_image_pull_names_the_image_to_mirror() -> None:
-    state = PreflightState(ScriptedEtcd().tools(), REQUEST.model_copy(update={"dry_run": True}), Findings())
-    public = TARGET.model_copy(update={"utility_image": PUBLIC_UTILITY_IMAGE})
-    state.node = {"metadata": {"name": "node-2"}, "status": {"images": []}}
-    check_image_on_node(state, public)
-    state.node["status"]["images"] = [{"names": [PUBLIC_UTILITY_IMAGE]}]
-    check_image_on_node(state, public)
-    check_image_on_node(state, TARGET)
-    warning, there = state.findings.checks
+    node = ReplicaNode({"metadata": {"name": "node-2"}, "status": {"images": []}})
+    (warning,) = check_image_on_node(PUBLIC_UTILITY_IMAGE, node, is_dry_run=True)
+    node.found["status"]["images"] = [{"names": [PUBLIC_UTILITY_IMAGE]}]
+    (there,) = check_image_on_node(PUBLIC_UTILITY_IMAGE, node, is_dry_run=True)
+    assert check_image_on_node(TARGET.utility_image, node, is_dry_run=True) == []
     assert (warning.verdict, there.verdict) == (Verdict.WARN, Verdict.OK)
     assert f"copy {PUBLIC_UTILITY_IMAGE} into a registry that it can reach" in warning.way_out
     waiting = {"waiting": {"reason": "ImagePullBackOff", "message": "Back-off pulling image"}}

@@ -10,14 +10,18 @@ from hypothesis import strategies as st
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.etcd.histories import Relation
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cure
-from replace_etcd.models.plan import Findings, Verdict
+from replace_etcd.models.plan import Findings, Verdict, any_refusal
 from replace_etcd.models.procedures import procedure_for
 from replace_etcd.models.recovery import Candidate, Reading, RecoveryMember, RecoveryRequest, RecoveryTarget
 from replace_etcd.models.request import ReplacementRequest
-from replace_etcd.preflight.etcd import check_members
+from replace_etcd.preflight.attempt import Attempt
+from replace_etcd.preflight.facts import Manifest, Unfinished
 from replace_etcd.preflight.members.cause import check_cause
-from replace_etcd.preflight.members.survivors import check_alarms, check_hashes, check_statuses
-from replace_etcd.preflight.state import PreflightState
+from replace_etcd.preflight.members.survivors import check_alarms, check_hashes
+from replace_etcd.preflight.procedures.in_place import PlannedInPlace
+from replace_etcd.preflight.procedures.runbook import PlannedRunbook
+from replace_etcd.preflight.stages.members import Unidentified, judge_members
+from replace_etcd.preflight.stages.survivors import check_statuses_and_quorum
 from replace_etcd.recovery.findings import check_need, check_next_action
 from tests.support.scripted_etcd import ScriptedEtcd
 from tests.unit.diagnosis.observations import DOWN, OUTSIDE, SERVING, observation
@@ -28,21 +32,29 @@ FATES = st.one_of(st.just("healthy"), st.just("damaged"), st.sampled_from([*SERV
 
 def refusals_of_start(observed, in_place, source=None):
     """Run the preflight's checks of the members."""
-    request = ReplacementRequest(user_cluster="tenant", source=source)
-    state = PreflightState(TOOLS, request, Findings(), observed.stateful_set, container="etcd")
-    state.in_place = in_place
+    attempt = Attempt(TOOLS, ReplacementRequest(user_cluster="tenant", source=source))
+    procedure = PlannedInPlace() if in_place else PlannedRunbook()
+    manifest = Manifest(observed.stateful_set, "etcd")
 
-    async def check():
-        await check_members(state, observed)
-        if state.findings.may_go_on:
-            check_cause(state)
-            check_statuses(state)
-            check_alarms(state, observed.majority.alarms)
-        if not state.findings.refused:
-            await check_hashes(state, None)
+    async def run_checks():
+        etcd = await judge_members(attempt, manifest, procedure, Unfinished(), observed)
+        if isinstance(etcd, Unidentified):
+            return etcd.checks
+        checks = [
+            *etcd.checks,
+            *check_cause(etcd.manifest, etcd.members, etcd.replica, etcd.resumption),
+            *check_statuses_and_quorum(procedure, etcd, attempt.request.join_as),
+            *check_alarms(observed.majority.alarms, etcd.members, etcd.failure, etcd.resumption).checks,
+        ]
+        if not any_refusal(checks):
+            checks.append(
+                check_hashes(
+                    {each.pod: observed.majority.hashes[each.pod] for each in etcd.failure.survivors}
+                )
+            )
+        return checks
 
-    asyncio.run(check())
-    return [each for each in state.findings.checks if each.verdict is Verdict.REFUSE]
+    return [each for each in asyncio.run(run_checks()) if each.verdict is Verdict.REFUSE]
 
 
 def candidate(observed, member, fate):
@@ -64,6 +76,7 @@ def refusals_of_recover(observed, fates, in_place):
     if not findings.refused and diagnosis.next.kind is not ActionKind.ADD_MEMBERS:
         candidates = [candidate(observed, *each) for each in zip(observed.members, fates, strict=True)]
         doubtful = ("damaged", "removed", "hangs", "node down", "own cluster", "own data", "exec refused")
+        doubtful += ("learner",)  # its data is sound, but it has no vote
         unsound = [each.name for each, fate in zip(observed.members, fates, strict=True) if fate in doubtful]
         target = RecoveryTarget.model_construct(
             user_cluster="tenant",
@@ -102,6 +115,7 @@ def runs_in(commands):
     fates=["healthy", "healthy", "healthy", "learner", "removed"], beyond=None, alarm=None, in_place=True
 )
 @example(fates=["healthy", "own data", "own cluster"], beyond=None, alarm=None, in_place=False)
+@example(fates=["healthy", "damaged", "learner"], beyond=None, alarm=None, in_place=False)
 @example(fates=["healthy", "differs", "damaged"], beyond=None, alarm=None, in_place=True)
 @example(
     fates=["healthy", "damaged", "healthy", "damaged", "healthy"], beyond=None, alarm=None, in_place=False

@@ -9,27 +9,28 @@ import pytest
 from replace_etcd.cluster import Object
 from replace_etcd.errors import CommandFailed, NotSent, NotStarted
 from replace_etcd.etcd import client_pod, removal
+from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.pods.client_pod import client_pod_name
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import Findings, Verdict
-from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.models.plan import Verdict, any_refusal
 from replace_etcd.models.target import Survivor
+from replace_etcd.observation.access import ReachedBy
 from replace_etcd.preflight.credentials.root_identity import (
+    check_administration,
     check_client_secret,
-    choose_client_endpoint,
+    choose_client_secret,
     endpoint_of_each,
-    plan_client_pod,
 )
-from replace_etcd.preflight.members.survivors import may_administer
-from replace_etcd.preflight.state import PreflightState
+from replace_etcd.preflight.facts import Manifest, RootClient, Unfinished
+from replace_etcd.preflight.trials.probes import choose_client_endpoint
 from replace_etcd.record.by_hand import instructions
 from replace_etcd.settings import Settings
 from tests.support import stateful_sets
 from tests.support.ready_pods import OF_ROOT, Cluster
 from tests.support.records import record
 from tests.support.script import TARGET
-from tests.support.scripted_etcd import ScriptedEtcd
+from tests.support.scripted_etcd import DENIED
 
 NAME = client_pod_name(Settings())
 
@@ -146,6 +147,16 @@ def survivors(*urls: str) -> list[Survivor]:
     ]
 
 
+BY_NAME = survivors("https://db-0.db:2379", "https://db-1.db:2379")
+
+
+def after_denial(manifest, settings, wanted=None, found=None, reached=BY_NAME):
+    """Return the client and the check for an etcd that denies `user list`; `found` is a record."""
+    chosen = choose_client_secret(manifest, wanted, Unfinished(found), settings)
+    client, (check,) = check_administration(DENIED, RootClient(), chosen, reached)
+    return client, check
+
+
 def test_the_members_are_reached_by_their_pods_names() -> None:
     assert (
         endpoint_of_each(survivors("https://db-0.db:2379", "https://db-1.db:2379")) == "https://{pod}.db:2379"
@@ -162,17 +173,11 @@ def test_the_members_are_reached_by_their_pods_names() -> None:
         (stateful_sets.KUBECEPTION, None, ""),
     ],
 )
-async def test_client_secret_is_detected_or_configured_or_the_check_refuses(
+def test_client_secret_is_detected_or_configured_or_the_check_refuses(
     made: Object, named: str | None, secret: str
 ) -> None:
-    etcd = ScriptedEtcd()
-    etcd.administers = False
-    request, tools = ReplacementRequest(user_cluster="user-cluster-1"), etcd.tools(client_secret=named)
-    state = PreflightState(tools, request, Findings(), stateful_set=made, container="etcd")
-    state.survivors = survivors("https://db-0.db:2379", "https://db-1.db:2379")
-    assert not await may_administer(state, Survivors(state.tools), "kube-etcd-0")
-    (check,) = state.findings.checks
-    assert (check.verdict, state.client_secret) == (Verdict.OK if secret else Verdict.REFUSE, secret)
+    client, check = after_denial(Manifest(made, "etcd"), Settings(client_secret=named))
+    assert (check.verdict, client.secret) == (Verdict.OK if secret else Verdict.REFUSE, secret)
     assert secret in check.evidence if secret else "REPLACE_ETCD_CLIENT_SECRET" in check.way_out
 
 
@@ -185,40 +190,24 @@ async def test_client_secret_is_detected_or_configured_or_the_check_refuses(
         ("other", "", "Secret other may not be mounted; allowed Secrets: one, kube-etcd-root"),
     ],
 )
-async def test_the_request_chooses_among_the_secrets_of_the_settings(
+def test_the_request_chooses_among_the_secrets_of_the_settings(
     chosen: str | None, secret: str, said: str
 ) -> None:
-    etcd = ScriptedEtcd()
-    etcd.administers = False
-    tools = etcd.tools(client_secret="one, {stateful_set}-root/password")
-    request = ReplacementRequest(user_cluster="user-cluster-1", client_secret=chosen)
-    state = PreflightState(
-        tools, request, Findings(), stateful_set=stateful_sets.KUBECEPTION, container="etcd"
-    )
-    state.survivors = survivors("https://db-0.db:2379", "https://db-1.db:2379")
-    check_client_secret(state)
-    await may_administer(state, Survivors(tools), "kube-etcd-0")
-    first = state.findings.checks[0]
-    assert (state.client_secret, state.client_password_key) == (
-        secret,
-        "password" if "root" in secret else "",
-    )
-    assert said in f"{first.evidence} {first.way_out}"
-    assert state.findings.refused is not bool(secret)
+    manifest = Manifest(stateful_sets.KUBECEPTION, "etcd")
+    settings = Settings(client_secret="one, {stateful_set}-root/password")
+    client, check = after_denial(manifest, settings, chosen)
+    checks = [*check_client_secret(manifest, chosen, settings), check]
+    assert (client.secret, client.password_key) == (secret, "password" if "root" in secret else "")
+    assert said in f"{checks[0].evidence} {checks[0].way_out}"
+    assert any_refusal(checks) is not bool(secret)
 
 
-async def test_resumed_replacement_keeps_its_client_secret() -> None:
-    request, tools = (
-        ReplacementRequest(user_cluster="user-cluster-1"),
-        ScriptedEtcd().tools(client_secret="one, two"),
+def test_resumed_replacement_keeps_its_client_secret() -> None:
+    found = record(target=TARGET.model_copy(update={"client_secret": "two"}))
+    client, check = after_denial(
+        Manifest(stateful_sets.KUBECEPTION, "etcd"), Settings(client_secret="one, two"), found=found
     )
-    state = PreflightState(
-        tools, request, Findings(), stateful_set=stateful_sets.KUBECEPTION, container="etcd"
-    )
-    state.survivors = survivors("https://db-0.db:2379", "https://db-1.db:2379")
-    state.record = record(target=TARGET.model_copy(update={"client_secret": "two"}))
-    assert plan_client_pod(state) == ""
-    assert state.client_secret == "two"
+    assert (check.verdict, client.secret) == (Verdict.OK, "two")
 
 
 async def test_a_secret_with_a_password_is_read_in_the_pod() -> None:
@@ -232,16 +221,11 @@ async def test_a_secret_with_a_password_is_read_in_the_pod() -> None:
     assert "/etc/replace-etcd/client" not in command, "the certificate is the one of the etcd pods"
 
 
-async def test_a_secret_does_not_help_where_no_endpoint_is_known() -> None:
+def test_a_secret_does_not_help_where_no_endpoint_is_known() -> None:
     """As when etcd even refuses `member list`. The remedy must not recommend a setting that is set already."""
-    etcd = ScriptedEtcd()
-    etcd.administers = False
-    tools, request = etcd.tools(client_secret="root-certs"), ReplacementRequest(user_cluster="user-cluster-1")
-    state = PreflightState(
-        tools, request, Findings(), stateful_set=stateful_sets.KUBECEPTION, container="etcd"
+    _, check = after_denial(
+        Manifest(stateful_sets.KUBECEPTION, "etcd"), Settings(client_secret="root-certs"), reached=[]
     )
-    assert not await may_administer(state, Survivors(tools), "kube-etcd-0")
-    (check,) = state.findings.checks
     assert "common name root" in check.way_out
     assert "CLIENT_SECRET" not in check.way_out
 
@@ -272,13 +256,11 @@ async def test_a_client_url_that_does_not_answer_is_skipped(monkeypatch: pytest.
         if endpoint.endswith(":2369"):
             raise CommandFailed("etcdctl endpoint status", 1, "connection refused")
 
-    monkeypatch.setattr(Survivors, "status", status)
-    state = PreflightState(
-        Cluster().tools, ReplacementRequest(user_cluster="db"), Findings(), client_secret="root"
-    )
-    state.survivors = [
+    monkeypatch.setattr(EtcdClient, "status", status)
+    with_two_urls = [
         each.model_copy(update={"client_urls": [f"https://{each.pod}.db:{port}" for port in (2369, 2379)]})
         for each in TARGET.survivors
     ]
-    await choose_client_endpoint(state)
-    assert state.client_endpoint == "https://{pod}.db:2379"
+    place = ReachedBy("db", "etcd", None)
+    client, _ = await choose_client_endpoint(Cluster().tools, place, RootClient("root"), with_two_urls)
+    assert client.endpoint == "https://{pod}.db:2379"

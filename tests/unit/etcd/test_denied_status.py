@@ -5,7 +5,7 @@ The error texts are those of real etcd. `tests/e2e/test_etcd_releases.py` has th
 
 import pytest
 
-from activities.doctor import check_health
+from activities.doctor import examine_health
 from replace_etcd.cluster import CommandResult
 from replace_etcd.errors import NotStarted, Recovered
 from replace_etcd.etcd.client import EtcdClient
@@ -14,9 +14,11 @@ from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.pods.member_pods import read_member_pods
 from replace_etcd.models.discovery import HostedEtcd
 from replace_etcd.models.etcd_diagnosis import Cause, Cure
-from replace_etcd.models.plan import Findings
+from replace_etcd.models.request import JoinAs
 from replace_etcd.models.survey import Replacement
-from replace_etcd.preflight import etcd as preflight_etcd
+from replace_etcd.preflight.members.joining import joins_as_learner
+from replace_etcd.preflight.procedures.runbook import PlannedRunbook
+from replace_etcd.preflight.stages import members as members_stage
 from replace_etcd.survey.many_etcds import EtcdSurvey
 from tests.support.etcd_checks import NAMESPACE, NO_WAITS, check, deploy, refusals
 from tests.support.ready_pods import OF_ROOT
@@ -65,7 +67,7 @@ class EtcdForRoot(StartingPods):
 
 @pytest.fixture(autouse=True)
 def no_waits(monkeypatch):
-    monkeypatch.setattr(preflight_etcd, "LIMITS", NO_WAITS)
+    monkeypatch.setattr(members_stage, "LIMITS", NO_WAITS)
 
 
 def assert_no_false_alarm(text):
@@ -82,10 +84,17 @@ def test_errors_of_other_programs_are_no_denial():
 @pytest.mark.parametrize("denied", [STATUS, ALL])
 async def test_start_examines_the_members_from_a_client_pod_and_deletes_it(denied, error):
     etcd = EtcdForRoot(denied, error)
-    state = await check(etcd, deploy(etcd), client_secret="root")
-    assert (refusals(state), state.replica, state.cause) == ({}, NAMES[1], Cause.HANGS)
-    assert (state.client_secret, state.client_endpoint) == ("root", "https://{pod}.kube-etcd:2379")
-    assert "hashkv" in {each.name for each in state.findings.checks}
+    checked = await check(etcd, deploy(etcd), client_secret="root")
+    assert (refusals(checked), checked.etcd.replica, checked.silence.members.cause_of(NAMES[1])) == (
+        {},
+        NAMES[1],
+        Cause.HANGS,
+    )
+    assert (checked.survivors.client.secret, checked.survivors.client.endpoint) == (
+        "root",
+        "https://{pod}.kube-etcd:2379",
+    )
+    assert "hashkv" in {each.name for each in checked.checks}
     (pod,) = etcd.created
     assert pod["spec"]["activeDeadlineSeconds"]
     assert ("pods", pod["metadata"]["name"]) not in etcd.objects
@@ -102,50 +111,56 @@ async def test_start_examines_the_members_from_a_client_pod_and_deletes_it(denie
 )
 async def test_without_a_client_pod_the_refusal_is_about_authentication(denied, arguments, remedy):
     etcd = EtcdForRoot(denied)
-    state = await check(etcd, deploy(etcd), **arguments)
-    ((name, text),) = refusals(state).items()
-    assert (name, etcd.created, state.diagnosis.cure) == ("authentication", [], Cure.UNKNOWN)
+    checked = await check(etcd, deploy(etcd), **arguments)
+    ((name, text),) = refusals(checked).items()
+    assert (name, etcd.created, checked.etcd.members.diagnosis.cure) == ("authentication", [], Cure.UNKNOWN)
     assert DENIALS[0] in text
     assert remedy in text
-    assert_no_false_alarm(text + state.diagnosis.summary)
+    assert_no_false_alarm(text + checked.etcd.members.diagnosis.summary)
 
 
 @pytest.mark.parametrize("trouble", [SILENT, NotStarted("container not found"), "does not start"])
 async def test_a_client_pod_that_is_out_of_order_does_not_make_members_look_failed(trouble):
     etcd = EtcdForRoot()
     etcd.in_client_pod, etcd.pods_start = trouble, trouble != "does not start"
-    state = await check(etcd, deploy(etcd), client_secret="root")
-    ((name, text),) = refusals(state).items()
-    assert (name, state.diagnosis.cure) == ("authentication", Cure.UNKNOWN)
-    assert_no_false_alarm(text + state.diagnosis.summary)
+    checked = await check(etcd, deploy(etcd), client_secret="root")
+    ((name, text),) = refusals(checked).items()
+    assert (name, checked.etcd.members.diagnosis.cure) == ("authentication", Cure.UNKNOWN)
+    assert_no_false_alarm(text + checked.etcd.members.diagnosis.summary)
     assert ("pods", etcd.created[0]["metadata"]["name"]) not in etcd.objects
 
 
 async def test_roots_password_in_the_etcd_pods_is_used_before_a_client_pod():
     etcd = EtcdForRoot()
     env = ({"name": "ETCDCTL_USER", "value": "reader"}, {"name": "ETCD_ROOT_PASSWORD", "value": "secret"})
-    state = await check(etcd, deploy(etcd, env=env), dry_run=True, client_secret="root")
-    assert (refusals(state), state.etcdctl.logs_in_as_root, state.client_secret) == ({}, True, "")
+    checked = await check(etcd, deploy(etcd, env=env), dry_run=True, client_secret="root")
+    assert (
+        refusals(checked),
+        checked.etcd.members.observed.etcdctl.logs_in_as_root,
+        checked.survivors.client.secret,
+    ) == ({}, True, "")
 
 
 async def test_the_new_member_is_no_learner_if_only_a_password_could_read_its_status():
     etcd = EtcdForRoot()
-    state = await check(etcd, deploy(etcd), client_secret="root/password")
-    assert (refusals(state), state.joins_as_learner("3.7.4")) == ({}, False)
+    checked = await check(etcd, deploy(etcd), client_secret="root/password")
+    as_learner = joins_as_learner(
+        checked.etcd.manifest, PlannedRunbook(), checked.survivors.client, "3.7.4", JoinAs.AUTO
+    )
+    assert (refusals(checked), as_learner) == ({}, False)
 
 
 async def test_a_quorum_that_is_really_lost_is_still_reported():
     etcd = EtcdForRoot()
     etcd.members[2].answers = False
-    state = await check(etcd, deploy(etcd), dry_run=True)
-    assert "1 of 3 members answer, so the quorum is lost" in refusals(state)["exactly one failed member"]
+    checked = await check(etcd, deploy(etcd), dry_run=True)
+    assert "1 of 3 members answer, so the quorum is lost" in refusals(checked)["exactly one failed member"]
 
 
 @pytest.mark.parametrize("denied", [STATUS, ALL])
 async def test_doctor_names_the_authentication(denied):
-    etcd, findings = EtcdForRoot(denied), Findings()
-    await check_health(etcd.tools(), deploy(etcd), findings)
-    (found,) = findings.checks
+    etcd = EtcdForRoot(denied)
+    (found,) = await examine_health(etcd.tools(), deploy(etcd))
     assert "kube-etcd-0 runs, but denies its status" in found.evidence
     assert "REPLACE_ETCD_CLIENT_SECRET" in found.way_out
     assert_no_false_alarm(found.evidence + found.way_out)

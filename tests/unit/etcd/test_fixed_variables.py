@@ -4,7 +4,7 @@ import asyncio
 import subprocess
 from collections.abc import Iterator
 from contextlib import ExitStack
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 import pytest
@@ -16,10 +16,8 @@ from replace_etcd.errors import CommandFailed, NotYet, OutcomeUnknown
 from replace_etcd.etcd.health import ClusterHealth, read_statuses
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.shapes.etcdctl_access import accesses
-from replace_etcd.models.plan import Findings
-from replace_etcd.models.request import ReplacementRequest
-from replace_etcd.observation.access import try_other_accesses
-from replace_etcd.preflight.state import PreflightState
+from replace_etcd.observation.access import ReachedBy, try_other_accesses
+from replace_etcd.preflight.facts import Manifest
 from tests.support.addresses import refused_address
 from tests.support.faults.ports import reserve
 from tests.support.script import TARGET
@@ -109,42 +107,40 @@ def declared(variables: dict[str, str], source: str) -> dict[str, Any]:
 
 async def searched(
     members: Members, variables: dict[str, str], source: str = "env"
-) -> tuple[PreflightState, ClusterHealth]:
+) -> tuple[Survivors, ReachedBy, ClusterHealth]:
     """Look for working options as the preflight does."""
     cluster = Distroless(members, variables)
     command = ["etcd", f"--listen-client-urls=http://0.0.0.0:{members.port}"]
     made = stateful_set("db", command=command, **declared(variables, source))
-    state = PreflightState(cluster.tools(), ReplacementRequest(user_cluster="tenant"), Findings(), made)
-    state.container = "etcd"
-    state.pods = {pod: await cluster.get(Kind("v1", "pods", "Pod"), pod) for pod in SURVIVORS}
-    state.etcdctl, *_ = accesses(state.etcd_container, state.tools.settings, "tenant")
-    survivors = Survivors(state.tools)
-    first = await read_statuses(survivors, state, SURVIVORS, seconds=SECONDS)
+    tools = cluster.tools()
+    pods = {pod: await cluster.get(Kind("v1", "pods", "Pod"), pod) for pod in SURVIVORS}
+    objects = Manifest(made, "etcd", pods=pods).objects
+    objects = replace(objects, etcdctl=accesses(objects.container, tools.settings, "tenant")[0])
+    first = await read_statuses(Survivors(tools), ReachedBy.of(objects), SURVIVORS, seconds=SECONDS)
     assert first.statuses == {}
-    asked = await try_other_accesses(state.tools, state.objects.with_answers(first), SECONDS)
-    state.etcdctl = asked.etcdctl
-    return state, asked.health
+    asked = await try_other_accesses(tools, objects.with_answers(first), SECONDS)
+    return Survivors(tools), ReachedBy.of(asked), asked.health
 
 
 @pytest.mark.parametrize("source", ["env", "secretKeyRef", "envFrom", "image"])
 async def test_each_member_answers_through_the_variables_of_its_pod(members: Members, source: str) -> None:
     variables = OWN | {"ETCDCTL_COMMAND_TIMEOUT": "9500ms", "ETCDCTL_DIAL_TIMEOUT": "", "ETCDCTL_API": "3"}
-    state, health = await searched(members, variables, source)
-    listed = await Survivors(state.tools).members_by(state, "db-0")
+    survivors, reached, health = await searched(members, variables, source)
+    listed = await survivors.members_by(reached, "db-0")
     answered = {pod: status.member_id for pod, status in health.statuses.items()}
     assert answered == {member.name: member.id for member in listed if member.name in SURVIVORS}
 
 
 @pytest.mark.parametrize("endpoints", ["{db0},{db1}", "{own},{db2}"])
 async def test_a_variable_that_names_other_members_is_not_used(members: Members, endpoints: str) -> None:
-    _, health = await searched(members, {"ETCDCTL_ENDPOINTS": endpoints, "ETCDCTL_COMMAND_TIMEOUT": "1s"})
+    *_, health = await searched(members, {"ETCDCTL_ENDPOINTS": endpoints, "ETCDCTL_COMMAND_TIMEOUT": "1s"})
     assert health.statuses == {}
     assert "not only the member of db-0" in health.why_silent
     assert "must not be restarted" in way_to_ask([health.why_silent])
 
 
 async def test_one_member_cannot_answer_for_another_pod(members: Members) -> None:
-    _, health = await searched(members, {"ETCDCTL_ENDPOINTS": "{db0}"})
+    *_, health = await searched(members, {"ETCDCTL_ENDPOINTS": "{db0}"})
     assert list(health.statuses) == ["db-0"]
 
 
@@ -161,24 +157,23 @@ async def test_one_member_cannot_answer_for_another_pod(members: Members) -> Non
 )
 async def test_a_variable_that_changes_the_answers_is_not_used(members: Members, variable: str) -> None:
     name, _, value = f"ETCDCTL_{variable}".partition("=")
-    _, health = await searched(members, OWN | {name: value})
+    *_, health = await searched(members, OWN | {name: value})
     assert health.statuses == {}
     assert "must not be restarted" in way_to_ask([health.why_silent])
 
 
 async def test_a_survivor_still_probes_other_members(members: Members) -> None:
-    state, health = await searched(members, OWN)
-    survivors = Survivors(state.tools)
-    target = TARGET.model_copy(update={"etcdctl": state.etcdctl})
+    survivors, reached, health = await searched(members, OWN)
+    target = TARGET.model_copy(update={"etcdctl": reached.etcdctl})
 
     async def probe(place: Any, url: str) -> Any:
         return await survivors.status(place, "db-0", endpoint=url, seconds=2)
 
     with refused_address() as unlisted:
         alive, dead, not_asked, removed = await asyncio.gather(
-            probe(state, members.url("db-1")),
-            probe(state, members.url("db-2")),
-            probe(state, f"http://{unlisted}"),
+            probe(reached, members.url("db-1")),
+            probe(reached, members.url("db-2")),
+            probe(reached, f"http://{unlisted}"),
             probe(target, f"http://{unlisted}"),
             return_exceptions=True,
         )
@@ -188,6 +183,6 @@ async def test_a_survivor_still_probes_other_members(members: Members) -> None:
 
 
 async def test_a_probe_that_asks_nobody_is_not_taken_for_silence(members: Members) -> None:
-    state, _ = await searched(members, OWN)
+    survivors, reached, _ = await searched(members, OWN)
     with pytest.raises(NotYet, match="could not be probed"):
-        await Survivors(state.tools).status(state, "db-2", endpoint=members.url("db-1"), seconds=1)
+        await survivors.status(reached, "db-2", endpoint=members.url("db-1"), seconds=1)

@@ -13,11 +13,11 @@ from replace_etcd.diagnosis.remedies import way_to_ask
 from replace_etcd.etcd.command_results import error_message
 from replace_etcd.etcd.etcdctl import USER_LIST, etcdctl
 from replace_etcd.kubernetes.shapes.etcdctl_access import accesses
-from replace_etcd.models.plan import Findings
-from replace_etcd.models.request import ReplacementRequest
-from replace_etcd.preflight.state import PreflightState
+from replace_etcd.models.request import JoinAs
+from replace_etcd.preflight.facts import Manifest, RootClient
+from replace_etcd.preflight.members.joining import joins_as_learner
+from replace_etcd.preflight.procedures.runbook import PlannedRunbook
 from replace_etcd.settings import Settings
-from tests.support.scripted_etcd import ScriptedEtcd
 from tests.support.stateful_sets import stateful_set
 
 ENDPOINT = "unix://etcd.sock:0"
@@ -90,12 +90,8 @@ def test_the_containers_own_password_is_used(etcd: Path) -> None:
 
 def test_new_member_joins_as_a_voter_if_etcdctl_logs_in() -> None:
     """A learner answers a login with `rpc not supported for learner` (seen on 3.5.35 and 3.6.16)."""
-    request = ReplacementRequest(user_cluster="user-cluster-1")
     joins = []
     for variables in ([], [{"name": "ETCD_ROOT_PASSWORD"}]):
-        made = stateful_set(env=variables)
-        state = PreflightState(
-            ScriptedEtcd().tools(), request, Findings(), stateful_set=made, container="etcd"
-        )
-        joins.append(state.joins_as_learner("3.6.16"))
+        manifest = Manifest(stateful_set(env=variables), "etcd")
+        joins.append(joins_as_learner(manifest, PlannedRunbook(), RootClient(), "3.6.16", JoinAs.AUTO))
     assert joins == [True, False]

@@ -2,9 +2,8 @@
 
 import pytest
 
-from activities.doctor import check_health
+from activities.doctor import examine_health
 from replace_etcd.etcd.etcdctl import NEWEST_TESTED, version_tuple
-from replace_etcd.models.plan import Findings
 from tests.support.etcd_checks import check, deploy, refusals
 from tests.support.scripted_etcd import ScriptedEtcd
 from tests.unit.etcd.capture_etcd import OUTPUTS
@@ -25,12 +24,12 @@ def test_newest_tested_release_is_the_newest_whose_output_is_captured():
     ],
 )
 async def test_plan_and_doctor_judge_the_release_of_each_member(version, verdict, words):
-    etcd, of_doctor = ScriptedEtcd(), Findings()
+    etcd = ScriptedEtcd()
     etcd.members[2].version = version
     stateful_set = deploy(etcd)
-    state = await check(etcd, stateful_set)
-    await check_health(etcd.tools(), stateful_set, of_doctor)
-    assert refusals(state) == {}
-    (found,) = [each for each in state.findings.checks if each.name == "version"]
+    checked = await check(etcd, stateful_set)
+    of_doctor = await examine_health(etcd.tools(), stateful_set)
+    assert refusals(checked) == {}
+    (found,) = [each for each in checked.checks if each.name == "version"]
     assert (found.verdict, words in found.evidence) == (verdict, True)
-    assert (found in of_doctor.checks) is (verdict == "warn")
+    assert (found in of_doctor) is (verdict == "warn")

@@ -13,11 +13,9 @@ from replace_etcd.kubernetes.shapes.flag_in_config_map import (
 )
 from replace_etcd.kubernetes.shapes.pod_template import FlagNotSet, NotFound, expand, option
 from replace_etcd.models.flag import FlagPlace
-from replace_etcd.models.plan import Findings
-from replace_etcd.models.request import ReplacementRequest
-from replace_etcd.preflight.members.resume import is_half_done, original_flag
-from replace_etcd.preflight.state import PreflightState
-from tests.support.scripted_etcd import ScriptedEtcd
+from replace_etcd.preflight.facts import Manifest, Unfinished
+from replace_etcd.preflight.members.resume import is_half_done
+from replace_etcd.preflight.procedures.runbook import PlannedRunbook
 
 STATE, COPY = "ETCD_INITIAL_CLUSTER_STATE", "the-copy"
 FILE = """
@@ -186,13 +184,15 @@ def test_a_pod_spec_shows_whether_it_uses_the_original_or_the_copy() -> None:
     assert flag_in_config_map_of(pod, "etcd", flag) == COPY
 
 
-async def test_without_the_record_the_original_flag_is_read_from_the_copy() -> None:
+def test_without_the_record_the_original_flag_is_read_from_the_copy() -> None:
     """The template still refers to the copy, but the record was deleted."""
-    request = ReplacementRequest(user_cluster="user-cluster-1")
-    state = PreflightState(ScriptedEtcd().tools(), request, Findings())
-    state.config_maps = maps(**{COPY: {STATE: "existing"}})
-    state.config_maps.found[COPY]["metadata"]["annotations"] = {COPY_OF: "options"}
-    state.flag = find_flag_anywhere(spec(envFrom=[of(COPY)]), "etcd", state.config_maps, COPY)
-    assert state.flag.original == COPY
-    assert original_flag(state) == state.flag.model_copy(update={"original": "options"})
-    assert is_half_done(state)
+    config_maps = maps(**{COPY: {STATE: "existing"}})
+    config_maps.found[COPY]["metadata"]["annotations"] = {COPY_OF: "options"}
+    flag = find_flag_anywhere(spec(envFrom=[of(COPY)]), "etcd", config_maps, COPY)
+    assert flag.original == COPY
+    manifest = Manifest({}, "etcd", config_maps)
+    procedure = PlannedRunbook(flag=flag)
+    assert procedure.original_flag(manifest, Unfinished(), []) == flag.model_copy(
+        update={"original": "options"}
+    )
+    assert is_half_done(manifest, procedure, Unfinished(), [])

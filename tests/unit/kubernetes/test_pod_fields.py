@@ -1,18 +1,17 @@
 """Our Pods copy the fields that admission and scheduling need from etcd's pod template."""
 
+from datetime import UTC, datetime
+
 import pytest
 
 from replace_etcd.kubernetes.pods.client_pod import client_pod
 from replace_etcd.kubernetes.pods.trial_pod import trial_pod
 from replace_etcd.kubernetes.pods.utility_image import pod_fields, resource_choices
 from replace_etcd.kubernetes.pods.utility_pod import utility_pod, why_not_ready
-from replace_etcd.models.plan import Findings
-from replace_etcd.models.request import ReplacementRequest
-from replace_etcd.preflight.plan import plan_of
-from replace_etcd.preflight.state import PreflightState
+from replace_etcd.models.plan import Plan
+from replace_etcd.preflight.plan import with_target
 from replace_etcd.settings import Settings
 from tests.support.script import TARGET
-from tests.support.scripted_etcd import ScriptedEtcd
 
 TAKEN = {
     "serviceAccountName": "etcd",
@@ -51,10 +50,7 @@ def test_every_pod_has_the_fields_of_the_template(manifest):
 
 
 def test_pod_fields_do_not_change_the_target_that_an_approval_is_bound_to():
-    state = PreflightState(
-        ScriptedEtcd().tools(), ReplacementRequest(user_cluster="user-cluster-1"), Findings()
-    )
-    plan = plan_of(state, OF_TEMPLATE)
+    plan = with_target(Plan(checks=[], actions=[], made_at=datetime.now(UTC)), OF_TEMPLATE, [])
     assert plan.target.model_dump_json() == TARGET.model_dump_json()
     assert plan.target_for_steps(plan.target) == OF_TEMPLATE
 

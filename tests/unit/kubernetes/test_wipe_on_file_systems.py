@@ -14,8 +14,9 @@ from replace_etcd.kubernetes.pods.wipe import (
     old_data_directory,
     wipe_command,
 )
-from replace_etcd.preflight.storage.volume import FILES, ROOM, try_volume
+from replace_etcd.preflight.storage.volume import FILES, ROOM
 from replace_etcd.preflight.storage.volume import WIPE as TRIAL
+from replace_etcd.preflight.trials.volume import try_volume
 from tests.support.script import TARGET
 from tests.support.volumes import AS_USER, MEMBER, WITHOUT_CAPABILITIES, private_volume
 

@@ -9,11 +9,11 @@ import pytest
 
 from replace_etcd.cluster import PDB, Kind, Object
 from replace_etcd.errors import Forbidden, NotYet
-from replace_etcd.models.plan import Findings, Verdict
-from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.models.plan import Verdict
+from replace_etcd.preflight.facts import Budget, Judged, Manifest, Unfinished
+from replace_etcd.preflight.procedures.runbook import PlannedRunbook
 from replace_etcd.preflight.recheck import must_keep_quorum
-from replace_etcd.preflight.stages import check_budget
-from replace_etcd.preflight.state import PreflightState
+from replace_etcd.preflight.stages.objects import examine_budget
 from replace_etcd.settings import Settings
 from tests.support import stateful_sets
 from tests.support.recheck import TARGET, still
@@ -25,7 +25,7 @@ def budget(name: str, selector: Object | None) -> Object:
     return {"metadata": {"name": name}, "spec": {"maxUnavailable": 1, "selector": selector}}
 
 
-async def preflight_result(made: Object, *budgets: Object, may_list: bool = True) -> PreflightState:
+async def preflight_result(made: Object, *budgets: Object, may_list: bool = True) -> Judged[Budget]:
     """Run the check in a namespace with one pod of the StatefulSet and one unrelated pod."""
     made = made | {"metadata": made["metadata"] | {"uid": "sts"}}
     member = {
@@ -45,9 +45,7 @@ async def preflight_result(made: Object, *budgets: Object, may_list: bool = True
         return list(budgets) if kind is PDB else [member, WEB]
 
     tools: Any = SimpleNamespace(cluster=SimpleNamespace(get=get, find=find), settings=Settings())
-    state = PreflightState(tools, ReplacementRequest(user_cluster="tenant"), Findings(), stateful_set=made)
-    await check_budget(state)
-    return state
+    return await examine_budget(tools, Manifest(made), PlannedRunbook(), Unfinished())
 
 
 OWN = budget("of-etcd", {"matchExpressions": [{"key": "app", "operator": "In", "values": ["kamaji-etcd"]}]})
@@ -65,8 +63,8 @@ OWN = budget("of-etcd", {"matchExpressions": [{"key": "app", "operator": "In", "
 async def test_pdb_is_found_if_it_selects_only_the_etcd_pods(
     made: Object, budgets: list[Object], name: str, is_there: bool
 ) -> None:
-    state = await preflight_result(made, *budgets)
-    assert (state.pdb_name, state.pdb is not None) == (name, is_there)
+    found, _ = await preflight_result(made, *budgets)
+    assert (found.name, found.found is not None) == (name, is_there)
 
 
 @pytest.mark.parametrize("may_list", [True, False])
@@ -76,8 +74,7 @@ async def test_pdb_is_found_if_it_selects_only_the_etcd_pods(
 async def test_missing_pdb_is_a_warning_only_for_the_runbooks_etcd(
     made: Object, verdict: Verdict, may_list: bool
 ) -> None:
-    state = await preflight_result(made, may_list=may_list)
-    (check,) = state.findings.checks
+    _, (check,) = await preflight_result(made, may_list=may_list)
     assert check.verdict is verdict
     assert "a temporary PDB protects the survivors" in check.evidence
 
@@ -99,7 +96,8 @@ async def test_missing_pdb_is_a_warning_only_for_the_runbooks_etcd(
 async def test_reconciled_pdb_must_protect_the_quorum(
     spec: Object | None, status: Object | None, protects: bool
 ) -> None:
-    etcd, target = still(), TARGET.model_copy(update={"is_reconciled": True})
+    etcd = still()
+    target = TARGET.model_copy(update={"is_reconciled": True})
     if spec is not None:
         found = {"metadata": {"generation": 3}, "spec": spec, "status": status}
         etcd.objects[PDB.plural, target.pdb] = found

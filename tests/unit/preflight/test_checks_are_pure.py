@@ -1,36 +1,49 @@
-"""A check is a synchronous function of observed values: only `observation/` reads, and only a trial acts."""
+"""A check is a synchronous function of frozen values: only `observation/` reads, and only a trial acts.
+
+A contract of import-linter keeps the toolbox, the stages and the trials out of the checks' imports.
+"""
 
 import ast
+import dataclasses
+import importlib
 import re
+import tomllib
 from pathlib import Path
 
 from replace_etcd import preflight
+from tests.support.ledger import ways_out
 
 ROOT = Path(preflight.__file__).parent
 SOURCES = {path.relative_to(ROOT).as_posix(): path.read_text() for path in ROOT.rglob("*.py")}
-
-STAGES = {"plan.py", "stages.py", "state.py", "template.py"}
-"""These modules call the observations, the checks and the trials in order."""
-TRIALS = {
-    "credentials/certificates.py": "reads the certificates in the utility Pod",
-    "etcd.py": "waits for a missing pod",
-    "pods/drain.py": "dry runs of evictions",
-    "pods/trials.py": "dry runs of pods, the trial Pod of the images, and a wait for Ready",
-    "recheck.py": "a dry run of the new pod",
-    "storage/volume.py": "tries the wipe",
-    "trial.py": "the trial Pod on the volume",
-    "trial_client.py": "the client Pod",
-}
-PROBES = {"credentials/root_identity.py", "members/cause.py", "members/survivors.py"}
-"""These trials only run `etcdctl` in a member's pod."""
+WITH_IO = ("attempt.py", "plan.py", "recheck.py", "stages/", "template.py", "trials/")
+CHECKS = {name for name in SOURCES if not name.startswith((*WITH_IO, "__init__.py"))}
 
 
 def modules_with(pattern):
     return {name for name, source in SOURCES.items() if re.search(pattern, source)}
 
 
+def test_the_import_contract_covers_every_module_with_checks():
+    contracts = tomllib.loads((ways_out.ROOT / "pyproject.toml").read_text())["tool"]["importlinter"][
+        "contracts"
+    ]
+    (contract,) = [each for each in contracts if each["name"].startswith("A check of the preflight")]
+    covered = {module.rpartition(".")[2] for module in contract["source_modules"]}
+    assert covered == {name.partition("/")[0].removesuffix(".py") for name in CHECKS}
+
+
+def test_checks_have_no_coroutines_and_no_clients():
+    assert (
+        CHECKS & modules_with(r"\basync (def|with|for)\b|\b(Toolbox|AdminCluster|EtcdClient|Attempt)\b")
+        == set()
+    )
+
+
 def test_only_trials_use_the_cluster():
-    assert modules_with(r"tools\.cluster|\bAdminCluster\b") == set(TRIALS)
+    users = modules_with(r"tools\.cluster|\bAdminCluster\b")
+    assert {name for name in users if not name.startswith("trials/")} == {
+        "recheck.py"
+    }  # a dry run of the new pod
 
 
 def test_trials_read_nothing_but_the_events_of_their_own_pod():
@@ -38,10 +51,28 @@ def test_trials_read_nothing_but_the_events_of_their_own_pod():
     assert modules_with(reads) == set()
 
 
-def test_only_stages_and_trials_have_coroutines():
-    with_coroutines = {
-        name
-        for name, source in SOURCES.items()
-        if any(isinstance(node, ast.AsyncFunctionDef) for node in ast.walk(ast.parse(source)))
+def test_nothing_collects_verdicts_and_every_value_is_frozen():
+    assert modules_with(r"\bFindings\b") == set()
+    for name, source in SOURCES.items():
+        module = importlib.import_module(f"{preflight.__name__}.{name.removesuffix('.py').replace('/', '.')}")
+        for node in ast.parse(source).body:
+            if isinstance(node, ast.ClassDef) and not issubclass(
+                kind := getattr(module, node.name), tuple | str
+            ):
+                assert dataclasses.is_dataclass(kind), kind
+                assert kind.__dataclass_params__.frozen, kind
+
+
+def test_remedies_with_commands_have_public_names():
+    """The marks `carries_out` name these functions."""
+    of_preflight = {
+        name for name in ways_out.builders() if name.startswith(("preflight.", "diagnosis.etcd_start."))
     }
-    assert with_coroutines == {*STAGES, *TRIALS, *PROBES}
+    assert of_preflight
+    assert {name for name in of_preflight if "._" in name} == set()
+
+
+def test_only_the_choice_knows_the_procedures():
+    assert modules_with(r"\.in_place\b|isinstance\(\w+, Planned|procedure\.(model\.)?name") == {
+        "procedures/choice.py"
+    }

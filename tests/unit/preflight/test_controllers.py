@@ -4,18 +4,26 @@ from __future__ import annotations
 
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock, patch
 
 import pytest
+from temporalio.testing import ActivityEnvironment
 
 from replace_etcd.cluster import STATEFUL_SET, Kind, Object
 from replace_etcd.errors import Forbidden
-from replace_etcd.models.plan import Check, Findings, Verdict
+from replace_etcd.models.plan import Check, Verdict
+from replace_etcd.models.record import Record
 from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.models.steps import StepResult
 from replace_etcd.observation.lookup import find_stateful_set
-from replace_etcd.preflight.stages import check_objects
-from replace_etcd.preflight.state import PreflightState
-from replace_etcd.preflight.stateful_set.controllers import refuse_if_others_replace
+from replace_etcd.observation.value import Unread
+from replace_etcd.preflight.attempt import Attempt
+from replace_etcd.preflight.facts import Unfinished
+from replace_etcd.preflight.stages.objects import ExaminedObjects, examine_objects
+from replace_etcd.preflight.stateful_set.controllers import check_who_replaces
 from replace_etcd.settings import Settings
+from replace_etcd.step import step
+from replace_etcd.temporal.runs import Chain
 from tests.support import stateful_sets
 from tests.support.records import record
 from tests.support.script import TARGET
@@ -35,8 +43,11 @@ def tools_for(*there: Object, may_list: bool = True, **settings: str) -> Any:
             raise Forbidden(403, "Forbidden", "statefulsets may not be listed")
         return [one for one in there if namespace in (None, one["metadata"]["namespace"])]
 
+    async def version() -> str:
+        return "v1.34.0"
+
     return SimpleNamespace(
-        cluster=SimpleNamespace(get=get, find=find, now=lambda: None),
+        cluster=SimpleNamespace(get=get, find=find, now=lambda: None, version=version),
         settings=Settings.model_validate(settings),
     )
 
@@ -47,14 +58,35 @@ def created(made: Object) -> Object:
     return made | {"metadata": made["metadata"] | added}
 
 
+async def examined(
+    tools: Any, found: Record | None = None, owner: Unread | None = None, **request: Any
+) -> ExaminedObjects:
+    """Run the first stage as an activity; `found` is the record of a run that has ended."""
+    results = []
+
+    @step(attempt=60)
+    async def activity() -> StepResult:
+        results.append(
+            await examine_objects(Attempt(tools, ReplacementRequest(user_cluster="tenant", **request)))
+        )
+        return StepResult()
+
+    with patch.multiple(
+        "replace_etcd.observation.namespace",
+        observe_record=AsyncMock(return_value=found and (found, Chain.CLOSED)),
+        read_owner=AsyncMock(return_value=owner),
+    ):
+        await ActivityEnvironment().run(activity)
+    return results[0]
+
+
 async def refusal(*there: Object, may_list: bool = True, named: str | None = None, **settings: str) -> Check:
     """Return the only refusal for a namespace with these StatefulSets."""
 
     tools = tools_for(*there, may_list=may_list, **settings)
-    state = PreflightState(tools, ReplacementRequest(user_cluster="tenant", stateful_set=named), Findings())
-    await check_objects(state)
-    (check,) = (check for check in state.findings.checks if check.verdict is Verdict.REFUSE)
-    assert not state.findings.may_go_on
+    objects = await examined(tools, stateful_set=named)
+    (check,) = (check for check in objects.checks if check.verdict is Verdict.REFUSE)
+    assert objects.is_fatal
     return check
 
 
@@ -108,9 +140,7 @@ async def test_refusal_names_the_operator_and_its_own_procedure(
     ],
 )
 def test_the_plan_says_who_adds_the_new_member(made: Object, evidence: str) -> None:
-    state = PreflightState(tools_for(made), ReplacementRequest(user_cluster="tenant"), Findings())
-    assert not refuse_if_others_replace(state, made)
-    (check,) = state.findings.checks
+    _, (check,) = check_who_replaces(made, Unfinished())
     assert (check.name, check.verdict, check.evidence) == ("who replaces members", Verdict.OK, evidence)
 
 
@@ -118,22 +148,15 @@ def test_the_plan_says_who_adds_the_new_member(made: Object, evidence: str) -> N
 async def test_only_the_vendor_s_etcd_needs_the_vendor_s_object(product: str, refused: bool) -> None:
     """Other products lack the namespace in which the permission to read that object could be granted."""
     tools = tools_for(created(getattr(stateful_sets, product)))
-    state = PreflightState(tools, ReplacementRequest(user_cluster="tenant"), Findings())
-    state.owner_not_read = "403 Forbidden"
-    await check_objects(state)
-    assert any("403 Forbidden" in check.evidence for check in state.findings.checks) is refused
+    objects = await examined(tools, owner=Unread("the user cluster", "403 Forbidden"))
+    assert any("403 Forbidden" in check.evidence for check in objects.checks) is refused
 
 
 async def test_an_unfinished_replacement_is_found_by_the_name_of_its_pod() -> None:
     """The settings may have named another StatefulSet when the replacement began."""
-    state = PreflightState(
-        tools_for(created(stateful_sets.KUBECEPTION), created(stateful_sets.KAMAJI)),
-        ReplacementRequest(user_cluster="tenant"),
-        Findings(),
-        record=record(target=TARGET.model_copy(update={"replica": "kamaji-etcd-1"})),
-    )
-    await check_objects(state)
-    assert state.stateful_set_name == "kamaji-etcd"
+    tools = tools_for(created(stateful_sets.KUBECEPTION), created(stateful_sets.KAMAJI))
+    objects = await examined(tools, record(target=TARGET.model_copy(update={"replica": "kamaji-etcd-1"})))
+    assert objects.manifest.name == "kamaji-etcd"
 
 
 @pytest.mark.parametrize(
@@ -151,14 +174,11 @@ async def test_unfinished_replacement_blocks_another_etcd_in_the_namespace(
     there: bool, evidence: str, way_out: str
 ) -> None:
     """One namespace has one record."""
-    state = PreflightState(
-        tools_for(*[created(stateful_sets.KAMAJI)] * there, created(stateful_sets.KUBECEPTION)),
-        ReplacementRequest(user_cluster="tenant", stateful_set="kube-etcd"),
-        Findings(),
-        record=record(target=TARGET.model_copy(update={"replica": "kamaji-etcd-1"})),
+    tools = tools_for(*[created(stateful_sets.KAMAJI)] * there, created(stateful_sets.KUBECEPTION))
+    objects = await examined(
+        tools, record(target=TARGET.model_copy(update={"replica": "kamaji-etcd-1"})), stateful_set="kube-etcd"
     )
-    await check_objects(state)
-    (check,) = state.findings.checks
+    (check,) = [each for each in objects.checks if each.verdict is Verdict.REFUSE]
     assert check.evidence == f"the unfinished replacement in tenant is of kamaji-etcd{evidence}"
     assert check.way_out.endswith(way_out)
 

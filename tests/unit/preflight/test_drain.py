@@ -1,16 +1,21 @@
 """Which pods the plan evicts, and how the preflight treats the API server's answer to a dry run of an eviction."""
 
+from dataclasses import replace
+
 import pytest
 
-from replace_etcd.cluster import POD, Eviction, Object
-from replace_etcd.models.plan import Findings, Verdict
-from replace_etcd.models.request import PdbMode, ReplacementRequest
-from replace_etcd.preflight.pods import drain
-from replace_etcd.preflight.pods.drain import check_drain, check_eviction
-from replace_etcd.preflight.state import PreflightState
+from replace_etcd.cluster import STORAGE_CLASS, Eviction
+from replace_etcd.models.plan import Verdict, any_refusal
+from replace_etcd.models.request import PdbMode
+from replace_etcd.preflight.facts import Budget, Manifest
+from replace_etcd.preflight.pods.drain import check_eviction
+from replace_etcd.preflight.stages.objects import ExaminedObjects
+from replace_etcd.preflight.stages.old_pod import examine_old_pod
+from replace_etcd.preflight.trials import evictions
+from replace_etcd.settings import Settings
 from tests.support import stateful_sets
+from tests.support.planning import READY, attempt_on, planning
 from tests.support.scripted_etcd import ScriptedEtcd
-from tests.unit.preflight.planning import look_around
 
 UNDECIDED = Eviction(admitted=False, status=429, reason="is still being processed", undecided=True)
 NO_ROOM = Eviction(admitted=False, status=429, reason="needs 2 healthy pods and has 1 currently")
@@ -38,17 +43,12 @@ class Evictions(ScriptedEtcd):
         ((UNDECIDED,), Verdict.REFUSE),
     ],
 )
-async def test_with_the_pdb_kept_only_a_denial_by_the_pdb_refuses(
-    answers: tuple[Eviction, ...], verdict: Verdict, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_with_the_pdb_kept_only_a_denial_by_the_pdb_refuses(answers, verdict, monkeypatch):
     """A crash-looping pod may change while the API server evaluates its eviction; that is not a refusal."""
-    monkeypatch.setattr(drain, "ASK_AGAIN_SECONDS", 0)
-    request = ReplacementRequest(user_cluster="user-cluster-1", pod_disruption_budget=PdbMode.KEEP)
-    state = PreflightState(Evictions(*answers).tools(), request, Findings())
-    state.replica, state.pdb = "kube-etcd-1", {"metadata": {"name": "kube-etcd-pdb"}}
-    state.pods = {"kube-etcd-1": {"metadata": {"uid": "uid-1"}}}
-    await check_eviction(state)
-    assert [check.verdict for check in state.findings.checks] == [verdict]
+    monkeypatch.setattr(evictions, "ASK_AGAIN_SECONDS", 0)
+    dry_run = await evictions.try_eviction(Evictions(*answers).tools(), "tenant", "kube-etcd-1", "uid-1")
+    budget = Budget("kube-etcd-pdb", {"metadata": {"name": "kube-etcd-pdb"}})
+    assert check_eviction(dry_run, budget, PdbMode.KEEP).verdict is verdict
 
 
 @pytest.mark.parametrize(
@@ -60,16 +60,38 @@ async def test_with_the_pdb_kept_only_a_denial_by_the_pdb_refuses(
         (stateful_sets.stateful_set("db"), []),
     ],
 )
-async def test_by_default_the_node_is_drained_only_for_kubeception(made: Object, evicted: list[str]) -> None:
+async def test_by_default_the_node_is_drained_only_for_kubeception(made, evicted):
     """Other products share their nodes: only the failed pod is evicted, which is not part of the drain."""
-    cluster, failed = Evictions(ADMITTED), f"{made['metadata']['name']}-1"
-    for name in (failed, "web-1"):
-        owners = [{"kind": "ReplicaSet", "name": "web", "controller": True}]
-        metadata = {"name": name, "namespace": "tenant", "uid": f"uid-{name}", "ownerReferences": owners}
-        cluster.objects[POD.plural, name] = {"metadata": metadata, "spec": {"containers": []}}
-    state = PreflightState(cluster.tools(), ReplacementRequest(user_cluster="tenant"), Findings())
-    state.stateful_set, state.replica, state.node = made, failed, {"metadata": {"name": "node-2"}}
-    state.pods = {failed: cluster.objects[POD.plural, failed]}
-    await check_drain(await look_around(state))
-    assert [pod.name for pod in state.drained if pod.evict] == evicted
-    assert not state.findings.refused
+    situation = planning()
+    owners = [{"kind": "ReplicaSet", "name": "web", "controller": True}]
+    metadata = {"name": "web-1", "namespace": "tenant", "uid": "uid-web-1", "ownerReferences": owners}
+    on_node = [situation.failed_pod, {"metadata": metadata, "spec": {"containers": []}}]
+    site = replace(situation.site, around=replace(situation.site.around, on_node=on_node))
+    manifest = replace(situation.manifest, is_vendors=Manifest.of(made, Settings()).is_vendors)
+    etcd = replace(situation.etcd, manifest=manifest)
+    placement, checks = await examine_old_pod(
+        attempt_on(Evictions(ADMITTED)), ExaminedObjects(manifest), etcd, site
+    )
+    assert [pod.name for pod in placement.drained if pod.evict] == evicted
+    assert not any_refusal(checks)
+
+
+async def test_a_node_whose_volume_is_left_behind_is_not_drained():
+    situation = planning()
+    on_own_node = {"key": "kubernetes.io/hostname", "operator": "In", "values": ["node-1"]}
+    local = {
+        "spec": {"nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [on_own_node]}]}}}
+    }
+    spare = {"metadata": {"name": "node-3"}, "spec": {}, "status": READY}
+    around = replace(situation.site.around, nodes=[spare], volumes={"pv": local})
+    site = replace(situation.site, around=around, node=replace(situation.site.node, is_ready=False))
+    cluster = Evictions(ADMITTED)
+    cluster.objects[STORAGE_CLASS.plural, "disks"] = {"provisioner": "disks.example"}
+    situation.manifest.stateful_set["spec"]["volumeClaimTemplates"][0]["spec"]["storageClassName"] = "disks"
+    attempt = attempt_on(cluster, new_volume=True)
+    placement, _ = await examine_old_pod(attempt, ExaminedObjects(situation.manifest), situation.etcd, site)
+    assert (situation.manifest.is_vendors, placement.volume_to_leave, placement.drains_node) == (
+        True,
+        "pv",
+        False,
+    )

@@ -1,44 +1,47 @@
 """The preflight checks of etcd refuse each unsafe state, and pass a cluster with exactly one failed member."""
 
 import asyncio
+import json
 import time
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
-from temporalio.testing import ActivityEnvironment
 
-from activities import preflight
 from replace_etcd.cluster import CommandResult, Object
 from replace_etcd.errors import ConnectionLost, Forbidden, NotSent, NotYet, Unreachable
 from replace_etcd.etcd import keyspace
-from replace_etcd.etcd.survivors import Survivors
-from replace_etcd.kubernetes.shapes.pod_template import find_flag
+from replace_etcd.etcd.etcdctl import parse_alarms
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import NOTHING_TO_REPLACE, Check, Findings, Member, Resume, Verdict
+from replace_etcd.models.plan import NOTHING_TO_REPLACE, Check, Member, Verdict
 from replace_etcd.models.record import Record
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import Outcome
-from replace_etcd.models.steps import StepResult
 from replace_etcd.models.target import Survivor
 from replace_etcd.observation import observe
-from replace_etcd.preflight import etcd as preflight_etcd
-from replace_etcd.preflight.etcd import check_etcd
-from replace_etcd.preflight.members.cause import check_silence
-from replace_etcd.preflight.members.survivors import check_alarms, check_survivors
-from replace_etcd.preflight.state import PreflightState, is_transient
-from replace_etcd.runtime.gather import gather
-from replace_etcd.step import step
+from replace_etcd.preflight import plan
+from replace_etcd.preflight.attempt import Attempt
+from replace_etcd.preflight.facts import Failure
+from replace_etcd.preflight.members.survivors import check_alarms, with_standing_alarm
+from replace_etcd.preflight.stages import members as members_stage
+from replace_etcd.preflight.stages import survivors as survivors_stage
+from replace_etcd.preflight.stages.members import Unidentified
+from replace_etcd.preflight.stages.objects import ExaminedObjects
+from replace_etcd.preflight.stages.survivors import examine_survivors
 from tests.support import scripted_etcd
-from tests.support.etcd_checks import NO_WAITS
+from tests.support.etcd_checks import NO_WAITS, check_request
+from tests.support.planning import members_of, planning, resumed
 from tests.support.records import record
 from tests.support.scripted_etcd import NAMES, ScriptedEtcd, certificate
 
 REQUEST = ReplacementRequest(user_cluster="user-cluster-1")
-OK, WARN, REFUSE = Verdict.OK, Verdict.WARN, Verdict.REFUSE
+OK = Verdict.OK
+WARN = Verdict.WARN
+REFUSE = Verdict.REFUSE
 INITIAL = ",".join(f"{name}=https://{name}:2380" for name in NAMES)
 CONTAINER = {
     "name": "kube-etcd",
@@ -49,48 +52,28 @@ CONTAINER = {
 @pytest.fixture(autouse=True)
 def no_waits(monkeypatch: pytest.MonkeyPatch) -> None:
     """Set all waits to zero, because the scripted cluster does not change by itself."""
-    monkeypatch.setattr(preflight_etcd, "LIMITS", NO_WAITS)
+    monkeypatch.setattr(members_stage, "LIMITS", NO_WAITS)
     monkeypatch.setattr(keyspace, "HASH_PAUSE_SECONDS", 0.0)
     monkeypatch.setattr(observe, "CONFIRM_SECONDS", 0.0)
 
 
 async def run_checks(etcd: ScriptedEtcd, found: Record | None = None, **fields: Any) -> dict[str, Check]:
     """Run the etcd checks and return them by name; `found` is the record of an earlier run."""
-    state = initial_state(etcd, **fields)
-    state.record = found
-    await run_as_activity(state)
-    assert all(check.evidence for check in state.findings.checks)
-    assert all(check.way_out for check in state.findings.checks if check.verdict is REFUSE)
-    return {check.name: check for check in state.findings.checks}
-
-
-async def run_as_activity(state: PreflightState) -> None:
-    """Run the etcd checks inside an activity, as the preflight step does."""
-
-    @step(attempt=60)
-    async def activity() -> StepResult:
-        await check_etcd(state)
-        if state.findings.may_go_on:
-            await gather(check_silence(state), check_survivors(state))
-        return StepResult()
-
-    await ActivityEnvironment().run(activity)
-
-
-def initial_state(etcd: ScriptedEtcd, **fields: Any) -> PreflightState:
-    """Return the preflight's state just before the etcd checks."""
     request = ReplacementRequest.model_validate({"user_cluster": "user-cluster-1", **fields})
-    state = PreflightState(etcd.tools(), request, Findings(), container="kube-etcd")
-    spec = {"containers": [CONTAINER], "nodeName": "node"}
-    state.flag = find_flag(spec, state.container)
-    replicas = {"replicas": 3, "template": {"spec": spec}}
-    state.stateful_set = {"metadata": {"name": "kube-etcd", "namespace": "user-cluster-1"}, "spec": replicas}
-    state.pods = {
-        name: {"metadata": {"uid": f"uid-{name}"}, "spec": spec, "status": running_for(etcd.runs_for[name])}
-        for name in NAMES
-    }
-    etcd.objects |= {("pods", name): pod for name, pod in state.pods.items()}
-    return state
+    checks = (await check_request(etcd, deploy(etcd), request, found)).checks
+    assert all(check.evidence for check in checks)
+    assert all(check.way_out for check in checks if check.verdict is REFUSE)
+    return {check.name: check for check in checks}
+
+
+def deploy(etcd: ScriptedEtcd) -> Object:
+    """Add the pods to the fake cluster, and return their StatefulSet."""
+    spec = {"containers": [dict(CONTAINER)], "nodeName": "node"}
+    for name in NAMES:
+        pod = {"metadata": {"uid": f"uid-{name}"}, "spec": spec, "status": running_for(etcd.runs_for[name])}
+        etcd.objects["pods", name] = pod
+    metadata = {"name": "kube-etcd", "namespace": "user-cluster-1"}
+    return {"metadata": metadata, "spec": {"replicas": 3, "template": {"spec": spec}}}
 
 
 def running_for(time: timedelta) -> dict[str, Any]:
@@ -133,11 +116,12 @@ async def test_missing_pod_is_refused_with_the_reason_why_it_was_not_created(
     etcd.may_list_events = may_list_events
     for member in etcd.members:
         member.listed = listed
-    state = initial_state(etcd)
-    del state.pods["kube-etcd-1"], etcd.objects["pods", "kube-etcd-1"]
-    state.record = record(phase=Phase.HELD, furthest=Phase.REJOINING, new_member_id="b")
-    await run_as_activity(state)
-    (check,) = [check for check in state.findings.checks if check.verdict is REFUSE]
+    stateful_set = deploy(etcd)
+    del etcd.objects["pods", "kube-etcd-1"]
+    checked = await check_request(
+        etcd, stateful_set, REQUEST, record(phase=Phase.HELD, furthest=Phase.REJOINING, new_member_id="b")
+    )
+    (check,) = [check for check in checked.checks if check.verdict is REFUSE]
     why = "failed error: not tonight"
     assert (why if may_list_events else "describe statefulset kube-etcd") in check.evidence
     assert check.way_out.startswith("fix the cause")
@@ -145,23 +129,22 @@ async def test_missing_pod_is_refused_with_the_reason_why_it_was_not_created(
 
 async def test_time_of_the_first_unanswered_query_is_recorded() -> None:
     """This query counts as the first of the probes before the eviction."""
-    state = initial_state(ScriptedEtcd())
+    etcd = ScriptedEtcd()
     before = time.monotonic()
-    await run_as_activity(state)
-    assert state.asked_in_vain_at is not None
-    assert before <= state.asked_in_vain_at <= time.monotonic()
+    checked = await check_request(etcd, deploy(etcd), REQUEST)
+    assert before <= checked.silence.since <= time.monotonic()
 
 
 async def test_stopped_container_counts_as_failed_from_the_first_query() -> None:
     """A running container counts as failed only from the survivor's probe, because the exec alone may have failed."""
     seen = {}
     for container_state in ("running", "waiting"):
-        state = initial_state(ScriptedEtcd())
-        (container,) = state.pods["kube-etcd-1"]["status"]["containerStatuses"]
+        etcd = ScriptedEtcd()
+        stateful_set = deploy(etcd)
+        (container,) = etcd.objects["pods", "kube-etcd-1"]["status"]["containerStatuses"]
         container["state"] = {container_state: {}}
-        await run_as_activity(state)
-        assert state.asked_in_vain_at is not None
-        seen[container_state] = state.asked_in_vain_at - state.asked_at
+        checked = await check_request(etcd, stateful_set, REQUEST)
+        seen[container_state] = checked.silence.since - checked.etcd.members.observed.asked_at
     assert seen["running"] > 0
     assert seen["waiting"] == 0
 
@@ -171,7 +154,8 @@ async def test_rate_limited_query_is_retried_instead_of_counted_as_a_failed_memb
     monkeypatch: pytest.MonkeyPatch, kept: str
 ) -> None:
     """Otherwise an overloaded worker would report a lost quorum, or accept certificates that it has not read."""
-    etcd, execute = ScriptedEtcd(), ScriptedEtcd.execute
+    etcd = ScriptedEtcd()
+    execute = ScriptedEtcd.execute
 
     async def busy(
         self: ScriptedEtcd, namespace: str, pod: str, container: str, command: list[str], **limits: Any
@@ -181,9 +165,8 @@ async def test_rate_limited_query_is_retried_instead_of_counted_as_a_failed_memb
         return await execute(self, namespace, pod, container, command, **limits)
 
     monkeypatch.setattr(ScriptedEtcd, "execute", busy)
-    with pytest.raises(NotSent) as caught:
+    with pytest.raises(NotSent):
         await run_checks(etcd)
-    assert is_transient(PreflightState(etcd.tools(), REQUEST, Findings(), patient=True), caught.value)
 
 
 async def test_unreachable_api_server_is_not_reported_as_a_lost_quorum(
@@ -223,48 +206,30 @@ async def test_failed_preflight_attempt_cancels_its_pending_probe(monkeypatch: p
     """The failed member is probed concurrently with the checks of the survivors."""
     asking: list[asyncio.Task[Any] | None] = []
 
-    async def passes(_: PreflightState) -> None:
-        pass
-
-    async def asks(_: PreflightState) -> None:
+    async def asks(*_: object) -> None:
         asking.append(asyncio.current_task())
         await asyncio.Event().wait()
 
-    async def breaks(_: PreflightState) -> None:
-        raise ConnectionLost("the API server restarts")
-
-    for name in ("check_admin_cluster", "check_objects", "check_etcd", "check_rights"):
-        monkeypatch.setattr(preflight, name, passes)
-    monkeypatch.setattr(preflight, "check_silence", asks)
-    monkeypatch.setattr(preflight, "check_survivors", breaks)
+    monkeypatch.setattr(survivors_stage, "confirm_silence", asks)
+    monkeypatch.setattr(survivors_stage, "examine_rights", AsyncMock(return_value=[]))
+    monkeypatch.setattr(
+        survivors_stage, "ask_survivors", AsyncMock(side_effect=ConnectionLost("the API server restarts"))
+    )
+    situation = planning()
     with pytest.raises(ConnectionLost):
-        await ActivityEnvironment().run(
-            preflight.PreflightActivities(ScriptedEtcd().tools()).preflight, REQUEST
-        )
+        await examine_survivors(Attempt(None, REQUEST), ExaminedObjects(situation.manifest), situation.etcd)
     assert [task is not None and task.cancelled() for task in asking] == [True]
 
 
 async def test_missing_permission_is_reported_even_if_no_member_could_be_queried(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    async def passes(_: PreflightState) -> None:
-        pass
-
-    async def loses(state: PreflightState) -> None:
-        state.findings.refuse("exactly one failed member", "0 of 3 members answer", "", fatal=True)
-
-    async def lacks(state: PreflightState) -> None:
-        state.findings.refuse("permissions", "missing: create pods/exec", "grant it")
-
-    state = {"admin_cluster": passes, "objects": passes, "etcd": loses, "rights": lacks}
-    for name, fake_check in state.items():
-        monkeypatch.setattr(preflight, f"check_{name}", fake_check)
-    activities = preflight.PreflightActivities(ScriptedEtcd().tools())
-    preflight_result = await ActivityEnvironment().run(activities.preflight, REQUEST)
-    assert [check.name for check in preflight_result.plan.checks] == [
-        "exactly one failed member",
-        "permissions",
-    ]
+    lost = Check.refuse("exactly one failed member", "0 of 3 members answer", "")
+    lacking = Check.refuse("permissions", "missing: create pods/exec", "grant it")
+    monkeypatch.setattr(plan, "examine_objects", AsyncMock(return_value=ExaminedObjects(planning().manifest)))
+    monkeypatch.setattr(plan, "examine_members", AsyncMock(return_value=Unidentified([lost])))
+    monkeypatch.setattr(plan, "examine_rights", AsyncMock(return_value=[lacking]))
+    assert (await plan.plan_replacement(Attempt(None, REQUEST))).checks == [lost, lacking]
 
 
 async def test_a_cluster_with_one_failed_member_passes() -> None:
@@ -439,20 +404,18 @@ async def test_an_alarm_of_the_failed_member_is_a_warning() -> None:
         ),  # disarmed after the removal of its successor
     ],
 )
-async def test_resumed_run_disarms_an_alarm_of_the_removed_member(
+def test_resumed_run_disarms_an_alarm_of_the_removed_member(
     alarm: dict[str, int], from_: Phase | None, stands: bool | None
 ) -> None:
-    etcd = ScriptedEtcd()
-    etcd.alarms = [alarm]
-    state = initial_state(etcd)
-    state.resume = Resume(step=from_, why="a test", new_member_id="b") if from_ else None
-    state.members = [Member(id=one, name=f"kube-etcd-{n}", peer_urls=[]) for n, one in enumerate("abc")]
-    state.failed_member = state.members[1]
-    state.survivors = [Survivor(pod=NAMES[n], pod_uid="u", member_id="ac"[n // 2]) for n in (0, 2)]
-    check_alarms(state, await Survivors(state.tools).alarms_by(state, NAMES[0]))
-    refused_by = [check.name for check in state.findings.checks if check.verdict is REFUSE]
-    assert refused_by == ([] if stands is not None else ["no alarm"])
-    assert (state.resume.alarm_stands if state.resume else False) is bool(stands)
+    listed = [Member(id=one, name=f"kube-etcd-{n}", peer_urls=[]) for n, one in enumerate("abc")]
+    survivors = [Survivor(pod=NAMES[n], pod_uid="u", member_id=listed[n].id) for n in (0, 2)]
+    members = members_of(planning().manifest, listed)
+    alarms = parse_alarms(json.dumps({"alarms": [alarm]}))
+    is_own, checks = check_alarms(alarms, members, Failure(NAMES[1], listed[1], survivors), resumed(from_))
+    assert [check.name for check in checks if check.verdict is REFUSE] == (
+        [] if stands is not None else ["no alarm"]
+    )
+    assert (is_own and with_standing_alarm(resumed(from_)).resume.alarm_stands) is bool(stands)
 
 
 async def test_a_version_known_to_corrupt_is_a_warning() -> None:
@@ -466,14 +429,15 @@ async def test_a_version_known_to_corrupt_is_a_warning() -> None:
 async def test_defragmenting_member_is_not_mistaken_for_a_failed_member(number: int) -> None:
     """Like a real defragmenting member, it answers `member list` but not `endpoint status`."""
     etcd = ScriptedEtcd()
-    etcd.members[number].answers, etcd.members[number].held = True, 99
+    etcd.members[number].answers = True
+    etcd.members[number].held = 99
     found = refused(await run_checks(etcd))
     assert list(found) == ["defragmentation"]
     assert NAMES[number] in found["defragmentation"]
 
 
 async def test_a_defragmentation_that_ends_is_waited_for(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(preflight_etcd, "LIMITS", replace(NO_WAITS, defragmentation=60.0))
+    monkeypatch.setattr(members_stage, "LIMITS", replace(NO_WAITS, defragmentation=60.0))
     etcd = ScriptedEtcd()
     etcd.members[0].held = 3
     assert refused(await run_checks(etcd)) == {}
@@ -482,7 +446,7 @@ async def test_a_defragmentation_that_ends_is_waited_for(monkeypatch: pytest.Mon
 async def test_dropped_answers_are_not_a_lost_quorum_while_the_leader_answers(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(preflight_etcd, "LIMITS", replace(NO_WAITS, start=60.0))
+    monkeypatch.setattr(members_stage, "LIMITS", replace(NO_WAITS, start=60.0))
     etcd = ScriptedEtcd()
     etcd.members[2].lost = 3  # its status twice, and the list
     assert refused(await run_checks(etcd)) == {}
@@ -510,10 +474,9 @@ async def test_utility_pod_reads_the_certificates_if_the_image_has_no_cat() -> N
     etcd = ScriptedEtcd()
     etcd.certificate = ""
     etcd.lacks = {"cat"}
-    state = initial_state(etcd)
-    await run_as_activity(state)
-    assert "/c/etcd.crt" in state.unread_certificates
-    assert "certificates that could not be read" not in {check.name for check in state.findings.checks}
+    checked = await check_request(etcd, deploy(etcd), REQUEST)
+    assert "/c/etcd.crt" in checked.etcd.members.unread_certificates
+    assert "certificates that could not be read" not in {check.name for check in checked.checks}
 
 
 async def test_short_hold_limit_requires_certificates_valid_for_one_day() -> None:
@@ -544,7 +507,8 @@ async def test_a_listed_member_without_a_pod_is_named_with_the_command_that_remo
     monkeypatch.setattr(scripted_etcd, "NAMES", (*NAMES, "kube-etcd-3"))
     etcd = ScriptedEtcd()
     for member in etcd.members:
-        member.answers, member.listed = True, [10, 11, 12, 13]
+        member.answers = True
+        member.listed = [10, 11, 12, 13]
     checks = await run_checks(etcd)
     assert list(refused(checks)) == ["every member has a pod"]
     assert "member d (kube-etcd-3" in checks["every member has a pod"].evidence
@@ -552,11 +516,14 @@ async def test_a_listed_member_without_a_pod_is_named_with_the_command_that_remo
 
 
 async def test_an_initial_cluster_that_differs_from_the_member_list_is_refused() -> None:
-    state = initial_state(ScriptedEtcd())
-    (container,) = state.stateful_set["spec"]["template"]["spec"]["containers"]
-    container["args"] = ["--initial-cluster=kube-etcd-0=https://kube-etcd-0:2380"]
-    state.stateful_set["metadata"]["namespace"] = state.namespace
-    await run_as_activity(state)
-    (check,) = [check for check in state.findings.checks if check.verdict is REFUSE]
+    etcd = ScriptedEtcd()
+    stateful_set = deploy(etcd)
+    (container,) = stateful_set["spec"]["template"]["spec"]["containers"]
+    container["args"] = [
+        "--initial-cluster=kube-etcd-0=https://kube-etcd-0:2380",
+        "--initial-cluster-state=new",
+    ]
+    checked = await check_request(etcd, stateful_set, REQUEST)
+    (check,) = [check for check in checked.checks if check.verdict is REFUSE]
     assert check.name == "--initial-cluster"
     assert f'"value":"--initial-cluster={INITIAL}"' in check.commands[0]

@@ -3,7 +3,6 @@
 import json
 import re
 import shlex
-from dataclasses import replace
 from typing import Any, cast
 
 import pytest
@@ -12,10 +11,9 @@ from replace_etcd.cluster import CONFIG_MAP, AdminCluster, Kind, Object
 from replace_etcd.diagnosis.etcd_start import check_etcd_start
 from replace_etcd.errors import Forbidden
 from replace_etcd.kubernetes.shapes.config_maps import read_config_maps
-from replace_etcd.models.plan import Check, Findings, Verdict
-from replace_etcd.models.request import ReplacementRequest
-from replace_etcd.preflight.state import PreflightState
-from tests.support.scripted_etcd import ScriptedEtcd
+from replace_etcd.models.plan import Check, Verdict
+from replace_etcd.models.variants import AddedByWorkflow
+from replace_etcd.preflight.facts import Manifest
 
 STATE = "--initial-cluster-state=new"
 VARIABLE = "ETCD_INITIAL_CLUSTER_STATE"
@@ -40,23 +38,20 @@ async def look(
     container: Object, config_maps: dict[str, Any] | None = None, pod: Object | None = None, **spec: Any
 ) -> dict[str, Check]:
     """Run the checks, and return their results by name."""
-    tools = replace(ScriptedEtcd().tools(), cluster=cast(AdminCluster, Objects(config_maps)))
-    state = PreflightState(tools, ReplacementRequest(user_cluster="user-cluster-1"), Findings())
-    state.container = "kube-etcd"
     template = {"containers": [{"name": "kube-etcd", **container}], **spec}
-    state.stateful_set = {
+    stateful_set = {
         "metadata": {"namespace": "user-cluster-1", "name": "kube-etcd"},
         "spec": {"template": {"spec": template}},
     }
+    pods = {}
     if pod is not None:
-        state.pods = {
-            "kube-etcd-0": {"spec": {"containers": [{"name": "kube-etcd", **pod}]}, "status": RUNNING}
-        }
-    state.config_maps = await read_config_maps(
-        tools.cluster, "user-cluster-1", [template], "kube-etcd", first_pod="kube-etcd-0"
+        pods = {"kube-etcd-0": {"spec": {"containers": [{"name": "kube-etcd", **pod}]}, "status": RUNNING}}
+    cluster = cast(AdminCluster, Objects(config_maps))
+    options = await read_config_maps(
+        cluster, "user-cluster-1", [template], "kube-etcd", first_pod="kube-etcd-0"
     )
-    check_etcd_start(state.findings, state.objects, state.joining)
-    return {check.name: check for check in state.findings.checks}
+    checks = check_etcd_start(Manifest(stateful_set, "kube-etcd", options, pods).objects, AddedByWorkflow())
+    return {check.name: check for check in checks}
 
 
 def operations(check: Check) -> Any:

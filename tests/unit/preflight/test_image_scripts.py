@@ -2,6 +2,7 @@
 
 import asyncio
 import copy
+from dataclasses import replace
 
 import pytest
 
@@ -13,18 +14,27 @@ from replace_etcd.kubernetes.edits.stateful_set import flag_restoring_patch, res
 from replace_etcd.kubernetes.shapes.known_shapes import ACCEPTS_LISTED_MEMBER, REMOVAL_MARKER
 from replace_etcd.kubernetes.shapes.pod_template import find_flag, template_digest
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import Member, Verdict
+from replace_etcd.models.plan import Member, Verdict, any_refusal
 from replace_etcd.models.variants import AddedByImage, AddedByImageAfterEdit, AddedByWorkflow
 from replace_etcd.observation.files import NO_PROGRAM
-from replace_etcd.preflight.members.resume import original_flag, resume_with_silent_member
-from replace_etcd.preflight.stages import check_image_scripts
-from replace_etcd.preflight.stateful_set.controllers import refuse_if_others_replace
+from replace_etcd.preflight.facts import Judged
+from replace_etcd.preflight.stages.new_pod import examine_scripts
+from replace_etcd.preflight.stateful_set.controllers import check_who_replaces
 from replace_etcd.record.by_hand import instructions
 from replace_etcd.record.template_guard import _restoring_patch
 from replace_etcd.settings import Settings
+from tests.support.planning import (
+    STATE,
+    Cluster,
+    attempt_on,
+    bitnami,
+    not_ok,
+    only,
+    resumed,
+    resumed_with_silent,
+)
 from tests.support.records import record
 from tests.support.script import TARGET
-from tests.unit.preflight.planning import STATE, bitnami, not_ok, only, template_of
 
 ADDS = "etcdctl member add"
 LIFECYCLE = "/spec/template/spec/containers/0/lifecycle"
@@ -35,8 +45,9 @@ def script_hook(*command):
     return {"preStop": {"exec": {"command": list(command or ["/opt/prestop.sh"])}}}
 
 
-async def checked(state, cluster, files):
-    """Run the checks; `files` is the text of every file, or a function that answers each command."""
+async def checked(situation, files):
+    """Read the scripts and check them; `files` is the text of every file, or a function that answers each command."""
+    cluster = Cluster()
     if isinstance(files, str):
         cluster.files = files
     else:
@@ -45,12 +56,16 @@ async def checked(state, cluster, files):
             return files(command)
 
         cluster.execute = execute
-    assert not refuse_if_others_replace(state, state.stateful_set)
-    if state.joining.edits_flag:
-        state.flag = find_flag(template_of(state), "etcd")
-    state.data_path = "db"
-    await check_image_scripts(state)
-    return state
+    product, of_template = check_who_replaces(
+        situation.manifest.stateful_set, situation.resumption.unfinished
+    )
+    procedure = replace(situation.procedure, product=product)
+    if procedure.joining.edits_flag:
+        procedure = replace(procedure, flag=find_flag(situation.manifest.pod_spec, "etcd"))
+    start, checks = await examine_scripts(
+        attempt_on(cluster), procedure, situation.etcd, situation.site.volume
+    )
+    return Judged(start, start.corrected(of_template) + checks)
 
 
 @pytest.mark.parametrize(
@@ -65,24 +80,24 @@ async def checked(state, cluster, files):
     ],
 )
 async def test_exactly_one_party_adds_the_member(cluster_state, scripts, variant):
-    state = await checked(*bitnami(cluster_state), scripts)
-    assert type(state.joining) is variant
-    assert ("also adds" in state.findings.checks[0].evidence) is (variant is AddedByWorkflow)
-    assert not_ok(state) == []
+    start, checks = await checked(bitnami(cluster_state), scripts)
+    assert type(start.procedure.joining) is variant
+    assert ("also adds" in checks[0].evidence) is (variant is AddedByWorkflow)
+    assert not_ok(checks) == []
 
 
 async def test_without_scripts_and_without_a_state_nothing_would_add_the_member():
-    state = await checked(*bitnami(None), "")
-    assert f'"name":"{STATE}","value":"new"' in only(state, Verdict.REFUSE).commands[0]
+    _, checks = await checked(bitnami(None), "")
+    assert f'"name":"{STATE}","value":"new"' in only(checks, Verdict.REFUSE).commands[0]
 
 
 @pytest.mark.parametrize("why", ["another image", "no permission"])
 async def test_scripts_that_were_not_read_are_not_taken_for_absent(why):
-    state, cluster = bitnami("new")
+    situation = bitnami("new")
     if why == "another image":
-        template_of(state)["containers"][0]["image"] = "mirror/etcd:v3.6.4"
-    await checked(state, cluster, lambda _: DENIED)
-    assert f'"name":"{STATE}","value":"existing"' in only(state, Verdict.REFUSE).commands[0]
+        situation.manifest.pod_spec["containers"][0]["image"] = "mirror/etcd:v3.6.4"
+    _, checks = await checked(situation, lambda _: DENIED)
+    assert f'"name":"{STATE}","value":"existing"' in only(checks, Verdict.REFUSE).commands[0]
 
 
 @pytest.mark.parametrize(("programs", "variant"), [(["sh"], AddedByImageAfterEdit), ([], AddedByWorkflow)])
@@ -92,20 +107,24 @@ async def test_an_image_without_cat_is_read_by_its_shell(programs, variant):
             raise OutcomeUnknown(NO_PROGRAM)
         return CommandResult(ADDS, "", 0)
 
-    assert type((await checked(*bitnami("new"), answer)).joining) is variant
+    assert type((await checked(bitnami("new"), answer)).value.procedure.joining) is variant
 
 
 @pytest.mark.parametrize(("scripts", "marker"), [(REMOVAL_MARKER, REMOVAL_MARKER), (ADDS, "")])
 async def test_the_file_that_would_make_the_new_member_delete_its_data_is_wiped(scripts, marker):
-    assert (await checked(*bitnami("existing"), scripts)).removal_marker == marker
+    assert (await checked(bitnami("existing"), scripts)).value.removal_marker == marker
 
 
 @pytest.mark.parametrize(("marker", "is_refused"), [("etcd-1:2379", True), ("", False)])
 async def test_an_unfinished_disaster_recovery_is_refused(marker, is_refused):
-    state, cluster = bitnami("existing")
-    template_of(state)["containers"][0]["env"].append({"name": "ETCD_DISASTER_RECOVERY", "value": "yes"})
-    await checked(state, cluster, lambda words: CommandResult(marker if len(words) == 2 else ADDS, "", 0))
-    assert state.findings.refused is is_refused
+    situation = bitnami("existing")
+    situation.manifest.pod_spec["containers"][0]["env"].append(
+        {"name": "ETCD_DISASTER_RECOVERY", "value": "yes"}
+    )
+    _, checks = await checked(
+        situation, lambda words: CommandResult(marker if len(words) == 2 else ADDS, "", 0)
+    )
+    assert any_refusal(checks) is is_refused
 
 
 @pytest.mark.parametrize(
@@ -125,43 +144,48 @@ async def test_an_unfinished_disaster_recovery_is_refused(marker, is_refused):
     ],
 )
 async def test_a_hook_stays_in_the_template_only_if_it_is_known_to_be_harmless(lifecycle, script, words):
-    state, cluster = bitnami("new", lifecycle=lifecycle, command=["etcd"])
-    await checked(state, cluster, script)
-    assert original_flag(state).lifecycles == ({LIFECYCLE: lifecycle} if words else {})
-    assert [words in check.evidence for check in not_ok(state)] == ([True] if words else [])
-    assert not state.findings.refused
+    situation = bitnami("new", lifecycle=lifecycle, command=["etcd"])
+    start, checks = await checked(situation, script)
+    assert situation.etcd.original_flag(start.procedure).lifecycles == (
+        {LIFECYCLE: lifecycle} if words else {}
+    )
+    assert [words in check.evidence for check in not_ok(checks)] == ([True] if words else [])
+    assert not any_refusal(checks)
 
 
 async def test_without_an_edit_of_the_flag_no_pod_is_restarted_and_the_hook_stays():
-    state = await checked(*bitnami("existing", lifecycle=script_hook()), "member remove")
-    assert "not restarted" in only(state, Verdict.WARN).evidence
-    assert not state.flag.lifecycles
+    start, checks = await checked(bitnami("existing", lifecycle=script_hook()), "member remove")
+    assert "not restarted" in only(checks, Verdict.WARN).evidence
+    assert not start.procedure.flag.lifecycles
 
 
 def test_an_inline_hook_beside_start_scripts_is_no_reason_to_refuse():
-    state, _ = bitnami("new", lifecycle=script_hook("sh", "-c", "etcdctl member remove $id"))
-    assert list(membership_scripts(template_of(state), AddedByWorkflow())) == []
+    situation = bitnami("new", lifecycle=script_hook("sh", "-c", "etcdctl member remove $id"))
+    assert list(membership_scripts(situation.manifest.pod_spec, AddedByWorkflow())) == []
 
 
 def test_an_added_member_that_never_started_is_removed_because_the_scripts_cannot_use_it():
-    state, _ = bitnami("new")
-    resume_with_silent_member(state, Member(id="b9", peer_urls=["https://kube-etcd-1:2380"]))
-    assert (state.resume.step, state.added_member_id) == (Phase.PROTECTING, "")
+    situation = bitnami("new")
+    resumption = resumed_with_silent(
+        Member(id="b9", peer_urls=["https://kube-etcd-1:2380"]), None, situation=situation
+    )
+    assert (resumption.resume.step, resumption.added_member_id) == (Phase.PROTECTING, "")
 
 
 async def planned_and_edited():
     """Return the target of a plan with a hook, the StatefulSet as it was planned, and the same after the edit."""
     lifecycle = script_hook() | {"postStart": {"sleep": {"seconds": 1}}}
-    state = await checked(*bitnami("new", lifecycle=lifecycle), f"{ADDS}; member remove")
-    state.stateful_set["spec"]["updateStrategy"] = {"type": "OnDelete"}
-    edited = copy.deepcopy(state.stateful_set)
+    situation = bitnami("new", lifecycle=lifecycle)
+    start, _ = await checked(situation, f"{ADDS}; member remove")
+    situation.manifest.stateful_set["spec"]["updateStrategy"] = {"type": "OnDelete"}
+    edited = copy.deepcopy(situation.manifest.stateful_set)
     container = edited["spec"]["template"]["spec"]["containers"][0]
     container["env"][-1]["value"] = "existing"
-    (operation,) = suspend_hooks(state.flag, edited)
+    (operation,) = suspend_hooks(start.procedure.flag, edited)
     container["lifecycle"] = operation["value"]
     assert list(container["lifecycle"]) == ["postStart"]
-    fields = {"flag": state.flag, "joins_by_itself": True, "stateful_set_uid": "uid"}
-    return TARGET.model_copy(update=fields), state.stateful_set, edited
+    fields = {"flag": start.procedure.flag, "joins_by_itself": True, "stateful_set_uid": "uid"}
+    return TARGET.model_copy(update=fields), situation.manifest.stateful_set, edited
 
 
 async def test_the_hook_is_a_part_of_the_edit_for_the_digest_the_guard_and_the_rollback():
@@ -176,10 +200,14 @@ async def test_the_hook_is_a_part_of_the_edit_for_the_digest_the_guard_and_the_r
 
 async def test_a_resumed_run_knows_the_hook_and_who_adds_from_the_record():
     target, _, edited = await planned_and_edited()
-    state, cluster = bitnami("existing")
-    state.stateful_set, state.record = edited, record(target=target)
-    await checked(state, cluster, ADDS)
-    assert (type(state.joining), original_flag(state)) == (AddedByImageAfterEdit, target.flag)
+    situation = bitnami("existing")
+    manifest = replace(situation.manifest, stateful_set=edited)
+    situation = replace(situation, manifest=manifest, resumption=resumed(record=record(target=target)))
+    start, _ = await checked(situation, ADDS)
+    assert (type(start.procedure.joining), situation.etcd.original_flag(start.procedure)) == (
+        AddedByImageAfterEdit,
+        target.flag,
+    )
 
 
 @pytest.mark.parametrize(("phase", "takes_it_out"), [(Phase.DRAINING, False), (Phase.CLEANING, True)])
@@ -193,8 +221,8 @@ async def test_the_manual_instructions_put_the_hook_back(phase, takes_it_out):
 
 @pytest.mark.parametrize(("before", "after"), [(None, None), ("", "d4\n"), ("a1\n", "a1\n")])
 async def test_only_an_empty_file_for_the_member_id_is_filled(tmp_path, before, after):
-    state = await checked(*bitnami("new"), f'{ADDS} >"$ETCD_DATA_DIR/member_id"')
-    assert state.member_id_file == "/data/db/member_id"
+    start, _ = await checked(bitnami("new"), f'{ADDS} >"$ETCD_DATA_DIR/member_id"')
+    assert start.member_id_file == "/data/db/member_id"
     file = tmp_path / "member_id"
     if before is not None:
         file.write_text(before)

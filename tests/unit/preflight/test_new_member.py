@@ -6,15 +6,26 @@ from typing import Any, cast
 import pytest
 
 from replace_etcd.cluster import AdminCluster, CommandResult, Kind, Object
-from replace_etcd.models.plan import Check, Findings, Member, Verdict
+from replace_etcd.models.plan import Check, Member, Verdict
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.target import Survivor
-from replace_etcd.preflight.stages import check_new_member
-from replace_etcd.preflight.state import PreflightState
-from replace_etcd.preflight.stateful_set.new_member import fatal_probe, probe_deadline_seconds, service_of
+from replace_etcd.preflight.attempt import Attempt
+from replace_etcd.preflight.facts import Failure, Judged, Manifest, Resumption
+from replace_etcd.preflight.procedures.runbook import PlannedRunbook
+from replace_etcd.preflight.stages.members import ExaminedEtcd
+from replace_etcd.preflight.stages.template import examine_service
+from replace_etcd.preflight.stateful_set.new_member import (
+    check_probes,
+    fatal_probe,
+    probe_deadline_seconds,
+    service_of,
+)
+from tests.support.planning import members_of
 from tests.support.scripted_etcd import NAMES, ScriptedEtcd, status_of
 
-OK, WARN, REFUSE = Verdict.OK, Verdict.WARN, Verdict.REFUSE
+OK = Verdict.OK
+WARN = Verdict.WARN
+REFUSE = Verdict.REFUSE
 HEALTH = {"httpGet": {"path": "/health", "port": 2381}}
 LOCAL = {"httpGet": {"path": "/health?serializable=true", "port": 2381}}
 
@@ -23,7 +34,9 @@ class Admin:
     """An admin cluster with one Service (unreadable if None), in which every exec fails with the error `said`."""
 
     def __init__(self, service: Object | None, said: str, *, may_patch: bool = False) -> None:
-        self._service, self._said, self._may_patch = service, said, may_patch
+        self._service = service
+        self._said = said
+        self._may_patch = may_patch
 
     async def permitted(self, verb: str, *_: str, **__: str) -> bool:
         return self._service is not None and (verb == "get" or self._may_patch)
@@ -37,9 +50,7 @@ class Admin:
 
 async def run_checks(container: Object, *given: Any, **more: Any) -> dict[str, Check]:
     """Run the checks and return them by name."""
-    return {
-        check.name: check for check in (await preflight_result(container, *given, **more)).findings.checks
-    }
+    return {check.name: check for check in (await preflight_result(container, *given, **more)).checks}
 
 
 async def preflight_result(
@@ -51,22 +62,23 @@ async def preflight_result(
     *,
     may_patch: bool = False,
     labels: Object | None = None,
-) -> PreflightState:
-    """Run the checks and return the resulting state."""
+) -> Judged[str]:
+    """Run the checks and return the Service that the run has to change."""
     admin = Admin(service, said, may_patch=may_patch)
     tools = replace(ScriptedEtcd().tools(), cluster=cast(AdminCluster, admin))
-    state = PreflightState(tools, ReplacementRequest(user_cluster="user-cluster-1"), Findings())
-    state.container, state.replica = "kube-etcd", NAMES[1]
-    urls = [f"https://{NAMES[1]}.kube-etcd:2380"]
-    state.failed_member = Member(id="b", peer_urls=urls, client_urls=urls)
-    state.survivors = [Survivor(pod=NAMES[0], pod_uid="", member_id="a", client_urls=[])]
-    state.statuses = {NAMES[0]: status_of("a", 1, 1).model_copy(update={"db_size": megabytes << 20})}
     template = {"spec": {"containers": [{"name": "kube-etcd", **container}]}}
     metadata = {"name": "kube-etcd", "namespace": "user-cluster-1", "labels": labels}
-    state.stateful_set = {"metadata": metadata, "spec": {"template": template}}
-    state.pods = {NAMES[1]: {"metadata": {}, "status": {"podIP": "10.0.0.1"} if pod is None else pod}}
-    await check_new_member(state)
-    return state
+    pods = {NAMES[1]: {"metadata": {}, "status": {"podIP": "10.0.0.1"} if pod is None else pod}}
+    manifest = Manifest.of({"metadata": metadata, "spec": {"template": template}}, tools.settings)
+    manifest = replace(manifest, container="kube-etcd", pods=pods)
+    urls = [f"https://{NAMES[1]}.kube-etcd:2380"]
+    survivors = [Survivor(pod=NAMES[0], pod_uid="", member_id="a", client_urls=[])]
+    failure = Failure(NAMES[1], Member(id="b", peer_urls=urls, client_urls=urls), survivors)
+    statuses = {NAMES[0]: status_of("a", 1, 1).model_copy(update={"db_size": megabytes << 20})}
+    etcd = ExaminedEtcd(manifest, members_of(manifest), failure, Resumption(), [])
+    attempt = Attempt(tools, ReplacementRequest(user_cluster="user-cluster-1"))
+    to_widen, checks = await examine_service(attempt, PlannedRunbook(), etcd)
+    return Judged(to_widen, [*checks, check_probes(manifest, PlannedRunbook(), statuses)])
 
 
 @pytest.mark.parametrize(
@@ -83,9 +95,9 @@ async def preflight_result(
 async def test_service_is_changed_to_publish_unready_pods_if_the_worker_may_patch_it(
     probes: Object, service: Object, changed: str
 ) -> None:
-    state = await preflight_result(probes, service, may_patch=True)
-    assert state.service_to_widen == changed
-    (check,) = (check for check in state.findings.checks if check.name == "names of new pods")
+    to_widen, checks = await preflight_result(probes, service, may_patch=True)
+    assert to_widen == changed
+    (check,) = (check for check in checks if check.name == "names of new pods")
     assert check.verdict is OK
 
 
@@ -161,6 +173,6 @@ async def test_time_that_a_probe_must_allow_grows_with_the_database_size() -> No
 async def test_another_product_is_refused_before_its_startup_probe_can_restart_the_learner() -> None:
     """vcluster's startup probe allows 250 s."""
     probe = {"httpGet": {"path": "/readyz", "port": 2381}, "initialDelaySeconds": 10, "failureThreshold": 24}
-    state = {"container": {"startupProbe": probe}, "labels": {"app": "vcluster-etcd"}}
-    assert (await run_checks(**state, megabytes=4000))["probes of new pods"].verdict is OK
-    assert (await run_checks(**state, megabytes=5000))["probes of new pods"].verdict is REFUSE
+    vcluster = {"container": {"startupProbe": probe}, "labels": {"app": "vcluster-etcd"}}
+    assert (await run_checks(**vcluster, megabytes=4000))["probes of new pods"].verdict is OK
+    assert (await run_checks(**vcluster, megabytes=5000))["probes of new pods"].verdict is REFUSE

@@ -1,6 +1,8 @@
 """The requirements of the new pod and the new member are checked against the template, before the removal."""
 
 import copy
+from dataclasses import replace
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -10,44 +12,87 @@ from replace_etcd.kubernetes.pods.new_pod import new_pod, required_keys
 from replace_etcd.kubernetes.pods.trial_pod import NO_PROGRAM, failures, image_trial, unproved_images
 from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
 from replace_etcd.models.discovery import JoinMethod
-from replace_etcd.models.plan import Verdict
-from replace_etcd.preflight.members.joining import check_joining
-from replace_etcd.preflight.stages import check_image_scripts, check_new_pod
-from replace_etcd.preflight.state import run_check
-from replace_etcd.preflight.stateful_set.controllers import refuse_if_others_replace
-from replace_etcd.preflight.storage.claims import check_claims
+from replace_etcd.models.phase import Phase
+from replace_etcd.models.plan import Check, Verdict
+from replace_etcd.preflight import plan
+from replace_etcd.preflight.facts import Judged, Placement, PodNeeds, Resumption, Unfinished
+from replace_etcd.preflight.members.joining import check_joining, check_member_names
+from replace_etcd.preflight.pods.new_pod import check_old_pod, check_scheduler
+from replace_etcd.preflight.stages.new_pod import examine_new_pod, examine_successor
+from replace_etcd.preflight.stages.objects import ExaminedObjects
+from replace_etcd.preflight.stateful_set.controllers import check_who_replaces
+from replace_etcd.preflight.storage.claims import check_data_claim
+from replace_etcd.settings import Settings
 from tests.support import stateful_sets
-from tests.support.records import record
-from tests.support.script import TARGET
-from tests.support.scripted_etcd import NAMES
-from tests.unit.preflight.planning import (
+from tests.support.planning import (
     CRASHED,
-    after_the_removal,
+    Cluster,
+    attempt_on,
     bitnami,
     not_ok,
     only,
     planning,
-    template_of,
+    resumed,
 )
+from tests.support.records import record
+from tests.support.script import TARGET
+from tests.support.scripted_etcd import NAMES
+
+
+async def of_new_pod(situation, cluster=None, *, has_own_alarm=False):
+    """Run the stage of the new pod, as for a plan."""
+    etcd = replace(situation.etcd, has_own_alarm=has_own_alarm)
+    attempt = attempt_on(cluster or Cluster())
+    return await examine_new_pod(
+        attempt, situation.procedure, etcd, situation.site, Placement(), needs=PodNeeds(), may_try=False
+    )
+
+
+def of_old_pod(situation):
+    return [
+        check_old_pod(
+            situation.manifest,
+            situation.failure,
+            Resumption(),
+            situation.site.node,
+            situation.site.around.now,
+        )
+    ]
+
+
+def of_claim(situation, *, is_refused):
+    site = situation.site
+    return check_data_claim(
+        situation.members,
+        situation.failure,
+        Resumption(),
+        site.volume.claim,
+        node=site.node,
+        around=site.around,
+        is_left=False,
+        is_refused=is_refused,
+    )
 
 
 async def test_an_ordinary_replacement_creates_no_pod_and_has_no_warning():
-    state, _ = planning()
-    state.request = state.request.model_copy(update={"dry_run": False})
-    await run_check(state, check_joining, check_image_scripts, check_new_pod, check_claims)
-    assert not_ok(state) == []
-    assert len(state.findings.checks) == 7
+    situation = planning()
+    objects = ExaminedObjects(situation.manifest, situation.procedure)
+    _, checks = await examine_successor(
+        attempt_on(Cluster()), objects, situation.etcd, situation.site, Placement(), is_refused=False
+    )
+    assert not_ok(checks) == []
+    assert len(checks) == 7
 
 
 @pytest.mark.parametrize("is_removed", [False, True])
 async def test_a_taint_refuses_before_the_removal_and_warns_after_it(is_removed):
-    state, _ = planning()
-    state.node["spec"]["taints"] = [{"key": "maintenance", "effect": "NoSchedule"}]
-    state.pods[state.replica]["spec"]["tolerations"] = [{"operator": "Exists"}]  # the template has none
+    situation = planning()
+    situation.site.node.found["spec"]["taints"] = [{"key": "maintenance", "effect": "NoSchedule"}]
+    situation.failed_pod["spec"]["tolerations"] = [{"operator": "Exists"}]  # the template has none
     if is_removed:
-        after_the_removal(state)
-    await check_new_pod(state)
-    check = only(state, Verdict.WARN if is_removed else Verdict.REFUSE)
+        situation = replace(situation, resumption=resumed(Phase.CLEANING))
+    checks = await of_new_pod(situation)
+    check = only(checks, Verdict.WARN if is_removed else Verdict.REFUSE)
     assert check.commands == ["kubectl taint node node-1 maintenance:NoSchedule-"]
 
 
@@ -59,10 +104,11 @@ async def test_a_taint_refuses_before_the_removal_and_warns_after_it(is_removed)
     ],
 )
 async def test_rejected_dry_run_refuses_and_unsupported_dry_run_warns(said, verdict):
-    state, cluster = planning()
+    situation = planning()
+    cluster = Cluster()
     cluster.refusal = Forbidden(403, "Forbidden", said)
-    await check_new_pod(state)
-    assert said in only(state, verdict).evidence
+    checks = await of_new_pod(situation, cluster)
+    assert said in only(checks, verdict).evidence
 
 
 @pytest.mark.parametrize(
@@ -75,46 +121,47 @@ async def test_rejected_dry_run_refuses_and_unsupported_dry_run_warns(said, verd
     ],
 )
 async def test_ordered_ready_requires_ready_pods_at_lower_ordinals(unready, policy, has_alarm, verdicts):
-    state, _ = planning()
-    state.stateful_set["spec"]["podManagementPolicy"], state.pods[NAMES[unready]]["status"] = policy, {}
-    if has_alarm:
-        state.findings.ok("alarm of the failed member", "NOSPACE")
-    await check_new_pod(state)
-    assert [check.verdict for check in not_ok(state)] == verdicts
+    situation = planning()
+    situation.manifest.stateful_set["spec"]["podManagementPolicy"] = policy
+    situation.manifest.pods[NAMES[unready]]["status"] = {}
+    checks = await of_new_pod(situation, has_own_alarm=has_alarm)
+    assert [check.verdict for check in not_ok(checks)] == verdicts
 
 
 @pytest.mark.parametrize(("pods", "verdict"), [(NAMES, Verdict.WARN), (NAMES[1:2], Verdict.REFUSE)])
-async def test_finalizer_refuses_unless_every_pod_has_it(pods, verdict):
-    state, _ = planning()
+def test_finalizer_refuses_unless_every_pod_has_it(pods, verdict):
+    situation = planning()
     for name in pods:
-        state.pods[name]["metadata"]["finalizers"] = ["example.com/backup"]
-    await check_new_pod(state)
-    assert "example.com/backup" in only(state, verdict).evidence
+        situation.manifest.pods[name]["metadata"]["finalizers"] = ["example.com/backup"]
+    checks = of_old_pod(situation)
+    assert "example.com/backup" in only(checks, verdict).evidence
 
 
-async def test_a_pod_that_the_kubelet_cannot_stop_is_refused():
-    state, _ = planning()
-    state.pods[state.replica]["metadata"]["deletionTimestamp"] = "2020-01-01T00:00:00Z"
-    await check_new_pod(state)
-    assert "should have terminated" in only(state, Verdict.REFUSE).evidence
+def test_a_pod_that_the_kubelet_cannot_stop_is_refused():
+    situation = planning()
+    situation.failed_pod["metadata"]["deletionTimestamp"] = "2020-01-01T00:00:00Z"
+    checks = of_old_pod(situation)
+    assert "should have terminated" in only(checks, Verdict.REFUSE).evidence
 
 
 @pytest.mark.parametrize("field", ["schedulerName", "nodeName"])
-async def test_a_template_that_no_known_scheduler_places_is_refused(field):
-    state, _ = planning()
-    template_of(state)[field] = "other"
-    await check_new_pod(state)
-    (command,) = only(state, Verdict.REFUSE).commands
+def test_a_template_that_no_known_scheduler_places_is_refused(field):
+    situation = planning()
+    situation.manifest.pod_spec[field] = "other"
+    pod = new_pod(situation.manifest.stateful_set, NAMES[1])
+    checks = check_scheduler(situation.manifest, situation.procedure, pod, Resumption())
+    (command,) = only(checks, Verdict.REFUSE).commands
     assert f'"{field}":null' in command
     assert "OnDelete" in command
 
 
 async def test_a_missing_key_refuses_and_a_secret_that_may_not_be_read_warns():
     variable = {"name": "A", "valueFrom": {"configMapKeyRef": {"name": "options", "key": "a"}}}
-    state, cluster = planning(env=[variable], envFrom=[{"secretRef": {"name": "peer"}}])
+    situation = planning(env=[variable], envFrom=[{"secretRef": {"name": "peer"}}])
+    cluster = Cluster()
     cluster.objects[CONFIG_MAP.plural, "options"] = {"data": {"b": ""}}
-    await check_new_pod(state)
-    refusal, warning = not_ok(state)
+    checks = await of_new_pod(situation, cluster)
+    refusal, warning = not_ok(checks)
     assert (refusal.verdict, refusal.evidence) == (Verdict.REFUSE, "ConfigMap options has no key a")
     assert (warning.verdict, warning.evidence.split(";")[0]) == (
         Verdict.WARN,
@@ -146,19 +193,21 @@ def test_optional_and_unmounted_sources_are_not_required():
     ],
 )
 def test_cases_in_which_the_old_pod_does_not_prove_that_the_image_starts(change, status, node):
-    state, _ = planning()
-    old = state.pods[state.replica]
+    situation = planning()
+    old = situation.failed_pod
     old["status"] = {"containerStatuses": [{"name": "etcd", **status}]}
-    template_of(state)["containers"][0] |= change
-    assert list(unproved_images(new_pod(state.stateful_set, state.replica), old, node)) == ["etcd"]
+    situation.manifest.pod_spec["containers"][0] |= change
+    assert list(unproved_images(new_pod(situation.manifest.stateful_set, NAMES[1]), old, node)) == ["etcd"]
 
 
 def test_the_trial_has_no_data_no_label_and_no_command_of_the_template():
-    state, _ = planning()
-    template_of(state)["initContainers"] = [{"name": "init", "image": "init", "args": ["member", "add"]}]
-    pod = new_pod(state.stateful_set, state.replica)
+    situation = planning()
+    situation.manifest.pod_spec["initContainers"] = [
+        {"name": "init", "image": "init", "args": ["member", "add"]}
+    ]
+    pod = new_pod(situation.manifest.stateful_set, NAMES[1])
     target = TARGET.model_copy(update={"container": "etcd"})
-    trial = image_trial(pod, target, state.tools.settings, node="node-1", owner={})
+    trial = image_trial(pod, target, Settings(), node="node-1", owner={})
     assert (trial["spec"]["volumes"], list(trial["metadata"]["labels"])) == ([], ["replace-etcd/trial"])
     commands = [[*each["command"], *each.get("args", [])] for each in trial["spec"]["containers"]]
     assert commands == [[NO_PROGRAM], ["etcd", "--version"]]
@@ -170,27 +219,26 @@ def test_the_trial_has_no_data_no_label_and_no_command_of_the_template():
 
 
 @pytest.mark.parametrize("problem", ["terminating", "lost"])
-async def test_remedy_for_a_claim_removes_the_member_before_it_deletes_anything(problem):
-    state, _ = planning()
+def test_remedy_for_a_claim_removes_the_member_before_it_deletes_anything(problem):
+    situation = planning()
     if problem == "lost":
-        state.claim["status"] = {"phase": "Lost"}
+        situation.site.volume.claim["status"] = {"phase": "Lost"}
     else:
-        state.claim["metadata"]["deletionTimestamp"] = "noon"
-    check_claims(state)
-    (command,) = only(state, Verdict.REFUSE).commands
+        situation.site.volume.claim["metadata"]["deletionTimestamp"] = "noon"
+    checks = of_claim(situation, is_refused=False)
+    (command,) = only(checks, Verdict.REFUSE).commands
     steps = command.split(" && ")
     assert steps[0].endswith("member remove a1")
     assert steps[-1] == "kubectl -n tenant delete pod kube-etcd-1"
-    check_claims(state)  # now an earlier check refuses
-    assert not_ok(state)[-1].commands == []
+    assert only(of_claim(situation, is_refused=True), Verdict.REFUSE).commands == []
 
 
 @pytest.mark.parametrize(("name", "verdict"), [(NAMES[1], Verdict.REFUSE), (NAMES[0], Verdict.WARN)])
-async def test_duplicate_member_name_refuses_only_if_it_is_the_failed_members(name, verdict):
-    state, _ = planning()
-    state.members[2] = state.members[2].model_copy(update={"name": name})
-    check_joining(state)
-    assert f"the member list has the name {name} twice" in only(state, verdict).evidence
+def test_duplicate_member_name_refuses_only_if_it_is_the_failed_members(name, verdict):
+    situation = planning()
+    first, failed, last = situation.members.listed
+    checks = check_member_names([first, failed, last.model_copy(update={"name": name})], situation.failure)
+    assert f"the member list has the name {name} twice" in only(checks, verdict).evidence
 
 
 @pytest.mark.parametrize(
@@ -205,18 +253,47 @@ async def test_duplicate_member_name_refuses_only_if_it_is_the_failed_members(na
         ({"image": "etcd:v3.5.21"}, "etcd 3.5 cannot join a cluster of version 3.6"),
     ],
 )
-async def test_template_with_which_etcd_cannot_join_is_refused(change, words):
-    state, _ = planning()
-    template_of(state)["containers"][0] |= change
-    check_joining(state)
-    assert words in only(state, Verdict.REFUSE).evidence
+def test_template_with_which_etcd_cannot_join_is_refused(change, words):
+    situation = planning()
+    situation.manifest.pod_spec["containers"][0] |= change
+    members = situation.members
+    checks = [
+        check_joining(
+            situation.manifest,
+            situation.procedure,
+            situation.failure,
+            Resumption(),
+            listed=members.listed,
+            statuses=members.statuses,
+        )
+    ]
+    assert words in only(checks, Verdict.REFUSE).evidence
 
 
 def test_state_existing_from_an_unfinished_run_does_not_mean_that_the_image_adds_the_member():
-    state, _ = bitnami("existing")
-    state.record = record(target=TARGET)
-    refuse_if_others_replace(state, state.stateful_set)
-    assert not state.joins_by_itself
+    product, _ = check_who_replaces(
+        bitnami("existing").manifest.stateful_set, Unfinished(record(target=TARGET))
+    )
+    assert not product.joins_by_itself
+
+
+async def test_no_remedy_removes_a_member_whose_probe_has_refused(monkeypatch):
+    """The probe runs beside the checks of the survivors, and the later stages wait for its verdict."""
+    situation = planning()
+    situation.site.volume.claim["status"] = {"phase": "Lost"}
+    recovered = Check.refuse("the failed member is silent", "it answers", "nothing to replace")
+    stages = {
+        "examine_objects": ExaminedObjects(situation.manifest, situation.procedure),
+        "examine_members": situation.etcd,
+        "examine_survivors": replace(situation.etcd, checks=[recovered]),
+        "examine_site": Judged(situation.site, []),
+        "examine_old_pod": Judged(Placement(), []),
+        "examine_template": Judged("", []),
+    }
+    for name, result in stages.items():
+        monkeypatch.setattr(plan, name, AsyncMock(return_value=result))
+    first, second = (await plan.plan_replacement(attempt_on(Cluster()))).refusals
+    assert (first, second.name, second.commands) == (recovered, "volume of the new pod", [])
 
 
 def test_a_label_or_a_name_does_not_show_that_a_product_adds_the_member():
@@ -225,4 +302,4 @@ def test_a_label_or_a_name_does_not_show_that_a_product_adds_the_member():
     assert read_etcd(k0smotron).join_method is JoinMethod.ADDED
     kubermatic = stateful_sets.prepared_by(stateful_sets.stateful_set("etcd"), "etcd-launcher-init")
     assert "turn its launcher on" in read_etcd(kubermatic).why_not
-    assert not read_etcd(bitnami("existing", command=["etcd"])[0].stateful_set).joins_by_itself
+    assert not read_etcd(bitnami("existing", command=["etcd"]).manifest.stateful_set).joins_by_itself

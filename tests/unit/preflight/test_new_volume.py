@@ -1,7 +1,8 @@
 """The check, before the member is removed, that a replica on a dead node can start elsewhere with a new volume."""
 
+from dataclasses import dataclass
 from datetime import timedelta
-from typing import Any, cast
+from typing import Any
 
 import pytest
 
@@ -10,11 +11,23 @@ from replace_etcd.cluster import CONFIG_MAP, STORAGE_CLASS, VOLUME, Object
 from replace_etcd.kubernetes.placement.binding import NO_PROVISIONER
 from replace_etcd.models.free_volumes import VolumeDemand, has_room
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import Findings, Resume, Verdict
+from replace_etcd.models.plan import Verdict, any_refusal
 from replace_etcd.models.request import ReplacementRequest
-from replace_etcd.preflight.stages import check_new_volume
-from replace_etcd.preflight.state import PreflightState
+from replace_etcd.observation.surroundings import Surroundings
+from replace_etcd.preflight.attempt import Attempt
+from replace_etcd.preflight.facts import (
+    CertificateMounts,
+    Judged,
+    Manifest,
+    Placement,
+    ReplicaNode,
+    Resumption,
+    Volume,
+)
+from replace_etcd.preflight.stages.old_pod import examine_new_volume
+from replace_etcd.preflight.stages.site import Site
 from replace_etcd.preflight.storage.new_volume import claim_being_left
+from tests.support.planning import resumed
 from tests.support.records import NOW, record
 from tests.support.script import TARGET
 from tests.support.scripted_etcd import ScriptedEtcd
@@ -34,33 +47,49 @@ def disk(host: str, size: str = "10Gi", **spec: object) -> Object:
     }
 
 
+@dataclass(frozen=True)
+class LostVolume:
+    """A replica whose volume is on a node that is not Ready. A test may edit the objects."""
+
+    cluster: ScriptedEtcd
+    manifest: Manifest
+    claim: Object
+    consent: bool
+
+    async def examine(self, places: list[Object], resumption: Resumption | None = None) -> Judged[Placement]:
+        request = ReplacementRequest(user_cluster="user-cluster-1", new_volume=self.consent)
+        node = ReplicaNode({"metadata": {"name": "node-2"}}, is_ready=False)
+        site = Site(Surroundings(), Volume(claim=self.claim), CertificateMounts(), node)
+        attempt = Attempt(self.cluster.tools(), request)
+        return await examine_new_volume(
+            attempt, self.manifest, "kube-etcd-1", resumption or Resumption(), site, places=places
+        )
+
+
 def lost(
     *, provisioner: str, disks: list[Object], template: str = "data", consent: bool = True
-) -> PreflightState:
-    """Return the state for a replica whose volume is on a node that is not Ready."""
+) -> LostVolume:
     etcd = ScriptedEtcd()
     etcd.objects = {(VOLUME.plural, str(number)): found for number, found in enumerate(disks)}
     etcd.objects[STORAGE_CLASS.plural, "local"] = {
         "provisioner": provisioner,
         "volumeBindingMode": "WaitForFirstConsumer",
     }
-    request = ReplacementRequest(user_cluster="user-cluster-1", new_volume=consent)
-    state = PreflightState(etcd.tools(), request, Findings(), node_ready=False, replica="kube-etcd-1")
-    state.node = {"metadata": {"name": "node-2"}}
     wanted = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "10Gi"}}}
     templates = [{"metadata": {"name": template}, "spec": {**wanted, "storageClassName": "local"}}]
-    state.stateful_set = {"spec": {"volumeClaimTemplates": templates}}
+    stateful_set = {"metadata": {"namespace": "user-cluster-1"}, "spec": {"volumeClaimTemplates": templates}}
     volumes = [{"name": "data", "persistentVolumeClaim": {"claimName": CLAIM}}]
-    state.pods = {"kube-etcd-1": {"spec": {"volumes": volumes}}}
-    state.claim = {"metadata": {"name": CLAIM, "uid": "old"}, "spec": {"volumeName": "pv"}}
-    return state
+    manifest = Manifest(stateful_set, pods={"kube-etcd-1": {"spec": {"volumes": volumes}}})
+    return LostVolume(
+        etcd, manifest, {"metadata": {"name": CLAIM, "uid": "old"}, "spec": {"volumeName": "pv"}}, consent
+    )
 
 
 async def test_without_new_volume_the_plan_warns_and_suggests_the_option() -> None:
-    state = lost(provisioner="disks.example", disks=[], consent=False)
-    await check_new_volume(state, [PLACE])
-    (check,) = state.findings.checks
-    assert (check.verdict, state.volume_to_leave) == (Verdict.WARN, "")
+    replica = lost(provisioner="disks.example", disks=[], consent=False)
+    placement, checks = await replica.examine([PLACE])
+    (check,) = checks
+    assert (check.verdict, placement.volume_to_leave) == (Verdict.WARN, "")
     assert "only node-2, which is not Ready, can use PersistentVolume pv" in check.evidence
     assert "--new-volume" in check.way_out
 
@@ -70,49 +99,41 @@ async def test_without_new_volume_the_plan_warns_and_suggests_the_option() -> No
     [("disks.example", []), ("kubernetes.io/no-provisioner", [disk("node-1"), disk("node-3", "10240Mi")])],
 )
 async def test_with_new_volume_the_old_volume_is_left_behind(provisioner: str, disks: list[Object]) -> None:
-    state = lost(provisioner=provisioner, disks=disks)
-    await check_new_volume(state, [PLACE])
-    assert (state.findings.refused, state.volume_to_leave, state.drains_node) == (False, "pv", False)
+    replica = lost(provisioner=provisioner, disks=disks)
+    placement, checks = await replica.examine([PLACE])
+    assert (any_refusal(checks), placement.volume_to_leave) == (False, "pv")
 
 
 @pytest.mark.parametrize(
     "taken", [disk("node-1"), disk("node-3", "9Gi"), disk("node-3", claimRef={"name": CLAIM})]
 )
 async def test_new_volume_is_refused_if_no_free_volume_fits(taken: Object) -> None:
-    state = lost(provisioner="kubernetes.io/no-provisioner", disks=[taken])
-    await check_new_volume(state, [PLACE])
-    assert (
-        "no PersistentVolume of class 'local' with 10Gi is free on node-3"
-        in state.findings.checks[0].evidence
-    )
-    assert (state.findings.refused, state.volume_to_leave) == (True, "")
+    replica = lost(provisioner="kubernetes.io/no-provisioner", disks=[taken])
+    placement, checks = await replica.examine([PLACE])
+    assert "no PersistentVolume of class 'local' with 10Gi is free on node-3" in checks[0].evidence
+    assert (any_refusal(checks), placement.volume_to_leave) == (True, "")
 
 
 async def test_new_volume_is_refused_without_another_node_or_a_claim_template() -> None:
-    state = lost(provisioner="disks.example", disks=[])
-    await check_new_volume(state, [])
-    assert "no other node can take the pod" in state.findings.checks[0].evidence
-    state = lost(provisioner="disks.example", disks=[], template="other")
-    await check_new_volume(state, [PLACE])
-    assert "has no template" in state.findings.checks[0].evidence
+    replica = lost(provisioner="disks.example", disks=[])
+    _, checks = await replica.examine([])
+    assert "no other node can take the pod" in checks[0].evidence
+    replica = lost(provisioner="disks.example", disks=[], template="other")
+    _, checks = await replica.examine([PLACE])
+    assert "has no template" in checks[0].evidence
 
 
 async def test_interrupted_new_volume_run_resumes_without_the_option() -> None:
     """The run may have deleted the claim already, so a claim with the same name and another UID is kept."""
-    state = lost(provisioner="disks.example", disks=[], consent=False)
+    replica = lost(provisioner="disks.example", disks=[], consent=False)
     target = TARGET.model_copy(update={"volume_to_leave": "pv", "claim_uid": "old"})
-    state.record = record(Phase.CLEANING, target=target)
-    assert claim_being_left(state) == ""  # the member is still listed
-    state.resume = Resume(step=Phase.CLEANING, why="a test")
-    await check_new_volume(state, [PLACE])
-    assert state.volume_to_leave == "pv"
-    state.claim["metadata"]["uid"], state.volume_to_leave = "new", ""
-    await check_new_volume(state, [PLACE])
-    assert state.volume_to_leave == ""
-
-
-def objects_of(state: PreflightState) -> dict[tuple[str, str], Object]:
-    return cast(ScriptedEtcd, state.tools.cluster).objects
+    found = record(Phase.CLEANING, target=target)
+    assert claim_being_left(resumed(record=found)) == ""  # the member is still listed
+    placement, _ = await replica.examine([PLACE], resumed(Phase.CLEANING, found))
+    assert placement.volume_to_leave == "pv"
+    replica.claim["metadata"]["uid"] = "new"
+    placement, _ = await replica.examine([PLACE], resumed(Phase.CLEANING, found))
+    assert placement.volume_to_leave == ""
 
 
 ELSEWHERE = [{"matchLabelExpressions": [{"key": "kubernetes.io/hostname", "values": ["node-9"]}]}]
@@ -139,12 +160,12 @@ ELSEWHERE = [{"matchLabelExpressions": [{"key": "kubernetes.io/hostname", "value
 async def test_provisioner_does_not_guarantee_a_usable_volume(
     of_class: Object, of_claim: Object, disks: list[Object], verdict: Verdict, words: str
 ) -> None:
-    state = lost(provisioner="disks.example", disks=disks)
-    objects_of(state)[STORAGE_CLASS.plural, "local"] |= of_class
-    state.stateful_set["spec"]["volumeClaimTemplates"][0]["spec"] |= of_claim
-    state.claim["spec"]["storageClassName"] = "local"
-    await check_new_volume(state, [PLACE])
-    (check,) = state.findings.checks
+    replica = lost(provisioner="disks.example", disks=disks)
+    replica.cluster.objects[STORAGE_CLASS.plural, "local"] |= of_class
+    replica.manifest.stateful_set["spec"]["volumeClaimTemplates"][0]["spec"] |= of_claim
+    replica.claim["spec"]["storageClassName"] = "local"
+    _, checks = await replica.examine([PLACE])
+    (check,) = checks
     assert check.verdict is verdict
     assert words in check.evidence
 
@@ -159,28 +180,28 @@ async def test_free_volume_is_not_counted_for_two_running_replacements(
     """The other replacement has precedence if it began earlier, or has removed its member."""
     theirs = disk("node-2", claimRef={"namespace": "other", "name": "theirs", "uid": "u"})
     theirs["status"]["phase"] = "Bound"
-    state = lost(
+    replica = lost(
         provisioner=NO_PROVISIONER, disks=[theirs, disk("node-3"), disk("node-3", "11Gi")][: 1 + free]
     )
-    template = state.stateful_set["spec"]["volumeClaimTemplates"][0]
+    template = replica.manifest.stateful_set["spec"]["volumeClaimTemplates"][0]
     claim = {"metadata": {"namespace": "other", "name": "theirs"}, "spec": template["spec"]}
-    objects_of(state)[CLAIMS.plural, "theirs"] = claim
+    replica.cluster.objects[CLAIMS.plural, "theirs"] = claim
     target = TARGET.model_copy(update={"volume_to_leave": theirs["metadata"]["name"]})
     records = {
-        state.namespace: record(Phase.HELD, started_at=NOW),
+        replica.manifest.namespace: record(Phase.HELD, started_at=NOW),
         "other": record(phase, target=target, started_at=NOW + timedelta(minutes=minutes_later)),
     }
-    get = state.tools.cluster.get
+    get = replica.cluster.get
 
     async def get_with_records(kind: Any, name: str, namespace: str = "") -> Object | None:
         return (
             {"data": records[namespace].to_data()} if kind == CONFIG_MAP else await get(kind, name, namespace)
         )
 
-    monkeypatch.setattr(state.tools.cluster, "get", get_with_records)
-    await check_new_volume(state, [PLACE])
-    assert (len(state.free_volumes), state.findings.refused) == (left, not left)
-    assert ("the replacement of other needs a new volume" in state.findings.checks[0].evidence) == (not left)
+    monkeypatch.setattr(replica.cluster, "get", get_with_records)
+    placement, checks = await replica.examine([PLACE])
+    assert (len(placement.free_volumes), any_refusal(checks)) == (left, not left)
+    assert ("the replacement of other needs a new volume" in checks[0].evidence) == (not left)
 
 
 @pytest.mark.parametrize(

@@ -1,5 +1,6 @@
 """What a replacement does with the old data: by the plan, and by the comparison on the volume."""
 
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -7,16 +8,17 @@ import pytest
 from replace_etcd.errors import NoProgress, PreconditionFailed
 from replace_etcd.etcd.histories import Relation
 from replace_etcd.models.data_volume import EmptyDir
-from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis
+from replace_etcd.models.etcd_diagnosis import Cause
 from replace_etcd.models.plan import Verdict
+from replace_etcd.preflight import history
+from replace_etcd.preflight.facts import Placement, Volume
 from replace_etcd.preflight.members.last_start import LAST_START, last_start
-from replace_etcd.preflight.members.old_data import check_old_data
-from replace_etcd.preflight.storage import history
+from replace_etcd.preflight.stages.old_pod import check_old_data
 from replace_etcd.preflight.storage.volume import VolumeTrial
 from replace_etcd.runs.situations import explained
+from tests.support.planning import members_of, planning
 from tests.support.script import TARGET
 from tests.unit.diagnosis.examples import compared
-from tests.unit.preflight.planning import planning
 
 
 def started(name, minutes_ago=0, restarts=0):
@@ -40,28 +42,24 @@ def test_only_a_container_that_was_restarted_has_a_previous_log():
 
 
 @pytest.mark.parametrize(
-    ("cause", "fields", "names"),
+    ("cause", "volume", "placement", "names"),
     [
-        (Cause.DAMAGED_DATA, {}, []),
-        (Cause.LOST_DATA, {}, [LAST_START]),
-        (Cause.DAMAGED_DATA, {"pod_volume": EmptyDir(name="data")}, [LAST_START]),
-        (Cause.NODE_DOWN, {"volume_to_leave": "pv-1"}, [LAST_START]),
+        (Cause.DAMAGED_DATA, Volume(), Placement(), []),
+        (Cause.LOST_DATA, Volume(), Placement(), [LAST_START]),
+        (Cause.DAMAGED_DATA, Volume(pod_volume=EmptyDir(name="data")), Placement(), [LAST_START]),
+        (Cause.NODE_DOWN, Volume(), Placement(volume_to_leave="pv-1"), [LAST_START]),
     ],
 )
-def test_the_plan_shows_the_last_start_only_if_no_volume_will_be_compared(cause, fields, names):
-    state, _ = planning()
-    failed = [MemberDiagnosis(pod=state.replica, cause=cause, finding="")]
-    vars(state).update(fields, diagnosis=EtcdDiagnosis(cure=Cure.REPLACE, summary="", failed=failed))
-    check_old_data(state)
-    assert [check.name for check in state.findings.checks] == names
+def test_the_plan_shows_the_last_start_only_if_no_volume_will_be_compared(cause, volume, placement, names):
+    etcd = planning().etcd
+    etcd = replace(etcd, members=members_of(etcd.manifest, causes={etcd.replica: cause}))
+    assert [check.name for check in check_old_data(None, etcd, volume, placement)] == names
 
 
 def test_the_plan_says_that_a_chosen_source_costs_the_data_of_an_empty_dir():
-    state, _ = planning()
-    state.request = state.request.model_copy(update={"source": "kube-etcd-0"})
-    state.pod_volume = EmptyDir(name="data")
-    check_old_data(state)
-    (check,) = state.findings.checks
+    (check,) = check_old_data(
+        "kube-etcd-0", planning().etcd, Volume(pod_volume=EmptyDir(name="data")), Placement()
+    )
     assert (check.verdict, check.evidence.endswith("it is deleted with emptyDir data")) == (
         Verdict.WARN,
         True,

@@ -1,6 +1,7 @@
 """What is refused or warned of if the data is on a hostPath or in an emptyDir, and the manual instructions for it."""
 
 import subprocess
+from dataclasses import replace
 from unittest.mock import AsyncMock
 
 import pytest
@@ -10,16 +11,26 @@ from replace_etcd.kubernetes.shapes.data_directory import locate_data
 from replace_etcd.models.data_volume import EmptyDir, HostPath
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import Findings, Resume, Verdict
-from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.models.plan import Verdict, any_refusal
 from replace_etcd.observation.surroundings import Surroundings
 from replace_etcd.observation.value import Unread
-from replace_etcd.preflight.stages import check_pod_volume
-from replace_etcd.preflight.state import PreflightState
-from replace_etcd.preflight.storage.pod_volume import check_failed_node, check_pod_adds_itself
+from replace_etcd.preflight.facts import (
+    CertificateMounts,
+    Failure,
+    Manifest,
+    Product,
+    ReplicaNode,
+    Resumption,
+    Volume,
+)
+from replace_etcd.preflight.procedures.runbook import PlannedRunbook
+from replace_etcd.preflight.stages.old_pod import examine_pod_volume
+from replace_etcd.preflight.stages.site import Site
+from replace_etcd.preflight.storage.pod_volume import check_failed_node
 from replace_etcd.preflight.storage.volume import check_files
 from replace_etcd.record.by_hand import instructions
 from replace_etcd.settings import Settings
+from tests.support.planning import Situation, attempt_on, members_of, only, resumed
 from tests.support.records import record
 from tests.support.script import TARGET
 from tests.support.scripted_etcd import ScriptedEtcd, status_of
@@ -28,58 +39,63 @@ from tests.support.without_claim import HOST_PATH, pod_on, stateful_set_on
 EMPTY_DIR = {"emptyDir": {}}
 
 
-def state_on(source):
-    etcd, pod = ScriptedEtcd(), pod_on(source)
-    etcd.permitted, etcd.rules = AsyncMock(return_value=True), AsyncMock(return_value=[])
-    etcd.objects["pods", "etcd-1"] = pod
-    state = PreflightState(etcd.tools(), ReplacementRequest(user_cluster="user-cluster-1"), Findings())
-    state.replica, state.container, state.pods = "etcd-1", "etcd", {"etcd-1": pod}
-    state.stateful_set, state.flag = stateful_set_on(source), TARGET.flag
-    state.node = {"metadata": {"name": "node-2", "labels": {"kubernetes.io/hostname": "node-2"}}}
-    state.pod_volume, state.data_path = locate_data(pod, "etcd").volume, "."
-    state.survivors, state.around = TARGET.survivors, Surroundings(on_node=[pod])
-    state.statuses = {each.pod: status_of(each.member_id, 1, 1) for each in TARGET.survivors}
-    return state
+def situation_on(source):
+    pod = pod_on(source)
+    manifest = Manifest(stateful_set_on(source), "etcd", pods={"etcd-1": pod})
+    statuses = {each.pod: status_of(each.member_id, 1, 1) for each in TARGET.survivors}
+    node = ReplicaNode({"metadata": {"name": "node-2", "labels": {"kubernetes.io/hostname": "node-2"}}})
+    volume = Volume(".", pod_volume=locate_data(pod, "etcd").volume)
+    return Situation(
+        manifest,
+        PlannedRunbook(flag=TARGET.flag),
+        members_of(manifest, statuses=statuses),
+        Failure("etcd-1", survivors=TARGET.survivors),
+        Resumption(),
+        Site(Surroundings(on_node=[pod]), volume, CertificateMounts(), node),
+    )
 
 
-def template(state):
-    return state.stateful_set["spec"]["template"]["spec"]
+async def examined(situation, *, may_patch=True):
+    cluster = ScriptedEtcd()
+    cluster.permitted = AsyncMock(return_value=may_patch)
+    cluster.rules = AsyncMock(return_value=[])
+    return await examine_pod_volume(attempt_on(cluster), situation.procedure, situation.etcd, situation.site)
 
 
-def survivor_on_the_node(state):
-    state.around.on_node.append(pod_on(HOST_PATH, name="etcd-0"))
+def survivor_on_the_node(situation):
+    situation.site.around.on_node.append(pod_on(HOST_PATH, name="etcd-0"))
 
 
-def may_not_list(state):
-    state.around = Surroundings(on_node=Unread("pods", "403"))
+def may_not_list(situation):
+    return replace(
+        situation, site=replace(situation.site, around=Surroundings(on_node=Unread("pods", "403")))
+    )
 
 
-def may_not_patch(state):
-    state.tools.cluster.permitted.return_value = False
+def tolerates_everything(situation):
+    situation.manifest.pod_spec["tolerations"] = [{"operator": "Exists"}]
 
 
-def tolerates_everything(state):
-    template(state)["tolerations"] = [{"operator": "Exists"}]
+def other_path(situation):
+    situation.manifest.pod_spec["volumes"] = [{"name": "data", "hostPath": {"path": "/var/lib/etcd"}}]
 
 
-def other_path(state):
-    template(state)["volumes"] = [{"name": "data", "hostPath": {"path": "/var/lib/etcd"}}]
+def no_hostname(situation):
+    situation.site.node.found["metadata"]["labels"] = {}
 
 
-def no_hostname(state):
-    state.node["metadata"]["labels"] = {}
+def reconciled(situation):
+    return replace(situation, procedure=PlannedRunbook(Product(is_reconciled=True), TARGET.flag))
 
 
-def reconciled(state):
-    state.is_reconciled = True
+def flag_in_config_map(situation):
+    flag = FlagPlace(pointer="/spec#STATE", original="options", existing="copy")
+    return replace(situation, procedure=PlannedRunbook(flag=flag))
 
 
-def flag_in_config_map(state):
-    state.flag = FlagPlace(pointer="/spec#STATE", original="options", existing="copy")
-
-
-def always_existing(state):
-    state.flag = TARGET.flag.model_copy(update={"original": TARGET.flag.existing})
+def always_existing(situation):
+    flag = TARGET.flag.model_copy(update={"original": TARGET.flag.existing})
+    return replace(situation, procedure=PlannedRunbook(flag=flag))
 
 
 @pytest.mark.parametrize(
@@ -96,7 +112,6 @@ def always_existing(state):
         (EMPTY_DIR, other_path, Verdict.REFUSE, "hostPath /var/lib/etcd, which is not checked"),
         (HOST_PATH, no_hostname, Verdict.REFUSE, "has no label kubernetes.io/hostname"),
         (HOST_PATH, reconciled, Verdict.REFUSE, "its controller would undo that"),
-        (EMPTY_DIR, may_not_patch, Verdict.REFUSE, "without the permission patch pods"),
         (EMPTY_DIR, flag_in_config_map, Verdict.REFUSE, "temporary copy of ConfigMap options"),
         ({"emptyDir": {"sizeLimit": "100Mi"}}, None, Verdict.REFUSE, "has the sizeLimit 100Mi"),
         ({"emptyDir": {"medium": "Memory"}}, None, Verdict.WARN, "after a reboot of the node"),
@@ -104,23 +119,30 @@ def always_existing(state):
     ],
 )
 async def test_verdict(source, change, verdict, words):
-    state = state_on(source)
-    if change:
-        change(state)
-    await check_pod_volume(state)
-    found = [check for check in state.findings.checks if check.verdict is not Verdict.OK]
+    situation = situation_on(source)
+    _, checks = await examined((change and change(situation)) or situation)
+    found = [check for check in checks if check.verdict is not Verdict.OK]
     assert [(check.verdict, words in check.evidence) for check in found] == (
         [(verdict, True)] if verdict else []
     )
 
 
+async def test_the_permission_to_label_the_new_pod_is_required():
+    _, checks = await examined(situation_on(EMPTY_DIR), may_patch=False)
+    assert "without the permission patch pods" in only(checks, Verdict.REFUSE).evidence
+
+
 @pytest.mark.parametrize(("step", "may_move"), [(None, False), (Phase.CLEANING, True), (Phase.ADDING, False)])
 async def test_pod_leaves_a_failed_node_only_while_it_has_no_member(step, may_move):
-    state = state_on(EMPTY_DIR)
-    state.node_ready, state.resume = False, step and Resume(step=step, why="a test")
-    await check_pod_volume(state)
-    check_failed_node(state)
-    assert (state.volume_can_move, state.findings.refused) == (may_move, not may_move)
+    situation = situation_on(EMPTY_DIR)
+    node = replace(situation.site.node, is_ready=False)
+    situation = replace(situation, site=replace(situation.site, node=node), resumption=resumed(step))
+    placement, checks = await examined(situation)
+    volume = situation.site.volume.pod_volume
+    checks += check_failed_node(
+        volume, situation.members, situation.failure, node, placement, is_refused=False
+    )
+    assert (placement.volume_can_move, any_refusal(checks)) == (may_move, not may_move)
 
 
 def test_files_of_the_start_scripts_belong_to_the_member():
@@ -165,13 +187,20 @@ def test_manual_instructions_touch_pod_and_flag_only_after_the_removal(volume, b
         (True, "existing", "existing", True),
     ],
 )
-async def test_failed_pod_that_may_add_itself_is_refused(joins_by_itself, in_template, in_pod, is_refused):
-    state, flag = state_on(EMPTY_DIR), "--initial-cluster-state="
-    state.joins_by_itself = joins_by_itself
-    state.flag = TARGET.flag.model_copy(update={"original": flag + in_template})
-    state.pods["etcd-1"]["spec"]["containers"][0]["command"][1] = flag + in_pod
-    state.findings.refuse("another check", "fails", "mend it")
-    check_pod_adds_itself(state)
+def test_failed_pod_that_may_add_itself_is_refused(joins_by_itself, in_template, in_pod, is_refused):
+    situation = situation_on(EMPTY_DIR)
+    flag = "--initial-cluster-state="
+    procedure = PlannedRunbook(
+        Product(joins_by_itself), TARGET.flag.model_copy(update={"original": flag + in_template})
+    )
+    situation.failed_pod["spec"]["containers"][0]["command"][1] = flag + in_pod
+    checks = procedure.check_pod_adds_itself(
+        situation.manifest,
+        situation.members,
+        situation.failure,
+        Resumption(),
+        volume=situation.site.volume.pod_volume,
+        is_refused=True,
+    )
     # The command that removes the member is printed only if no other check refuses.
-    found = [(check.verdict, check.commands) for check in state.findings.checks[1:]]
-    assert found == [(Verdict.REFUSE, [])] * is_refused
+    assert [(check.verdict, check.commands) for check in checks] == [(Verdict.REFUSE, [])] * is_refused

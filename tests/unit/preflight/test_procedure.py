@@ -1,28 +1,33 @@
 """Which procedure a plan chooses, and which appliers the plan of the runbook names."""
 
+from dataclasses import replace
+
 import pytest
 
 from replace_etcd.models.plan import Verdict
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.observation.permissions import InPlaceLimits
-from replace_etcd.preflight.procedure import choose_by_limits, choose_by_manifest
-from replace_etcd.preflight.stateful_set.controllers import check_managers
-from tests.unit.preflight.planning import not_ok, planning, template_of
+from replace_etcd.preflight.facts import Product, Unfinished
+from replace_etcd.preflight.procedures.choice import choose_by_limits, choose_by_manifest
+from replace_etcd.preflight.procedures.in_place import PlannedInPlace
+from replace_etcd.preflight.procedures.runbook import PlannedRunbook
+from tests.support.planning import not_ok, planning
 
 
-def chosen(state, limits=None, **fields):
-    request = ReplacementRequest(user_cluster="tenant", **fields)
-    state.request = request.model_copy(update={"procedure": request.wanted_procedure})
-    if not choose_by_manifest(state):
-        choose_by_limits(state, limits or InPlaceLimits([]))
-    (check,) = state.findings.checks
-    return check
+def chosen(manifest, limits=None, **fields):
+    """Return whether the procedure in place is chosen, and the check that says why."""
+    wanted = ReplacementRequest(user_cluster="tenant", **fields).wanted_procedure
+    by_manifest = choose_by_manifest(manifest, Product(), wanted, Unfinished())
+    procedure, (check,) = by_manifest or choose_by_limits(
+        manifest, Product(), wanted, limits or InPlaceLimits([])
+    )
+    return isinstance(procedure, PlannedInPlace), check
 
 
-def other_product(**container):
-    state, _ = planning(**container)
-    state.stateful_set["metadata"]["name"] = "etcd"
-    return state
+def other_product():
+    manifest = planning().manifest
+    manifest.stateful_set["metadata"]["name"] = "etcd"
+    return replace(manifest, is_vendors=False)
 
 
 @pytest.mark.parametrize(
@@ -36,23 +41,23 @@ def other_product(**container):
     ],
 )
 def test_an_option_of_the_runbook_selects_the_runbook(fields, in_place):
-    state = other_product()
-    assert (chosen(state, **fields).verdict, state.in_place) == (Verdict.OK, in_place)
+    is_in_place, check = chosen(other_product(), **fields)
+    assert (check.verdict, is_in_place) == (Verdict.OK, in_place)
 
 
 @pytest.mark.parametrize(("procedure", "verdict"), [("auto", Verdict.OK), ("in-place", Verdict.REFUSE)])
 def test_data_in_an_empty_dir_needs_the_runbook(procedure, verdict):
-    state = other_product()
-    state.stateful_set["spec"]["volumeClaimTemplates"] = []
-    template_of(state)["volumes"] = [{"name": "disk", "emptyDir": {}}]
-    check = chosen(state, procedure=procedure)
-    assert (check.verdict, state.in_place, "emptyDir" in check.evidence) == (verdict, False, True)
+    manifest = other_product()
+    manifest.stateful_set["spec"]["volumeClaimTemplates"] = []
+    manifest.pod_spec["volumes"] = [{"name": "disk", "emptyDir": {}}]
+    is_in_place, check = chosen(manifest, procedure=procedure)
+    assert (check.verdict, is_in_place, "emptyDir" in check.evidence) == (verdict, False, True)
 
 
 def test_a_worker_that_may_not_patch_pods_uses_the_runbook():
-    state = other_product()
-    check = chosen(state, InPlaceLimits(["patch pods"]))
-    assert (state.in_place, "may not patch pods" in check.evidence) == (False, True)
+    manifest = other_product()
+    is_in_place, check = chosen(manifest, InPlaceLimits(["patch pods"]))
+    assert (is_in_place, "may not patch pods" in check.evidence) == (False, True)
 
 
 @pytest.mark.parametrize(
@@ -66,8 +71,10 @@ def test_a_worker_that_may_not_patch_pods_uses_the_runbook():
     ],
 )
 def test_only_the_runbook_names_an_applier(marks, command):
-    for in_place in (False, True):
-        state = other_product()
-        state.in_place, state.stateful_set["metadata"]["annotations"] = in_place, marks
-        check_managers(state)
-        assert [command in check.way_out for check in not_ok(state)] == [True] * (not in_place)
+    manifest = other_product()
+    manifest.stateful_set["metadata"]["annotations"] = marks
+    flag = planning().procedure.flag
+    assert [
+        command in check.way_out for check in not_ok(PlannedRunbook(flag=flag).check_managers(manifest))
+    ] == [True]
+    assert not_ok(PlannedInPlace(flag=flag).check_managers(manifest)) == []

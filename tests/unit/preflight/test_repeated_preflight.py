@@ -1,8 +1,5 @@
 """The preflight is retried, instead of refusing, after temporary errors that say nothing about the cluster."""
 
-from types import SimpleNamespace
-from typing import Any, cast
-
 import pytest
 
 from replace_etcd.errors import (
@@ -16,7 +13,8 @@ from replace_etcd.errors import (
     Unreachable,
 )
 from replace_etcd.kubernetes.client.responses import command_result
-from replace_etcd.preflight.state import is_transient
+from replace_etcd.models.plan import Verdict
+from replace_etcd.preflight.attempt import Attempt
 
 
 @pytest.mark.parametrize(
@@ -34,9 +32,13 @@ from replace_etcd.preflight.state import is_transient
     ids=str,
 )
 def test_temporary_error_is_retried_while_attempts_remain(error: ReplacementError, passes: bool) -> None:
-    for patient in (True, False):
-        state = cast("Any", SimpleNamespace(patient=patient))
-        assert is_transient(state, error) is (passes and patient)
+    assert Attempt(None, None).refusal_for("a check", error).evidence == f"could not be checked: {error}"
+    retried = Attempt(None, None, may_be_retried=True)
+    if passes:
+        with pytest.raises(type(error)):
+            retried.refusal_for("a check", error)
+    else:
+        assert retried.refusal_for("a check", error).verdict is Verdict.REFUSE
 
 
 def test_exec_that_closes_without_an_exit_status_is_a_lost_connection() -> None:

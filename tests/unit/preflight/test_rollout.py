@@ -6,22 +6,22 @@ import pytest
 
 from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.shapes.pod_template import template_digest
-from replace_etcd.models.etcd_diagnosis import Cause, EtcdDiagnosis, MemberDiagnosis
+from replace_etcd.models.etcd_diagnosis import Cause
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import Check, Findings, Resume, Verdict
-from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.target import Survivor
-from replace_etcd.preflight.state import PreflightState
-from replace_etcd.preflight.stateful_set.controllers import check_managers
+from replace_etcd.preflight.facts import Failure, Manifest, Product, Resumption
+from replace_etcd.preflight.procedures.runbook import PlannedRunbook
 from replace_etcd.preflight.stateful_set.rollout import check_rollout
+from tests.support.planning import resumed
 from tests.support.records import record
 from tests.support.script import TARGET
-from tests.support.scripted_etcd import NAMES, ScriptedEtcd
 
 ARGS = ["--name=a", "--initial-cluster-state=new"]
 ON_DELETE = {"type": "OnDelete"}
 ROLLING = {"type": "RollingUpdate"}
+FLAG = FlagPlace(pointer="/spec/template/spec/containers/0/args/1", original=ARGS[1], existing="x")
 
 
 def pod_template(*args: str, annotations: Any = None, **container: Any) -> Object:
@@ -32,62 +32,53 @@ def pod_template(*args: str, annotations: Any = None, **container: Any) -> Objec
     }
 
 
-def state_of(
-    template: Object,
-    strategy: Object,
-    revisions: str = "oOo",
-    cause: Cause = Cause.DAMAGED_DATA,
-    policy: str = "Parallel",
-) -> PreflightState:
+def in_rollout(
+    template: Object, strategy: Object, revisions: str = "oOo", policy: str = "Parallel", first: int = 0
+) -> tuple[Manifest, Failure]:
     """`revisions` has a letter for each pod: `o` for the old revision, `n` for the new; upper case if it failed."""
-    state = PreflightState(
-        ScriptedEtcd().tools(), ReplacementRequest(user_cluster="user-cluster-1"), Findings()
-    )
-    state.container = "kube-etcd"
-    state.flag = FlagPlace(pointer="/spec/template/spec/containers/0/args/1", original=ARGS[1], existing="x")
-    state.stateful_set = {
-        "metadata": {
-            "namespace": "user-cluster-1",
-            "name": "kube-etcd",
-            "creationTimestamp": "2026-01-01T00:00:00Z",
-        },
-        "spec": {"template": template, "updateStrategy": strategy, "podManagementPolicy": policy},
-        "status": {"updateRevision": "n"},
+    metadata = {
+        "namespace": "user-cluster-1",
+        "name": "kube-etcd",
+        "creationTimestamp": "2026-01-01T00:00:00Z",
     }
-    for name, letter in zip(NAMES, revisions, strict=True):
+    spec = {
+        "template": template,
+        "updateStrategy": strategy,
+        "podManagementPolicy": policy,
+        "ordinals": {"start": first},
+    }
+    letters = {f"kube-etcd-{number}": letter for number, letter in enumerate(revisions, first)}
+    pods = {}
+    for name, letter in letters.items():
         pod = template if letter in "nN" else pod_template(*ARGS, "--force-new-cluster")
         labels = {"controller-revision-hash": letter.lower()}
-        state.pods[name] = {**pod, "metadata": {**pod["metadata"], "name": name, "labels": labels}}
-        if letter.isupper():
-            state.replica = name
-        else:
-            state.survivors.append(Survivor(pod=name, pod_uid=name, member_id=name))
-    failed = MemberDiagnosis(pod=state.replica, cause=cause, finding="fails")
-    state.diagnosis = EtcdDiagnosis(cure=cause.cure, summary="", failed=[failed])
-    return state
+        pods[name] = {**pod, "metadata": {**pod["metadata"], "name": name, "labels": labels}}
+    (replica,) = [name for name, letter in letters.items() if letter.isupper()]
+    survivors = [Survivor(pod=name, pod_uid=name, member_id=name) for name in pods if name != replica]
+    stateful_set = {"metadata": metadata, "spec": spec, "status": {"updateRevision": "n"}}
+    return Manifest(stateful_set, "kube-etcd", pods=pods), Failure(replica, survivors=survivors)
 
 
 UPGRADE = pod_template(*ARGS, image="etcd:3.6")
 
 
-async def judged(state: PreflightState) -> Check:
-    check_rollout(state)
-    (check,) = state.findings.checks
-    return check
+def judged(manifest, failure, cause=Cause.DAMAGED_DATA, resumption=None, *, is_reconciled=False) -> Check:
+    procedure = PlannedRunbook(Product(is_reconciled=is_reconciled), FLAG)
+    return check_rollout(manifest, procedure, failure, resumption or Resumption(), cause=cause, original=FLAG)
 
 
-async def rollout(template: Object, strategy: Object) -> Check:
-    return await judged(state_of(template, strategy))
+def rollout(template: Object, strategy: Object) -> Check:
+    return judged(*in_rollout(template, strategy))
 
 
 def partition(ordinal: int) -> Object:
     return {**ROLLING, "rollingUpdate": {"partition": ordinal}}
 
 
-async def test_change_of_start_options_only_is_a_warning_under_on_delete() -> None:
+def test_change_of_start_options_only_is_a_warning_under_on_delete() -> None:
     mended = pod_template(*ARGS, livenessProbe=None)
-    assert (await rollout(mended, ON_DELETE)).verdict is Verdict.WARN
-    assert (await rollout(mended, ROLLING)).verdict is Verdict.REFUSE
+    assert (rollout(mended, ON_DELETE)).verdict is Verdict.WARN
+    assert (rollout(mended, ROLLING)).verdict is Verdict.REFUSE
 
 
 @pytest.mark.parametrize(
@@ -104,10 +95,10 @@ async def test_change_of_start_options_only_is_a_warning_under_on_delete() -> No
         ("ooN", "Parallel", partition(2)),
     ],
 )
-async def test_damaged_member_is_replaced_if_the_rollout_is_stuck_at_its_pod(
+def test_damaged_member_is_replaced_if_the_rollout_is_stuck_at_its_pod(
     revisions: str, policy: str, strategy: Object
 ) -> None:
-    check = await judged(state_of(UPGRADE, strategy, revisions, policy=policy))
+    check = judged(*in_rollout(UPGRADE, strategy, revisions, policy=policy))
     assert (check.verdict, check.commands) == (Verdict.WARN, [])
     assert ("the rollout stands at" in check.evidence) == (strategy == ROLLING)
 
@@ -120,26 +111,24 @@ async def test_damaged_member_is_replaced_if_the_rollout_is_stuck_at_its_pod(
         ("oNn", {**ROLLING, "rollingUpdate": {"maxUnavailable": 2}}, False),
     ],
 )
-async def test_progressing_rollout_must_be_stopped_first(
-    revisions: str, strategy: Object, is_ready: bool
-) -> None:
-    state = state_of(UPGRADE, strategy, revisions)
-    state.pods[state.replica]["status"] = {"conditions": [{"type": "Ready", "status": str(is_ready)}]}
-    check = await judged(state)
+def test_progressing_rollout_must_be_stopped_first(revisions: str, strategy: Object, is_ready: bool) -> None:
+    manifest, failure = in_rollout(UPGRADE, strategy, revisions)
+    manifest.pods[failure.replica]["status"] = {"conditions": [{"type": "Ready", "status": str(is_ready)}]}
+    check = judged(manifest, failure)
     assert check.verdict is Verdict.REFUSE
     (command,) = check.commands
     assert '"OnDelete"' in command
 
 
-async def test_a_pod_that_the_rollout_is_restarting_is_waited_for() -> None:
-    check = await judged(state_of(UPGRADE, ROLLING, "oNn", Cause.STARTING))
+def test_a_pod_that_the_rollout_is_restarting_is_waited_for() -> None:
+    check = judged(*in_rollout(UPGRADE, ROLLING, "oNn"), Cause.STARTING)
     assert (check.verdict, check.way_out) == (Verdict.REFUSE, "wait until the rollout has ended")
 
 
 @pytest.mark.parametrize("strategy", [ROLLING, ON_DELETE, partition(2)])
 @pytest.mark.parametrize("cause", [Cause.UNKNOWN_ERROR, Cause.UNEXPLAINED, Cause.HANGS])
-async def test_template_that_may_cause_the_failure_must_be_reverted(strategy: Object, cause: Cause) -> None:
-    check = await judged(state_of(UPGRADE, strategy, "ooN", cause))
+def test_template_that_may_cause_the_failure_must_be_reverted(strategy: Object, cause: Cause) -> None:
+    check = judged(*in_rollout(UPGRADE, strategy, "ooN"), cause)
     assert check.verdict is Verdict.REFUSE
     stop, undo, delete = check.commands
     assert '"OnDelete"' in stop
@@ -147,16 +136,16 @@ async def test_template_that_may_cause_the_failure_must_be_reverted(strategy: Ob
     assert delete.endswith("delete pod kube-etcd-2")
 
 
-async def test_a_template_that_a_survivor_runs_is_not_suspected() -> None:
-    assert (await judged(state_of(UPGRADE, ROLLING, "oNn", Cause.UNKNOWN_ERROR))).verdict is Verdict.WARN
+def test_a_template_that_a_survivor_runs_is_not_suspected() -> None:
+    assert (judged(*in_rollout(UPGRADE, ROLLING, "oNn"), Cause.UNKNOWN_ERROR)).verdict is Verdict.WARN
 
 
-async def test_a_replacement_that_began_in_a_rollout_is_resumed_unless_the_template_has_changed() -> None:
+def test_a_replacement_that_began_in_a_rollout_is_resumed_unless_the_template_has_changed() -> None:
     for is_same, verdict in ((True, Verdict.WARN), (False, Verdict.REFUSE)):
-        state = state_of(UPGRADE, ON_DELETE, "ooO")
-        digest = template_digest(state.stateful_set, state.flag) if is_same else "another"
-        state.record = record(target=TARGET.model_copy(update={"template_digest": digest}))
-        assert (await judged(state)).verdict is verdict
+        manifest, failure = in_rollout(UPGRADE, ON_DELETE, "ooO")
+        digest = template_digest(manifest.stateful_set, FLAG) if is_same else "another"
+        resumption = resumed(record=record(target=TARGET.model_copy(update={"template_digest": digest})))
+        assert judged(manifest, failure, resumption=resumption).verdict is verdict
 
 
 @pytest.mark.parametrize(
@@ -168,18 +157,18 @@ async def test_a_replacement_that_began_in_a_rollout_is_resumed_unless_the_templ
         pod_template(*ARGS, annotations={"kubectl.kubernetes.io/restartedAt": "now"}),
     ],
 )
-async def test_any_other_difference_is_a_rollout(template: Object) -> None:
-    assert (await rollout(template, ON_DELETE)).verdict is Verdict.REFUSE
+def test_any_other_difference_is_a_rollout(template: Object) -> None:
+    assert (rollout(template, ON_DELETE)).verdict is Verdict.REFUSE
 
 
-async def test_after_the_removal_no_rollout_of_a_controller_is_waited_for() -> None:
+def test_after_the_removal_no_rollout_of_a_controller_is_waited_for() -> None:
     """The rollout may itself be waiting for the pod without a member. Before the removal, the run is refused."""
-    state = state_of(pod_template(*ARGS, image="etcd:3.6"), {"type": "RollingUpdate"})
-    state.is_reconciled = True
-    check_rollout(state)
-    state.resume = Resume(step=Phase.CLEANING, why="")
-    check_rollout(state)
-    assert [check.verdict for check in state.findings.checks] == [Verdict.REFUSE, Verdict.WARN]
+    manifest, failure = in_rollout(pod_template(*ARGS, image="etcd:3.6"), {"type": "RollingUpdate"})
+    assert judged(manifest, failure, is_reconciled=True).verdict is Verdict.REFUSE
+    assert (
+        judged(manifest, failure, resumption=resumed(Phase.CLEANING), is_reconciled=True).verdict
+        is Verdict.WARN
+    )
 
 
 @pytest.mark.parametrize(
@@ -191,27 +180,18 @@ async def test_after_the_removal_no_rollout_of_a_controller_is_waited_for() -> N
     ],
 )
 def test_a_controller_that_applies_is_refused_and_a_person_is_not(manager: str, verdict: Verdict) -> None:
-    state = state_of(pod_template(*ARGS), ON_DELETE)
+    manifest, _ = in_rollout(pod_template(*ARGS), ON_DELETE)
     fields = {"f:spec": {"f:updateStrategy": {}}}
     entry = {"manager": manager, "operation": "Apply", "fieldsV1": fields}
-    state.stateful_set["metadata"]["managedFields"] = [entry]
-    check_managers(state)
-    *appliers, check = state.findings.checks
+    manifest.stateful_set["metadata"]["managedFields"] = [entry]
+    *appliers, check = PlannedRunbook(flag=FLAG).check_managers(manifest)
     assert [each.name for each in appliers] == (["Argo CD"] if manager == "argocd-controller" else [])
     assert check.verdict is verdict
     assert verdict is Verdict.OK or manager in check.evidence
 
 
-async def test_partition_counts_from_the_first_ordinal() -> None:
+def test_partition_counts_from_the_first_ordinal() -> None:
     """The partition holds the rollout, which would otherwise have to be stopped first."""
-    state = state_of(UPGRADE, partition(2), "Oon")
-    names = {name: f"kube-etcd-{number}" for number, name in enumerate(NAMES, 5)}
-    state.stateful_set["spec"]["ordinals"] = {"start": 5}
-    for name, pod in state.pods.items():
-        pod["metadata"]["name"] = names[name]
-    state.pods = {names[name]: pod for name, pod in state.pods.items()}
-    state.survivors = [each.model_copy(update={"pod": names[each.pod]}) for each in state.survivors]
-    state.replica = names[state.replica]
-    check = await judged(state)
+    check = judged(*in_rollout(UPGRADE, partition(2), "Oon", first=5))
     assert check.verdict is Verdict.WARN
     assert check.evidence.startswith("partition: 2 keeps kube-etcd-5, kube-etcd-6 at an older template")

@@ -21,13 +21,15 @@ from replace_etcd.models.diagnosed import State
 from replace_etcd.models.discovery import DiscoveryRequest, HostedEtcd
 from replace_etcd.models.doctor import DoctorRequest
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import Check, Findings, Verdict
+from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.recovery import Action
 from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.models.steps import StepResult
 from replace_etcd.models.survey import Replacement, SurveyedEtcd, SurveyRequest
-from replace_etcd.preflight.stages import check_admin_cluster, check_objects
-from replace_etcd.preflight.state import PreflightState
+from replace_etcd.preflight.attempt import Attempt
+from replace_etcd.preflight.stages.objects import examine_objects
 from replace_etcd.preflight.template import describe
+from replace_etcd.step import step
 from replace_etcd.survey import direct
 from tests.support import stateful_sets as sets
 from tests.support.scripted_etcd import NAMES, ScriptedEtcd
@@ -168,10 +170,16 @@ async def answers_of(cluster: AdminCluster) -> Answers:
         (await run(SurveyActivities(tools).survey_etcd, SurveyRequest(user_cluster=where))).etcds[0]
         for where in (None, "tenant")
     ]
-    state = PreflightState(tools, ReplacementRequest(user_cluster="tenant", procedure="auto"), Findings())
-    await check_admin_cluster(state)
-    await check_objects(state)
-    return Answers(etcd, surveys, await cluster.doctor(), state.findings.checks)
+    checks = []
+
+    @step(attempt=60)
+    async def first_stage() -> StepResult:
+        request = ReplacementRequest(user_cluster="tenant", procedure="auto")
+        checks.extend((await examine_objects(Attempt(tools, request))).checks)
+        return StepResult()
+
+    await run(first_stage)
+    return Answers(etcd, surveys, await cluster.doctor(), checks)
 
 
 def evidence(checks: list[Check], verdict: Verdict) -> str:

@@ -6,9 +6,9 @@ from collections import Counter
 
 import pytest
 
-from activities.doctor import check_health
+from activities.doctor import examine_health
 from replace_etcd.cluster import POD, Object
-from replace_etcd.models.plan import Check, Findings, Verdict
+from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.observation import observe
 from tests.support.scripted_etcd import NAMES, ScriptedEtcd
 from tests.support.stateful_sets import KUBECEPTION
@@ -28,9 +28,7 @@ async def checked(etcd: ScriptedEtcd) -> Check:
         }
         for name in NAMES
     }
-    findings = Findings()
-    await check_health(etcd.tools(), STATEFUL_SET, findings)
-    (check,) = findings.checks
+    (check,) = await examine_health(etcd.tools(), STATEFUL_SET)
     return check
 
 

@@ -4,13 +4,11 @@ import pytest
 
 from replace_etcd.models.failed_replicas import ApprovedPlan, digest
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import Findings, Member
-from replace_etcd.models.request import Approval, NodeDown, ReplacementRequest
-from replace_etcd.preflight.members.resume import resume_with_silent_member
-from replace_etcd.preflight.state import PreflightState
+from replace_etcd.models.plan import Member
+from replace_etcd.models.request import Approval, NodeDown
+from tests.support.planning import resumed_with_silent
 from tests.support.records import record
 from tests.support.script import TARGET
-from tests.support.scripted_etcd import ScriptedEtcd
 from workflows.replacement.approval import approval_holds
 from workflows.replacement.parent import Parent
 
@@ -49,13 +47,11 @@ def test_what_an_approval_allows(approved, now, holds, monkeypatch) -> None:  # 
 
 @pytest.mark.parametrize("is_lost", [True, False])
 def test_a_new_member_that_is_lost_with_its_volume_is_to_be_removed(is_lost: bool) -> None:
-    request = ReplacementRequest(user_cluster="user-cluster-1", new_volume=True)
-    state = PreflightState(ScriptedEtcd().tools(), request, Findings(), volume_is_lost=is_lost)
-    state.record = record(Phase.REJOINING, target=TARGET).model_copy(update={"new_member_id": "new"})
-    state.failed_member = new = Member(id="new", peer_urls=["https://kube-etcd-1:2380"], learner=True)
-    resume_with_silent_member(state, new)
-    assert state.resume is not None
-    assert state.resume.step is (Phase.PROTECTING if is_lost else Phase.ADDING)
+    found = record(Phase.REJOINING, target=TARGET).model_copy(update={"new_member_id": "new"})
+    new = Member(id="new", peer_urls=["https://kube-etcd-1:2380"], learner=True)
+    resumption = resumed_with_silent(new, found, volume_is_lost=is_lost)
+    assert resumption.resume is not None
+    assert resumption.resume.step is (Phase.PROTECTING if is_lost else Phase.ADDING)
     assert (
-        state.follows_earlier_removal is is_lost
+        resumption.follows_earlier_removal is is_lost
     )  # changes from before the first removal cannot be rolled back

@@ -9,6 +9,7 @@ from replace_etcd.kubernetes.pods.wipe import HISTORY, old_data_on_volume
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.observation.value import Compared
+from replace_etcd.preflight.procedures.choice import procedure_of
 from replace_etcd.preflight.storage.volume import VolumeTrial
 
 OLD_HISTORY = "old history"
@@ -33,7 +34,8 @@ def as_compared(
     target: ReplacementTarget, trial: VolumeTrial, compared: Compared, *, is_readable: bool
 ) -> OldHistory:
     """Raise `PreconditionFailed` with both choices if a person has to decide; `NoProgress` after a removal."""
-    comparison, replica = compared.comparison, target.replica
+    comparison = compared.comparison
+    replica = target.replica
     has_more = comparison.has_more(replica)
     if comparison.is_one_history and not has_more:
         evidence = f"the survivors have all the data of {replica} ({comparison.why})"
@@ -70,18 +72,13 @@ def _deleted(evidence: str) -> OldHistory:
 
 def _question(target: ReplacementTarget, evidence: str, compared: Compared) -> str:
     """The next start keeps this run's procedure, because the default may drain a node."""
-    options = (
-        ["--procedure", "in-place"]
-        if target.in_place
-        else ["--procedure", "runbook", "--drain", target.drain_mode]
-    )
     way_out = way_to_decide(
         target.user_cluster,
         stateful_set_name(target),
         [target.replica],
         target.survivors[0].pod,
         client_secret=target.client_secret,
-        start_options=options,
+        start_options=procedure_of(target).start_options(target),
     )
     sides = f". {compared.own}, and {compared.majority}" if compared.own else ""
     return f"{evidence}{sides}; {way_out}"

@@ -1,0 +1,56 @@
+"""One attempt of the preflight, and what an error means in it: a retry, or a refusal. No check gets this value."""
+
+from dataclasses import dataclass
+
+from replace_etcd.errors import (
+    ClusterError,
+    Conflict,
+    ConnectionLost,
+    NotSent,
+    ReplacementError,
+    Unauthenticated,
+    Unreachable,
+)
+from replace_etcd.models.plan import Check
+from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.settings import Settings
+from replace_etcd.toolbox import Toolbox
+
+TRIES = 8  # about 45 s including the pauses, enough for an API server to restart
+
+
+@dataclass(frozen=True)
+class Attempt:
+    """The request, and the tools with which the stages observe and the trials act."""
+
+    tools: Toolbox
+    request: ReplacementRequest
+    workflow_id: str = ""
+    run_id: str = ""
+    may_be_retried: bool = False
+
+    @property
+    def settings(self) -> Settings:
+        """The worker's settings."""
+        return self.tools.settings
+
+    @property
+    def namespace(self) -> str:
+        """The namespace of the user cluster."""
+        return self.request.user_cluster
+
+    def raise_if_transient(self, error: Exception) -> None:
+        """End this attempt if another one follows, and if the error says nothing about the etcd cluster.
+
+        That applies to an API server that is restarting or overloaded, to this worker's own rate limit (status 0), and
+        to an object that was re-created between two reads.
+        """
+        is_busy = isinstance(error, ClusterError) and (error.status in (0, 429) or error.status >= 500)
+        temporary = (Conflict, ConnectionLost, NotSent, Unreachable, Unauthenticated)
+        if self.may_be_retried and (is_busy or isinstance(error, temporary)):
+            raise error
+
+    def refusal_for(self, name: str, error: ReplacementError) -> Check:
+        """Return the refusal of a check whose observation has failed. A transient error is raised instead."""
+        self.raise_if_transient(error)
+        return Check.refuse(name, f"could not be checked: {error}", "fix this, then start again")

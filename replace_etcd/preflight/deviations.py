@@ -1,0 +1,209 @@
+"""The checks of the recheck: how etcd and its objects deviate from a plan. The class of an error says for how long."""
+
+from collections.abc import Callable
+from enum import StrEnum
+
+from replace_etcd.cluster import Object
+from replace_etcd.errors import NotYet, PreconditionFailed, ReplacementError
+from replace_etcd.etcd.command_results import CommandOutcome, OutcomeKind
+from replace_etcd.etcd.etcdctl import MemberStatus, same_member
+from replace_etcd.etcd.health import CLOSE_RAFT_INDEXES, ClusterHealth, unplanned_members
+from replace_etcd.etcd.quorum import quorum, tolerance_while_replacing
+from replace_etcd.kubernetes.placement.node_fit import obstacles_on
+from replace_etcd.kubernetes.placement.nodes import is_planned_node, node_is_ready
+from replace_etcd.kubernetes.placement.storage import volume_problem
+from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
+from replace_etcd.kubernetes.pods.utility_pod import uses_data
+from replace_etcd.models.plan import Member
+from replace_etcd.models.target import UNSEEN, ReplacementTarget
+from replace_etcd.observation.planned import PlannedObjects
+from replace_etcd.observation.value import FailedRead, known
+from replace_etcd.preflight.procedure import PlannedProcedure
+from replace_etcd.preflight.stateful_set.budget import keeps_quorum
+
+
+class Moment(StrEnum):
+    """The change that a recheck precedes: the eviction of the failed pod, or the removal of its member."""
+
+    EVICTION = "eviction"
+    REMOVAL = "removal"
+
+
+def is_stopped(target: ReplacementTarget, moment: Moment) -> bool:
+    """Whether the failed pod is stopped at this moment."""
+    return moment is Moment.REMOVAL and target.procedure.stops_pod_before_removal(target.data_volume)
+
+
+def permanent_changes(health: ClusterHealth, target: ReplacementTarget) -> list[str]:
+    """Return the permanent deviations from the plan that the survivors report."""
+    changes = unplanned_members(health, target)
+    if len(health.clusters) > 1:
+        changes.append(f"the survivors belong to different clusters: {', '.join(health.clusters)}")
+    if health.members is not None:
+        changes += _changes_of_members(health.members, target)
+    survivors = {survivor.member_id for survivor in target.survivors}
+    alarms = [
+        str(alarm)
+        for alarm in health.alarms or []
+        if not alarm.goes_with_failed_member(survivors, is_proved_wrong=target.is_proved_wrong)
+    ]
+    if alarms:  # writes would be refused, or a survivor is corrupt
+        changes.append(f"alarms: {', '.join(alarms)}")
+    if health.difference:  # the new member could copy a corrupt survivor's data
+        changes.append(health.difference)
+    return changes
+
+
+def is_planned_new_member(member: Member, target: ReplacementTarget) -> bool:
+    """Whether this is the new member that, according to the plan, was already added and has never started."""
+    return member.id == target.added_member_id and not member.started
+
+
+def _changes_of_members(members: list[Member], target: ReplacementTarget) -> list[str]:
+    planned = {survivor.member_id for survivor in target.survivors}
+    failed = {each.member_id for each in target.other_members}
+    members = [each for each in members if each.id not in failed and not is_planned_new_member(each, target)]
+    listed = {member.id for member in members if member.id != target.member_id}
+    wrong = []
+    if listed != planned:
+        found, expected = (", ".join(sorted(ids)) or "none" for ids in (listed, planned))
+        wrong.append(f"the members other than {target.member_id} are {found}, not {expected}")
+    wrong += [
+        f"member {member.id} is a learner"
+        for member in members
+        if member.learner and member.id != target.member_id
+    ]
+    wrong += [
+        f"member {member.id} has the name or a peer URL of {target.member_id}"
+        for member in members
+        if member.id != target.member_id and same_member(member, target.member_name, target.peer_urls)
+    ]
+    return wrong
+
+
+def temporary_changes(
+    health: ClusterHealth, target: ReplacementTarget, moment: Moment = Moment.REMOVAL
+) -> list[str]:
+    """Return the deviations from the plan that may be temporary, such as an election or a missing answer."""
+    changes = [_without_status(pod, answer) for pod, answer in health.silent.items()]
+    # A running member with wrong data may be the leader until its eviction, when it transfers the leadership.
+    may_lead = (
+        target.is_proved_wrong and not is_stopped(target, moment) and health.followed == target.member_id
+    )
+    if health.statuses and health.leader is None and not may_lead:
+        changes.append(f"the survivors have no leader among themselves: they follow {health.followed}")
+    if health.raft_distance > CLOSE_RAFT_INDEXES:
+        changes.append(f"the survivors' raft indexes are {health.raft_distance} apart")
+    answering = len(health.statuses)
+    not_asked = sum(answer.kind is not OutcomeKind.NOT_REACHABLE for answer in health.silent.values())
+    if tolerance_while_replacing(target.voters, answering + not_asked, learner=target.join_as_learner) < 0:
+        changes.append(f"{answering} of {target.voters} voters answer: the replacement would lose the quorum")
+    return [*changes, *health.unanswered]
+
+
+def _without_status(pod: str, answer: CommandOutcome[MemberStatus]) -> str:
+    """Describe a survivor without a status. A refused exec is not reported as a member that does not answer."""
+    asked = answer.kind is OutcomeKind.NOT_REACHABLE
+    return f"survivor {pod} {'does not answer' if asked else 'could not be asked'}: {answer.words}"
+
+
+def deviations_of_objects(
+    target: ReplacementTarget, procedure: PlannedProcedure, seen: PlannedObjects, utility: str, moment: Moment
+) -> list[Exception]:
+    """Return, for each object, its first deviation from the plan, or the error of its read."""
+    conditions: list[Callable[[], None]] = [
+        lambda: must_protect_quorum(target, procedure, known(seen.budget)),
+        lambda: _must_be_allowed(known(seen.stop)),
+        lambda: _must_have_claim(target, procedure, seen),
+        lambda: _must_have_node(target, procedure, known(seen.node), moment),
+        lambda: _must_have_pods(target, procedure, known(seen.pods), utility, moment),
+    ]
+    deviations: list[Exception] = []
+    for condition in conditions:
+        try:
+            condition()
+        except ReplacementError as error:
+            deviations.append(error)
+    return deviations
+
+
+def must_protect_quorum(
+    target: ReplacementTarget, procedure: PlannedProcedure, budget: Object | None
+) -> None:
+    """Raise `NotYet` if the target relies on its PDB as it is, and the PDB does not protect the quorum."""
+    if procedure.relies_on_budget(target) and not keeps_quorum(budget, target.voters):
+        raise NotYet(
+            f"PodDisruptionBudget {target.pdb} does not keep {quorum(target.voters)} pods of etcd Ready"
+        )
+
+
+def _must_be_allowed(reason_of_stop: str | None) -> None:
+    if reason_of_stop:
+        raise PreconditionFailed(reason_of_stop)
+
+
+def _must_have_claim(target: ReplacementTarget, procedure: PlannedProcedure, seen: PlannedObjects) -> None:
+    """The claim has the planned UID, and is not being deleted."""
+    claim = known(seen.claim)
+    if target.claim and (claim is None or claim["metadata"]["uid"] != target.claim_uid):
+        raise PreconditionFailed(f"claim {target.claim} was deleted or re-created since the plan")
+    if claim and claim["metadata"].get("deletionTimestamp"):
+        raise PreconditionFailed(f"claim {target.claim} is being deleted")
+    procedure.must_know_volume(seen.volume)
+
+
+def _must_have_node(
+    target: ReplacementTarget, procedure: PlannedProcedure, node: Object | None, moment: Moment
+) -> None:
+    """The node has the planned UID, is as the procedure needs it, and is still Ready if it was."""
+    if target.node_uid != UNSEEN and not is_planned_node(node, target):
+        raise PreconditionFailed(f"node {target.node} was deleted or re-created since the plan")
+    if node is None:
+        return
+    procedure.must_have_node(target, node, before_removal=moment is Moment.REMOVAL)
+    if target.node_ready and not node_is_ready(node):
+        raise NotYet(f"node {target.node} is not Ready any more")
+
+
+def _must_have_pods(
+    target: ReplacementTarget, procedure: PlannedProcedure, pods: list[Object], utility: str, moment: Moment
+) -> None:
+    """No survivor was recreated or is being deleted, and no other pod uses the data.
+
+    A stopped replica has no pod that can run, and a pod without a claim is still the pod of the plan.
+    """
+    pod = next((each for each in pods if each["metadata"]["name"] == target.replica), None)
+    if is_stopped(target, moment):
+        procedure.must_be_stopped(target, pod)
+    elif not target.data_volume.follows_replica and (pod is None or pod["metadata"]["uid"] != target.pod_uid):
+        raise PreconditionFailed(f"pod {target.replica} was deleted or re-created since the plan")
+    ours = (target.replica, learner_pod_name(target.replica), utility)
+    users = [each["metadata"]["name"] for each in pods if uses_data(each, target)]
+    others = [f"pod {name} uses {target.data_volume}" for name in users if name not in ours]
+    if wrong := [*_changed_survivors(pods, target), *others]:
+        raise PreconditionFailed("; ".join(wrong))
+
+
+def _changed_survivors(pods: list[Object], target: ReplacementTarget) -> list[str]:
+    found = {pod["metadata"]["name"]: pod["metadata"] for pod in pods}
+    wrong = []
+    for survivor in target.survivors:
+        metadata = found.get(survivor.pod)
+        if metadata is None or metadata["uid"] != survivor.pod_uid:
+            wrong.append(f"survivor {survivor.pod} was restarted")
+        elif metadata.get("deletionTimestamp"):
+            wrong.append(f"survivor {survivor.pod} is being deleted")
+    return wrong
+
+
+def problems_of_new_pod(seen: PlannedObjects, pod: Object, others: list[Object], refused: str) -> list[str]:
+    """Return why the new pod could not start beside the `others`; `refused` is the answer to its dry run."""
+    node = known(seen.node)
+    volume = None if isinstance(seen.volume, FailedRead) else seen.volume
+    is_read = seen.volume_name and not isinstance(seen.volume, FailedRead)
+    problems = [volume_problem(seen.volume_name, volume)] if is_read else []
+    problems += [f"the new pod is not admitted: {refused}"] if refused else []
+    if node and node_is_ready(node):
+        found = obstacles_on(node, pod, others=others, nodes=[node], volume=volume)
+        problems += [f"the new pod cannot be scheduled: {each.reason}" for each in found]
+    return problems

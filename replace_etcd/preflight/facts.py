@@ -1,0 +1,362 @@
+"""The values that the stages of the preflight establish, and that the checks take as arguments."""
+
+from collections.abc import Collection, Iterable
+from dataclasses import dataclass, field, replace
+from typing import Any, Generic, NamedTuple, Self, TypeVar
+
+from replace_etcd.cluster import Object
+from replace_etcd.diagnosis.alarms import in_pod
+from replace_etcd.etcd.client import BY_HAND_SECONDS
+from replace_etcd.etcd.etcdctl import MemberStatus
+from replace_etcd.kubernetes.kubectl_commands import afterwards
+from replace_etcd.kubernetes.pods.utility_image import utility_image_fields
+from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps, spec_as_started
+from replace_etcd.kubernetes.shapes.hosted_etcd import is_of_runbook
+from replace_etcd.kubernetes.shapes.pod_template import container_in
+from replace_etcd.models.data_volume import Claim, DataVolume, PodVolume
+from replace_etcd.models.etcd_diagnosis import Cause, EtcdDiagnosis
+from replace_etcd.models.phase import PAST_THE_REMOVAL, Phase
+from replace_etcd.models.plan import Check, DrainedPod, Member, Resume, Verdict
+from replace_etcd.models.record import Record
+from replace_etcd.models.target import OtherMember, ReplacementTarget, Survivor
+from replace_etcd.models.way_out import WayOut
+from replace_etcd.observation.files import NO_PROGRAM
+from replace_etcd.observation.value import Observation, of_objects
+from replace_etcd.settings import Settings
+
+T = TypeVar("T")
+
+
+class Judged(NamedTuple, Generic[T]):
+    """A value that a check has established, and the verdicts about that value."""
+
+    value: T
+    checks: list[Check]
+
+
+@dataclass(frozen=True)
+class Unfinished:
+    """The unfinished replacement that this run continues, if there is one."""
+
+    record: Record | None = None
+    is_own: bool = False
+    """Whether this run itself has written the record."""
+
+    @property
+    def target(self) -> ReplacementTarget | None:
+        """The target of the unfinished replacement."""
+        return self.record.target if self.record else None
+
+    @property
+    def is_past_the_removal(self) -> bool:
+        """Whether the record says that the member may be removed."""
+        return self.record is not None and self.record.furthest in PAST_THE_REMOVAL
+
+    def target_for(self, replica: str) -> ReplacementTarget | None:
+        """Return what the unfinished replacement knows about this replica."""
+        each_replica = self.target.each_replica if self.target else []
+        return next((each for each in each_replica if each.replica == replica), None)
+
+
+@dataclass(frozen=True)
+class Manifest:
+    """The StatefulSet as it is written, with its ConfigMaps and its pods."""
+
+    stateful_set: Object
+    container: str = ""
+    """The name of the etcd container; empty if that container was not found."""
+    config_maps: ConfigMaps = field(default_factory=ConfigMaps)
+    """The ConfigMaps from which etcd takes options."""
+    pods: dict[str, Object] = field(default_factory=dict)
+    is_vendors: bool = False
+    """Whether the vendor's runbook is written for this etcd."""
+
+    @classmethod
+    def of(cls, stateful_set: Object, settings: Settings) -> Self:
+        """Return the manifest of a StatefulSet whose ConfigMaps and pods were not read yet."""
+        return cls(stateful_set, is_vendors=is_of_runbook(stateful_set, settings.stateful_set))
+
+    @property
+    def name(self) -> str:
+        """The name of the StatefulSet."""
+        return str(self.stateful_set["metadata"]["name"])
+
+    @property
+    def namespace(self) -> str:
+        """The namespace of the StatefulSet."""
+        return str(self.stateful_set["metadata"]["namespace"])
+
+    @property
+    def replicas(self) -> int:
+        """The size of the StatefulSet."""
+        return int(self.stateful_set["spec"]["replicas"])
+
+    @property
+    def pod_spec(self) -> Object:
+        """The spec of the pod template."""
+        spec: Object = self.stateful_set["spec"]["template"]["spec"]
+        return spec
+
+    @property
+    def etcd_container(self) -> Object:
+        """The etcd container of the pod template, with the options from ConfigMaps merged in. Only for reading."""
+        template = spec_as_started(self.stateful_set["spec"]["template"], self.container, self.config_maps)
+        return container_in(template, self.container)
+
+    @property
+    def objects(self) -> Observation:
+        """The same objects as an observation, without the members' answers."""
+        return of_objects(self.stateful_set, self.container, self.config_maps, self.pods)
+
+    def with_pods(self, pods: dict[str, Object]) -> Self:
+        """Return the manifest with further pods, or with newer versions of its pods."""
+        return replace(self, pods=self.pods | pods)
+
+    def pods_of(self, survivors: list[Survivor]) -> dict[str, Object]:
+        """Return the survivors' pods, by name."""
+        return {survivor.pod: self.pods[survivor.pod] for survivor in survivors}
+
+    def as_started(self, pod: str) -> Object:
+        """Return the pod, with the options from ConfigMaps merged into its etcd container. Only for reading."""
+        found = self.pods[pod]
+        return {**found, "spec": spec_as_started(found, self.container, self.config_maps, pod)}
+
+    def way_to_edit(self, sentence: str, *commands: str) -> WayOut:
+        """Return a remedy that edits the pod template under `OnDelete`, with the reminder to restore the strategy."""
+        return WayOut(sentence=sentence, commands=[*commands], afterwards=afterwards(self.stateful_set))
+
+
+@dataclass(frozen=True)
+class Product:
+    """What the product that deploys the etcd does by itself."""
+
+    joins_by_itself: bool = False
+    """Whether the etcd image adds the new member."""
+    is_reconciled: bool = False
+    """Whether a controller reverts edits of the StatefulSet and the PodDisruptionBudget."""
+
+
+@dataclass(frozen=True)
+class Budget:
+    """The PodDisruptionBudget (PDB) of the etcd pods."""
+
+    name: str = ""
+    """The name for a temporary PDB, if no PDB exists."""
+    found: Object | None = None
+
+
+@dataclass(frozen=True)
+class PodNeeds:
+    """What decides the image and the labels of our own Pods."""
+
+    policies: list[Object] = field(default_factory=list)
+    """The NetworkPolicies of the namespace."""
+    image_has_tools: bool = False
+
+    def target_fields(
+        self, manifest: Manifest, running: Iterable[Object], settings: Settings
+    ) -> dict[str, Any]:
+        """Return the target's fields that describe our Pods. etcd has run in the pods `running`."""
+        return utility_image_fields(
+            manifest.stateful_set,
+            manifest.etcd_container,
+            list(running),
+            settings,
+            self.policies,
+            has_tools=self.image_has_tools,
+        )
+
+
+@dataclass(frozen=True)
+class Members:
+    """The members' answers, and their diagnosis."""
+
+    observed: Observation
+    diagnosis: EtcdDiagnosis
+    statuses: dict[str, MemberStatus]
+    """By pod name, the status of each member that follows the majority's leader and is not known to have diverged."""
+
+    @property
+    def listed(self) -> list[Member]:
+        """The member list of the majority."""
+        return self.observed.majority.members or []
+
+    @property
+    def silent(self) -> list[str]:
+        """The pods that gave no status. A member outside the majority, or with different data, counts as silent."""
+        outsiders = [pod for pod in self.observed.statuses if pod not in self.statuses]
+        return [*self.observed.health.silent, *outsiders]
+
+    @property
+    def advice(self) -> WayOut:
+        """The next action, as every command gives it."""
+        assert self.diagnosis.next is not None  # noqa: S101 - `assess` sets it
+        return self.diagnosis.next.way_out
+
+    @property
+    def unread_certificates(self) -> list[str]:
+        """The certificate files that could not be read, because etcd's image has no `cat`."""
+        certificates = self.observed.certificates_in_pods
+        has_no_cat = not certificates.found and any(NO_PROGRAM in error for error in certificates.errors)
+        return certificates.paths if has_no_cat else []
+
+    def has_answered(self, pod: str) -> bool:
+        """Whether the pod's member gave a status, even from outside the majority."""
+        return pod in self.observed.statuses
+
+    def cause_of(self, pod: str) -> Cause | None:
+        """Return why the pod's member has failed; None if it is healthy, as at the end of a resumed run."""
+        member = self.diagnosis.of(pod)
+        return member.cause if member else None
+
+    def without(self, pods: Collection[str]) -> Self:
+        """Return the members, with the statuses of these pods no longer counted for the majority."""
+        return replace(self, statuses={pod: each for pod, each in self.statuses.items() if pod not in pods})
+
+    def command_for_people(self, arguments: list[str]) -> str:
+        """Return the shell line with which a person runs `etcdctl` in a healthy pod."""
+        return in_pod(self.observed, next(iter(self.statuses)), arguments, seconds=BY_HAND_SECONDS)
+
+
+@dataclass(frozen=True)
+class Failure:
+    """The replica to be replaced, its member, and the members that remain."""
+
+    replica: str
+    member: Member = field(default_factory=lambda: Member(id="", peer_urls=[]))
+    survivors: list[Survivor] = field(default_factory=list)
+    other_members: list[OtherMember] = field(default_factory=list)
+    """Further failed members, which the same run replaces."""
+    pods_without_member: list[str] = field(default_factory=list)
+    """The other pods that will have no member. Each needs its own replacement later."""
+
+    def voters(self, manifest: Manifest) -> int:
+        """Return how many voters there are after the replacement."""
+        return manifest.replicas - len(self.pods_without_member)
+
+
+@dataclass(frozen=True)
+class Resumption:
+    """The point at which this run begins: the start, or where an earlier run or a person has stopped."""
+
+    unfinished: Unfinished = Unfinished()
+    is_half_done: bool = False
+    """Whether a replacement was begun, by a run or by hand."""
+    resume: Resume | None = None
+    added_member_id: str = ""
+    """A new member that somebody has already added for the failed member, and that has never started."""
+    follows_earlier_removal: bool = False
+    """Whether an earlier run has removed another member, and has not finished that replacement."""
+
+    @property
+    def is_removed(self) -> bool:
+        """Whether the failed member is no longer listed."""
+        return self.resume is not None and self.resume.step is not Phase.PROTECTING
+
+    @property
+    def joins_only(self) -> bool:
+        """Whether the new member is already added, so that nothing is evicted, mounted or wiped any more."""
+        return self.resume is not None and self.resume.step in (Phase.ADDING, Phase.RESTORING)
+
+    @property
+    def has_new_voter(self) -> bool:
+        """Whether the new member is a voter already."""
+        return self.resume is not None and self.resume.step is Phase.RESTORING
+
+    def refuse_unless_removed(self, name: str, evidence: str, way_out: WayOut | str) -> Check:
+        """Refuse to remove a member whose successor would not start. After the removal, a refusal helps nobody."""
+        return Check.of(name, Verdict.WARN if self.is_removed else Verdict.REFUSE, evidence, way_out)
+
+    def could_not_check(self, name: str, error: Exception) -> Check:
+        """Return the verdict of a check of the successor that has ended with an error."""
+        way_out = "fix this error, then start again"
+        return self.refuse_unless_removed(name, f"could not be checked: {error}", way_out)
+
+
+@dataclass(frozen=True)
+class RootClient:
+    """The client Pod that administers etcd if the etcd pods may not. No such Pod is needed while `secret` is empty."""
+
+    secret: str = ""
+    password_key: str = ""
+    endpoint: str = ""
+    is_running: bool = False
+    """Whether the preflight itself runs such a Pod, because etcd denies even the members' status."""
+
+
+@dataclass(frozen=True)
+class CertificateMounts:
+    """Where our Pods get the TLS files for `etcdctl`."""
+
+    secret: str = ""
+    volumes: list[Object] = field(default_factory=list)
+
+
+@dataclass(frozen=True)
+class Volume:
+    """The volume that has the failed member's data, and the paths of the data on that volume."""
+
+    data_path: str = ""
+    log_path: str = ""
+    claim: Object = field(default_factory=dict)
+    """Empty if the data is on no claim, or if the claim is gone."""
+    pod_volume: PodVolume | None = None
+    """The hostPath or emptyDir that has the data, if no claim has it."""
+
+    @property
+    def exists(self) -> bool:
+        """False if the data's claim is gone."""
+        return bool(self.claim or self.pod_volume)
+
+    @property
+    def kind(self) -> DataVolume:
+        """The volume as a target describes it."""
+        return self.pod_volume or Claim(name=self.claim.get("metadata", {}).get("name", ""))
+
+    @property
+    def ends_with_pod(self) -> bool:
+        """Whether the data is deleted with the pod."""
+        return self.pod_volume is not None and not self.pod_volume.outlives_pod
+
+
+@dataclass(frozen=True)
+class ReplicaNode:
+    """The node of the failed pod. For a node that is deleted or may not be read, `found` has little but the name."""
+
+    found: Object
+    is_ready: bool = True
+    lease: str = ""
+    """When the kubelet last renewed its Lease; empty for a Ready node, whose Lease keeps changing."""
+    cordon_is_ours: bool = False
+
+    @property
+    def name(self) -> str:
+        """The name of the node."""
+        return str(self.found["metadata"]["name"])
+
+
+@dataclass(frozen=True)
+class Placement:
+    """What leaves the failed pod's node, and whether the new pod may start on another node."""
+
+    volume_can_move: bool = False
+    volume_to_leave: str = ""
+    """The PersistentVolume that only the dead node can use, if the replica is to start elsewhere on a new volume."""
+    free_volumes: list[str] = field(default_factory=list)
+    drains_node: bool = False
+    drained: list[DrainedPod] = field(default_factory=list)
+    stray_utility_uid: str | None = None
+    """A utility Pod that an earlier attempt has left, and that the run deletes."""
+
+
+@dataclass(frozen=True)
+class Entrypoint:
+    """The start scripts of etcd's image."""
+
+    text: str = ""
+    why_unread: str = ""
+
+    @property
+    def may_exist(self) -> bool:
+        """False only if the image is known to have no start scripts."""
+        return bool(self.text or self.why_unread)

@@ -1,0 +1,218 @@
+"""The procedure in place in the preflight: it holds the failed pod, and edits nothing that others own."""
+# ruff: noqa: D102, ARG002 - `PlannedProcedure` documents the methods, and decides their parameters
+
+from collections.abc import Collection
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from typing import Any, Self
+
+from replace_etcd.cluster import Object
+from replace_etcd.errors import Forbidden, NotYet, PreconditionFailed
+from replace_etcd.kubernetes.edits.cordon import must_be_unscheduled
+from replace_etcd.kubernetes.edits.held_pod import FINALIZER, is_held
+from replace_etcd.kubernetes.placement.resources import fits_quota_without
+from replace_etcd.kubernetes.placement.scheduling import labels_of
+from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
+from replace_etcd.kubernetes.pods.new_pod import new_pod
+from replace_etcd.kubernetes.shapes.flag_in_config_map import needs_copy
+from replace_etcd.kubernetes.shapes.hosted_etcd import has_config_file
+from replace_etcd.kubernetes.shapes.known_shapes import accepts_learners
+from replace_etcd.kubernetes.shapes.pod_template import nothing_to_edit
+from replace_etcd.models.data_volume import PodVolume
+from replace_etcd.models.flag import FlagPlace
+from replace_etcd.models.plan import Check
+from replace_etcd.models.procedures import InPlace
+from replace_etcd.models.request import DrainMode, ReplacementRequest
+from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.observation.planned import Fact
+from replace_etcd.observation.surroundings import Surroundings
+from replace_etcd.observation.value import known
+from replace_etcd.preflight import actions, objects
+from replace_etcd.preflight.credentials.rights import in_place_rights
+from replace_etcd.preflight.facts import (
+    Budget,
+    Entrypoint,
+    Failure,
+    Judged,
+    Manifest,
+    Members,
+    Product,
+    ReplicaNode,
+    Resumption,
+    Unfinished,
+    Volume,
+)
+from replace_etcd.preflight.procedure import Departure, NewMemberStart, PlannedProcedure, ProcedureRights
+from replace_etcd.preflight.stateful_set import controllers
+from replace_etcd.preflight.stateful_set.budget import check_untouched_budget
+from replace_etcd.settings import Settings
+
+
+@dataclass(frozen=True)
+class PlannedInPlace(PlannedProcedure):
+    """The failed pod is held by a finalizer, and the new member catches up in a learner Pod beside it."""
+
+    title = "in place"
+    model = InPlace()
+
+    @classmethod
+    def of(cls, manifest: Manifest, product: Product) -> Self:
+        """Return the procedure for this etcd. The learner Pod skips start scripts that would add the member."""
+        if accepts_learners(manifest.stateful_set, manifest.etcd_container):
+            return cls(replace(product, joins_by_itself=False))
+        return cls(product)
+
+    def find_flag(self, manifest: Manifest, copy: str) -> Judged[FlagPlace]:
+        if has_config_file(manifest.etcd_container):  # the learner Pod needs an edited copy of that file
+            return objects.check_flag(manifest, self.joining, copy)
+        evidence = "not edited: the new member starts in a Pod of ours, or its image adds it"
+        return Judged(
+            nothing_to_edit(manifest.pod_spec, manifest.container), [Check.ok(objects.FLAG, evidence)]
+        )
+
+    def original_flag(
+        self, manifest: Manifest, unfinished: Unfinished, answering: Collection[str]
+    ) -> FlagPlace:
+        return self.flag
+
+    def check_managers(self, manifest: Manifest) -> list[Check]:
+        checks = [Check.ok(controllers.MANAGER, "in place nothing is edited")]
+        if owners := controllers.unknown_owners(manifest):
+            evidence = f"{owners} owns {manifest.name}, and may restart pods or change etcd's members"
+            way_out = "if its controller does either, pause it until the replacement has ended"
+            checks.append(Check.warn(controllers.OWNER, evidence, way_out))
+        return checks
+
+    def check_budget(
+        self, manifest: Manifest, budget: Budget, unfinished: Unfinished, usual_name: str
+    ) -> Check:
+        return check_untouched_budget(manifest, budget)
+
+    def rights(
+        self, settings: Settings, request: ReplacementRequest, *, is_vendors: bool, is_shared: bool
+    ) -> ProcedureRights:
+        required, further = in_place_rights(settings, request.user_cluster, is_shared=is_shared)
+        return ProcedureRights(
+            [*required, *further] if request.new_volume else required, for_visibility=further
+        )
+
+    def has_approved(self, unfinished: Unfinished, replica: str) -> bool:
+        return unfinished.target_for(replica) is not None
+
+    def earlier_target(self, unfinished: Unfinished, replica: str) -> ReplacementTarget | None:
+        return unfinished.target_for(replica)
+
+    def after_stuck_rollout(self, waiting: list[str]) -> str:
+        return f"the rollout restarts {', '.join(waiting)} once the new member is a Ready voter"
+
+    def must_see(self, around: Surroundings) -> None:
+        """The admin of one namespace sees enough."""
+
+    def departure(
+        self, volume: Volume, node: ReplicaNode, resumption: Resumption, *, serves: bool
+    ) -> Departure:
+        return Departure(may_move=volume.pod_volume is None and not node.is_ready)
+
+    def drains_node(self, mode: DrainMode, *, is_vendors: bool) -> bool:
+        return False
+
+    def check_pod_volume(
+        self,
+        manifest: Manifest,
+        volume: PodVolume,
+        node: ReplicaNode,
+        original: FlagPlace,
+        missing: list[str],
+    ) -> list[Check]:
+        return []  # this procedure is chosen only if each pod returns to its node by itself
+
+    def check_template_without_claim(self, volume: PodVolume) -> list[Check]:
+        return []
+
+    def check_pod_adds_itself(
+        self,
+        manifest: Manifest,
+        members: Members,
+        failure: Failure,
+        resumption: Resumption,
+        *,
+        volume: PodVolume,
+        is_refused: bool,
+    ) -> list[Check]:
+        return []
+
+    def needs_service(self, resumption: Resumption) -> bool:
+        return True
+
+    def choose_who_adds(
+        self, manifest: Manifest, members: Members, resumption: Resumption, entrypoint: Entrypoint, copy: str
+    ) -> Judged[NewMemberStart | None]:
+        corrections = {controllers.NAME: f"{controllers.ADDS}, in a Pod that skips the image's scripts"}
+        return Judged(NewMemberStart(self, corrections, has_start_scripts=entrypoint.may_exist), [])
+
+    def new_pod(self, manifest: Manifest, replica: str) -> Object:
+        return new_pod(manifest.stateful_set, replica)
+
+    def excuses_refusal(self, refusal: str, failed_pod: Object) -> bool:
+        return fits_quota_without(refusal, [failed_pod])  # our Pods run only while the failed pod is stopped
+
+    def conditions_of_budget(self) -> list[str]:
+        return []
+
+    def conditions_without_claim(self) -> list[str]:
+        return []
+
+    def target_fields(self, manifest: Manifest, failure: Failure, node: ReplicaNode) -> dict[str, Any]:
+        return {"in_place": True, "member_labels": labels_of(manifest.stateful_set["spec"]["template"])}
+
+    def actions(
+        self, request: ReplacementRequest, target: ReplacementTarget, *, has_backup: bool
+    ) -> list[str]:
+        return actions.with_new_volume(target) if target.volume_to_leave else _actions_on_same_volume(target)
+
+    def start_options(self, target: ReplacementTarget) -> list[str]:
+        return ["--procedure", "in-place"]
+
+    def relies_on_budget(self, target: ReplacementTarget) -> bool:
+        return False
+
+    def must_know_volume(self, volume: Fact) -> None:
+        with suppress(Forbidden):
+            known(volume)
+
+    def must_have_node(self, target: ReplacementTarget, node: Object, *, before_removal: bool) -> None:
+        if target.node_ready and node["spec"].get("unschedulable"):
+            raise NotYet(f"somebody has cordoned {target.node}, where the new member has to start")
+
+    def must_be_stopped(self, target: ReplacementTarget, pod: Object | None) -> None:
+        if target.volume_to_leave:  # a pod on a dead node is deleted, not held
+            must_be_unscheduled(pod, target)
+        elif not is_held(pod):
+            raise PreconditionFailed(f"somebody has let pod {target.replica} start again")
+
+
+def _actions_on_same_volume(target: ReplacementTarget) -> list[str]:
+    replica = target.replica
+    learner = learner_pod_name(replica)
+    others = target.each_replica[1:]
+    joining = [f"release {replica}, and wait until its image has added it as a new member"]
+    if target.joining.workflow_adds_member:
+        joining = [
+            f"add {target.member_name} as a {'learner' if target.join_as_learner else 'voter'}, and run it in pod"
+            f" {learner}, which is never Ready, until it is a voter in sync",
+            f"delete pod {learner}, and release {replica}, whose next pod starts on the new data",
+        ]
+    return [
+        actions.widening(target),
+        f"check that {replica} still fails, then stop its pod ({target.pod_uid}), held by the finalizer {FINALIZER}",
+        *(f"stop and hold pod {each.replica} ({each.pod_uid})" for each in others),
+        f"create the utility Pod on {target.node}, with {target.data_volume}",
+        actions.removal(target),
+        *(f"remove member {each.member_id} ({each.member_name})" for each in others if each.member_id),
+        f"{actions.emptying(target)}, then delete the utility Pod",
+        f"copy ConfigMap {target.flag.original}, with the flag existing" if needs_copy(target) else "",
+        *joining,
+        "verify the result",
+        actions.deletion_of_old_data(target) if target.keeps_old_data else "",
+        *(f"empty the data directory of {each.replica}, and add it in the same way" for each in others),
+    ]

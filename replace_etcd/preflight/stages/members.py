@@ -1,0 +1,221 @@
+"""The second stage: observes the etcd, and checks that a majority serves and that exactly one member has failed."""
+
+from contextlib import AsyncExitStack
+from dataclasses import dataclass, field
+from functools import partial
+
+from replace_etcd.diagnosis.judge import diagnose
+from replace_etcd.diagnosis.membership import pods_that_left, recovery_adds_members
+from replace_etcd.errors import ReplacementError
+from replace_etcd.etcd.client_pod import TrialClient
+from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis
+from replace_etcd.models.flag import FlagPlace
+from replace_etcd.models.plan import Check, Resume, Verdict
+from replace_etcd.observation.files import has_known_scripts
+from replace_etcd.observation.observe import WaitLimits, observe
+from replace_etcd.observation.value import Observation
+from replace_etcd.preflight import etcd
+from replace_etcd.preflight.attempt import Attempt
+from replace_etcd.preflight.credentials.certificates import check_certificates, required_validity
+from replace_etcd.preflight.credentials.root_identity import (
+    choose_client_secret,
+    refuse_without_client_pod,
+    refuse_without_secret,
+    running_client,
+)
+from replace_etcd.preflight.facts import (
+    Failure,
+    Judged,
+    Manifest,
+    Members,
+    Resumption,
+    RootClient,
+    Unfinished,
+)
+from replace_etcd.preflight.members.failed_member import find_failed_member
+from replace_etcd.preflight.members.joining import check_member_names
+from replace_etcd.preflight.members.membership import check_initial_cluster
+from replace_etcd.preflight.members.old_data import refuse_undecided_data, with_decision
+from replace_etcd.preflight.members_left import first_to_return, refuse_members_left
+from replace_etcd.preflight.procedure import PlannedProcedure
+from replace_etcd.preflight.stages.certificates import find_certificates
+from replace_etcd.preflight.stages.objects import ExaminedObjects
+from replace_etcd.preflight.trials import client_pod
+from replace_etcd.preflight.trials.pods import await_missing_pods
+from replace_etcd.step import report_progress
+
+LIMITS = WaitLimits(answer=5, slow_answer=10.0, election=15.0, start=25.0, defragmentation=45.0, pause=0.5)
+"""An election takes one or two seconds. The kubelet pauses 10 s, then 20 s, before it restarts a container."""
+NAME = "check etcd"
+
+
+@dataclass(frozen=True)
+class ExaminedEtcd:
+    """An etcd with a majority, and the member to replace."""
+
+    manifest: Manifest
+    """With the pods as they were when the members were asked."""
+    members: Members
+    failure: Failure
+    resumption: Resumption
+    checks: list[Check]
+    client: RootClient = field(default_factory=RootClient)
+
+    @property
+    def replica(self) -> str:
+        """The pod of the member to replace."""
+        return self.failure.replica
+
+    @property
+    def resume(self) -> Resume | None:
+        """Where the run continues an unfinished replacement."""
+        return self.resumption.resume
+
+    @property
+    def database_bytes(self) -> int:
+        """The size of the largest database among the survivors."""
+        return max(self.members.statuses[survivor.pod].db_size for survivor in self.failure.survivors)
+
+    def original_flag(self, procedure: PlannedProcedure) -> FlagPlace:
+        """Return `--initial-cluster-state` as it was before any edit."""
+        return procedure.original_flag(self.manifest, self.resumption.unfinished, self.members.statuses)
+
+
+@dataclass(frozen=True)
+class Unidentified:
+    """What is known of an etcd in which no member can be replaced."""
+
+    checks: list[Check]
+    members: Members | None = None
+    replica: str = ""
+    resume: Resume | None = None
+
+
+async def examine_members(
+    attempt: Attempt, objects: ExaminedObjects, until_the_end: AsyncExitStack
+) -> ExaminedEtcd | Unidentified:
+    """Observe the etcd, and identify the one member to replace. A client Pod may have to run `until_the_end`."""
+    report_progress(NAME)
+    patience = partial(_patience, is_resumed=objects.unfinished.record is not None)
+    as_root = partial(_start_client_pod, attempt, objects, until_the_end)
+    try:
+        manifest = objects.manifest.with_pods(await await_missing_pods(attempt.tools, objects.manifest))
+        observed = await observe(attempt.tools, manifest.objects, LIMITS, patience=patience, as_root=as_root)
+    except ReplacementError as error:
+        return Unidentified([attempt.refusal_for(NAME, error)])
+    return await judge_members(attempt, manifest, objects.procedure, objects.unfinished, observed)
+
+
+def _patience(observed: Observation, limits: WaitLimits, *, is_resumed: bool) -> float:
+    seconds, awaited = etcd.what_to_await(observed, limits, is_resumed=is_resumed)
+    if seconds:
+        report_progress(f"waiting for {awaited}")
+    return seconds
+
+
+async def _start_client_pod(
+    attempt: Attempt, objects: ExaminedObjects, until_the_end: AsyncExitStack, observed: Observation
+) -> TrialClient | Check:
+    """Return a Pod that gets a member's status as root, or else the refusal."""
+    manifest = objects.manifest.with_pods(observed.pods)
+    client = choose_client_secret(
+        manifest, attempt.request.client_secret, objects.unfinished, attempt.settings
+    )
+    if isinstance(client, str):
+        return refuse_without_secret(observed.health, client)
+    if attempt.request.dry_run:
+        return refuse_without_client_pod(observed.health, client)
+    members = objects.procedure.members_of(observed)
+    member = client_pod.member_for_client(members)
+    fields = objects.needs.target_fields(manifest, [manifest.pods[member]], attempt.settings)
+    try:
+        certificates, checks = await find_certificates(attempt.tools, manifest, members, member)
+        target = client_pod.partial_target(manifest, members, client, certificates, fields)
+        target, verdicts = await client_pod.admit_client_pod(
+            attempt, manifest, objects.procedure, target, member
+        )
+        if obstacles := [each.evidence for each in (*checks, *verdicts) if each.verdict is Verdict.REFUSE]:
+            return refuse_without_client_pod(observed.health, client, "; ".join(obstacles))
+        return await client_pod.start_client_pod(attempt.tools, observed, target, member, until_the_end)
+    except ReplacementError as error:
+        attempt.raise_if_transient(error)
+        return refuse_without_client_pod(observed.health, client, str(error))
+
+
+async def judge_members(
+    attempt: Attempt,
+    manifest: Manifest,
+    procedure: PlannedProcedure,
+    unfinished: Unfinished,
+    observed: Observation,
+) -> ExaminedEtcd | Unidentified:
+    """Refuse unless a majority serves; then find the failed member, and where an earlier run has stopped."""
+    request = attempt.request
+    manifest = manifest.with_pods(observed.pods)
+    members = procedure.members_of(with_decision(observed, manifest.container, request.source, unfinished))
+    diagnosis = diagnose(members.observed)
+    checks = [observed.why_no_trial_client] if observed.why_no_trial_client else []
+    checks += check_certificates(members, required_validity(request))
+    if observed.why_no_trial_client and diagnosis.cure is not Cure.RESTORE:
+        return Unidentified(checks, members)
+    checks.append(etcd.check_defragmentation(observed))
+    if observed.locked:
+        return Unidentified(checks, members)
+    if left := pods_that_left(members.observed, members.statuses):
+        first = first_to_return(manifest, members.listed, left)
+        checks.append(await _refuse_members_left(attempt, manifest, members.without(left), first, left))
+        return Unidentified(checks, members, first.replica)
+
+    majority, verdicts = _judge_majority(attempt, members, diagnosis, unfinished)
+    checks += verdicts
+    if majority is None:
+        return Unidentified(checks, members)
+
+    found = find_failed_member(manifest, procedure, majority, unfinished, request)
+    checks += found.checks
+    if not found.failure.survivors:
+        checks += check_member_names(majority.listed, found.failure)
+        return Unidentified(checks, majority, found.failure.replica, found.resumption.resume)
+    if not found.resumption.has_new_voter:
+        checks.append(check_initial_cluster(manifest, procedure, majority.listed, found.failure))
+    client = running_client(
+        observed, choose_client_secret(manifest, request.client_secret, unfinished, attempt.settings)
+    )
+    return ExaminedEtcd(manifest, majority, found.failure, found.resumption, checks, client)
+
+
+async def _refuse_members_left(
+    attempt: Attempt, manifest: Manifest, voters: Members, first: Failure, left: list[str]
+) -> Check:
+    is_by_hand = not recovery_adds_members(manifest.stateful_set, manifest.etcd_container)
+    try:
+        is_known = is_by_hand and await has_known_scripts(attempt.tools, manifest.objects, voters.statuses)
+    except ReplacementError as error:
+        return attempt.refusal_for(NAME, error)
+    return refuse_members_left(manifest, voters, first, left, has_known_scripts=is_known)
+
+
+def _judge_majority(
+    attempt: Attempt, members: Members, diagnosis: EtcdDiagnosis, unfinished: Unfinished
+) -> Judged[Members | None]:
+    """Return the members that count for the majority; None if they cannot tell which member has failed."""
+    observed = members.observed
+    if len(members.statuses) < observed.quorum:
+        return Judged(None, [etcd.refuse_without_majority(members, diagnosis)])
+    checks = etcd.check_access(observed.etcdctl)
+    try:
+        fatal = etcd.refuse_unusable_list(members)
+    except ReplacementError as error:
+        fatal = attempt.refusal_for(NAME, error)
+    if fatal:
+        return Judged(None, [*checks, fatal])
+    checks.append(etcd.check_member_list(members))
+    if observed.why_no_trial_client:
+        return Judged(None, checks)
+    if fatal := etcd.refuse_missing_pods(observed, diagnosis):
+        return Judged(None, [*checks, fatal])
+    checks += etcd.check_problem_of_cluster(members, diagnosis, unfinished)
+    members = members.without([each.pod for each in diagnosis.failed if each.cause is Cause.DIFFERENT_DATA])
+    if fatal := refuse_undecided_data(members, diagnosis, attempt.request.source):
+        return Judged(None, [*checks, fatal])
+    return Judged(members, checks)

@@ -1,0 +1,185 @@
+"""The seventh stage: whether the new pod is created, scheduled and started, and whether its member can join."""
+
+from replace_etcd.cluster import Object
+from replace_etcd.errors import ReplacementError
+from replace_etcd.kubernetes.pods.trial_pod import owner_of_trial
+from replace_etcd.kubernetes.shapes.flag_in_config_map import copy_name
+from replace_etcd.models.plan import Check, any_refusal
+from replace_etcd.observation.files import observe_scripts
+from replace_etcd.observation.namespace import observe_references
+from replace_etcd.observation.value import FailedRead
+from replace_etcd.preflight.attempt import Attempt
+from replace_etcd.preflight.facts import Judged, Manifest, Placement, PodNeeds, Volume
+from replace_etcd.preflight.members.joining import check_joining, check_member_names
+from replace_etcd.preflight.pods import new_pod
+from replace_etcd.preflight.pods.placement import next_pod, other_fitting_nodes
+from replace_etcd.preflight.procedure import NewMemberStart, PlannedProcedure
+from replace_etcd.preflight.stages.members import ExaminedEtcd
+from replace_etcd.preflight.stages.objects import ExaminedObjects
+from replace_etcd.preflight.stages.site import Site
+from replace_etcd.preflight.stages.survivors import ConfirmedEtcd
+from replace_etcd.preflight.stateful_set.image_scripts import check_image_scripts
+from replace_etcd.preflight.storage.claims import check_data_claim, check_other_claims
+from replace_etcd.preflight.storage.pod_volume import check_failed_node
+from replace_etcd.preflight.trials.pods import try_creation, try_images, try_new_pod
+from replace_etcd.toolbox import Toolbox
+
+
+async def examine_successor(
+    attempt: Attempt,
+    objects: ExaminedObjects,
+    etcd: ConfirmedEtcd,
+    site: Site,
+    placement: Placement,
+    *,
+    is_refused: bool,
+) -> Judged[NewMemberStart]:
+    """Check the new member and its pod. The checks whose remedy removes the member come last."""
+    start = NewMemberStart(objects.procedure)
+    checks: list[Check] = []
+
+    def refused_so_far() -> bool:
+        return is_refused or any_refusal(checks)
+
+    members = etcd.members
+    failure = etcd.failure
+    resumption = etcd.resumption
+    if not resumption.has_new_voter:
+        checks += check_member_names(members.listed, failure)
+        checks.append(
+            check_joining(
+                etcd.manifest,
+                start.procedure,
+                failure,
+                resumption,
+                listed=members.listed,
+                statuses=members.statuses,
+            )
+        )
+        start, verdicts = await examine_scripts(attempt, start.procedure, etcd, site.volume)
+        checks += verdicts
+        may_try = not (attempt.request.dry_run or refused_so_far())
+        checks += await examine_new_pod(
+            attempt, start.procedure, etcd, site, placement, needs=objects.needs, may_try=may_try
+        )
+        if site.volume.exists:
+            checks += check_other_claims(
+                etcd.manifest, failure.replica, site.volume, site.around.claims, resumption
+            )
+        if claim := site.volume.claim:
+            checks += check_data_claim(
+                members,
+                failure,
+                resumption,
+                claim,
+                node=site.node,
+                around=site.around,
+                is_left=bool(placement.volume_to_leave),
+                is_refused=refused_so_far(),
+            )
+    if volume := site.volume.pod_volume:
+        checks += check_failed_node(
+            volume, members, failure, site.node, placement, is_refused=refused_so_far()
+        )
+        checks += start.procedure.check_pod_adds_itself(
+            etcd.manifest, members, failure, resumption, volume=volume, is_refused=refused_so_far()
+        )
+    return Judged(start, checks)
+
+
+async def examine_scripts(
+    attempt: Attempt, procedure: PlannedProcedure, etcd: ExaminedEtcd, volume: Volume
+) -> Judged[NewMemberStart]:
+    """Read the start scripts and the preStop hooks in a survivor, and decide who adds the new member."""
+    seen = await observe_scripts(
+        attempt.tools, etcd.manifest.objects, etcd.manifest.pods_of(etcd.failure.survivors)
+    )
+    for text in (seen.entrypoint, seen.recovery_marker, *seen.hooks.values()):
+        if isinstance(text, FailedRead):
+            attempt.raise_if_transient(text.error)
+    return check_image_scripts(
+        etcd.manifest,
+        procedure,
+        etcd.members,
+        etcd.failure,
+        etcd.resumption,
+        volume=volume,
+        seen=seen,
+        copy=copy_name(attempt.settings),
+    )
+
+
+async def examine_new_pod(
+    attempt: Attempt,
+    procedure: PlannedProcedure,
+    etcd: ConfirmedEtcd,
+    site: Site,
+    placement: Placement,
+    *,
+    needs: PodNeeds,
+    may_try: bool,
+) -> list[Check]:
+    """Check each step from the termination of the old pod to the start of the new pod; `may_try` allows a trial Pod."""
+    tools = attempt.tools
+    manifest = etcd.manifest
+    resumption = etcd.resumption
+    replica = etcd.replica
+    old_pod = manifest.pods[replica]
+    checks = []
+    if not resumption.joins_only:
+        checks.append(new_pod.check_old_pod(manifest, etcd.failure, resumption, site.node, site.around.now))
+    try:
+        unready = await try_creation(tools, manifest, replica, has_own_alarm=etcd.has_own_alarm)
+        checks.append(
+            new_pod.check_creation(manifest, replica, resumption, unready, has_own_alarm=etcd.has_own_alarm)
+        )
+
+        planned = procedure.new_pod(manifest, replica)
+        admitted, answer = await try_new_pod(tools, planned, old_pod)
+        checks.append(new_pod.check_admission(answer, replica, resumption))
+        checks += new_pod.check_scheduler(manifest, procedure, planned, resumption)
+        if site.node.is_ready and site.around.sees_nodes:
+            others = new_pod.pods_that_stay(old_pod, site.around, placement)
+            checks.append(
+                new_pod.check_scheduling(admitted, site.node, others, site.around.nodes, resumption)
+            )
+
+        seen = await observe_references(tools, attempt.namespace, planned, manifest.config_maps)
+        unread, verdicts = new_pod.check_references(planned, seen, site.certificates, resumption)
+        checks += verdicts
+        if resumption.is_removed or not site.volume.exists:
+            return checks
+
+        node = _next_node(manifest, replica, site, placement)
+        doubt = new_pod.doubt_about_start(planned, admitted, old_pod, node["metadata"]["name"], unread)
+        verdict = new_pod.check_start_without_trial(
+            doubt, replica, node, may_try=may_try and not any_refusal(checks)
+        )
+        checks.append(
+            verdict or await _try_start(tools, etcd, site, planned, node["metadata"]["name"], needs=needs)
+        )
+    except ReplacementError as error:
+        attempt.raise_if_transient(error)
+        checks.append(resumption.could_not_check("new pod", error))
+    return checks
+
+
+def _next_node(manifest: Manifest, replica: str, site: Site, placement: Placement) -> Object:
+    """With a new volume the scheduler chooses the node, so the first candidate represents all of them."""
+    if placement.volume_to_leave:
+        return other_fitting_nodes(next_pod(manifest, replica), site.node, site.around)[0]
+    return site.node.found
+
+
+async def _try_start(
+    tools: Toolbox, etcd: ExaminedEtcd, site: Site, planned: Object, node: str, *, needs: PodNeeds
+) -> Check:
+    claim = site.volume.claim.get("metadata", {})
+    node_uid = site.node.found["metadata"].get("uid", "")
+    owner = owner_of_trial(claim.get("name", ""), claim.get("uid", ""), site.node.name, node_uid)
+    running = etcd.manifest.pods_of(etcd.failure.survivors).values()
+    fields = {
+        "container": etcd.manifest.container,
+        **needs.target_fields(etcd.manifest, running, tools.settings),
+    }
+    return new_pod.check_start_in_trial(await try_images(tools, planned, fields, node, owner), node)

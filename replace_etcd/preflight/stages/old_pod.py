@@ -1,0 +1,207 @@
+"""The sixth stage: whether the failed pod can leave its node, what else leaves, and what becomes of the data."""
+
+from dataclasses import replace
+
+from replace_etcd.cluster import Object
+from replace_etcd.errors import ReplacementError
+from replace_etcd.kubernetes.edits.drain import drain_verdicts
+from replace_etcd.models.data_volume import HostPath
+from replace_etcd.models.plan import Check, DrainedPod
+from replace_etcd.observation.permissions import missing_rights
+from replace_etcd.observation.surroundings import observe_storage
+from replace_etcd.observation.value import Unread
+from replace_etcd.preflight.attempt import Attempt
+from replace_etcd.preflight.credentials.rights import pod_volume_rights
+from replace_etcd.preflight.facts import Budget, Judged, Manifest, Placement, Resumption, Volume
+from replace_etcd.preflight.members.old_data import (
+    check_uncompared_data,
+    chosen_source,
+    warn_of_chosen_source,
+)
+from replace_etcd.preflight.node import check_utility_pod, utility_name
+from replace_etcd.preflight.pods import drain
+from replace_etcd.preflight.pods.placement import check_other_nodes, next_pod, other_fitting_nodes
+from replace_etcd.preflight.procedure import PlannedProcedure
+from replace_etcd.preflight.stages.members import ExaminedEtcd
+from replace_etcd.preflight.stages.objects import ExaminedObjects
+from replace_etcd.preflight.stages.site import Site
+from replace_etcd.preflight.storage import new_volume, pod_volume
+from replace_etcd.preflight.trials.evictions import try_drain, try_eviction
+
+
+async def examine_old_pod(
+    attempt: Attempt, objects: ExaminedObjects, etcd: ExaminedEtcd, site: Site
+) -> Judged[Placement]:
+    """Check the data without a claim, the utility Pod's name, the other nodes, the eviction and the drain."""
+    procedure = objects.procedure
+    resumption = etcd.resumption
+    replica = etcd.replica
+    departure = procedure.departure(
+        site.volume, site.node, resumption, serves=replica in etcd.members.statuses
+    )
+    placement, checks = await examine_pod_volume(attempt, procedure, etcd, site)
+
+    stray_utility_uid = None
+    if not resumption.joins_only:
+        utility = utility_name(attempt.settings, replica)
+        stray_utility_uid, verdicts = check_utility_pod(
+            attempt.namespace, utility, site.around.pods, site.volume, resumption
+        )
+        checks += verdicts
+    if departure.may_move:
+        placement, verdicts = await look_elsewhere(attempt, etcd.manifest, replica, resumption, site)
+        checks += verdicts
+
+    is_never_evicted = placement.volume_to_leave or site.volume.pod_volume
+    drains_node = not is_never_evicted and procedure.drains_node(
+        attempt.request.drain, is_vendors=etcd.manifest.is_vendors
+    )
+    will_drain = drains_node and not resumption.is_removed
+    failed_pod = etcd.manifest.pods[replica]
+    drained: list[DrainedPod] = []
+    if departure.is_evicted:
+        checks.append(await examine_eviction(attempt, procedure, failed_pod, objects.budget))
+    if departure.affects_neighbours:
+        checks.append(
+            drain.check_neighbours(
+                site.around, site.node.name, is_vendors=etcd.manifest.is_vendors, will_drain=will_drain
+            )
+        )
+    if departure.is_evicted and will_drain:
+        gone_before = {failed_pod["metadata"]["uid"], *filter(None, [stray_utility_uid])}
+        drained, verdicts = await examine_drain(attempt, site.around.on_node, gone_before)
+        checks += verdicts
+    return Judged(
+        replace(placement, drains_node=drains_node, drained=drained, stray_utility_uid=stray_utility_uid),
+        checks,
+    )
+
+
+async def examine_pod_volume(
+    attempt: Attempt, procedure: PlannedProcedure, etcd: ExaminedEtcd, site: Site
+) -> Judged[Placement]:
+    """Check that a pod with a hostPath or an emptyDir can be re-created on its node, and that no other data is lost."""
+    volume = site.volume.pod_volume
+    if volume is None:
+        return Judged(Placement(), [])
+    missing = []
+    try:
+        if procedure.edit_policy.allows_edits:  # then the new pod is labelled with the template's revision
+            missing = await missing_rights(attempt.tools, pod_volume_rights(attempt.namespace))
+    except ReplacementError as error:
+        return Judged(Placement(), [attempt.refusal_for("check pod volume", error)])
+
+    manifest = etcd.manifest
+    replica = etcd.replica
+    original = etcd.original_flag(procedure)
+    placement = Placement(volume_can_move=pod_volume.may_leave_node(site.node, etcd.resumption))
+    checks = procedure.check_pod_volume(manifest, volume, site.node, original, missing)
+    if etcd.resumption.joins_only:
+        return Judged(placement, checks)
+    checks += pod_volume.check_template(manifest, procedure, replica, site.volume)
+    if isinstance(volume, HostPath):
+        checks.append(
+            pod_volume.check_alone_on_host_path(
+                manifest.pods[replica], volume, site.volume, site.node.name, site.around.on_node
+            )
+        )
+        return Judged(placement, checks)
+    checks += pod_volume.check_flag_of_empty_dir(volume, original)
+    checks += pod_volume.check_size_limit(volume, etcd.database_bytes, etcd.resumption)
+    if not (
+        chosen_source(attempt.request.source, replica, etcd.resumption) or etcd.members.has_answered(replica)
+    ):
+        checks += pod_volume.check_only_copy(manifest, etcd.failure, volume)
+    return Judged(placement, checks)
+
+
+async def look_elsewhere(
+    attempt: Attempt, manifest: Manifest, replica: str, resumption: Resumption, site: Site
+) -> Judged[Placement]:
+    """Check where else the new pod could start: with its volume, or else with a new volume."""
+    pod = next_pod(manifest, replica)
+    checks: list[Check] = []
+    try:
+        can_move, checks = check_other_nodes(pod, site.volume, site.node, site.around, resumption)
+        if can_move or site.node.is_ready:
+            return Judged(Placement(volume_can_move=can_move), checks)
+        places = other_fitting_nodes(pod, site.node, site.around)
+        placement, verdicts = await examine_new_volume(
+            attempt, manifest, replica, resumption, site, places=places
+        )
+    except ReplacementError as error:
+        return Judged(Placement(), [*checks, attempt.refusal_for("look elsewhere", error)])
+    return Judged(placement, [*checks, *verdicts])
+
+
+async def examine_new_volume(
+    attempt: Attempt,
+    manifest: Manifest,
+    replica: str,
+    resumption: Resumption,
+    site: Site,
+    *,
+    places: list[Object],
+) -> Judged[Placement]:
+    """Check that the replica can get a new volume on a node in `places`."""
+    claim = site.volume.claim
+    if lacking := new_volume.check_consent(
+        replica, claim, site.node, resumption, is_requested=attempt.request.new_volume
+    ):
+        return Judged(Placement(), lacking)
+    next_claim, refusals = new_volume.claim_to_bind(manifest, replica, claim, site.node, places)
+    if next_claim is None:
+        return Judged(Placement(), refusals)
+    storage = await observe_storage(
+        attempt.tools, next_claim, claim, places, site.around.nodes, may_wait=not resumption.is_removed
+    )
+    return new_volume.check_new_volume(replica, claim, site.node, places, storage)
+
+
+async def examine_eviction(
+    attempt: Attempt, procedure: PlannedProcedure, pod: Object, budget: Budget
+) -> Check:
+    """Try the eviction of the failed pod, unless that pod is deleted anyway."""
+    metadata = pod["metadata"]
+    if not procedure.edit_policy.evicts_pod:
+        return drain.report_deletion(metadata["name"])
+    try:
+        dry_run = await try_eviction(attempt.tools, attempt.namespace, metadata["name"], metadata["uid"])
+    except ReplacementError as error:
+        return attempt.refusal_for("check eviction", error)
+    return drain.check_eviction(dry_run, budget, attempt.request.pod_disruption_budget)
+
+
+async def examine_drain(
+    attempt: Attempt, on_node: list[Object] | Unread, gone_before: set[str]
+) -> Judged[list[DrainedPod]]:
+    """Find which pods the drain would evict, and try each eviction. The pods `gone_before` are given by UID."""
+    if isinstance(on_node, Unread):
+        return Judged([], [drain.refuse_unlisted_pods(on_node)])
+    request = attempt.request
+    drained: list[DrainedPod] = []
+    try:
+        drained, forbidden = await drain_verdicts(
+            attempt.tools,
+            on_node,
+            delete_emptydir_data=request.delete_emptydir_data,
+            force=request.force_drain,
+            skip=gone_before,
+        )
+        dry_runs = await try_drain(attempt.tools, drained)
+    except ReplacementError as error:
+        return Judged(drained, [attempt.refusal_for("check drain", error)])
+    return Judged(drained, [drain.check_drain(drained, forbidden, dry_runs, attempt.settings.own_pod)])
+
+
+def check_old_data(
+    source: str | None, etcd: ExaminedEtcd, volume: Volume, placement: Placement
+) -> list[Check]:
+    """Say what a chosen source costs. Without one, warn where no step will compare the old data with the survivors'."""
+    if etcd.resumption.joins_only:
+        return []
+    if chosen := chosen_source(source, etcd.replica, etcd.resumption):
+        return [warn_of_chosen_source(chosen, etcd.replica, volume, placement)]
+    if etcd.resumption.is_removed:
+        return []
+    return check_uncompared_data(etcd.manifest, etcd.members, etcd.failure, volume, placement)

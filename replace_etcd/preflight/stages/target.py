@@ -1,0 +1,126 @@
+"""Builds the target, the objects that the replacement may touch, from the results of the stages."""
+
+from datetime import timedelta
+from typing import Any
+
+from replace_etcd.kubernetes.ordinals import ordinal_of
+from replace_etcd.kubernetes.placement.scheduling import HOSTNAME, labels_of
+from replace_etcd.kubernetes.shapes.pod_template import template_digest
+from replace_etcd.models.request import DrainMode
+from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.models.variants import ON_DELETE
+from replace_etcd.preflight.attempt import Attempt
+from replace_etcd.preflight.credentials.certificates import required_validity
+from replace_etcd.preflight.facts import Failure, Placement, Resumption, Volume
+from replace_etcd.preflight.members.joining import joins_as_learner
+from replace_etcd.preflight.members.old_data import chosen_source, is_proved_wrong, keeps_old_data
+from replace_etcd.preflight.procedure import NewMemberStart, PlannedProcedure
+from replace_etcd.preflight.stages.members import ExaminedEtcd
+from replace_etcd.preflight.stages.objects import ExaminedObjects
+from replace_etcd.preflight.stages.site import Site
+
+
+def target_of(
+    attempt: Attempt,
+    objects: ExaminedObjects,
+    etcd: ExaminedEtcd,
+    site: Site,
+    placement: Placement,
+    *,
+    start: NewMemberStart,
+    service_to_widen: str = "",
+) -> ReplacementTarget:
+    """Return the target. Its resources are those that the trial of our Pods begins with."""
+    request = attempt.request
+    manifest = etcd.manifest
+    members = etcd.members
+    failure = etcd.failure
+    resumption = etcd.resumption
+    procedure = start.procedure
+    earlier = resumption.unfinished.target
+    failed_pod = manifest.pods[failure.replica]
+    survivors = manifest.pods_of(failure.survivors)
+    first_survivor = failure.survivors[0].pod
+    version = members.statuses[first_survivor].version
+    strategy = manifest.stateful_set["spec"]["updateStrategy"]
+    return ReplacementTarget(
+        user_cluster=request.user_cluster,
+        replica=failure.replica,
+        ordinal=ordinal_of(failure.replica),
+        voters=failure.voters(manifest),
+        member_id=removed_member_id(procedure, failure, resumption),
+        member_name=failure.member.name or failure.replica,
+        peer_urls=failure.member.peer_urls,
+        client_urls=failure.member.client_urls,
+        etcd_version=version,
+        join_as_learner=joins_as_learner(manifest, procedure, etcd.client, version, request.join_as),
+        joins_by_itself=procedure.product.joins_by_itself,
+        is_reconciled=procedure.product.is_reconciled,
+        survivors=failure.survivors,
+        service_to_widen=service_to_widen or (earlier.service_to_widen if earlier else ""),
+        stateful_set_uid=manifest.stateful_set["metadata"]["uid"],
+        container=manifest.container,
+        etcdctl=members.observed.etcdctl,
+        flag=etcd.original_flag(procedure),
+        update_strategy=earlier.update_strategy if earlier and strategy == ON_DELETE else strategy,
+        template_digest=template_digest(manifest.stateful_set, procedure.flag),
+        pod_uid=failed_pod["metadata"]["uid"],
+        **_volume_fields(site.volume),
+        certificates_secret=site.certificates.secret,
+        certificate_volumes=site.certificates.volumes,
+        unread_certificates=members.unread_certificates,
+        certificates_needed_for=required_validity(request) if members.unread_certificates else timedelta(0),
+        client_secret=etcd.client.secret,
+        client_password_key=etcd.client.password_key,
+        client_endpoint=etcd.client.endpoint,
+        data_path=site.volume.data_path,
+        log_path=site.volume.log_path,
+        removal_marker=start.removal_marker,
+        member_id_file=start.member_id_file,
+        node=site.node.name,
+        node_uid=site.node.found["metadata"]["uid"],
+        node_hostname=labels_of(site.node.found).get(HOSTNAME, ""),
+        tolerations=failed_pod["spec"].get("tolerations") or [],
+        pull_secrets=failed_pod["spec"].get("imagePullSecrets") or [],
+        **objects.needs.target_fields(manifest, survivors.values(), attempt.settings),
+        database_bytes=etcd.database_bytes,
+        node_ready=site.node.is_ready,
+        volume_can_move=placement.volume_can_move,
+        volume_to_leave=placement.volume_to_leave,
+        # A survivor's node is never drained, because a drain would evict the survivor.
+        utility_node=survivors[first_survivor]["spec"]["nodeName"] if placement.volume_to_leave else "",
+        pdb=objects.budget.name,
+        pdb_uid=objects.budget.found["metadata"]["uid"] if objects.budget.found else None,
+        pdb_mode=procedure.edit_policy.pdb_mode(request.pod_disruption_budget).value,
+        drain_mode=(DrainMode.NODE if placement.drains_node else DrainMode.REPLICA).value,
+        node_lease=site.node.lease,
+        cordon_is_ours=site.node.cordon_is_ours,
+        stray_utility_uid=placement.stray_utility_uid,
+        is_removed=resumption.is_removed,
+        added_member_id=resumption.added_member_id,
+        follows_earlier_removal=resumption.follows_earlier_removal,
+        keeps_old_data=keeps_old_data(members, failure.replica, resumption, site.volume),
+        is_proved_wrong=is_proved_wrong(members, failure, resumption),
+        source=chosen_source(request.source, failure.replica, resumption),
+        other_members=failure.other_members,
+        has_start_scripts=start.has_start_scripts,
+        **procedure.target_fields(manifest, failure, site.node),
+    )
+
+
+def removed_member_id(procedure: PlannedProcedure, failure: Failure, resumption: Resumption) -> str:
+    """Return the ID of the member that the replacement removes or has removed; empty if that ID is not known."""
+    earlier = procedure.earlier_target(resumption.unfinished, failure.replica)
+    member_id = earlier.member_id if earlier and resumption.is_removed else failure.member.id
+    is_new_member = resumption.resume is not None and resumption.resume.new_member_id == member_id
+    return "" if is_new_member else member_id
+
+
+def _volume_fields(volume: Volume) -> dict[str, Any]:
+    if volume.pod_volume:
+        return {"claim": "", "claim_uid": "", "pod_volume": volume.pod_volume}
+    return {
+        "claim": volume.claim["metadata"]["name"],
+        "claim_uid": volume.claim["metadata"]["uid"],
+        "claim_is_exclusive": "ReadWriteOncePod" in volume.claim["spec"]["accessModes"],
+    }

@@ -1,0 +1,43 @@
+"""The fourth stage: whether a new member can start from the pod template, and be reached by its name."""
+
+from replace_etcd.errors import ReplacementError
+from replace_etcd.observation.permissions import HeadlessService, observe_service
+from replace_etcd.preflight.attempt import Attempt
+from replace_etcd.preflight.facts import Judged
+from replace_etcd.preflight.procedure import PlannedProcedure
+from replace_etcd.preflight.stages.members import ExaminedEtcd
+from replace_etcd.preflight.stateful_set.new_member import check_probes, check_service, needed_service
+from replace_etcd.preflight.stateful_set.rollout import check_rollout
+from replace_etcd.preflight.trials.probes import try_name
+from replace_etcd.step import report_progress
+
+
+async def examine_template(attempt: Attempt, procedure: PlannedProcedure, etcd: ExaminedEtcd) -> Judged[str]:
+    """Check the rollout, the headless Service and the probes; return the Service if the run has to change it."""
+    report_progress("check new member")
+    cause = etcd.members.cause_of(etcd.replica)
+    original = etcd.original_flag(procedure)
+    checks = [
+        check_rollout(etcd.manifest, procedure, etcd.failure, etcd.resumption, cause=cause, original=original)
+    ]
+    if not procedure.needs_service(etcd.resumption):
+        return Judged("", checks)
+    service_to_widen, verdicts = await examine_service(attempt, procedure, etcd)
+    return Judged(
+        service_to_widen, [*checks, *verdicts, check_probes(etcd.manifest, procedure, etcd.members.statuses)]
+    )
+
+
+async def examine_service(attempt: Attempt, procedure: PlannedProcedure, etcd: ExaminedEtcd) -> Judged[str]:
+    """Check the Service that gives the new member its DNS name. If it may not be read, a survivor tries the name."""
+    name = needed_service(etcd.manifest, procedure, etcd.failure)
+    try:
+        seen = await observe_service(attempt.tools, attempt.namespace, name) if name else None
+        if seen and seen.publishes_unready is None:
+            failed_pod = etcd.manifest.pods[etcd.replica]
+            seen = HeadlessService(
+                seen.name, await try_name(attempt.tools, etcd.members.observed, etcd.failure, failed_pod)
+            )
+    except ReplacementError as error:
+        return Judged("", [attempt.refusal_for("service", error)])
+    return check_service(seen, attempt.namespace)

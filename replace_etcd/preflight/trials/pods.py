@@ -1,0 +1,103 @@
+"""The trials of etcd's pods: waits, a dry run of the new pod, and a trial Pod with the new pod's images.
+
+Quotas, LimitRanges, Pod Security and webhooks all apply to a dry run, so no check has to read or imitate them.
+"""
+
+from contextlib import suppress
+from functools import partial
+from typing import Any
+
+from replace_etcd.cluster import EVENT, POD, Object
+from replace_etcd.errors import Forbidden, Invalid, NotYet
+from replace_etcd.kubernetes.pods.new_pod import Admission, as_admitted, try_admission
+from replace_etcd.kubernetes.pods.trial_pod import (
+    delete_left_over,
+    failures,
+    has_result,
+    image_trial,
+    without_requests,
+)
+from replace_etcd.kubernetes.shapes.pod_template import is_ready
+from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.observation.reading import if_permitted, or_unread
+from replace_etcd.observation.value import Unread
+from replace_etcd.preflight.facts import Manifest
+from replace_etcd.preflight.pods.new_pod import pods_to_await
+from replace_etcd.runtime.gather import gather
+from replace_etcd.step import report_progress
+from replace_etcd.toolbox import Toolbox
+
+CREATED_SECONDS = 10.0
+"""How long to wait for a missing pod. It may just have been deleted, or its creation may just have been unblocked."""
+READY_SECONDS = 15.0
+"""How long to wait for a survivor whose readiness probe failed during the election that the member's failure caused."""
+TRIAL_SECONDS = 35.0
+"""A container runtime waits 30 s for a registry that does not answer."""
+
+
+async def await_missing_pods(tools: Toolbox, manifest: Manifest) -> dict[str, Object]:
+    """Wait for the pods that the StatefulSet has yet to create; return those that it has created."""
+
+    async def created(name: str) -> Object | None:
+        report_progress(f"waiting until the StatefulSet has created pod {name}")
+        with suppress(NotYet):
+            return await tools.cluster.wait_for(POD, name, manifest.namespace, bool, seconds=CREATED_SECONDS)
+        return None
+
+    missing = [each.name for each in manifest.objects.members if each.pod is None]
+    pods = await gather(*map(created, missing))
+    return {name: pod for name, pod in zip(missing, pods, strict=True) if pod}
+
+
+async def try_creation(tools: Toolbox, manifest: Manifest, replica: str, *, has_own_alarm: bool) -> list[str]:
+    """Wait for the pods that keep the StatefulSet from creating the new pod; return those that stay not Ready."""
+    unready = pods_to_await(manifest, replica)
+    if has_own_alarm or manifest.stateful_set["metadata"].get("deletionTimestamp"):
+        return unready
+    wait = partial(tools.cluster.wait_for, POD, seconds=READY_SECONDS)
+    ends = await gather(*(or_unread(pod, wait(pod, manifest.namespace, is_ready), NotYet) for pod in unready))
+    return [end.what for end in ends if isinstance(end, Unread)]
+
+
+async def try_new_pod(tools: Toolbox, planned: Object, old_pod: Object) -> tuple[Object, Admission]:
+    """Return the pod as admission changes it, and the answer to a dry run under its own name."""
+    return await gather(as_admitted(tools.cluster, planned), try_admission(tools.cluster, planned, [old_pod]))
+
+
+async def try_images(
+    tools: Toolbox, planned: Object, fields: dict[str, Any], node: str, owner: Object
+) -> str:
+    """Start the new pod's containers in a trial Pod on the node; return why that failed, or "".
+
+    `fields` are those of the target that describe our Pods. Any leftover trial Pod is deleted first.
+    """
+    cluster = tools.cluster
+    namespace = planned["metadata"]["namespace"]
+    target = ReplacementTarget.model_construct(user_cluster=namespace, **fields)
+    manifest = image_trial(planned, target, tools.settings, node=node, owner=owner)
+    name = manifest["metadata"]["name"]
+    await delete_left_over(cluster, name, namespace)
+    try:
+        trial = await cluster.create(POD, without_requests(manifest), namespace)
+    except (Forbidden, Invalid):  # a LimitRange or a policy may demand the template's own requests
+        trial = await cluster.create(POD, manifest, namespace)
+    try:
+        report_progress(f"trying the images of the pod template in pod {name}")
+        ended = await cluster.wait_for(POD, name, namespace, has_result, seconds=TRIAL_SECONDS, after=trial)
+    except NotYet:
+        return f"the trial Pod has not started within {TRIAL_SECONDS:.0f} s{await _last_event(tools, trial)}"
+    finally:
+        await cluster.delete(POD, name, namespace, uid=trial["metadata"]["uid"], grace=0)
+    return "; ".join(failures(ended)) if ended else "somebody has deleted the trial Pod"
+
+
+async def _last_event(tools: Toolbox, trial: Object) -> str:
+    """Quote the trial Pod's last Event, because a failed mount or an unfinished image pull shows only in Events."""
+    fields = f"involvedObject.uid={trial['metadata']['uid']}"
+    events = await if_permitted(tools.cluster.find(EVENT, trial["metadata"]["namespace"], fields=fields))
+    if events is None:
+        return ", and the Events that say why may not be listed"
+    last = max(
+        events, key=lambda each: (each.get("type") == "Warning", each["metadata"]["name"]), default=None
+    )
+    return f": {last['reason']}: {last['message']}" if last else ""

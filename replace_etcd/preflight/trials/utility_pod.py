@@ -1,0 +1,102 @@
+"""Tries the utility Pod's image and the failed member's volume in a short-lived trial Pod."""
+
+from replace_etcd.cluster import CommandResult, Object
+from replace_etcd.errors import ReplacementError
+from replace_etcd.etcd.survivors import container_runs
+from replace_etcd.kubernetes.pods import trial_pod
+from replace_etcd.kubernetes.pods.utility_pod import (
+    CONTAINER,
+    DATA,
+    data_directory,
+    log_directory,
+    where_to_copy,
+    why_not_ready,
+)
+from replace_etcd.kubernetes.pods.volume_contents import VolumeContents, contents_command
+from replace_etcd.kubernetes.pods.wipe import TOOLS
+from replace_etcd.kubernetes.shapes.data_directory import data_directory_in_container
+from replace_etcd.kubernetes.shapes.pod_template import NotFound
+from replace_etcd.models.plan import Check
+from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.preflight.facts import Manifest
+from replace_etcd.preflight.pods.utility_image import IMAGE
+from replace_etcd.preflight.storage.volume import ANOTHER_IMAGE
+from replace_etcd.preflight.trials.volume import EXEC_SECONDS, read_contents, try_volume
+from replace_etcd.step import report_progress
+from replace_etcd.toolbox import Toolbox
+
+FIND_TOOLS = 'for tool; do command -v "$tool" >/dev/null || echo "$tool"; done'
+
+
+async def delete_left_over_trial(tools: Toolbox, namespace: str) -> None:
+    """Delete an earlier attempt's trial Pod, which later checks would report as a foreign user of the volume."""
+    await trial_pod.delete_left_over(tools.cluster, trial_pod.trial_pod_name(tools.settings), namespace)
+
+
+async def try_utility_pod(tools: Toolbox, target: ReplacementTarget, *, sees_nodes: bool) -> list[Check]:
+    """Try the image and the wipe. The utility Pod repeats both, so an inconclusive trial is no reason to refuse."""
+    image = target.utility_image or tools.settings.utility_image
+    tried = f"{image} on {target.utility_node or target.node}"
+
+    def is_unschedulable(pod: Object | None) -> bool:
+        return not sees_nodes and why_not_ready(pod).startswith("Unschedulable")
+
+    report_progress(f"trying the image and the wipe in pod {trial_pod.trial_pod_name(tools.settings)}")
+    manifest = trial_pod.trial_pod(target, tools.settings)
+    checks = []
+    try:
+        async with trial_pod.started(tools.cluster, manifest, is_unschedulable) as pod:
+            if is_unschedulable(pod):
+                evidence = (
+                    f"no pod can start on {target.node}, which may be cordoned or off: {why_not_ready(pod)}"
+                )
+                checks.append(Check.refuse("node", evidence, "ask the owner of the cluster about that node"))
+            elif failure := trial_pod.failure_of(pod):
+                is_not_pulled = failure.get("reason") in trial_pod.NOT_PULLED
+                way_out = where_to_copy(image) if is_not_pulled else ANOTHER_IMAGE
+                checks.append(Check.refuse(IMAGE, f"{tried}: {trial_pod.why_failed(failure)}", way_out))
+            elif missing := await _missing_tools(tools, pod):
+                checks.append(Check.refuse(IMAGE, f"{tried}: it has no {', '.join(missing)}", ANOTHER_IMAGE))
+            else:
+                checks.append(Check.ok(IMAGE, f"{tried} starts, and has the tools"))
+                if trial_pod.can_mount_volume(target):
+                    checks += (await try_volume(tools.cluster, target, pod, trial_pod.RUN)).checks
+    except ReplacementError as error:
+        again = "the utility Pod repeats it before the member is removed"
+        evidence = f"the trial of {tried} has no result: {error}; {again}"
+        checks.append(Check.warn(IMAGE, evidence, where_to_copy(image)))
+    return checks
+
+
+async def _missing_tools(tools: Toolbox, pod: Object) -> list[str]:
+    answer = await _execute(tools, pod, CONTAINER, ["/bin/sh", "-c", FIND_TOOLS, "sh", *TOOLS, "etcdctl"])
+    return answer.stdout.split()
+
+
+async def list_in_failed_container(tools: Toolbox, manifest: Manifest, replica: str) -> VolumeContents | None:
+    """List the data directory in the failed container; None if that is not running, or has no shell tools."""
+    pod = manifest.as_started(replica)
+    if not container_runs(pod, manifest.container):
+        return None
+    try:
+        directory = data_directory_in_container(pod, manifest.container)
+        answer = await _execute(tools, pod, manifest.container, contents_command(directory, directory))
+        return read_contents(answer, directory)
+    except (ReplacementError, NotFound):  # the caller reports that the files are not listed
+        return None
+
+
+async def list_in_trial_pod(tools: Toolbox, target: ReplacementTarget) -> VolumeContents:
+    """List the volume in a trial Pod that mounts it."""
+    async with trial_pod.started(tools.cluster, trial_pod.trial_pod(target, tools.settings)) as pod:
+        trial_pod.must_run(pod)
+        command = contents_command(DATA, data_directory(target), log_directory(target))
+        answer = await _execute(tools, pod, CONTAINER, command)
+    return read_contents(answer, DATA)
+
+
+async def _execute(tools: Toolbox, pod: Object, container: str, command: list[str]) -> CommandResult:
+    metadata = pod["metadata"]
+    return await tools.cluster.execute(
+        metadata["namespace"], metadata["name"], container, command, seconds=EXEC_SECONDS
+    )
