@@ -31,10 +31,11 @@ from replace_etcd.models.steps import LeftInPlace, StepInput, UtilityPodReady
 from replace_etcd.models.target import UNSEEN, ReplacementTarget
 from replace_etcd.observation.planned import with_own_volume
 from replace_etcd.observation.value import Compared
-from replace_etcd.preflight.credentials.certificates import check_in_utility_pod
+from replace_etcd.preflight import history
 from replace_etcd.preflight.members.last_start import last_start
-from replace_etcd.preflight.storage import history
-from replace_etcd.preflight.storage.volume import WIPE, VolumeTrial, try_volume
+from replace_etcd.preflight.storage.volume import WIPE, VolumeTrial
+from replace_etcd.preflight.trials.certificates import check_in_utility_pod
+from replace_etcd.preflight.trials.volume import try_volume
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.recovery.only_copy import compare_with_survivors
 from replace_etcd.runtime.gather import gather

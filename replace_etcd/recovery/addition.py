@@ -131,7 +131,7 @@ async def check_learners(
             await _check_taints(tools, findings, pod, member.node)
     # A preStop hook does no harm here: a recovery stops only pods that have no member.
     by_us = joining_for(joins_by_itself=False, flag=FlagPlace(pointer="", original="", existing=""))
-    check_etcd_start(findings, observed, by_us, allowed="the preStop hook")
+    findings.checks += check_etcd_start(observed, by_us, allowed="the preStop hook")
     addition = addition.model_copy(update={"skips_scripts": await _has_scripts(tools, observed, findings)})
     return target.model_copy(update={"addition": addition, "clients": []})
 

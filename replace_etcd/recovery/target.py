@@ -179,7 +179,7 @@ def _check_start(observed: Observation, findings: Findings, target: RecoveryTarg
     if not target.members[0].volume.outlives_pod:
         _check_empty_dirs(observed, findings, target)
     if target.action is Action.RESTORE:
-        check_force_new_cluster(findings, observed)
+        findings.checks.append(check_force_new_cluster(observed))
         check_v2_keys(findings, ["with --enable-v2, etcd"] if is_on(container, "enable-v2") else [])
 
 
