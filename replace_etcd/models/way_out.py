@@ -1,6 +1,17 @@
-"""A remedy as structured data, so that tests can run the commands that are recommended to people."""
+"""A remedy as a value, so that each medium can render its commands, and tests can run them."""
+
+from typing import Self
 
 from replace_etcd.models import Message
+from replace_etcd.models.commands import Command
+from replace_etcd.models.internal import Internal
+
+
+class HeldWords(Message):
+    """The words of a remedy for a run that is held, and so is continued instead of started again."""
+
+    sentence: str
+    afterwards: str = ""
 
 
 class WayOut(Message):
@@ -12,6 +23,27 @@ class WayOut(Message):
     sentence: str
     commands: list[str] = []
     afterwards: str = ""
+    typed_commands: Internal[list[Command]] = []
+    """What `commands` was rendered from. Empty in a remedy that a release up to 0.4.0 has stored."""
+    typed_hold: Internal[HeldWords | None] = None
+
+    @classmethod
+    def of(cls, sentence: str, *commands: Command, afterwards: str = "") -> Self:
+        """Return a remedy with these commands."""
+        lines = [str(each) for each in commands]
+        return cls(sentence=sentence, commands=lines, afterwards=afterwards, typed_commands=[*commands])
+
+    def then_start_again(self) -> Self:
+        """Return the remedy with its last step: a new run, or the retry of the run that is held."""
+        if self.commands:
+            held = HeldWords(sentence=self.sentence, afterwards="then resolve retry")
+            return self.model_copy(update={"afterwards": "then start again", "typed_hold": held})
+        held = HeldWords(sentence=f"{self.sentence}, then resolve retry")
+        return self.model_copy(update={"sentence": f"{self.sentence}, then start again", "typed_hold": held})
+
+    def while_held(self) -> Self:
+        """Return the remedy for a run that is held: no new run can start until that run has ended."""
+        return self.model_copy(update=dict(self.typed_hold or {}))
 
     def __str__(self) -> str:
         text = f"{self.sentence}: {'; '.join(self.commands)}" if self.commands else self.sentence

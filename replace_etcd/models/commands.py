@@ -1,0 +1,134 @@
+"""The commands of a remedy, as values. A medium renders each as one line for a POSIX shell, in its own spelling."""
+
+from __future__ import annotations
+
+import json
+import shlex
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Annotated, Any, Literal
+
+from pydantic import Field
+
+from replace_etcd.models import Message
+
+NAMESPACE = "--user-cluster"
+
+
+@dataclass(frozen=True)
+class Spelling:
+    """How a person calls our program and kubectl. The defaults are the spelling of released strings."""
+
+    program: str = "replace-etcd"
+    namespace_option: str = NAMESPACE
+    selectors: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    """By name, the options that select the cluster or the Temporal, with their values."""
+    kubectl: Sequence[str] = ("kubectl",)
+
+
+PLAIN = Spelling()
+
+
+class _Command(Message):
+    def line(self, spelling: Spelling) -> str:
+        """Return the command as one line for a POSIX shell."""
+        raise NotImplementedError
+
+    def __str__(self) -> str:
+        return self.line(PLAIN)
+
+
+class OurCommand(_Command):
+    """A command of replace-etcd."""
+
+    kind: Literal["ours"] = "ours"
+    name: str
+    """Such as `start`, or `audit list`."""
+    arguments: list[str] = []
+    options: dict[str, str | None] = {}
+    """In their order, each with its value; None for a flag."""
+
+    def line(self, spelling: Spelling) -> str:
+        """Repeat the person's selectors, unless the command sets them. `diagnose` never needs a Temporal."""
+        left_out = [*self.options, *(["--local"] if self.name == "diagnose" else [])]
+        words = [
+            word for option, each in spelling.selectors.items() if option not in left_out for word in each
+        ]
+        words += [*self.name.split(), *self.arguments]
+        for option, value in self.options.items():
+            words.append(spelling.namespace_option if option == NAMESPACE else option)
+            words += [] if value is None else [value]
+        return f"{spelling.program} {shlex.join(words)}"
+
+
+class Kubectl(_Command):
+    """A command of kubectl that is neither a patch nor `etcdctl`, such as the deletion of a pod."""
+
+    kind: Literal["kubectl"] = "kubectl"
+    namespace: str = ""
+    """Empty for cluster-scoped objects."""
+    words: list[str]
+
+    def line(self, spelling: Spelling) -> str:
+        """Quote every word."""
+        return shlex.join(
+            [*spelling.kubectl, *(["-n", self.namespace] if self.namespace else []), *self.words]
+        )
+
+
+class ObjectPatch(_Command):
+    """A patch of a Kubernetes object."""
+
+    kind: Literal["patch"] = "patch"
+    namespace: str = ""
+    resource: str
+    name: str
+    change: dict[str, Any] | list[dict[str, Any]]
+    """A strategic merge patch, or the operations of a JSON patch."""
+
+    def line(self, spelling: Spelling) -> str:
+        """Render the patch as `kubectl patch`."""
+        options = ["--type=json"] if isinstance(self.change, list) else []
+        change = json.dumps(self.change, separators=(",", ":"))
+        words = ["patch", self.resource, self.name, *options, "-p", change]
+        return Kubectl(namespace=self.namespace, words=words).line(spelling)
+
+
+class EtcdctlInPod(_Command):
+    """`etcdctl` in a member's pod."""
+
+    kind: Literal["etcdctl"] = "etcdctl"
+    namespace: str
+    pod: str
+    container: str
+    words: list[str]
+    """The whole command in the container, with the endpoint and the credentials."""
+
+    def line(self, spelling: Spelling) -> str:
+        """Render the command as `kubectl exec`."""
+        words = ["exec", self.pod, "-c", self.container, "--", *self.words]
+        return Kubectl(namespace=self.namespace, words=words).line(spelling)
+
+
+class ShellLine(_Command):
+    """Commands that the shell's own syntax connects, such as a pipe, or the output of one as a word of another."""
+
+    kind: Literal["shell"] = "shell"
+    parts: list[Command | str]
+    """Commands, and the shell code between them, which is already quoted."""
+
+    def line(self, spelling: Spelling) -> str:
+        """Concatenate the parts."""
+        return "".join(each if isinstance(each, str) else each.line(spelling) for each in self.parts)
+
+
+Command = Annotated[
+    OurCommand | Kubectl | ObjectPatch | EtcdctlInPod | ShellLine, Field(discriminator="kind")
+]
+
+
+def ours(name: str, *arguments: str, **options: str | bool | None) -> OurCommand:
+    """Return a command of ours: `ours("start", user_cluster="a", new_volume=True)`. Empty options are left out."""
+    given = {f"--{option.replace('_', '-')}": value for option, value in options.items() if value}
+    values = {option: value if isinstance(value, str) else None for option, value in given.items()}
+    return OurCommand(name=name, arguments=[*arguments], options=values)

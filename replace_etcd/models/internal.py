@@ -1,0 +1,24 @@
+"""Fields that carry values between our own processes, beside the released strings that are rendered from them.
+
+They travel through Temporal and into the audit. They are left out of `--json` and of the HTTP API, so that no program
+comes to depend on them.
+"""
+
+from typing import Annotated, Any, TypeVar
+
+from pydantic import Field
+from pydantic.json_schema import SkipJsonSchema
+
+T = TypeVar("T")
+Internal = Annotated[T, Field(exclude_if=lambda value: not value), SkipJsonSchema()]
+"""The name of such a field has to be in `NAMES`."""
+NAMES = frozenset({"typed_commands", "typed_failure", "typed_hold", "typed_remedy", "typed_statements"})
+
+
+def without_internal_fields(document: Any) -> Any:
+    """Return a JSON document as other programs get it."""
+    if isinstance(document, dict):
+        return {name: without_internal_fields(value) for name, value in document.items() if name not in NAMES}
+    if isinstance(document, list):
+        return [without_internal_fields(each) for each in document]
+    return document
