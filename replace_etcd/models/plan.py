@@ -10,6 +10,7 @@ from pydantic import Field
 from replace_etcd.models import Message, Successor
 from replace_etcd.models.cluster_identity import ClusterIdentity
 from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
+from replace_etcd.models.internal import Internal
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.target import IfSet, ReplacementTarget
@@ -43,6 +44,10 @@ class Check(Message):
     """The remedy as one text for people, including its commands."""
     commands: IfSet[list[str]] = []
     """The commands of the remedy in the order to run them, each a single shell line."""
+    typed_statements: Internal[list[str]] = []
+    """What `evidence` was rendered from, if that is more than one statement."""
+    typed_remedy: Internal[WayOut | None] = None
+    """What `way_out` and `commands` were rendered from, if that is more than a sentence."""
 
     @classmethod
     def of(cls, name: str, verdict: Verdict, evidence: str, way_out: WayOut | str = "") -> Self:

@@ -3,6 +3,8 @@
 from datetime import datetime, timedelta
 
 from replace_etcd.models import Message
+from replace_etcd.models.failure import Failure
+from replace_etcd.models.internal import Internal
 from replace_etcd.models.step_words import doing
 from replace_etcd.models.way_out import WayOut
 
@@ -23,6 +25,8 @@ class Situation(Message):
     stays: list[str] = []
     """What the run has undone, and what it leaves in place."""
     remedy: list[WayOut] = []
+    typed_failure: Internal[Failure | None] = None
+    """What `step` and `cause` were rendered from, without its remedies. None in a situation of release 0.4.0."""
 
     @property
     def what_happened(self) -> str:
