@@ -5,7 +5,11 @@ class name, so the classes below *are* the retry decision: `FINAL` lists the err
 before the point of no return (docs/contract.md, Stop and resume, 6).
 """
 
+from collections.abc import Sequence
 from typing import ClassVar
+
+from replace_etcd.models.failure import Failure
+from replace_etcd.models.way_out import WayOut
 
 
 class ReplacementError(Exception):
@@ -17,6 +21,17 @@ class ReplacementError(Exception):
     def __init_subclass__(cls, released_as: str = "", **kwargs: object) -> None:
         super().__init_subclass__(**kwargs)
         cls.type_name = released_as or cls.__name__
+
+    def __init__(
+        self,
+        cause: object = "",
+        *more: object,
+        said: str = "",
+        findings: Sequence[str] = (),
+        remedies: Sequence[WayOut] = (),
+    ) -> None:
+        self.failure = Failure(cause=str(cause), said=said, findings=[*findings], remedies=[*remedies])
+        super().__init__(str(self.failure), *more)
 
 
 class ClusterError(ReplacementError):
