@@ -6,7 +6,7 @@ from fastapi import FastAPI, Request
 from fastapi.exceptions import RequestValidationError
 from pydantic.json_schema import models_json_schema
 from starlette.exceptions import HTTPException
-from starlette.responses import Response
+from starlette.responses import JSONResponse, Response
 
 from replace_etcd import __version__
 from replace_etcd.api import (
@@ -23,6 +23,7 @@ from replace_etcd.api.services import Services
 from replace_etcd.api.sessions import Sessions
 from replace_etcd.api.site import audit_pages, health, home, login, run_pages
 from replace_etcd.api.site.render import problem_response
+from replace_etcd.models.internal import without_internal_fields
 from replace_etcd.models.invalid import requirement
 
 DESCRIPTION = """Starts, shows and answers replacements of failed etcd members, and turns alerts into plans.
@@ -35,6 +36,13 @@ WEBHOOK_SCHEMAS = models_json_schema(
 )[1]["$defs"]
 
 
+class _PublicJson(JSONResponse):
+    """The response of every route that returns a model."""
+
+    def render(self, content: Any) -> bytes:
+        return super().render(without_internal_fields(content))
+
+
 def build(services: Services) -> FastAPI:
     """The application, without FastAPI's documentation pages, which load scripts from other hosts."""
     app = FastAPI(
@@ -45,6 +53,7 @@ def build(services: Services) -> FastAPI:
         redoc_url=None,
         openapi_url="/openapi.json",
         redirect_slashes=False,
+        default_response_class=_PublicJson,
     )
     app.state.services = services
     app.state.sessions = Sessions(services.tokens, services.settings.session_hours)

@@ -17,6 +17,7 @@ from replace_etcd.audit.views import ReplacementDetails
 from replace_etcd.audit.year import state_of
 from replace_etcd.models.advice_text import is_command, lines_of, printable, way_out_of
 from replace_etcd.models.audit import ANSWERS, AuditEvent, EventKind
+from replace_etcd.models.internal import without_internal_fields
 from replace_etcd.models.plan import Member
 from replace_etcd.models.step_words import doing
 
@@ -123,7 +124,7 @@ def environment() -> Environment:
     )
     filters: dict[str, Callable[[Any], object]] = {
         "moment": lambda moment: f"{moment:%Y-%m-%d %H:%M:%S}" if moment else "—",
-        "pretty": lambda value: json.dumps(value, indent=2, ensure_ascii=False),
+        "pretty": lambda value: json.dumps(without_internal_fields(value), indent=2, ensure_ascii=False),
         "lasted": lambda delta: lasted(max(0, delta.total_seconds())),  # clocks of machines differ
         "seconds": lasted,
         "tomorrow": lambda day: (date.fromisoformat(day) + timedelta(days=1)).isoformat(),

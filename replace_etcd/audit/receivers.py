@@ -16,6 +16,7 @@ import aiohttp
 
 from replace_etcd.audit.log import DeliveryResult
 from replace_etcd.models import kinds
+from replace_etcd.models.internal import without_internal_fields
 from replace_etcd.models.notice import Notice, WaitReason, paragraphs, sentence
 from replace_etcd.models.result import Outcome
 from replace_etcd.runtime.sessions import create_session, proxy_for
@@ -186,7 +187,8 @@ def _further_resolutions(notice: Notice, routing_key: str, admin_cluster: str) -
 
 
 def _plain(notice: Notice) -> bytes:
-    return notice.model_dump_json().encode()
+    document = without_internal_fields(notice.model_dump(mode="json"))
+    return json.dumps(document, separators=(",", ":"), ensure_ascii=False).encode()
 
 
 def _json(value: dict[str, Any]) -> tuple[bytes, Headers]:

@@ -1,7 +1,7 @@
 """Fields that carry values between our own processes, beside the released strings that are rendered from them.
 
 They travel through Temporal and into the audit. They are left out of `--json` and of the HTTP API, so that no program
-comes to depend on them.
+comes to depend on them. Only the audit's export as JSON Lines has them, because its hashes have to be reproducible.
 """
 
 from typing import Annotated, Any, TypeVar

@@ -194,7 +194,7 @@ def export(
             write_csv(file, views)
             return Exit.OK
         for view in views:
-            for row in store.rows(view.run_id):
+            for row in store.rows(view.run_id):  # with its internal fields, because the hash covers them
                 event = asdict(row) | {"body": json.loads(row.body)}
                 file.write(json.dumps(event, ensure_ascii=False) + "\n")
     return Exit.OK

@@ -13,6 +13,7 @@ from replace_etcd.cli.exits import CliError, Exit, async_command, print_message
 from replace_etcd.cli.render.diagnose import as_json_text, print_diagnosed
 from replace_etcd.cli.render.text import print_json
 from replace_etcd.models.diagnosed import Diagnosed, State
+from replace_etcd.models.internal import without_internal_fields
 from replace_etcd.models.invalid import invalid_setting
 from replace_etcd.models.survey import SurveyRequest
 from replace_etcd.preflight.template import describe
@@ -74,7 +75,7 @@ def _settings() -> Settings:
 
 def _write(file: Path, document: dict[str, object]) -> None:
     try:
-        file.write_text(json.dumps(document, indent=1) + "\n")
+        file.write_text(json.dumps(without_internal_fields(document), indent=1) + "\n")
     except OSError as error:
         raise CliError(f"--report: cannot write {file}: {error.strerror}") from None
     print_message(f"the evidence is in {file}")

@@ -16,6 +16,7 @@ from rich.text import Text
 
 from replace_etcd.cli.invocation import CLUSTER_COMMANDS, as_typed, current
 from replace_etcd.models.advice_text import printable
+from replace_etcd.models.internal import without_internal_fields
 from replace_etcd.models.situation import Situation
 
 _PROGRAM = (
@@ -41,7 +42,7 @@ def new_console(*, stderr: bool = False) -> Console:
 
 def print_json(value: object) -> None:
     """Print a document for programs: as JSON, or with `-o yaml` the same data as YAML."""
-    text = json.dumps(value, indent=2) + "\n"
+    text = json.dumps(without_internal_fields(value), indent=2) + "\n"
     if current.output_format == "yaml":
         import yaml  # noqa: PLC0415 - slow to import
 
