@@ -7,8 +7,8 @@ import shlex
 from collections.abc import Mapping
 
 from replace_etcd.etcd.etcdctl import MemberStatus, etcdctl
-from replace_etcd.kubernetes.kubectl_commands import kubectl
 from replace_etcd.kubernetes.shapes.pod_template import option
+from replace_etcd.models.commands import Command, EtcdctlInPod, ShellLine, in_sequence
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.value import Observation
 
@@ -30,42 +30,39 @@ def way_to_free_space(observed: Observation, members: Statuses) -> WayOut:
     """Return the remedy for NOSPACE. `members` are those that follow the leader."""
     if any(status.learner for status in members.values()):
         # Before 3.5.23 and 3.6.5, a defragmentation can corrupt a member that applies a snapshot.
-        return WayOut(
-            sentence=f"a member is joining, so defragment nothing yet. Once it is a voter: {IN_WORDS}"
-        )
+        return WayOut.of(f"a member is joining, so defragment nothing yet. Once it is a voter: {IN_WORDS}")
     if observed.etcdctl is None:
-        return WayOut(sentence=IN_WORDS)
+        return WayOut.of(IN_WORDS)
     leader_last = sorted(members, key=lambda pod: members[pod].member_id == members[pod].leader_id)
     first, last = leader_last[0], leader_last[-1]
     quota, of_quota = _quota(observed, members)
     size = max(status.db_size for status in members.values())
     if size < ROOMY * quota:
         sentence = f"the database has room again ({in_mebibytes(size)} of {of_quota}): disarm the alarm"
-        return WayOut(sentence=sentence, commands=[in_pod(observed, last, DISARM)])
+        return WayOut.of(sentence, in_pod(observed, last, DISARM))
     revision = min(status.revision for status in members.values())
     compacted = any(each.compact_revision >= revision for each in (observed.majority.hashes or {}).values())
     live = min(status.db_size_in_use for status in members.values())
     if compacted and live >= LIVE * quota:
         keys = in_pod(observed, first, ["get", "", "--prefix", "--keys-only"])
-        return WayOut(
-            sentence=f"live data fills the database ({in_mebibytes(live)} of {of_quota}), so neither a compaction"
+        return WayOut.of(
+            f"live data fills the database ({in_mebibytes(live)} of {of_quota}), so neither a compaction"
             " nor a defragmentation helps. Delete keys through the application that owns them, or raise"
             " --quota-backend-bytes and restart one member at a time while all members run. These prefixes have the"
             " most keys",
-            commands=[f"{keys} | grep . | cut -d/ -f1-3 | sort | uniq -c | sort -rn | head"],
+            ShellLine(parts=[keys, " | grep . | cut -d/ -f1-3 | sort | uniq -c | sort -rn | head"]),
             afterwards="then diagnose again",
         )
+    has_shrunk = _is_smaller_than(observed, last, int(FULL * quota))
     is_short = len(members) < len(observed.members)
-    return WayOut(
-        sentence=f"the database is full ({in_mebibytes(size)} of {of_quota}). Discard its history, defragment one"
+    return WayOut.of(
+        f"the database is full ({in_mebibytes(size)} of {of_quota}). Discard its history, defragment one"
         " member at a time with the leader last, and disarm the alarm. Each volume needs room for a copy of the"
         " database"
         + ("; with a member down, etcd may pause during each defragmentation" if is_short else ""),
-        commands=[
-            *([] if compacted else [in_pod(observed, first, ["compact", str(revision), "--physical"])]),
-            *(in_pod(observed, pod, ["defrag"]) for pod in leader_last),
-            f"{_is_smaller_than(observed, last, int(FULL * quota))} && {in_pod(observed, last, DISARM)}",
-        ],
+        *([] if compacted else [in_pod(observed, first, ["compact", str(revision), "--physical"])]),
+        *(in_pod(observed, pod, ["defrag"]) for pod in leader_last),
+        in_sequence(has_shrunk, in_pod(observed, last, DISARM)),
         afterwards="the last command disarms the alarm only if the database has shrunk; then diagnose again",
     )
 
@@ -75,8 +72,8 @@ def way_to_end_corrupt_alarm(observed: Observation, members: Statuses) -> WayOut
     sentence = "the data hashes identify no corrupt member: find out why the alarm was raised, then disarm it"
     all_agree = len(observed.majority.hashes or {}) == len(members) == len(observed.members)
     if not all_agree or observed.etcdctl is None:
-        return WayOut(sentence=sentence)
-    return WayOut(sentence=sentence, commands=[in_pod(observed, next(iter(members)), DISARM)])
+        return WayOut.of(sentence)
+    return WayOut.of(sentence, in_pod(observed, next(iter(members)), DISARM))
 
 
 def in_mebibytes(size: int) -> str:
@@ -94,15 +91,20 @@ def _quota(observed: Observation, members: Statuses) -> tuple[int, str]:
     return DEFAULT_QUOTA, words
 
 
-def _is_smaller_than(observed: Observation, pod: str, size: int) -> str:
+def _is_smaller_than(observed: Observation, pod: str, size: int) -> Command:
     """Return a command that prints the size of a member's database, and fails unless it is below `size`."""
     program = f'/"DBSize"/ {{print "bytes:", $3, "limit:", {size}; ok = $3 < {size}}} END {{exit !ok}}'
-    return f"{in_pod(observed, pod, ['endpoint', 'status', '-w', 'fields'])} | awk {shlex.quote(program)}"
+    status = in_pod(observed, pod, ["endpoint", "status", "-w", "fields"])
+    return ShellLine(parts=[status, f" | awk {shlex.quote(program)}"])
 
 
-def in_pod(observed: Observation, pod: str, arguments: list[str], *, seconds: int = COMMAND_SECONDS) -> str:
+def in_pod(
+    observed: Observation, pod: str, arguments: list[str], *, seconds: int = COMMAND_SECONDS
+) -> EtcdctlInPod:
     """Return the command with which a person runs `etcdctl` in a pod."""
     access = observed.etcdctl
     assert access is not None  # noqa: S101 - the callers give no commands otherwise
     command = etcdctl(arguments, access, endpoint=access.endpoint_in(pod), seconds=seconds)
-    return kubectl(observed.namespace, "exec", pod, "-c", observed.container["name"], "--", *command)
+    return EtcdctlInPod(
+        namespace=observed.namespace, pod=pod, container=observed.container["name"], words=command
+    )

@@ -98,7 +98,7 @@ def _where(variable: Variable) -> str:
 def way_to_list_variables(observed: Observation, sources: list[str]) -> WayOut:
     """Return the remedy that shows the variables of the sources that were not read."""
     commands = [kubectl.kubectl(observed.namespace, "describe", *each.lower().split()) for each in sources]
-    return WayOut(sentence="check that no ETCD_INITIAL_CLUSTER_STATE is among them", commands=commands)
+    return WayOut.of("check that no ETCD_INITIAL_CLUSTER_STATE is among them", *commands)
 
 
 def way_to_set_once(observed: Observation, variables: dict[str, Variable]) -> WayOut:
@@ -118,9 +118,9 @@ def way_to_set_once(observed: Observation, variables: dict[str, Variable]) -> Wa
     for each in variables.values():
         if each.config_map:
             commands += kubectl.edit_config_map(found, each.config_map, {"data": {each.key: None}})
-    return WayOut(
-        sentence="remove the variable; the pod that fails may start again once it is deleted",
-        commands=list(dict.fromkeys(commands)),
+    return WayOut.of(
+        "remove the variable; the pod that fails may start again once it is deleted",
+        *{str(each): each for each in commands}.values(),
         afterwards=kubectl.afterwards(found),
     )
 
@@ -135,9 +135,9 @@ def _is_relied_on(observed: Observation, variable: str) -> bool:
 
 def way_to_remove_flags(observed: Observation, variables: list[str]) -> WayOut:
     """Return the remedy that removes the flags of these variables from the command line."""
-    return WayOut(
-        sentence=f"remove {', '.join(map(_flag, variables))} from the command line: running members need the ConfigMap",
-        commands=kubectl.edit_by_hand(observed.stateful_set),
+    return WayOut.of(
+        f"remove {', '.join(map(_flag, variables))} from the command line: running members need the ConfigMap",
+        *kubectl.edit_by_hand(observed.stateful_set),
         afterwards=kubectl.afterwards(observed.stateful_set),
     )
 
@@ -156,9 +156,9 @@ def check_force_new_cluster(observed: Observation) -> Check:
             f"container {container['name']} has it in {', '.join(place for place, _ in found)}; {danger}"
         )
         operations = list(chain(*(_without(f"{base}/{place}", text) for place, text in reversed(found))))
-        way_out: WayOut | str = WayOut(
-            sentence="remove it",
-            commands=[kubectl.edit_template(observed.stateful_set, operations)],
+        way_out: WayOut | str = WayOut.of(
+            "remove it",
+            kubectl.edit_template(observed.stateful_set, operations),
             afterwards=kubectl.afterwards(observed.stateful_set),
         )
         return Check.refuse(name, evidence, way_out)
@@ -174,9 +174,7 @@ def way_to_unforce_config_map(observed: Observation, origin: Origin) -> WayOut:
     """Return the remedy that sets the option to false. Deleting the key would break a `configMapKeyRef` to it."""
     change = None if origin.is_file else {"data": {origin.key: "false"}}
     edit = kubectl.edit_config_map(observed.stateful_set, origin.config_map, change)
-    return WayOut(
-        sentence="set it to false", commands=edit, afterwards=kubectl.afterwards(observed.stateful_set)
-    )
+    return WayOut.of("set it to false", *edit, afterwards=kubectl.afterwards(observed.stateful_set))
 
 
 def _forced_by_config_map(container: Object) -> Origin | None:
@@ -218,11 +216,13 @@ def check_membership_scripts(observed: Observation, joining: Joining, allowed: s
         evidence = f"{said}; nobody else may change the members during the replacement"
         removable = [{"op": "remove", "path": pointer} for _, pointer, _ in reversed(found) if pointer]
         stateful_set = observed.stateful_set
-        way_out = WayOut(
-            sentence="remove the script until the end of the replacement",
-            commands=[kubectl.edit_template(stateful_set, removable)]
-            if removable
-            else kubectl.edit_by_hand(stateful_set),
+        way_out = WayOut.of(
+            "remove the script until the end of the replacement",
+            *(
+                [kubectl.edit_template(stateful_set, removable)]
+                if removable
+                else kubectl.edit_by_hand(stateful_set)
+            ),
             afterwards=kubectl.afterwards(stateful_set),
         )
         return Check.refuse(name, evidence, way_out)

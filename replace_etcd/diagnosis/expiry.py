@@ -13,6 +13,7 @@ from replace_etcd.etcd.etcdctl import NOBODY
 from replace_etcd.kubernetes.kubectl_commands import kubectl
 from replace_etcd.kubernetes.shapes.certificate_volumes import secret_key_of
 from replace_etcd.kubernetes.shapes.pod_template import expand, option
+from replace_etcd.models.commands import ShellLine
 from replace_etcd.models.etcd_diagnosis import Cause
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.value import CertificateFile, MemberEvidence, Observation
@@ -46,7 +47,7 @@ def expired_certificates(observed: Observation) -> tuple[str, WayOut] | None:
     sentence = (
         f"find the expired certificate in the Secrets that the pods mount, and renew it there; {REREAD}"
     )
-    return f"A certificate has expired: {said}.", WayOut(sentence=sentence)
+    return f"A certificate has expired: {said}.", WayOut.of(sentence)
 
 
 def _complaint(member: MemberEvidence, observed: Observation) -> str:
@@ -67,11 +68,12 @@ def _way_to_renew(observed: Observation, expired: list[CertificateFile]) -> WayO
     needs_restart = any(file.is_authority for file in expired) or has_sub_path
     afterwards = NOT_REREAD if needs_restart else REREAD
     if not all(sources):
-        return WayOut(sentence=f"renew {', '.join(paths)}, which are not all in a Secret")
+        return WayOut.of(f"renew {', '.join(paths)}, which are not all in a Secret")
     keys: dict[str, list[str]] = defaultdict(list)
     for source in filter(None, sources):
         keys[source.secret].append(source.key)
-    commands, wanted = [], []
+    commands = []
+    wanted = []
     for secret, names in keys.items():
         wanted += [shlex.quote(f"{secret}/{name}") for name in dict.fromkeys(names)]
         files = [f"--from-file={name}={secret}/{name}" for name in dict.fromkeys(names)]
@@ -79,12 +81,12 @@ def _way_to_renew(observed: Observation, expired: list[CertificateFile]) -> WayO
         patch = kubectl(
             observed.namespace, "patch", "secret", secret, "--type=merge", "--patch-file=/dev/stdin"
         )
-        commands.append(f"{data} -o json | {patch}")
+        commands.append(ShellLine(parts=[data, " -o json | ", patch]))
     sentence = (
         "if a controller issues these certificates, have it renew them. Otherwise issue them again for the same names"
         f" and by the same authority, save them as {', '.join(wanted)}, and store them"
     )
-    return WayOut(sentence=sentence, commands=commands, afterwards=afterwards)
+    return WayOut.of(sentence, *commands, afterwards=afterwards)
 
 
 def _with_key(observed: Observation, file: CertificateFile) -> list[str]:

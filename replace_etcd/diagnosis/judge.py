@@ -20,6 +20,7 @@ from replace_etcd.diagnosis.remedies import way_out_of
 from replace_etcd.diagnosis.whose_data import way_to_decide
 from replace_etcd.etcd.etcdctl import ALL_MEMBERS, CORRUPT, NOBODY, Alarm, MemberStatus, alarms_in, belongs_to
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
+from replace_etcd.models.commands import ours
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis, Problem
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.value import MemberEvidence, Observation
@@ -217,8 +218,8 @@ def may_regain_quorum(observed: Observation, failed: list[MemberDiagnosis]) -> b
 def recover_instead(stateful_set: Object, sentence: str = f"{NO_QUORUM}. {RECOVER}") -> WayOut:
     """Return the remedy for a lost quorum. The recovery itself refuses if something less than a restore helps."""
     namespace, name = stateful_set["metadata"]["namespace"], stateful_set["metadata"]["name"]
-    command = f"replace-etcd recover --user-cluster {namespace} --stateful-set {name}"
-    return WayOut(sentence=sentence, commands=[command])
+    command = ours("recover", user_cluster=namespace, stateful_set=name)
+    return WayOut.of(sentence, command)
 
 
 def _problem_of_survivors(
@@ -228,7 +229,7 @@ def _problem_of_survivors(
     survivors = {pod: status for pod, status in observed.following.items() if pod not in wrong}
     if _have_different_data(observed, survivors):
         text = f"The data of {' and '.join(survivors)} differs, and no majority shows which data is correct."
-        return Problem.DATA_DIFFERS, text, WayOut(sentence=WHOSE_DATA)
+        return Problem.DATA_DIFFERS, text, WayOut.of(WHOSE_DATA)
     pods = {status.member_id: pod for pod, status in survivors.items()} | {ALL_MEMBERS: "all members"}
     # An alarm outlives its member, even through a restore. A replacement disarms only that of the failed member.
     has_learner = any(each.learner for each in survivors.values())

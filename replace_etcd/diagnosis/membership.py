@@ -13,6 +13,7 @@ from replace_etcd.etcd.etcdctl import NOBODY, MemberStatus, belongs_to
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.kubectl_commands import kubectl
 from replace_etcd.kubernetes.shapes.known_shapes import accepts_learners
+from replace_etcd.models.commands import ours
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis, Problem
 from replace_etcd.models.plan import Member
 from replace_etcd.models.way_out import WayOut
@@ -58,9 +59,9 @@ def recovery_adds_members(stateful_set: Object, container: Object) -> bool:
 def add_by_recovery(stateful_set: Object) -> WayOut:
     """Return the remedy for members that have left. The recovery compares the data on their volumes first."""
     namespace, name = stateful_set["metadata"]["namespace"], stateful_set["metadata"]["name"]
-    return WayOut(
-        sentence="restore nothing. A recovery checks that no volume has newer data, and adds the members as learners",
-        commands=[f"replace-etcd recover --user-cluster {namespace} --stateful-set {name}"],
+    return WayOut.of(
+        "restore nothing. A recovery checks that no volume has newer data, and adds the members as learners",
+        ours("recover", user_cluster=namespace, stateful_set=name),
     )
 
 
@@ -79,7 +80,7 @@ def after_members_left(observed: Observation, left: list[str]) -> EtcdDiagnosis:
         cure=Cure.REPAIR,
         summary=summary,
         failed=failed,
-        way_out=add_by_recovery(observed.stateful_set) if by_recovery else WayOut(sentence=ADD_AGAIN),
+        way_out=add_by_recovery(observed.stateful_set) if by_recovery else WayOut.of(ADD_AGAIN),
         problem=Problem.MEMBERS_LEFT,
     )
 
@@ -89,7 +90,7 @@ def way_to_scale_back(observed: Observation) -> tuple[str, WayOut]:
     namespace, replicas, claims = observed.namespace, len(observed.members), observed.claims_without_replica
     evidence = f"{namespace}/{observed.name} was scaled down to {replicas}: no pod uses the data in"
     scale = kubectl(namespace, "scale", "statefulset", observed.name, f"--replicas={replicas + len(claims)}")
-    way_out = WayOut(sentence="scale it back, which restarts no pod", commands=[scale])
+    way_out = WayOut.of("scale it back, which restarts no pod", scale)
     return f"{evidence} {', '.join(claims.values())}", way_out
 
 
@@ -121,7 +122,7 @@ def way_to_remove(
     pod = next(pod for pod, each in answers if not (each.learner or each.member_id in leaving))
     removals = [["member", "remove", each.id] for each in members] if observed.etcdctl else []
     commands = [in_pod(observed, pod, each, seconds=8) for each in removals]
-    return WayOut(sentence=sentence, commands=commands, afterwards=afterwards)
+    return WayOut.of(sentence, *commands, afterwards=afterwards)
 
 
 def peer_urls_of(observed: Observation, pod: str, name: str, listed: list[Member]) -> list[str]:

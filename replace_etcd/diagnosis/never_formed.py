@@ -10,6 +10,7 @@ from replace_etcd.diagnosis.pod import seconds_running
 from replace_etcd.kubernetes import kubectl_commands as kubectl
 from replace_etcd.kubernetes.edits.patches import replaced, tested
 from replace_etcd.kubernetes.shapes.pod_template import FLAG, NotFound, find_flag, is_ready, option
+from replace_etcd.models.commands import Command
 from replace_etcd.models.etcd_diagnosis import MemberDiagnosis
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.value import MemberEvidence, Observation
@@ -57,17 +58,17 @@ def way_to_form(observed: Observation, failed: list[MemberDiagnosis]) -> WayOut:
     is_unresolved = any(_NOT_RESOLVED.search(member.logs.recent or member.logs.current) for member in started)
     if is_unresolved and spec.get("serviceName") and not any(is_ready(each.pod) for each in observed.members):
         publish = {"spec": {"publishNotReadyAddresses": True}}
-        return WayOut(
-            sentence="the members cannot resolve each other's names: the headless Service must exist, and publish"
+        return WayOut.of(
+            "the members cannot resolve each other's names: the headless Service must exist, and publish"
             " pods that are not Ready",
-            commands=[kubectl.patch(observed.namespace, "service", spec["serviceName"], publish)],
+            kubectl.patch(observed.namespace, "service", spec["serviceName"], publish),
             afterwards="if it does already, compare --initial-cluster with the names of the pods and the Service",
         )
     pods = {member.name for member in observed.members if member.pod}
     for member in sorted(failed, key=lambda each: each.pod not in pods):
         if member.way_out:
             return member.way_out
-    return WayOut(sentence="make the members reach each other at the URLs in --initial-cluster")
+    return WayOut.of("make the members reach each other at the URLs in --initial-cluster")
 
 
 def _fails_probes(member: MemberEvidence, probes: list[str], observed: Observation) -> bool:
@@ -78,7 +79,7 @@ def _fails_probes(member: MemberEvidence, probes: list[str], observed: Observati
     return bool(probes) and has_run and not is_ready(member.pod)
 
 
-def _flag_to_new(observed: Observation) -> list[str]:
+def _flag_to_new(observed: Observation) -> list[Command]:
     """Return the commands that set the flag: a patch if its text is unambiguous, otherwise an edit by hand."""
     stateful_set = observed.stateful_set
     try:
@@ -91,9 +92,9 @@ def _flag_to_new(observed: Observation) -> list[str]:
     return [kubectl.edit_template(stateful_set, [tested(flag.path, flag.original), change])]
 
 
-def _with_restart(sentence: str, edit: list[str], observed: Observation) -> WayOut:
+def _with_restart(sentence: str, edit: list[Command], observed: Observation) -> WayOut:
     """Deleting the pods is safe here, because no member has data or a vote that counts."""
     pods = [member.name for member in observed.members if member.pod]
     restart = kubectl.kubectl(observed.namespace, "delete", "pod", *pods)
     afterwards = kubectl.afterwards(observed.stateful_set)
-    return WayOut(sentence=sentence, commands=[*edit, restart], afterwards=afterwards)
+    return WayOut.of(sentence, *edit, restart, afterwards=afterwards)

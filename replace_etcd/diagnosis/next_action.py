@@ -3,7 +3,7 @@
 The command that is advised accepts the same observation, and every other command refuses with this advice. No I/O.
 """
 
-import shlex
+from collections.abc import Mapping
 
 from replace_etcd.diagnosis.alarms import way_to_free_space
 from replace_etcd.diagnosis.judge import diagnose, may_regain_quorum
@@ -25,6 +25,7 @@ from replace_etcd.kubernetes.shapes.hosted_etcd import (
     why_not_in_place,
 )
 from replace_etcd.kubernetes.shapes.known_shapes import accepts_learners
+from replace_etcd.models.commands import OurCommand, ours
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cause, Cure, EtcdDiagnosis, NextAction, Problem
 from replace_etcd.models.plan import NOTHING_TO_REPLACE, Member
 from replace_etcd.models.procedures import InPlace, ReplacementProcedure, Runbook
@@ -49,14 +50,14 @@ def assess(
     `procedure` is that of a plan; by default the procedure that the manifest suggests.
     """
     diagnosis = diagnose(observed)
-    which = f"--user-cluster {observed.namespace}" + ("" if is_alone else f" --stateful-set {observed.name}")
+    which = {"user_cluster": observed.namespace, "stateful_set": "" if is_alone else observed.name}
     procedure = procedure or _suggested_procedure(observed)
     kind, way_out = next_action(observed, diagnosis, which, obstacle, procedure)
     changes_members = kind in (ActionKind.REPLACE, ActionKind.ADD_MEMBERS, ActionKind.RESTORE)
     etcd = read_etcd(observed.stateful_set) if changes_members else None
     if etcd and etcd.own_way and not observed.unfinished_recovery:
         kind = ActionKind.DECIDE
-        way_out = _advise(f"{etcd.recognised_as} manages it; its own way: {etcd.own_way}")
+        way_out = WayOut.of(f"{etcd.recognised_as} manages it; its own way: {etcd.own_way}")
     return diagnosis.model_copy(update={"next": NextAction(kind=kind, way_out=way_out)})
 
 
@@ -72,17 +73,16 @@ def _suggested_procedure(observed: Observation) -> ReplacementProcedure:
 def next_action(  # noqa: PLR0911
     observed: Observation,
     diagnosis: EtcdDiagnosis,
-    which: str,
+    which: Mapping[str, str],
     obstacle: str,
     procedure: ReplacementProcedure,
 ) -> Advice:
     """Return the first action that applies. `which` has the options that name this etcd to a command."""
     way_out = diagnosis.way_out
-    where = f"--user-cluster {observed.namespace}"
     if observed.unfinished_recovery:  # any other advice could disturb the recovery
         return ActionKind.RESTORE, observed.unfinished_recovery
     if not observed.members:
-        stopped = ActionKind.NOTHING, _advise("the StatefulSet is scaled to 0")
+        stopped = ActionKind.NOTHING, WayOut.of("the StatefulSet is scaled to 0")
         return (
             (ActionKind.REPAIR, way_to_scale_back(observed)[1])
             if observed.claims_without_replica
@@ -93,28 +93,26 @@ def next_action(  # noqa: PLR0911
     if observed.unfinished_replacement:  # by its ID, since the newest run may be a refused recovery
         replica, run = observed.unfinished_replacement
         sentence = f"the replacement of {replica} has not finished; see where it stands"
-        return ActionKind.WAIT, _advise(sentence, f"replace-etcd status {shlex.quote(run)}")
+        return ActionKind.WAIT, WayOut.of(sentence, ours("status", run))
     if diagnosis.cure is Cure.REPLACE:
         by_learner = procedure.runs_learner_pod and runs_learners(observed)
         return _replacement(observed, diagnosis, which, obstacle, by_learner)
     if diagnosis.problem is Problem.MEMBERS_LEFT and way_out:
-        return ActionKind.ADD_MEMBERS, _advise(
-            way_out.sentence, *(way_out.commands or [f"replace-etcd plan {which}"])
+        return ActionKind.ADD_MEMBERS, WayOut.of(
+            way_out.sentence, *(way_out.typed_commands or [ours("plan", **which)])
         )
     if way_out:
         return _remedy(observed, diagnosis, way_out)
     if diagnosis.cure is Cure.NONE_NEEDED and diagnosis.doubts:
         pod = diagnosis.doubts[0].pod
         sentence = f"replace nothing; check the disk, the node and the limits of {pod}"
-        return ActionKind.REPAIR, _advise(sentence, kubectl(observed.namespace, "describe", "pod", pod))
+        return ActionKind.REPAIR, WayOut.of(sentence, kubectl(observed.namespace, "describe", "pod", pod))
     said = [fact.why for fact in observed.unread if fact.what == STATUS]
     is_confirmed = not said and all(status.is_healthy_voter for status in observed.statuses.values())
     if diagnosis.cure is Cure.NONE_NEEDED and is_confirmed:
-        return ActionKind.NOTHING, _advise(NOTHING_TO_REPLACE)
+        return ActionKind.NOTHING, WayOut.of(NOTHING_TO_REPLACE)
     said += [each.answer.words for each in observed.members if each.answer and each.could_not_be_asked]
-    return ActionKind.REPAIR, _advise(
-        f"{way_to_ask(said)}; then diagnose again", f"replace-etcd diagnose {where}"
-    )
+    return ActionKind.REPAIR, WayOut.of(f"{way_to_ask(said)}; then diagnose again", _diagnose_again(observed))
 
 
 def _after_lost_quorum(observed: Observation, diagnosis: EtcdDiagnosis, way_out: WayOut) -> Advice:
@@ -133,13 +131,14 @@ def _remedy(observed: Observation, diagnosis: EtcdDiagnosis, way_out: WayOut) ->
     if way_out.commands:
         return kind, way_out
     if members and kind is not ActionKind.WAIT:
-        return kind, _advise(way_out.sentence, kubectl(observed.namespace, "describe", "pod", members[0].pod))
-    again = f"replace-etcd diagnose --user-cluster {observed.namespace}"
-    return kind, _advise(f"{way_out.sentence}; then diagnose again", again)
+        return kind, WayOut.of(
+            way_out.sentence, kubectl(observed.namespace, "describe", "pod", members[0].pod)
+        )
+    return kind, WayOut.of(f"{way_out.sentence}; then diagnose again", _diagnose_again(observed))
 
 
 def _replacement(
-    observed: Observation, diagnosis: EtcdDiagnosis, which: str, obstacle: str, by_learner: bool
+    observed: Observation, diagnosis: EtcdDiagnosis, which: Mapping[str, str], obstacle: str, by_learner: bool
 ) -> Advice:
     """A new member cures every failed member. Return the replacement, or else what has to come first."""
     failed = [each.pod for each in diagnosis.failed]
@@ -153,7 +152,7 @@ def _replacement(
     if listed and (first_of_all := _unsettled(observed, ClusterHealth(survivors), failed)):
         return first_of_all
     if listed and by_learner and not obstacle and are_replaced_together(observed, diagnosis, leaving):
-        return ActionKind.REPLACE, _advise(f"replace {' and '.join(failed)}", f"replace-etcd start {which}")
+        return ActionKind.REPLACE, WayOut.of(f"replace {' and '.join(failed)}", ours("start", **which))
     if listed and len(failed) > 1 and (of_several := _several(observed, diagnosis, leaving, obstacle)):
         return of_several
     pod = next((pod for pod in failed if leaving and belongs_to(leaving[0], pod)), failed[0])
@@ -162,8 +161,8 @@ def _replacement(
         obstacle = obstacle or f"--initial-cluster does not name the members that {pod} would join"
     if obstacle or (not listed and len(failed) > 1):
         why = obstacle or f"{len(failed)} members have failed"
-        return ActionKind.REPAIR, _advise(f"{why}; the plan has the details", f"replace-etcd plan {which}")
-    return ActionKind.REPLACE, _advise(f"replace {pod}", f"replace-etcd start {which}")
+        return ActionKind.REPAIR, WayOut.of(f"{why}; the plan has the details", ours("plan", **which))
+    return ActionKind.REPLACE, WayOut.of(f"replace {pod}", ours("start", **which))
 
 
 def runs_learners(observed: Observation) -> bool:
@@ -216,8 +215,7 @@ def _unsettled(observed: Observation, survivors: ClusterHealth, failed: list[str
     elif survivors.raft_distance > CLOSE_RAFT_INDEXES or not observed.majority.is_agreed:
         why = "the slow survivor has caught up"
     if why:
-        again = f"replace-etcd diagnose --user-cluster {observed.namespace}"
-        return ActionKind.WAIT, _advise(f"wait until {why}", again)
+        return ActionKind.WAIT, WayOut.of(f"wait until {why}", _diagnose_again(observed))
     # If a member was removed, the alarm may be that of the removed member.
     is_complete = len(listed) == len(observed.members)
     if is_complete and any(alarm.is_left_behind(listed) for alarm in observed.majority.alarms or []):
@@ -225,5 +223,5 @@ def _unsettled(observed: Observation, survivors: ClusterHealth, failed: list[str
     return None
 
 
-def _advise(sentence: str, *commands: str) -> WayOut:
-    return WayOut(sentence=sentence, commands=list(commands))
+def _diagnose_again(observed: Observation) -> OurCommand:
+    return ours("diagnose", user_cluster=observed.namespace)

@@ -13,6 +13,7 @@ from replace_etcd.etcd.command_results import denial_in
 from replace_etcd.kubernetes import kubectl_commands as kubectl
 from replace_etcd.kubernetes.quantity import quantity
 from replace_etcd.kubernetes.shapes.pod_template import container_index
+from replace_etcd.models.commands import Command, ShellLine
 from replace_etcd.models.etcd_diagnosis import Cause
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.access import NO_ENV, OF_VARIABLES
@@ -118,16 +119,16 @@ def way_out_of(cause: Cause, member: MemberEvidence, stateful_set: Object) -> Wa
         edit = kubectl.edit_container(stateful_set, member.container, resources={"limits": {"memory": limit}})
         return _after_edit(f"raise the memory limit, for example to {limit}", [edit], member, stateful_set)
     if cause is Cause.NETWORK and (restart := _restart(member, namespace)):
-        return WayOut(sentence=f"{REMEDIES[cause]}; a new pod gets a new network interface", commands=restart)
-    return WayOut(sentence=REMEDIES[cause]) if cause in REMEDIES else None
+        return WayOut.of(f"{REMEDIES[cause]}; a new pod gets a new network interface", *restart)
+    return WayOut.of(REMEDIES[cause]) if cause in REMEDIES else None
 
 
-def _after_edit(sentence: str, edit: list[str], member: MemberEvidence, stateful_set: Object) -> WayOut:
+def _after_edit(sentence: str, edit: list[Command], member: MemberEvidence, stateful_set: Object) -> WayOut:
     restart = _restart(member, stateful_set["metadata"]["namespace"])
-    return WayOut(sentence=sentence, commands=[*edit, *restart], afterwards=kubectl.afterwards(stateful_set))
+    return WayOut.of(sentence, *edit, *restart, afterwards=kubectl.afterwards(stateful_set))
 
 
-def _restart(member: MemberEvidence, namespace: str) -> list[str]:
+def _restart(member: MemberEvidence, namespace: str) -> list[Command]:
     """Return the command that deletes the pod; no command if deleting the pod would also delete its data."""
     loses_claim = any(claim["metadata"].get("deletionTimestamp") for claim in member.claims)
     keeps_data = member.claims and not loses_claim
@@ -150,5 +151,5 @@ def way_to_create(namespace: str, pod: str) -> WayOut:
     """
     name = pod.rpartition("-")[0]
     annotate = kubectl.kubectl(namespace, "annotate", "--overwrite", "statefulset", name)
-    retry = f'{annotate} replace-etcd/try-again="$(date)"'
-    return WayOut(sentence="fix the cause, then make the StatefulSet retry at once", commands=[retry])
+    retry = ShellLine(parts=[annotate, ' replace-etcd/try-again="$(date)"'])
+    return WayOut.of("fix the cause, then make the StatefulSet retry at once", retry)

@@ -1,8 +1,8 @@
 """The commands by which a person chooses whose data is right, before a replacement or after it. No I/O."""
 
-import shlex
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
+from replace_etcd.models.commands import ours
 from replace_etcd.models.way_out import WayOut
 
 
@@ -14,30 +14,27 @@ def way_to_decide(
     *,
     described: Sequence[str] = (),
     client_secret: str = "",
-    start_options: Sequence[str] = (),
+    start_options: Mapping[str, str] | None = None,
 ) -> WayOut:
     """Return one command for each choice: the data of one of the `outsiders`, or that of the majority with `survivor`.
 
     The commands exclude each other, and each is refused once another has finished.
     """
-    secret = ["--client-secret", client_secret] if client_secret else []
-    recoveries = [_command("recover", namespace, stateful_set, pod, *secret) for pod in outsiders]
-    replacement = _command("start", namespace, stateful_set, survivor, *secret, *start_options)
+    etcd = {"user_cluster": namespace, "stateful_set": stateful_set}
+    recoveries = [ours("recover", **etcd, source=pod, client_secret=client_secret) for pod in outsiders]
+    replacement = ours("start", **etcd, source=survivor, client_secret=client_secret, **start_options or {})
     sides = f": {', or '.join(described)}" if described else ""
     sentence = (
         f"decide whose data is right{sides}. Run only one of these commands. `recover` restores the data of"
         f" {' or '.join(outsiders)} on every member, and `start` keeps the majority's data. Where the volume allows it,"
         " each sets the other data aside"
     )
-    return WayOut(sentence=sentence, commands=[*recoveries, replacement])
+    return WayOut.of(sentence, *recoveries, replacement)
 
 
 def way_to_bring_back(namespace: str, stateful_set: str, source: str) -> WayOut:
     """Return the recovery from data that a run has kept. `source` is POD/PATH."""
     sentence = "to restore that data in place of the present data, or with --dry-run to compare the two"
-    return WayOut(sentence=sentence, commands=[_command("recover", namespace, stateful_set, source)])
-
-
-def _command(name: str, namespace: str, stateful_set: str, source: str, *options: str) -> str:
-    etcd = ["--user-cluster", namespace, "--stateful-set", stateful_set]
-    return shlex.join(["replace-etcd", name, *etcd, "--source", source, *options])
+    return WayOut.of(
+        sentence, ours("recover", user_cluster=namespace, stateful_set=stateful_set, source=source)
+    )

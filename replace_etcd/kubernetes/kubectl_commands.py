@@ -1,37 +1,35 @@
-"""Builds the kubectl commands that remedies print, each as one line for a POSIX shell; no I/O.
+"""Builds the kubectl commands that remedies print, as values; no I/O.
 
 A change of the pod template starts a rollout, which consults neither etcd nor a PodDisruptionBudget. With one member
 down, the rollout would restart a survivor and lose the quorum. So every edit sets the update strategy `OnDelete`, in
 the same patch or before it.
 """
 
-import json
-import shlex
 from typing import Any
 
 from replace_etcd.cluster import Object, Patch
+from replace_etcd.models.commands import Command, Kubectl, ObjectPatch, ShellLine
 
 LOSES_DATA = "a pod that is re-created may start without its data, and its member then needs a replacement"
 _ON_DELETE: Object = {"type": "OnDelete"}
 
 
-def kubectl(namespace: str, *words: str) -> str:
-    """Return a kubectl command, quoted for a shell; the namespace is empty for cluster-scoped objects."""
-    return shlex.join(["kubectl", *(["-n", namespace] if namespace else []), *words])
+def kubectl(namespace: str, *words: str) -> Command:
+    """Return a kubectl command; the namespace is empty for cluster-scoped objects."""
+    return Kubectl(namespace=namespace, words=[*words])
 
 
-def patch(namespace: str, kind: str, name: str, change: Object | Patch) -> str:
+def patch(namespace: str, kind: str, name: str, change: Object | Patch) -> Command:
     """Return the command for a strategic merge patch, or for a JSON patch if the change is a list."""
-    options = ["--type=json"] if isinstance(change, list) else []
-    return kubectl(namespace, "patch", kind, name, *options, "-p", json.dumps(change, separators=(",", ":")))
+    return ObjectPatch(namespace=namespace, resource=kind, name=name, change=change)
 
 
-def delete_pod(namespace: str, pod: str) -> str:
+def delete_pod(namespace: str, pod: str) -> Command:
     """Return the command that deletes a pod, which the StatefulSet then recreates from the current template."""
     return kubectl(namespace, "delete", "pod", pod)
 
 
-def edit_config_map(stateful_set: Object, name: str, change: Object | Patch | None = None) -> list[str]:
+def edit_config_map(stateful_set: Object, name: str, change: Object | Patch | None = None) -> list[Command]:
     """Return the commands that change a ConfigMap of etcd, with a patch or, if none is given, in an editor.
 
     The first command stops rollouts, because controllers such as Reloader change the pod template when a ConfigMap
@@ -43,18 +41,18 @@ def edit_config_map(stateful_set: Object, name: str, change: Object | Patch | No
     return [stop_rollouts(stateful_set), edit]
 
 
-def edit_pod_spec(stateful_set: Object, **fields: Any) -> str:
+def edit_pod_spec(stateful_set: Object, **fields: Any) -> Command:
     """Return the command that merges fields into the spec of the pod template; None removes a field."""
     spec = {"updateStrategy": {**_ON_DELETE, "rollingUpdate": None}, "template": {"spec": fields}}
     return _patch_stateful_set(stateful_set, {"spec": spec})
 
 
-def edit_container(stateful_set: Object, container: str, **fields: Any) -> str:
+def edit_container(stateful_set: Object, container: str, **fields: Any) -> Command:
     """Return the command that merges fields into a container of the pod template; None removes a field."""
     return edit_pod_spec(stateful_set, containers=[{"name": container, **fields}])
 
 
-def edit_template(stateful_set: Object, operations: Patch) -> str:
+def edit_template(stateful_set: Object, operations: Patch) -> Command:
     """Return the command for a JSON patch of the pod template."""
     return _patch_stateful_set(stateful_set, [_replace_strategy(_ON_DELETE), *operations])
 
@@ -64,18 +62,18 @@ def removal(path: str, field: str, value: object) -> Patch:
     return [{"op": "test", "path": path + field, "value": value}, {"op": "remove", "path": path}]
 
 
-def stop_rollouts(stateful_set: Object) -> str:
+def stop_rollouts(stateful_set: Object) -> Command:
     """Return the command that sets `OnDelete`, so that changes of the pod template restart no pod."""
     return edit_template(stateful_set, [])
 
 
-def edit_by_hand(stateful_set: Object) -> list[str]:
+def edit_by_hand(stateful_set: Object) -> list[Command]:
     """Return the commands for an edit of the pod template that only a person can make."""
     namespace, name = _names(stateful_set)
     return [stop_rollouts(stateful_set), kubectl(namespace, "edit", "statefulset", name)]
 
 
-def return_to_template_of(stateful_set: Object, pod: Object) -> list[str]:
+def return_to_template_of(stateful_set: Object, pod: Object) -> list[Command]:
     """Return the commands that revert the StatefulSet to the template from which this pod was created.
 
     A plain `rollout undo` reverts to the previous revision, which no running pod may have, and starts a rollout.
@@ -84,10 +82,10 @@ def return_to_template_of(stateful_set: Object, pod: Object) -> list[str]:
     revision = pod["metadata"]["labels"]["controller-revision-hash"]
     number = kubectl(namespace, "get", "controllerrevision", revision, "-o", "jsonpath={.revision}")
     undo = kubectl(namespace, "rollout", "undo", "statefulset", name)
-    return [stop_rollouts(stateful_set), f'{undo} --to-revision="$({number})"']
+    return [stop_rollouts(stateful_set), ShellLine(parts=[undo, ' --to-revision="$(', number, ')"'])]
 
 
-def set_strategy(namespace: str, name: str, strategy: Object) -> str:
+def set_strategy(namespace: str, name: str, strategy: Object) -> Command:
     """Return the command that sets the update strategy. It may start a rollout, so all members must be healthy."""
     return patch(namespace, "statefulset", name, [_replace_strategy(strategy)])
 
@@ -118,6 +116,6 @@ def _names(stateful_set: Object) -> tuple[str, str]:
     return stateful_set["metadata"]["namespace"], stateful_set["metadata"]["name"]
 
 
-def _patch_stateful_set(stateful_set: Object, change: Object | Patch) -> str:
+def _patch_stateful_set(stateful_set: Object, change: Object | Patch) -> Command:
     namespace, name = _names(stateful_set)
     return patch(namespace, "statefulset", name, change)

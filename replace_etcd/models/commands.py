@@ -110,6 +110,17 @@ class EtcdctlInPod(_Command):
         return Kubectl(namespace=self.namespace, words=words).line(spelling)
 
 
+class OtherProgram(_Command):
+    """A command of any other program, such as `temporal`."""
+
+    kind: Literal["other"] = "other"
+    words: list[str]
+
+    def line(self, spelling: Spelling) -> str:  # noqa: ARG002
+        """Quote every word."""
+        return shlex.join(self.words)
+
+
 class ShellLine(_Command):
     """Commands that the shell's own syntax connects, such as a pipe, or the output of one as a word of another."""
 
@@ -123,8 +134,13 @@ class ShellLine(_Command):
 
 
 Command = Annotated[
-    OurCommand | Kubectl | ObjectPatch | EtcdctlInPod | ShellLine, Field(discriminator="kind")
+    OurCommand | Kubectl | ObjectPatch | EtcdctlInPod | OtherProgram | ShellLine, Field(discriminator="kind")
 ]
+
+
+def in_sequence(first: Command, *later: Command) -> ShellLine:
+    """Return one line in which each command runs only if the command before it has succeeded."""
+    return ShellLine(parts=[first, *(part for command in later for part in (" && ", command))])
 
 
 def ours(name: str, *arguments: str, **options: str | bool | None) -> OurCommand:

@@ -24,6 +24,8 @@ PROCEDURE = "procedure"
 """The name of the check that says which procedure is used, and why. A short plan shows that check, too."""
 TAKE_SNAPSHOT = "take a snapshot of a survivor, and store it outside the cluster"
 """The action by which the overview of a plan knows that a snapshot is taken."""
+Evidence = str | list[str]
+"""One statement, or several. An empty statement is left out."""
 
 
 class Verdict(StrEnum):
@@ -50,28 +52,37 @@ class Check(Message):
     """What `way_out` and `commands` were rendered from, if that is more than a sentence."""
 
     @classmethod
-    def of(cls, name: str, verdict: Verdict, evidence: str, way_out: WayOut | str = "") -> Self:
-        """Return a check from a remedy that is either a sentence, or a `WayOut` with commands."""
-        commands = way_out.commands if isinstance(way_out, WayOut) else []
-        return cls(name=name, verdict=verdict, evidence=evidence, way_out=str(way_out), commands=commands)
+    def of(cls, name: str, verdict: Verdict, evidence: Evidence, way_out: WayOut | str = "") -> Self:
+        """Return a check, with its released strings rendered from the statements and the remedy."""
+        statements = [evidence] if isinstance(evidence, str) else [each for each in evidence if each]
+        remedy = WayOut.of(way_out) if isinstance(way_out, str) else way_out
+        return cls(
+            name=name,
+            verdict=verdict,
+            evidence="; ".join(statements),
+            way_out=str(remedy),
+            commands=remedy.commands,
+            typed_statements=statements if len(statements) > 1 else [],
+            typed_remedy=None if remedy == WayOut.of(remedy.sentence) else remedy,
+        )
 
     @classmethod
-    def ok(cls, name: str, evidence: str) -> Self:
+    def ok(cls, name: str, evidence: Evidence) -> Self:
         """Return a check that passed."""
-        return cls(name=name, verdict=Verdict.OK, evidence=evidence)
+        return cls.of(name, Verdict.OK, evidence)
 
     @classmethod
-    def warn(cls, name: str, evidence: str, way_out: WayOut | str = "") -> Self:
+    def warn(cls, name: str, evidence: Evidence, way_out: WayOut | str = "") -> Self:
         """Return a warning, which does not prevent the replacement."""
         return cls.of(name, Verdict.WARN, evidence, way_out)
 
     @classmethod
-    def refuse(cls, name: str, evidence: str, way_out: WayOut | str) -> Self:
+    def refuse(cls, name: str, evidence: Evidence, way_out: WayOut | str) -> Self:
         """Return a reason to refuse the replacement."""
         return cls.of(name, Verdict.REFUSE, evidence, way_out)
 
     @classmethod
-    def require(cls, name: str, holds: bool, evidence: str, way_out: WayOut | str) -> Self:
+    def require(cls, name: str, holds: bool, evidence: Evidence, way_out: WayOut | str) -> Self:
         """Return a check that passed if `holds` is true, and a refusal otherwise."""
         return cls.ok(name, evidence) if holds else cls.refuse(name, evidence, way_out)
 
@@ -94,15 +105,15 @@ class Findings:
         self.checks: list[Check] = []
         self.may_go_on = True
 
-    def ok(self, name: str, evidence: str) -> None:
+    def ok(self, name: str, evidence: Evidence) -> None:
         """Record a check that passed."""
         self.checks.append(Check.ok(name, evidence))
 
-    def warn(self, name: str, evidence: str, way_out: WayOut | str = "") -> None:
+    def warn(self, name: str, evidence: Evidence, way_out: WayOut | str = "") -> None:
         """Record a warning, which does not prevent the replacement."""
         self.checks.append(Check.warn(name, evidence, way_out))
 
-    def refuse(self, name: str, evidence: str, way_out: WayOut | str, *, fatal: bool = False) -> None:
+    def refuse(self, name: str, evidence: Evidence, way_out: WayOut | str, *, fatal: bool = False) -> None:
         """Record a reason to refuse the replacement. `fatal` skips the later checks, which depend on this check."""
         self.checks.append(Check.refuse(name, evidence, way_out))
         self.may_go_on = self.may_go_on and not fatal
@@ -117,7 +128,7 @@ class Findings:
         """The number of checks with each verdict, such as "20 ok, 1 warn"."""
         return summary_of(self.checks)
 
-    def judge(self, name: str, holds: bool, evidence: str, way_out: WayOut | str) -> None:
+    def judge(self, name: str, holds: bool, evidence: Evidence, way_out: WayOut | str) -> None:
         """Record a check that passed if `holds` is true, and a refusal otherwise."""
         self.checks.append(Check.require(name, holds, evidence, way_out))
 

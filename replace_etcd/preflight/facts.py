@@ -13,10 +13,11 @@ from replace_etcd.kubernetes.pods.utility_image import utility_image_fields
 from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps, spec_as_started
 from replace_etcd.kubernetes.shapes.hosted_etcd import is_of_runbook
 from replace_etcd.kubernetes.shapes.pod_template import container_in
+from replace_etcd.models.commands import Command, EtcdctlInPod
 from replace_etcd.models.data_volume import Claim, DataVolume, PodVolume
 from replace_etcd.models.etcd_diagnosis import Cause, EtcdDiagnosis
 from replace_etcd.models.phase import PAST_THE_REMOVAL, Phase
-from replace_etcd.models.plan import Check, DrainedPod, Member, Resume, Verdict
+from replace_etcd.models.plan import Check, DrainedPod, Evidence, Member, Resume, Verdict
 from replace_etcd.models.record import Record
 from replace_etcd.models.target import OtherMember, ReplacementTarget, Survivor
 from replace_etcd.models.way_out import WayOut
@@ -121,9 +122,9 @@ class Manifest:
         found = self.pods[pod]
         return {**found, "spec": spec_as_started(found, self.container, self.config_maps, pod)}
 
-    def way_to_edit(self, sentence: str, *commands: str) -> WayOut:
+    def way_to_edit(self, sentence: str, *commands: Command) -> WayOut:
         """Return a remedy that edits the pod template under `OnDelete`, with the reminder to restore the strategy."""
-        return WayOut(sentence=sentence, commands=[*commands], afterwards=afterwards(self.stateful_set))
+        return WayOut.of(sentence, *commands, afterwards=afterwards(self.stateful_set))
 
 
 @dataclass(frozen=True)
@@ -213,8 +214,8 @@ class Members:
         """Return the members, with the statuses of these pods no longer counted for the majority."""
         return replace(self, statuses={pod: each for pod, each in self.statuses.items() if pod not in pods})
 
-    def command_for_people(self, arguments: list[str]) -> str:
-        """Return the shell line with which a person runs `etcdctl` in a healthy pod."""
+    def command_for_people(self, arguments: list[str]) -> EtcdctlInPod:
+        """Return the command with which a person runs `etcdctl` in a healthy pod."""
         return in_pod(self.observed, next(iter(self.statuses)), arguments, seconds=BY_HAND_SECONDS)
 
 
@@ -263,7 +264,7 @@ class Resumption:
         """Whether the new member is a voter already."""
         return self.resume is not None and self.resume.step is Phase.RESTORING
 
-    def refuse_unless_removed(self, name: str, evidence: str, way_out: WayOut | str) -> Check:
+    def refuse_unless_removed(self, name: str, evidence: Evidence, way_out: WayOut | str) -> Check:
         """Refuse to remove a member whose successor would not start. After the removal, a refusal helps nobody."""
         return Check.of(name, Verdict.WARN if self.is_removed else Verdict.REFUSE, evidence, way_out)
 

@@ -12,6 +12,7 @@ from replace_etcd.etcd.etcdctl import belongs_to
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
 from replace_etcd.kubernetes.shapes.known_shapes import REMOVAL_MARKER, usual_start
+from replace_etcd.models.commands import Command
 from replace_etcd.models.plan import Check, Member
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.facts import Failure, Manifest, Members
@@ -65,7 +66,7 @@ def way_to_add_as_learner(manifest: Manifest, members: Members, first: Failure) 
     old_data = "is deleted with its emptyDir" if is_lost else "stays on its volume"
     sentence = f"{WHICH_DATA}. Then let {first.replica} join as a learner; its old data {old_data}"
     afterwards = ", ".join(filter(None, ["start again for the next pod", kubectl_commands.afterwards(found)]))
-    return WayOut(sentence=sentence, commands=commands, afterwards=afterwards)
+    return WayOut.of(sentence, *commands, afterwards=afterwards)
 
 
 def _is_listed(pod: str, listed: list[Member]) -> bool:
@@ -90,13 +91,14 @@ def _start_script(manifest: Manifest, members: Members, first: Failure) -> str:
     )
 
 
-def _promotion(members: Members, learner: Member) -> str:
+def _promotion(members: Members, learner: Member) -> Command:
     """Return the command that retries the promotion, which etcd refuses until the learner is in sync."""
-    in_pod, _, listing = members.command_for_people(["member", "list"]).partition(" -- ")
-    promote = members.command_for_people(["member", "promote"]).partition(" -- ")[2]
+    promotion = members.command_for_people(["member", "promote"])
+    promote = shlex.join(promotion.words)
+    listing = shlex.join(members.command_for_people(["member", "list"]).words)
     own = shlex.quote(learner.peer_urls[0])
     script = (
         f'for _ in {{1..{PROMOTION_TRIES}}}; do {promote} "$({listing} | grep -F {own} | cut -d, -f1)" && exit;'
         " sleep 2; done; exit 1"
     )
-    return f"{in_pod} -- bash -c {shlex.quote(script)}"
+    return promotion.model_copy(update={"words": ["bash", "-c", script]})

@@ -64,7 +64,7 @@ def check_alone_on_claim(
     others = [pod["metadata"]["name"] for pod in users if pod["metadata"]["name"] not in own]
     evidence = f"{', '.join(others)} mount {claim}" if others else f"only {replica} mounts {claim}"
     commands = [delete_pod(manifest.namespace, pod) for pod in others if pod not in manifest.pods]
-    way_out = WayOut(sentence="delete those pods first", commands=commands)
+    way_out = WayOut.of("delete those pods first", *commands)
     return Check.require("no other pod on the volume", not others, evidence, way_out)
 
 
@@ -104,9 +104,7 @@ def check_cordon(node: Object, *, may_be_ours: bool) -> Judged[ReplicaNode]:
     is_cordoned = bool(node["spec"].get("unschedulable")) and not cordon_holders(node)
     if is_cordoned and not may_be_ours:
         sentence = "uncordon the node so that the new member can start there"
-        way_out = WayOut(
-            sentence=sentence, commands=[kubectl("", "uncordon", name)], afterwards="then start again"
-        )
+        way_out = WayOut.of(sentence, kubectl("", "uncordon", name), afterwards="then start again")
         return Judged(ReplicaNode(node), [Check.refuse("no cordon", f"{name} is cordoned", way_out)])
     checks = [Check.ok("no cordon", f"{name} is not cordoned")]
     if is_cordoned:
@@ -135,5 +133,5 @@ def check_utility_pod(
     if resumption.is_half_done and (is_of_a_run or mounts_claim):
         evidence = f"pod {name} was left by an earlier attempt; it will be deleted and recreated"
         return Judged(pod["metadata"]["uid"], [Check.warn("utility Pod", evidence)])
-    way_out = WayOut(sentence=f"delete pod {name} first", commands=[delete_pod(namespace, name)])
+    way_out = WayOut.of(f"delete pod {name} first", delete_pod(namespace, name))
     return Judged(None, [Check.refuse("utility Pod", f"pod {name} already exists", way_out)])

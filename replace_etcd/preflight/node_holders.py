@@ -68,4 +68,4 @@ def way_to_release(node: Object, user_cluster: str) -> WayOut:
         commands.append(kubectl("", "uncordon", name))
     removals = [f"{key}-" for key in keys if key in node["metadata"]["annotations"]]
     sentence = f"only if no replacement of {user_cluster} is running or unfinished, release the node"
-    return WayOut(sentence=sentence, commands=[*commands, kubectl("", "annotate", "node", name, *removals)])
+    return WayOut.of(sentence, *commands, kubectl("", "annotate", "node", name, *removals))

@@ -16,6 +16,7 @@ from replace_etcd.kubernetes.shapes.pod_template import (
     container_in,
     nothing_to_edit,
 )
+from replace_etcd.models.commands import ours
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.in_words import counted
 from replace_etcd.models.plan import Check
@@ -59,10 +60,8 @@ def refuse_stateful_set(found: FoundEtcd, unfinished: Unfinished, namespace: str
     begun = unfinished.target.stateful_set
     evidence = f"the unfinished replacement in {namespace} is of {begun}"
     if found.begun_exists:
-        start = f"replace-etcd start --user-cluster {namespace} --stateful-set {begun}"
-        return Check.refuse(
-            name, evidence, WayOut(sentence="finish that replacement first", commands=[start])
-        )
+        start = ours("start", user_cluster=namespace, stateful_set=begun)
+        return Check.refuse(name, evidence, WayOut.of("finish that replacement first", start))
     node = unfinished.record.node
     sentence = (
         f"if the StatefulSet is gone for good, check that {node} is not left cordoned, and delete the record"
@@ -81,8 +80,7 @@ def report_size(manifest: Manifest) -> Check:
 
 def way_to_delete_config_map(sentence: str, namespace: str, name: str) -> WayOut:
     """Return a remedy that deletes a ConfigMap."""
-    delete = [kubectl_commands.kubectl(namespace, "delete", "configmap", name)]
-    return WayOut(sentence=sentence, commands=delete)
+    return WayOut.of(sentence, kubectl_commands.kubectl(namespace, "delete", "configmap", name))
 
 
 def check_flag(manifest: Manifest, joining: Joining, copy: str) -> Judged[FlagPlace]:
@@ -103,7 +101,7 @@ def way_to_set_flag(manifest: Manifest, error: NotFound) -> WayOut:
     """Return the remedy if `--initial-cluster-state` cannot be edited. A variable in `env` overrides a ConfigMap."""
     found = manifest.stateful_set
     if not manifest.container:
-        return WayOut(sentence="set REPLACE_ETCD_CONTAINER to the etcd container")
+        return WayOut.of("set REPLACE_ETCD_CONTAINER to the etcd container")
     if isinstance(error, WrongConfigMap):
         sentence = "write `new` there, which no running member reads"
         commands = kubectl_commands.edit_config_map(found, error.config_map)

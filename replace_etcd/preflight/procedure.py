@@ -243,7 +243,7 @@ class PlannedProcedure(ABC):
         """Return the lines of the plan, in the order of the steps. An empty line stands for a skipped step."""
 
     @abstractmethod
-    def start_options(self, target: ReplacementTarget) -> list[str]:
+    def start_options(self, target: ReplacementTarget) -> dict[str, str]:
         """Return the options with which another `start` uses the same procedure."""
 
     # The recheck

@@ -145,9 +145,9 @@ async def _check_taints(tools: Toolbox, findings: Findings, pod: Object, name: s
     if node is None or not (taints := [taint["key"] for taint in untolerated_taints(pod, node)]):
         return
     evidence = f"the next pod {pod['metadata']['name']} does not tolerate {', '.join(taints)} on {name}"
-    way_out = WayOut(
-        sentence=f"let {name} accept the pod",
-        commands=[kubectl("", "uncordon", name)] if CORDON in taints else [],
+    way_out = WayOut.of(
+        f"let {name} accept the pod",
+        *([kubectl("", "uncordon", name)] if CORDON in taints else []),
         afterwards="then start again",
     )
     findings.refuse(f"scheduling on {name}", evidence, way_out)

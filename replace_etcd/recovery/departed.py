@@ -171,9 +171,9 @@ async def undo_edits_of_release_0_3(tools: Toolbox, attempt: Attempt, target: Re
         if now and "deletionTimestamp" not in now["metadata"] and would_restart(now, found, strategy):
             outdated.append(name)
     if outdated:
-        way_out = WayOut(
-            sentence="once every member is healthy, and not before, continue the rollout",
-            commands=[set_strategy(target.user_cluster, target.stateful_set, strategy)],
+        way_out = WayOut.of(
+            "once every member is healthy, and not before, continue the rollout",
+            set_strategy(target.user_cluster, target.stateful_set, strategy),
         )
         return [f"{on_delete_stays(outdated)}; {way_out}"]
     if strategy != ON_DELETE:

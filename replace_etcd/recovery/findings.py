@@ -6,6 +6,7 @@ from replace_etcd.diagnosis.membership import way_to_scale_back
 from replace_etcd.diagnosis.next_action import OUTLAST_A_RESTORE
 from replace_etcd.etcd.histories import EMPTY_REVISION, Relation
 from replace_etcd.kubernetes import kubectl_commands
+from replace_etcd.models.commands import OurCommand, ours
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cure, EtcdDiagnosis, NextAction, Problem
 from replace_etcd.models.plan import Findings
 from replace_etcd.models.recovery import (
@@ -156,7 +157,7 @@ def _ask(
 def way_to_choose(target: RecoveryTarget, question: choice.Question, action: NextAction | None) -> WayOut:
     """For the data of a quorum, a replacement of the other member is the least that helps."""
     if not question.choices:
-        return WayOut(sentence="name a snapshot with --from-snapshot FILE")
+        return WayOut.of("name a snapshot with --from-snapshot FILE")
     can_replace = (
         action and action.kind in (ActionKind.REPLACE, ActionKind.DECIDE) and not _all_serve(question)
     )
@@ -164,16 +165,15 @@ def way_to_choose(target: RecoveryTarget, question: choice.Question, action: Nex
         _command("start" if can_replace and each.reading is Reading.SERVING else "recover", target, each.name)
         for each in question.choices
     ]
-    return WayOut(
-        sentence="decide whose data is right, and run only the command that names it",
-        commands=commands,
+    return WayOut.of(
+        "decide whose data is right, and run only the command that names it",
+        *commands,
         afterwards="the other data stays on its volumes",
     )
 
 
-def _command(verb: str, target: RecoveryTarget, source: str) -> str:
-    etcd = f"--user-cluster {target.user_cluster} --stateful-set {target.stateful_set}"
-    return f"replace-etcd {verb} {etcd} --source {source}"
+def _command(verb: str, target: RecoveryTarget, source: str) -> OurCommand:
+    return ours(verb, user_cluster=target.user_cluster, stateful_set=target.stateful_set, source=source)
 
 
 def check_kept_source(
@@ -190,10 +190,10 @@ def check_kept_source(
 def way_to_kept_data(target: RecoveryTarget, kept: list[str]) -> WayOut:
     """Each directory gets a command, because the volumes of one recovery may have had different histories."""
     if not kept:
-        return WayOut(sentence="name a pod with --source, or a snapshot with --from-snapshot FILE")
-    return WayOut(
-        sentence="to restore kept data, run the command that names it, and read its plan",
-        commands=[_command("recover", target, name) for name in kept],
+        return WayOut.of("name a pod with --source, or a snapshot with --from-snapshot FILE")
+    return WayOut.of(
+        "to restore kept data, run the command that names it, and read its plan",
+        *[_command("recover", target, name) for name in kept],
     )
 
 
@@ -214,14 +214,10 @@ def _stop_members(target: RecoveryTarget, pods: list[str]) -> WayOut | None:
     if not pods or is_unsafe:
         return None
     stopped = {"replicas": 0, "persistentVolumeClaimRetentionPolicy": {"whenScaled": "Retain"}}
-    return WayOut(
-        sentence="stop the members and keep their claims, so that their data can be read",
-        commands=[
-            kubectl_commands.patch(
-                target.user_cluster, "statefulset", target.stateful_set, {"spec": stopped}
-            ),
-            kubectl_commands.kubectl(target.user_cluster, "delete", "pod", *pods, "--ignore-not-found"),
-        ],
+    return WayOut.of(
+        "stop the members and keep their claims, so that their data can be read",
+        kubectl_commands.patch(target.user_cluster, "statefulset", target.stateful_set, {"spec": stopped}),
+        kubectl_commands.kubectl(target.user_cluster, "delete", "pod", *pods, "--ignore-not-found"),
         afterwards="start again; the recovery starts the members",
     )
 

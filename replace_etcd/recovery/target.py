@@ -214,7 +214,7 @@ def _check_empty_dirs(observed: Observation, findings: Findings, target: Recover
     outdated = [name for name, pod in observed.pods.items() if revision_of(pod) != revision]
     if outdated and found["spec"]["updateStrategy"]["type"] != "OnDelete":
         evidence = f"a rollout would delete {', '.join(outdated)} with the data, once the members are Ready"
-        way_out = WayOut(sentence="stop the rollout", commands=[stop_rollouts(found)])
+        way_out = WayOut.of("stop the rollout", stop_rollouts(found))
         findings.refuse("rollout", evidence, way_out)
 
 

@@ -14,6 +14,7 @@ from replace_etcd.kubernetes.client.admin_cluster import ConfigException, connec
 from replace_etcd.kubernetes.client.configuration import Overrides
 from replace_etcd.kubernetes.client.kubeconfig import default_kubeconfig
 from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
+from replace_etcd.models.commands import ours
 from replace_etcd.models.diagnosed import Diagnosed, DiagnosedEtcd, DiagnosedMember, KeptData, State
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cure
 from replace_etcd.models.invalid import did_you_mean
@@ -147,17 +148,22 @@ def _diagnosed(found: ExaminedEtcd, kept: dict[str, Kept]) -> DiagnosedEtcd:
 
 def _next_step(found: ExaminedEtcd) -> WayOut:
     """Return the next action with a command. Before a lost quorum is touched, its evidence is saved."""
-    again, diagnosis = f"replace-etcd diagnose --user-cluster {found.etcd.namespace}", found.diagnosis
+    again = ours("diagnose", user_cluster=found.etcd.namespace)
+    diagnosis = found.diagnosis
     if found.recovery:
         return found.recovery.way_out
     if diagnosis is None or diagnosis.next is None or diagnosis.next.kind is ActionKind.NOTHING:
-        return WayOut(sentence=f"{FIX_ACCESS}; then diagnose again", commands=[again])
+        return WayOut.of(f"{FIX_ACCESS}; then diagnose again", again)
     step = diagnosis.next.way_out
-    sentence, commands = without_passwords(step.sentence), step.commands or [again]
+    sentence = without_passwords(step.sentence)
+    commands = step.typed_commands or [again]
     if diagnosis.cure is Cure.RESTORE:
         sentence += ". Save the evidence before anything is restarted"
-        commands = [f"{again} --report etcd-report.json", *step.commands]
-    return WayOut(sentence=sentence, commands=commands, afterwards=step.afterwards)
+        commands = [
+            ours("diagnose", user_cluster=found.etcd.namespace, report="etcd-report.json"),
+            *step.typed_commands,
+        ]
+    return WayOut.of(sentence, *commands, afterwards=step.afterwards)
 
 
 def _summary(found: ExaminedEtcd, state: State) -> str:

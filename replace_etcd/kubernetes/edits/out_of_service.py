@@ -56,9 +56,9 @@ def taint_removal(node: Object, user_cluster: str) -> Patch:
 
 def way_to_detach(node: str) -> WayOut:
     """Return the remedy for a volume that is still attached to a machine that is confirmed to be off."""
-    return WayOut(
-        sentence=f"a network volume leaves {node} only after six minutes, or at once with this taint",
-        commands=[kubectl("", "taint", "node", node, f"{KEY}=nodeshutdown:NoSchedule")],
+    return WayOut.of(
+        f"a network volume leaves {node} only after six minutes, or at once with this taint",
+        kubectl("", "taint", "node", node, f"{KEY}=nodeshutdown:NoSchedule"),
         afterwards="the taint also frees the volumes of the node's other terminating pods, and has to be removed"
         " before the machine is turned on again",
     )

@@ -58,14 +58,10 @@ def on_delete_stays(pods: list[str]) -> str:
 def way_to_roll_out(target: ReplacementTarget) -> WayOut:
     """Return the remedy that restores the update strategy. It restarts pods, so every member must be healthy first."""
     if not target.data_volume.follows_replica:
-        return WayOut(sentence=f"do not continue the rollout: {kubectl_commands.LOSES_DATA}")
-    return WayOut(
-        sentence="once every member is healthy, and not before, continue the rollout",
-        commands=[
-            kubectl_commands.set_strategy(
-                target.user_cluster, stateful_set_name(target), target.update_strategy
-            )
-        ],
+        return WayOut.of(f"do not continue the rollout: {kubectl_commands.LOSES_DATA}")
+    return WayOut.of(
+        "once every member is healthy, and not before, continue the rollout",
+        kubectl_commands.set_strategy(target.user_cluster, stateful_set_name(target), target.update_strategy),
     )
 
 

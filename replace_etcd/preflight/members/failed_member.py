@@ -6,6 +6,7 @@ from replace_etcd.diagnosis.membership import way_to_remove
 from replace_etcd.diagnosis.next_action import are_replaced_together
 from replace_etcd.etcd.etcdctl import belongs_to, is_address, reachable_urls
 from replace_etcd.kubernetes.ordinals import ordinal_of
+from replace_etcd.models.commands import ours
 from replace_etcd.models.plan import NOTHING_TO_REPLACE, Check, Member
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.target import OtherMember, Survivor
@@ -217,7 +218,7 @@ def refuse_without_peer_url(members: Members, failure: Failure) -> Check | None:
     evidence = f"the peer URL of {failure.replica} cannot be derived from its template or the other members"
     command = members.command_for_people(["member", "add", failure.member.name, "--peer-urls=URL"])
     sentence = "add the member with its peer URL, then start again to resume the replacement"
-    return Check.refuse("peer URL", evidence, WayOut(sentence=sentence, commands=[command]))
+    return Check.refuse("peer URL", evidence, WayOut.of(sentence, command))
 
 
 def way_without_failed_member(manifest: Manifest, members: Members, unfinished: Unfinished) -> WayOut | str:
@@ -226,16 +227,16 @@ def way_without_failed_member(manifest: Manifest, members: Members, unfinished: 
         return "add the missing member first"
     if unfinished.record is None:
         return NOTHING_TO_REPLACE
-    take_over = f"replace-etcd take-over {manifest.namespace} --reason 'it has recovered'"
+    take_over = ours("take-over", manifest.namespace, reason="it has recovered")
     if unfinished.is_own:
         sentence = (
             "the member has recovered; to roll back the changes, `resolve` with `abandon`, then take over the"
             " record"
         )
-        return WayOut(sentence=sentence, commands=[take_over])
+        return WayOut.of(sentence, take_over)
     if unfinished.record.outcome is not None:
         sentence = "the member has recovered; roll back the changes of the earlier run with"
-        return WayOut(sentence=sentence, commands=[take_over])
+        return WayOut.of(sentence, take_over)
     return (
         "the member has recovered; the workflow RestoreInterruptedReplacement rolls back the changes of the"
         " earlier run"

@@ -9,6 +9,7 @@ from datetime import UTC, datetime, timedelta
 
 from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.kubectl_commands import kubectl
+from replace_etcd.models.commands import Command
 from replace_etcd.models.plan import Check
 from replace_etcd.models.way_out import WayOut
 
@@ -23,18 +24,16 @@ def last_start(survivors: Collection[Object], container: str, replica: str) -> C
     evidence = "; ".join(_describe(pod, container, now) for pod in recent or survivors)
     if not recent:
         return Check.ok(LAST_START, evidence)
-    way_out = WayOut(
-        sentence=f"the data of {replica} cannot be compared with theirs, so find out why they started",
-        commands=[_logs_command(pod, container) for pod in recent],
-        afterwards=(
-            '`"member-initialized":false` shows a start without data: unless etcd is new, the survivors may lack'
-            f" writes that {replica} has acknowledged"
-        ),
+    way_out = WayOut.of(
+        f"the data of {replica} cannot be compared with theirs, so find out why they started",
+        *[_logs_command(pod, container) for pod in recent],
+        afterwards='`"member-initialized":false` shows a start without data: unless etcd is new, the survivors may lack'
+        f" writes that {replica} has acknowledged",
     )
     return Check.warn(LAST_START, evidence, way_out)
 
 
-def _logs_command(pod: Object, container: str) -> str:
+def _logs_command(pod: Object, container: str) -> Command:
     """Return the kubectl command for a container's previous log, or for its current log if it was never restarted."""
     previous = ["--previous"] if _restarts(pod, container) else []
     return kubectl(pod["metadata"]["namespace"], "logs", pod["metadata"]["name"], "-c", container, *previous)

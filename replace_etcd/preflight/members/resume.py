@@ -10,7 +10,6 @@ flag, update strategy and PodDisruptionBudget. The run begins with the phase
 """
 
 import re
-import shlex
 from collections.abc import Collection
 from dataclasses import replace
 
@@ -19,6 +18,7 @@ from replace_etcd.kubernetes.edits.held_pod import has_finalizer, is_held
 from replace_etcd.kubernetes.shapes.flag_in_config_map import copied_from, is_in_config_map
 from replace_etcd.kubernetes.shapes.known_shapes import expects_entrypoint
 from replace_etcd.kubernetes.shapes.pod_template import container_in, flag_text_in
+from replace_etcd.models.commands import OtherProgram, ours
 from replace_etcd.models.etcd_diagnosis import Cause
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.phase import BEFORE_THE_EDIT, PAST_THE_REMOVAL, Phase
@@ -60,7 +60,7 @@ def check_record(
             namespace, "configmap", record_name, {"data": {"taken-over-by-hand": None}}
         )
         sentence = "wait until it is finished, or give the record back"
-        verdict = Check.refuse(NAME, evidence, WayOut(sentence=sentence, commands=[give]))
+        verdict = Check.refuse(NAME, evidence, WayOut.of(sentence, give))
     elif _is_own_unused_record(record, run_id):
         verdict = Check.ok(NAME, "the record belongs to this run")
     elif chain is Chain.CLOSED:
@@ -72,18 +72,17 @@ def check_record(
     elif chain is Chain.UNKNOWN and request.take_over:
         return Judged(continued, [Check.warn(NAME, f"{evidence}; taken over: {request.take_over}")])
     elif chain is Chain.UNKNOWN and record.held_by:
-        way_out = WayOut(
-            sentence=f"ask {record.held_by} to finish or abort it: the same command continues it on that machine."
+        way_out = WayOut.of(
+            f"ask {record.held_by} to finish or abort it: the same command continues it on that machine."
             " If that machine is gone for good, take the record over",
-            commands=[shlex.join(["replace-etcd", "take-over", namespace, "--reason", "WHY"])],
-            afterwards="then start again",
-        )
+            ours("take-over", namespace, reason="WHY"),
+        ).then_start_again()
         verdict = Check.refuse(NAME, evidence, way_out)
     elif chain is Chain.UNKNOWN:
         verdict = Check.refuse(NAME, f"{evidence}; its Temporal cannot be asked", BY_HAND)
     else:
-        cancel = shlex.join(["temporal", "workflow", "cancel", "--workflow-id", record.workflow_id])
-        way_out = WayOut(sentence=f"wait for {record.workflow_id}, or stop it", commands=[cancel])
+        cancel = OtherProgram(words=["temporal", "workflow", "cancel", "--workflow-id", record.workflow_id])
+        way_out = WayOut.of(f"wait for {record.workflow_id}, or stop it", cancel)
         verdict = Check.refuse(NAME, evidence, way_out)
     return Judged(Unfinished(), [verdict])
 

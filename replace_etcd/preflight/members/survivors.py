@@ -29,7 +29,7 @@ def check_statuses(members: Members, failure: Failure, resumption: Resumption) -
     own = (failure.member.id, resumption.added_member_id)
     learners = [member.id for member in members.listed if member.learner and member.id not in own]
     removals = [members.command_for_people(["member", "remove", each]) for each in learners]
-    way_out = WayOut(sentence="promote the learner at the leader, or remove it", commands=removals)
+    way_out = WayOut.of("promote the learner at the leader, or remove it", *removals)
     no_learner = Check.require(
         "no learner", not learners, f"learners: {', '.join(learners) or 'none'}", way_out
     )

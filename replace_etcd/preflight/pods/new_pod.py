@@ -69,9 +69,9 @@ def check_old_pod(
         if of_template:  # the new pod is restarted once, too
             operation = {"op": "remove", "path": "/spec/template/metadata/finalizers"}
             commands.insert(0, kubectl_commands.edit_template(stateful_set, [operation]))
-        way_out = WayOut(
-            sentence="make sure that the finalizer's controller has finished its work, then remove the finalizer",
-            commands=commands,
+        way_out = WayOut.of(
+            "make sure that the finalizer's controller has finished its work, then remove the finalizer",
+            *commands,
             afterwards=kubectl_commands.afterwards(stateful_set) if of_template else "",
         )
         whose = "the pod template" if of_template else replica
@@ -206,9 +206,9 @@ def way_onto_node(node: str, found: list[node_fit.Obstacle]) -> WayOut:
     commands = [kubectl("", verb, "node", node, *words) for verb, words in changes.items() if words]
     if all(each.taint or each.labels for each in found):
         sentence = f"if {node} may run etcd again, change its taints or labels so that the pod fits there"
-        return WayOut(sentence=sentence, commands=commands)
+        return WayOut.of(sentence, *commands)
     sentence = f"fix the reported scheduling problem on {node}; {IF_TEMPLATE_CHANGES}"
-    return WayOut(sentence=sentence, commands=commands)
+    return WayOut.of(sentence, *commands)
 
 
 def check_references(

@@ -112,9 +112,7 @@ def check_other_nodes(
     # The pod would start within a second, with `--initial-cluster-state=existing` and while its old member is still
     # listed, and the run would roll back.
     sentence = "cordon those nodes for the duration of the replacement"
-    way_out = WayOut(
-        sentence=sentence, commands=[kubectl("", "cordon", *free)], afterwards="then start again"
-    )
+    way_out = WayOut.of(sentence, kubectl("", "cordon", *free), afterwards="then start again")
     return Judged(can_move, [Check.refuse(name, evidence, way_out)])
 
 

@@ -170,8 +170,8 @@ class PlannedInPlace(PlannedProcedure):
     ) -> list[str]:
         return actions.with_new_volume(target) if target.volume_to_leave else _actions_on_same_volume(target)
 
-    def start_options(self, target: ReplacementTarget) -> list[str]:
-        return ["--procedure", "in-place"]
+    def start_options(self, target: ReplacementTarget) -> dict[str, str]:
+        return {"procedure": "in-place"}
 
     def relies_on_budget(self, target: ReplacementTarget) -> bool:
         return False

@@ -193,8 +193,8 @@ class PlannedRunbook(PlannedProcedure):
     ) -> list[str]:
         return runbook_actions(request, target, has_backup=has_backup)
 
-    def start_options(self, target: ReplacementTarget) -> list[str]:
-        return ["--procedure", "runbook", "--drain", target.drain_mode]
+    def start_options(self, target: ReplacementTarget) -> dict[str, str]:
+        return {"procedure": "runbook", "drain": target.drain_mode}
 
     def relies_on_budget(self, target: ReplacementTarget) -> bool:
         return not (self.edit_policy.allows_edits or target.is_removed)

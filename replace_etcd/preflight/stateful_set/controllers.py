@@ -93,9 +93,9 @@ def _check_field_owners(manifest: Manifest, found: list[FieldOwner]) -> Check:
 def way_to_remove_ownership(manifest: Manifest) -> WayOut:
     """Return the remedy that clears the StatefulSet's field managers."""
     change = [replaced("/metadata/managedFields", [{}])]
-    return WayOut(
-        sentence="use --procedure in-place; or pause it, then remove its ownership",
-        commands=[kubectl_commands.patch(manifest.namespace, "statefulset", manifest.name, change)],
+    return WayOut.of(
+        "use --procedure in-place; or pause it, then remove its ownership",
+        kubectl_commands.patch(manifest.namespace, "statefulset", manifest.name, change),
     )
 
 

@@ -53,9 +53,9 @@ def check_service(seen: HeadlessService | None, namespace: str) -> Judged[str]:
 def way_to_publish_all_pods(namespace: str, service: str) -> WayOut:
     """Return the remedy that gives a pod its DNS name before the pod is Ready."""
     change = {"spec": {"publishNotReadyAddresses": True}}
-    return WayOut(
-        sentence="set publishNotReadyAddresses on the Service, which restarts no pod",
-        commands=[kubectl_commands.patch(namespace, "service", service, change)],
+    return WayOut.of(
+        "set publishNotReadyAddresses on the Service, which restarts no pod",
+        kubectl_commands.patch(namespace, "service", service, change),
         afterwards="with the permission to get and patch services, replace-etcd makes this change itself",
     )
 

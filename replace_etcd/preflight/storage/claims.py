@@ -10,6 +10,7 @@ from replace_etcd.kubernetes.kubectl_commands import delete_pod, kubectl, patch
 from replace_etcd.kubernetes.placement.scheduling import volume_fits
 from replace_etcd.kubernetes.placement.storage import claim_problem, claims_of, volume_problem
 from replace_etcd.kubernetes.pods.new_pod import new_pod
+from replace_etcd.models.commands import in_sequence
 from replace_etcd.models.plan import Check
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.surroundings import Surroundings
@@ -72,11 +73,9 @@ def way_to_new_claim(
     """
     namespace = members.observed.namespace
     if is_refused and not resumption.is_removed:
-        return WayOut(
-            sentence=(
-                f"resolve the other refusals, then plan again to get the commands; do not delete {failure.replica}:"
-                " its member would rejoin on an empty volume, without the writes that it has acknowledged"
-            )
+        return WayOut.of(
+            f"resolve the other refusals, then plan again to get the commands; do not delete {failure.replica}:"
+            " its member would rejoin on an empty volume, without the writes that it has acknowledged"
         )
     steps = [delete_pod(namespace, failure.replica)]
     if claim and not claim["metadata"].get("deletionTimestamp"):
@@ -90,7 +89,7 @@ def way_to_new_claim(
         sentence = f"remove the member, and only then {sentence}"
     if not same_volume:
         sentence = f"make sure that the claim's StorageClass can provide a volume; {sentence}"
-    return WayOut(sentence=sentence, commands=[" && ".join(steps)], afterwards="then start again")
+    return WayOut.of(sentence, in_sequence(*steps)).then_start_again()
 
 
 def check_other_claims(

@@ -60,9 +60,9 @@ def check_pod_adds_itself(
         return Check.warn(ADDS_ITSELF, evidence)
     if is_refused:
         return Check.refuse(ADDS_ITSELF, evidence, "resolve the other refusals, and plan again")
-    way_out = WayOut(
-        sentence="remove the member, so that the image can add a new one; do not delete the pod",
-        commands=[members.command_for_people(["member", "remove", failure.member.id])],
+    way_out = WayOut.of(
+        "remove the member, so that the image can add a new one; do not delete the pod",
+        members.command_for_people(["member", "remove", failure.member.id]),
         afterwards=f"if {failure.replica} hangs, or has not joined after its container's next restart, start again",
     )
     return Check.refuse(ADDS_ITSELF, evidence, way_out)
@@ -94,9 +94,9 @@ def check_failed_node(
         if volume.outlives_pod
         else ""
     )
-    way_out = WayOut(
-        sentence=f"bring {node.name} back; or, if it is lost, {stale}remove the member before its pod is deleted",
-        commands=[members.command_for_people(["member", "remove", failure.member.id])],
+    way_out = WayOut.of(
+        f"bring {node.name} back; or, if it is lost, {stale}remove the member before its pod is deleted",
+        members.command_for_people(["member", "remove", failure.member.id]),
         afterwards="then start again, and confirm that the machine is off",
     )
     return [Check.refuse(DEAD_NODE, evidence, way_out)]
