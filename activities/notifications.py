@@ -59,7 +59,7 @@ class NotificationActivities(Activities):
         pages = self._tools.settings.notify_link_url.rstrip("/")
         kind = kinds.of_action(notice.action)
         answers = [
-            command(choice, notice.run_id, kind) for choice in notice.choices if choice in kind.answers
+            str(command(choice, notice.run_id, kind)) for choice in notice.choices if choice in kind.answers
         ]
         link = f"{pages}/replacements/{quote(notice.run_id, safe='')}" if pages else ""
         show = f"replace-etcd status {notice.run_id}"

@@ -112,7 +112,7 @@ async def worker_warnings(services: Services) -> list[str]:
     """Warnings that a started run may not progress for lack of a worker; an error here does not fail the start."""
     try:
         if not await replacements.has_worker(services.client, services.task_queue):
-            return [replacements.no_worker(services.task_queue)]
+            return [str(replacements.no_worker(services.task_queue))]
         if not await replacements.waits_have_worker(services.client, services.task_queue):
             return [replacements.no_worker_for_waits(services.task_queue)]
     except RPCError as error:

@@ -13,7 +13,7 @@ from typing import TypeVar
 from temporalio.client import WorkflowExecutionDescription
 from temporalio.service import RPCError
 
-from replace_etcd.api.problems import Problem, not_found, unavailable
+from replace_etcd.api.problems import Problem, all_of, not_found, unavailable
 from replace_etcd.api.services import Services, temporal_errors
 from replace_etcd.audit.store import AuditStore, BadCursor
 from replace_etcd.audit.views import Filters, Page, ReplacementDetails
@@ -88,7 +88,7 @@ async def find(services: Services, name: str) -> FoundRun:
     if details is not None and not (errors and details.replacement.outcome is None):
         return _in_audit(details)
     if errors:
-        raise unavailable("; ".join(dict.fromkeys(errors)))
+        raise unavailable(all_of(errors))
     raise not_found(f"there is no replacement {name}; GET /v1/replacements lists all")
 
 

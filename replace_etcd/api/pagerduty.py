@@ -23,6 +23,7 @@ from replace_etcd.api.services import InjectedServices, Services
 from replace_etcd.api.settings import ApiSettings
 from replace_etcd.api.tokens import Role, Token
 from replace_etcd.models import Message
+from replace_etcd.models.commands import ours
 from replace_etcd.runtime.text_file import read_text
 
 SOURCE = "pagerduty"
@@ -151,8 +152,7 @@ async def _ignore_stale_event(services: Services, alert: Alert, age: timedelta) 
     when = f"the event is {abs(age) / timedelta(hours=1):.1f} h in the {'past' if age > timedelta() else 'future'}"
     run = (await alerts.recall(services, [alert])).get(alert.identity)
     if run is None:
-        where = f" --admin-cluster {alert.admin_cluster}" if alert.admin_cluster else ""
-        plan = f"replace-etcd plan --user-cluster {alert.user_cluster}{where}"
+        plan = ours("plan", user_cluster=alert.user_cluster, admin_cluster=alert.admin_cluster)
         why = f"{when}, so nothing was started; if the member is still down, run: {plan}"
         return alerts.ignored(services, SOURCE, alert.identity, why)
     details = await services.ask(lambda store: store.show(run.run_id or ""))

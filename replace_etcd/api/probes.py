@@ -7,7 +7,7 @@ from collections.abc import Awaitable
 from fastapi import APIRouter, Request, Response
 from temporalio.service import RPCError
 
-from replace_etcd.api.problems import documented
+from replace_etcd.api.problems import all_of, documented
 from replace_etcd.api.services import InjectedServices, Services
 from replace_etcd.audit.store import AuditUnavailable
 from replace_etcd.models import Message
@@ -51,12 +51,14 @@ class ReadinessCheck:
             *(_answer(replacements.has_worker(client, task_queue)) for task_queue in task_queues),
         )
         without = [
-            replacements.no_worker(queue) for queue, has in zip(task_queues, polled, strict=True) if not has
+            str(replacements.no_worker(queue))
+            for queue, has in zip(task_queues, polled, strict=True)
+            if not has
         ]
         return Readiness(
             ready=any(polled) and known is not None,
             temporal="Temporal does not answer" if None in polled else OK,
-            worker="unknown" if None in polled else "; ".join(without) or OK,
+            worker="unknown" if None in polled else str(all_of(without or [OK])),
             audit="the audit database does not answer" if known is None else OK,
             tokens=self._services.tokens.problem or OK,
         )

@@ -1,12 +1,14 @@
 """Error responses in the format of RFC 9457, for errors of the API and of its framework."""
 
 import json
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from http import HTTPStatus
 from typing import Any
 
 from pydantic import BaseModel, Field
 from starlette.responses import Response
+
+from replace_etcd.models.failure import Failure
 
 MEDIA_TYPE = "application/problem+json"
 
@@ -24,12 +26,19 @@ class Problem(Exception):
     """An error response; `detail` says what is wrong and what to do."""
 
     def __init__(
-        self, status: int, kind: str, detail: str, *, headers: Mapping[str, str] | None = None, **more: Any
+        self,
+        status: int,
+        kind: str,
+        detail: str | Failure,
+        *,
+        headers: Mapping[str, str] | None = None,
+        **more: Any,
     ) -> None:
-        super().__init__(detail)
+        super().__init__(str(detail))
         self.status = status
         self.kind = kind
-        self.detail = detail
+        self.failure = detail if isinstance(detail, Failure) else Failure(cause=detail)
+        self.detail = str(detail)
         self.headers = dict(headers or {})
         self.more = more
 
@@ -45,12 +54,18 @@ class Problem(Exception):
         return Response(content, status_code=self.status, headers=self.headers, media_type=MEDIA_TYPE)
 
 
+def all_of(statements: Iterable[str]) -> Failure:
+    """The detail of a problem that has several statements of equal rank, each once."""
+    first, *others = dict.fromkeys(statements)
+    return Failure(cause=first, findings=others)
+
+
 def not_found(detail: str) -> Problem:
     """A 404 problem."""
     return Problem(404, "not-found", detail)
 
 
-def unavailable(detail: str) -> Problem:
+def unavailable(detail: str | Failure) -> Problem:
     """A 503 problem, which asks the client to retry."""
     return Problem(503, "unavailable", detail, headers={"Retry-After": "5"})
 

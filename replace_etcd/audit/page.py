@@ -11,12 +11,13 @@ from typing import Any
 from jinja2 import Environment, PackageLoader, StrictUndefined
 from markupsafe import Markup
 
-from replace_etcd import __version__
+from replace_etcd import __version__, shown_values
 from replace_etcd.audit.timeline import lasted, timeline_of
 from replace_etcd.audit.views import ReplacementDetails
 from replace_etcd.audit.year import state_of
-from replace_etcd.models.advice_text import is_command, lines_of, printable, way_out_of
+from replace_etcd.models.advice_text import printable
 from replace_etcd.models.audit import ANSWERS, AuditEvent, EventKind
+from replace_etcd.models.commands import ours
 from replace_etcd.models.internal import without_internal_fields
 from replace_etcd.models.plan import Member
 from replace_etcd.models.step_words import doing
@@ -131,12 +132,14 @@ def environment() -> Environment:
         "css": state_of,
         "text": _text,
         "doing": doing,
-        "lines": lines_of,
         "printable": printable,
         "prose": _prose,
-        "way_out": way_out_of,
+        "account": shown_values.account_of,
+        "account_of_failure": shown_values.account_of_failure,
+        "remedy": shown_values.remedy_of,
+        "statements": shown_values.statements_of,
+        "error": shown_values.error_of,
     }
     templates.filters |= filters
-    templates.tests["command"] = is_command
-    templates.globals |= {"version": __version__, "frame": "base.html"}
+    templates.globals |= {"version": __version__, "frame": "base.html", "ours": ours}
     return templates

@@ -16,11 +16,13 @@ from typing import TYPE_CHECKING, NoReturn
 
 from temporalio.client import Client, WorkflowExecutionDescription, WorkflowExecutionStatus
 
+from replace_etcd import shown_values
 from replace_etcd.cli import invocation, questions, terminal
 from replace_etcd.cli.exits import SIGNALS, CliError, Exit, print_message
 from replace_etcd.cli.follow import follow
 from replace_etcd.cli.questions import Answer
 from replace_etcd.cli.render.progress import Narrator, ProgressView
+from replace_etcd.cli.wording import Part, line_of, text_of
 from replace_etcd.models import kinds
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.phase_tables import Changes, Standing
@@ -72,19 +74,20 @@ def standing_of(run: Run, progress: Progress | None = None) -> Standing:
     return kinds.of_type(run.workflow_type).standing(phase, progress)
 
 
-def how_to_go_on(run: Run, *, can_roll_back: bool | None = None) -> str:
+def how_to_go_on(run: Run, *, can_roll_back: bool | None = None) -> list[Part]:
     """The commands for a suspended run; by default, its phase decides whether a rollback is offered."""
     if can_roll_back is None:
         can_roll_back = standing_of(run).changes is not Changes.IRREVERSIBLE
     command = kinds.of_type(run.workflow_type).command_to_continue(run.id)
-    text = f"{run.id} is suspended; continue it with:\n  {command}"
-    abort = f"\nor roll it back with:\n  replace-etcd abort {answers.user_cluster_of(run.id)}"
-    return text + (abort if can_roll_back else "")
+    go_on: list[Part] = [f"{run.id} is suspended; continue it with:\n  ", command]
+    if can_roll_back:
+        go_on += ["\nor roll it back with:\n  ", answers.about_run("abort", run.id)]
+    return go_on
 
 
 def suspension(run: Run) -> str:
     """The state in which a suspended run has left the cluster, and how to continue the run."""
-    return _needs_newer_release(run) or f"{standing_of(run).words}\n{how_to_go_on(run)}"
+    return _needs_newer_release(run) or text_of([f"{standing_of(run).words}\n", *how_to_go_on(run)])
 
 
 def require_known_phase(run: Run) -> None:
@@ -230,8 +233,10 @@ class Attendant:
             self._note_sleep()
             await asyncio.sleep(POLL_SECONDS)
         raise CliError(
-            f"the local Temporal server has exited{self._session.server.end_of_log()}\n"
-            + how_to_go_on(self._run, can_roll_back=False),
+            [
+                f"the local Temporal server has exited{self._session.server.end_of_log()}\n",
+                *how_to_go_on(self._run, can_roll_back=False),
+            ],
             Exit.FAILED,
         )
 
@@ -287,7 +292,9 @@ class Attendant:
             return False
         is_new = (child.id, progress.waiting_since) not in self._answered | self._unanswered
         if progress.waiting_for and is_new:
-            view.say(f"{child.id} waits for a decision: {progress.reason}")
+            view.say(
+                f"{child.id} waits for a decision: {shown_values.account_of_progress(progress).what_happened}"
+            )
         return await self._handle(child, progress, view)
 
     async def _handle(self, run: Run, progress: Progress, view: ProgressView) -> bool:
@@ -338,7 +345,7 @@ class Attendant:
             if progress and (run.id, progress.waiting_since) in self._unanswered:
                 lines.append(f"{run.id} is suspended until it gets one of these answers:")
                 lines += [
-                    f"  {answers.command(choice, run.id, kinds.of_type(run.workflow_type))}"
+                    f"  {line_of(answers.command(choice, run.id, kinds.of_type(run.workflow_type)))}"
                     for choice in progress.choices
                 ]
             if standing_of(run, progress).changes is Changes.IRREVERSIBLE:
@@ -412,11 +419,10 @@ async def _send(client: Client, run: Run, answer: Answer) -> bool:
         print_message(f"the answer was rejected: {error}")
         return False
     except TimeoutError as error:
-        go_on = f"check with:\n  replace-etcd status {answers.user_cluster_of(run.id)}"
-        raise CliError(
-            f"{error}\n{how_to_go_on(run, can_roll_back=False) if invocation.is_local() else go_on}",
-            Exit.FAILED,
-        ) from None
+        go_on: list[Part] = ["check with:\n  ", answers.about_run("status", run.id)]
+        if invocation.is_local():
+            go_on = how_to_go_on(run, can_roll_back=False)
+        raise CliError([f"{error}\n", *go_on], Exit.FAILED) from None
     return True
 
 

@@ -22,10 +22,11 @@ from replace_etcd.cli import invocation, same_cluster
 from replace_etcd.cli.exits import CliError, Exit, print_message
 from replace_etcd.local import LocalError
 from replace_etcd.models import Message
+from replace_etcd.models.commands import ours
 from replace_etcd.models.discovery import DiscoveryRequest
 from replace_etcd.models.invalid import did_you_mean, invalid_setting
 from replace_etcd.models.survey import SurveyRequest
-from replace_etcd.runs.answers import user_cluster_of
+from replace_etcd.runs.answers import about_run, user_cluster_of
 from replace_etcd.runtime.waiting import waiting_for
 from replace_etcd.settings import Settings
 from replace_etcd.temporal import any_id, replacements, search_attributes, service, worker_queries
@@ -107,8 +108,8 @@ async def expected_errors() -> AsyncIterator[None]:
     except (LocalError, worker_queries.NoAnswer) as error:
         raise CliError(str(error), Exit.FAILED) from None
     except replacements.ReplacementAlreadyRunning as error:
-        name = user_cluster_of(error.workflow_id)
-        raise CliError(f"{error}; follow it with: replace-etcd watch {name}", Exit.REFUSED) from None
+        watch = about_run("watch", error.workflow_id)
+        raise CliError([f"{error}; follow it with: ", watch], Exit.REFUSED) from None
     except RPCError as error:
         raise CliError(f"Temporal returned an error: {in_words(error)}", Exit.FAILED) from None
 
@@ -151,17 +152,15 @@ async def find_run(client: Client, name: str) -> WorkflowExecutionDescription:
         missing = f"this machine has no run {workflow_id} for this cluster; the audit keeps older runs"
     else:
         missing = f"Temporal has no workflow {workflow_id} in the namespace {client.namespace}"
-    raise CliError(f"{missing}{near or ';'} list all replacements with: replace-etcd list")
+    raise CliError([f"{missing}{near or ';'} list all replacements with: ", ours("list")])
 
 
 async def warn_without_worker(client: Client, task_queue: str) -> bool:
     """Return whether a worker polls the task queue; warn if none does, or if all workers are of an older version."""
     polls = await replacements.has_worker(client, task_queue)
     if not polls:
-        print_message(
-            f"no worker polls the task queue {task_queue} yet; the run waits for one\n"
-            "if none is starting, start one with:\n  replace-etcd worker"
-        )
+        waits = f"no worker polls the task queue {task_queue} yet; the run waits for one\n"
+        print_message([waits, "if none is starting, start one with:\n  ", ours("worker")])
     elif not await replacements.waits_have_worker(client, task_queue):
         print_message(replacements.no_worker_for_waits(task_queue))
     return polls
@@ -254,7 +253,10 @@ async def _wait_for_temporal(
             report(f"Temporal does not answer: {in_words(error)}; trying for {MAX_OUTAGE_SECONDS:.0f} s")
             reported = True
     raise CliError(
-        f"Temporal has not answered for {MAX_OUTAGE_SECONDS:.0f} s: {in_words(error)}\n"
-        f"{run.id} continues without this command; follow it with:\n  replace-etcd watch {user_cluster_of(run.id)}",
+        [
+            f"Temporal has not answered for {MAX_OUTAGE_SECONDS:.0f} s: {in_words(error)}\n"
+            f"{run.id} continues without this command; follow it with:\n  ",
+            about_run("watch", run.id),
+        ],
         Exit.FAILED,
     )

@@ -18,6 +18,7 @@ import typer
 from rich.console import Console
 
 from replace_etcd.cli import invocation
+from replace_etcd.cli.wording import Words, text_of
 from replace_etcd.runtime.waiting import never_silent
 
 if TYPE_CHECKING:
@@ -63,16 +64,17 @@ def exit_code(ending: Ending) -> int:
 class CliError(Exception):
     """An error that ends a command with an exit code. The message says what is wrong and how to correct it."""
 
-    def __init__(self, message: str, code: int = Exit.BAD_INPUT, *, command: str = "") -> None:
-        """`command` is printed below the message as it is, and not in the form of this invocation."""
-        super().__init__(message)
-        self.code, self.command = int(code), command
+    def __init__(self, message: Words, code: int = Exit.BAD_INPUT, *, command: str = "") -> None:
+        """`command` is a line for the shell that is printed below the message as it is."""
+        super().__init__(text_of(message))
+        self.code = int(code)
+        self.command = command
 
 
-def print_message(message: str) -> None:
+def print_message(message: Words) -> None:
     """Print a message on standard error, so that standard output contains only the result."""
     console = Console(stderr=True, soft_wrap=True, highlight=False, emoji=False)
-    console.print(f"replace-etcd: {invocation.as_typed(message)}", markup=False)
+    console.print(f"replace-etcd: {text_of(message)}", markup=False)
 
 
 def async_command(on_interrupt: str = "interrupted") -> Callable[[AsyncBody], Callable[..., None]]:

@@ -1,8 +1,10 @@
 """How the user called the command line: by which entry point, for which cluster, and with which Temporal.
 
-Messages name the next command as `replace-etcd COMMAND --user-cluster NAMESPACE`. `as_typed` rewrites that command for
-this invocation, so that the copied command reaches the same cluster and the same Temporal.
+Every command in a message is a value. `spelling` says how this invocation writes it, so that the copied command reaches
+the same cluster and the same Temporal.
 """
+
+from __future__ import annotations
 
 import os
 import re
@@ -12,9 +14,13 @@ import tomllib
 from dataclasses import dataclass, field
 from itertools import pairwise
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-PROGRAM, KUBECTL = "replace-etcd", "kubectl replace-etcd"
+if TYPE_CHECKING:
+    from replace_etcd.models.commands import Command, Spelling
+
+PROGRAM = "replace-etcd"
+KUBECTL = "kubectl replace-etcd"
 LOCAL = "REPLACE_ETCD_LOCAL"
 TEMPORAL_VARIABLES = ("TEMPORAL_ADDRESS", "TEMPORAL_NAMESPACE", "TEMPORAL_PROFILE", "TEMPORAL_CONFIG_FILE")
 CLUSTER_COMMANDS = (
@@ -33,12 +39,6 @@ LEADING_OPTIONS = (
     *("--admin-cluster", "--address", "--temporal-namespace", "--profile", "--config-file"),
 )
 """The common options that may also stand before the command."""
-_COMMAND = re.compile(
-    rf"(?<![\w./-])(?<!kubectl ){PROGRAM} (?P<command>(?:{'|'.join(CLUSTER_COMMANDS)})(?![\w-]))(?P<rest>[^\n;`]*)"
-)
-_KUBECTL = re.compile(
-    r"(?<![\w./-])kubectl (?=-n |(?:annotate|cordon|delete|describe|drain|get|label|patch|taint|uncordon) )"
-)
 
 
 @dataclass
@@ -87,10 +87,10 @@ def command() -> str:
     return next((word for word in _without_kubectls_options() if word in CLUSTER_COMMANDS), "")
 
 
-def without_kubectl(*more: str) -> str:
-    """The plugin's typed command for `replace-etcd`, which has no context, and whose `-n` is Temporal's."""
+def without_kubectl(*more: str) -> list[str]:
+    """The plugin's typed words for `replace-etcd`, which has no context, and whose `-n` is Temporal's."""
     namespace = ["--user-cluster", current.namespace_of_context] if current.namespace_of_context else []
-    return shlex.join([PROGRAM, *_without_kubectls_options(), *namespace, *more])
+    return [PROGRAM, *_without_kubectls_options(), *namespace, *more]
 
 
 def _without_kubectls_options() -> list[str]:
@@ -145,20 +145,22 @@ def _is_temporal_configured() -> bool:
         return True
 
 
-def as_typed(text: str) -> str:
-    """Rewrite our commands and kubectl's in a text for this invocation. Rewriting twice changes nothing more."""
-    return _KUBECTL.sub(lambda _: f"{_kubectl()} ", _COMMAND.sub(_rewrite, text))
+def spelling() -> Spelling:
+    """How this invocation calls our program, and kubectl for its cluster, which need not be the current context."""
+    from replace_etcd.models.commands import NAMESPACE, Spelling  # noqa: PLC0415 - not needed for --help
 
-
-def _kubectl() -> str:
-    """kubectl with the options for this invocation's cluster, which need not be the current context."""
     context = os.environ.get("REPLACE_ETCD_CONTEXT")
-    typed = current.selectors | {"--context": ["--context", context] if context else []}
-    return shlex.join(["kubectl", *(word for option in KUBECONFIG_OPTIONS for word in typed.get(option, []))])
+    selectors = current.selectors | {"--context": ["--context", context] if context else []}
+    return Spelling(
+        program=current.program,
+        namespace_option="-n" if is_kubectl() else NAMESPACE,
+        selectors=current.selectors,
+        kubectl=["kubectl", *(word for option in KUBECONFIG_OPTIONS for word in selectors.get(option, []))],
+    )
 
 
-def _rewrite(found: re.Match[str]) -> str:
-    left_out = [*found["rest"].split(), *(["--local"] if found["command"] == "diagnose" else [])]
-    typed = [each for option, each in current.selectors.items() if option not in left_out]
-    rest = found["rest"].replace(" --user-cluster ", " -n ") if is_kubectl() else found["rest"]
-    return " ".join([current.program, *map(shlex.join, typed), found["command"]]) + as_typed(rest)
+def repeated(words: list[str]) -> Command:
+    """This invocation's program with these words, which already have the options that select the cluster."""
+    from replace_etcd.models.commands import OtherProgram  # noqa: PLC0415 - not needed for --help
+
+    return OtherProgram(words=[*current.program.split(), *words])

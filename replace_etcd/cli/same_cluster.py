@@ -5,6 +5,7 @@ compares the two first. `replace-etcd` has no context, and local mode has only t
 """
 
 import asyncio
+import shlex
 
 from temporalio.client import Client
 
@@ -41,7 +42,7 @@ async def require(client: Client, task_queue: str, user_cluster: str | None, con
             f"refused, because the worker of task queue {task_queue} may act on another cluster than your context:"
             f" {why}\nnothing was started or sent; to act on the worker's cluster, whichever that is:",
             Exit.REFUSED,
-            command=invocation.without_kubectl(*(SHOW_PLAN_FIRST if is_asked else ())),
+            command=shlex.join(invocation.without_kubectl(*(SHOW_PLAN_FIRST if is_asked else ()))),
         ) from None
 
 

@@ -24,6 +24,16 @@ class Wanted:
 
 
 @dataclass(frozen=True)
+class AnswerCommand:
+    """An answer up to 0.3.0, whose command was a text with `{}` for the run. Today's command is a value."""
+
+    meaning: str
+    command: str
+    update: str
+    argument: dict[str, str]
+
+
+@dataclass(frozen=True)
 class Procedure:
     """What the command line of 0.3.0 knew about a workflow type. Today's `RunKind` serves every medium."""
 
@@ -187,7 +197,10 @@ NAMES = OldNames(
         "replace_etcd.cli.running": {"run": "run_command"},
         "replace_etcd.monitoring.etcd_clusters": {"EtcdClusters": "EtcdClusterMetrics"},
         "replace_etcd.monitoring.replacements": {"Replacements": "ReplacementMetrics"},
-        "replace_etcd.models.answers": {"Answer": "AnswerCommand"},
+        "replace_etcd.models.answers": {"Answer": "replace_etcd.compat.clients.AnswerCommand"},
+        "replace_etcd.temporal.answer_commands": {
+            "AnswerCommand": "replace_etcd.compat.clients.AnswerCommand"
+        },
         "replace_etcd.temporal.admin_clusters": {"is_of_another": "belongs_to_another_admin_cluster"},
         "replace_etcd.temporal.replacements": {
             "AlreadyRuns": "ReplacementAlreadyRunning",

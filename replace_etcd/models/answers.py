@@ -3,6 +3,7 @@
 from dataclasses import dataclass, replace
 
 from replace_etcd.models import Input
+from replace_etcd.models.commands import OurCommand, ours
 from replace_etcd.models.request import Approval, NodeDown, Resolution, SignedReason
 
 
@@ -11,7 +12,8 @@ class AnswerCommand:
     """One possible answer: what it does, its `replace-etcd` command, and the workflow update that the command sends."""
 
     meaning: str
-    command: str
+    command: OurCommand
+    """Without the name of the run, which is its last argument."""
     update: str
     argument: dict[str, str]
 
@@ -26,26 +28,26 @@ ARGUMENTS: dict[str, type[Input]] = {
 """The argument of each update."""
 _SIGNED = {"by": "YOU", "reason": "WHY"}
 ANSWERS = {
-    "approve": AnswerCommand("carry out this plan", "approve {}", "approve", {"approver": "YOU"}),
+    "approve": AnswerCommand("carry out this plan", ours("approve"), "approve", {"approver": "YOU"}),
     "decline": AnswerCommand(
-        "change nothing", "decline {}", "decline", {"approver": "YOU", "comment": "WHY"}
+        "change nothing", ours("decline"), "decline", {"approver": "YOU", "comment": "WHY"}
     ),
     "resolve retry": AnswerCommand(
         "check everything again and continue from the present state",
-        "resolve retry {}",
+        ours("resolve", "retry"),
         "resolve",
         {"choice": "retry", "by": "YOU"},
     ),
     "resolve abandon": AnswerCommand(
         "end the run now in a safe state; the next start continues from there",
-        "resolve abandon {} --reason WHY",
+        ours("resolve", "abandon", reason="WHY"),
         "resolve",
         {"choice": "abandon", **_SIGNED},
     ),
-    "abort": AnswerCommand("stop and roll back all changes", "abort {} --reason WHY", "abort", _SIGNED),
+    "abort": AnswerCommand("stop and roll back all changes", ours("abort", reason="WHY"), "abort", _SIGNED),
     "confirm_node_down": AnswerCommand(
         "only if the machine is off: the pod is deleted by force and starts on another node",
-        "confirm-node-down {} --reason WHY",
+        ours("confirm-node-down", reason="WHY"),
         "confirm_node_down",
         _SIGNED,
     ),
@@ -53,7 +55,7 @@ ANSWERS = {
 RECOVERY_ANSWERS = ANSWERS | {
     "approve": AnswerCommand(
         "carry out this plan; NAME is the name of etcd's StatefulSet",
-        "approve {} --confirm NAME",
+        ours("approve", confirm="NAME"),
         "approve",
         {"approver": "YOU", "confirm": "NAME"},
     ),

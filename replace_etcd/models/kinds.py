@@ -11,6 +11,7 @@ from typing import Any
 
 from replace_etcd.models import failed_replicas, phase_tables, recovery
 from replace_etcd.models.answers import ANSWERS, RECOVERY_ANSWERS, AnswerCommand
+from replace_etcd.models.commands import OurCommand, ours
 from replace_etcd.models.failed_replicas import FailedReplicasRequest, FailedReplicasResult
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.phase_tables import Changes, Phases, Standing
@@ -138,9 +139,9 @@ class RunKind:
         """Return the state of the cluster, from the phase that Temporal has stored and the last known progress."""
         return phases_of(self.default_action, phase).standing(phase, progress)
 
-    def command_to_continue(self, workflow_id: str) -> str:
+    def command_to_continue(self, workflow_id: str) -> OurCommand:
         """Return the command that continues a suspended local run."""
-        return f"replace-etcd {self.command} --user-cluster {workflow_id.rpartition('.')[2]}"
+        return ours(self.command, user_cluster=workflow_id.rpartition(".")[2])
 
 
 class _Recovery(RunKind):
@@ -238,9 +239,9 @@ class _Fleet(RunKind):
             return phase_tables.UNCHANGED
         return Standing(Changes.REVERSIBLE, "replacements that have not begun can be left out")
 
-    def command_to_continue(self, workflow_id: str) -> str:
+    def command_to_continue(self, workflow_id: str) -> OurCommand:
         node = workflow_id.partition(".node.")[2]
-        return f"replace-etcd start --node {node}" if node else "replace-etcd start --all-failed"
+        return ours("start", node=node, all_failed=not node)
 
 
 REPLACEMENT = RunKind()

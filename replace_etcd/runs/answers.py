@@ -1,9 +1,9 @@
 """The questions that a run asks, and the commands with which an operator answers them. No I/O."""
 
 import re
-import shlex
 from dataclasses import dataclass
 
+from replace_etcd.models.commands import OurCommand, ours
 from replace_etcd.models.kinds import REPLACEMENT, RunKind
 from replace_etcd.models.request import DNS_LABEL
 
@@ -36,16 +36,21 @@ def question_of(waiting_for: str) -> Question:
 
 
 def user_cluster_of(workflow_id: str) -> str:
-    """The shortest name for the command line, quoted for the shell: the user cluster, or the workflow id.
+    """The shortest name for the command line: the user cluster, or the workflow id.
 
     The workflow id is used for a plan, a recovery and a named admin cluster, because it identifies the same run
     whatever the shell's settings are.
     """
     name = workflow_id.removeprefix(REPLACEMENT.id_prefix)
-    return shlex.quote(name if re.fullmatch(DNS_LABEL, name) else workflow_id)
+    return name if re.fullmatch(DNS_LABEL, name) else workflow_id
 
 
-def command(choice: str, workflow_id: str, kind: RunKind) -> str:
+def command(choice: str, workflow_id: str, kind: RunKind) -> OurCommand:
     """The `replace-etcd` command that gives this answer."""
-    answer = kind.answers[choice]
-    return f"replace-etcd {answer.command.format(user_cluster_of(workflow_id))}"
+    answer = kind.answers[choice].command
+    return answer.model_copy(update={"arguments": [*answer.arguments, user_cluster_of(workflow_id)]})
+
+
+def about_run(name: str, workflow_id: str) -> OurCommand:
+    """The command with this name, such as `watch`, for a run."""
+    return ours(name, user_cluster_of(workflow_id))

@@ -187,7 +187,7 @@ async def read_run(
     if has_worker is None:
         has_worker = await replacements.has_worker(client, described.task_queue)
     if not has_worker:
-        return replace(run, outage=replacements.no_worker(described.task_queue))
+        return replace(run, outage=str(replacements.no_worker(described.task_queue)))
     progress, attempt = await replacements.progress_and_attempt(found.handle(client))
     if progress is None:
         return replace(run, outage="no worker answers for this run; check that the worker is running")

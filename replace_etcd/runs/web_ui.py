@@ -8,8 +8,9 @@ from typing import Protocol
 
 from pydantic import BaseModel, ValidationError
 
+from replace_etcd import shown_values
 from replace_etcd.models import kinds
-from replace_etcd.models.advice_text import as_markdown, printable, way_out_of
+from replace_etcd.models.advice_text import as_markdown, printable
 from replace_etcd.models.answers import AnswerCommand
 from replace_etcd.models.cluster_identity import ClusterIdentity
 from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
@@ -25,6 +26,7 @@ from replace_etcd.models.situation import Situation
 from replace_etcd.models.step_words import doing
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.runs.answers import command, question_of
+from replace_etcd.shown_values import Line
 
 VERDICTS = {Verdict.OK: "ok", Verdict.WARN: "**warn**", Verdict.REFUSE: "**refuse**"}
 WORST_FIRST = [Verdict.REFUSE, Verdict.WARN, Verdict.OK]
@@ -84,9 +86,18 @@ def rejection(text: str) -> list[str]:
 
 
 def _situation(told: Situation) -> list[str]:
-    texts = filter(None, (told.state, told.what_happened, *told.stays))
-    lines = [line for text in texts for line in (as_markdown(text), "")]
-    return [*lines, *(line for way_out in told.remedy for line in _remedy("Next", way_out))]
+    account = shown_values.account_of(told)
+    lines = _paragraphs([told.state, account.what_happened + ":" * bool(account.said)])
+    lines += [*_block(account.said.splitlines()), ""] if account.said else []
+    lines += _paragraphs([*account.findings, *account.stays])
+    return [*lines, *(line for way_out in account.remedies for line in _remedy("Next", way_out))]
+
+
+def _paragraphs(lines: Sequence[Line]) -> list[str]:
+    rendered = []
+    for line in filter(None, lines):
+        rendered += [as_markdown(line), ""] if isinstance(line, str) else [*_block([str(line)]), ""]
+    return rendered
 
 
 def _remedy(heading: str, way_out: WayOut) -> list[str]:
@@ -115,7 +126,7 @@ def _answers(choices: Sequence[str], workflow_id: str, kind: RunKind) -> list[st
     lines = []
     for choice in choices:
         answer = kind.answers[choice]
-        commands = [each(choice, workflow_id, kind) for each in (command, temporal_command)]
+        commands = [str(command(choice, workflow_id, kind)), temporal_command(choice, workflow_id, kind)]
         lines += [f"**{choice}**: {answer.meaning}", "", *_block("\n".join(commands).splitlines()), ""]
         lines += [in_web_ui(answer), ""]
     return lines
@@ -142,7 +153,7 @@ def _checklist(steps: list[Step], current: str | None) -> list[str]:
     lines = ["#### Steps", ""]
     for step in steps:
         tries = f" ({step.attempts} attempts)" if step.attempts > 1 else ""
-        text = step.error or step.note
+        text = shown_values.error_of(step) or step.note
         note = f": {text}" if text and text != step.summary else ""
         described = as_markdown(f"{step.summary or step.words}{note}{tries}")
         lines.append(f"- {'✘' if step.error else '✔'} {described}")
@@ -170,7 +181,7 @@ def checks_table(checks: list[Check]) -> str:
         lines.append(
             f"| {VERDICTS[check.verdict]} | {_cell(check.name)} | {_cell(check.evidence + in_table)} |"
         )
-        below += ["", *_remedy(check.name, way_out_of(check))] if check.commands else []
+        below += ["", *_remedy(check.name, shown_values.remedy_of(check))] if check.commands else []
     return "\n".join([*lines, *below])
 
 

@@ -4,9 +4,8 @@ Whoever asks for a plan reads it, but nobody waits for the plan that an alert ha
 run's memo, and not in the request, because workers of earlier releases refuse a request with an unknown field.
 """
 
-import shlex
-
 from replace_etcd.models import Message
+from replace_etcd.models.commands import OurCommand, ours
 from replace_etcd.models.etcd_diagnosis import ActionKind
 from replace_etcd.models.plan import Plan
 from replace_etcd.models.recovered import needs_no_replacement
@@ -40,15 +39,20 @@ def is_news(outcome: Outcome, plan: Plan | None, earlier_findings: list[str]) ->
 def next_commands(request: ReplacementRequest, result: ReplacementResult) -> list[str]:
     """The command that carries out an alert's plan; for a refused plan, those of the next action instead."""
     if result.outcome is Outcome.PLANNED:
-        return [start_command(request, result.replica)]
+        return [str(start_command(request, result.replica))]
     action = result.plan and result.plan.diagnosis and result.plan.diagnosis.next
     return action.way_out.commands if action and action.kind is not ActionKind.REPLACE else []
 
 
-def start_command(request: ReplacementRequest, replica: str | None) -> str:
+def start_command(request: ReplacementRequest, replica: str | None, admin_cluster: str = "") -> OurCommand:
     """The command that starts the replacement of an alert's plan, and shows a new plan before any change."""
-    incident = " ".join((request.incident or "").split())
-    options = {"--user-cluster": request.user_cluster, "--replica": replica, "--incident": incident}
-    words = [word for option, value in options.items() if value for word in (option, value)]
-    flags = ["--new-volume"] if request.new_volume else []
-    return shlex.join(["replace-etcd", "start", *words, *flags, "--require-approval", "--watch"])
+    return ours(
+        "start",
+        user_cluster=request.user_cluster,
+        replica=replica,
+        incident=" ".join((request.incident or "").split()),
+        new_volume=request.new_volume,
+        require_approval=True,
+        watch=True,
+        admin_cluster=admin_cluster,
+    )

@@ -16,7 +16,7 @@ from typing import Any
 from pydantic import ValidationError
 from temporalio.api.common.v1 import Payloads
 from temporalio.api.enums.v1 import TaskQueueType, TimeoutType
-from temporalio.api.failure.v1 import Failure
+from temporalio.api.failure.v1 import Failure as TemporalFailure
 from temporalio.api.taskqueue.v1 import TaskQueue
 from temporalio.api.workflow.v1 import PendingActivityInfo
 from temporalio.api.workflowservice.v1 import DescribeTaskQueueRequest
@@ -44,7 +44,9 @@ from temporalio.service import RPCError, RPCStatusCode
 
 from replace_etcd.models import Input, kinds
 from replace_etcd.models.advice_text import as_markdown, printable
+from replace_etcd.models.commands import ours
 from replace_etcd.models.failed_replicas import FailedReplicasRequest
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.kinds import RunKind
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovery import RecoveryRequest
@@ -53,6 +55,7 @@ from replace_etcd.models.result import Outcome, Progress, ReplacementResult, one
 from replace_etcd.models.shown import is_known
 from replace_etcd.models.situation import Situation
 from replace_etcd.models.step_words import doing
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.runtime.waiting import waiting_for
 from replace_etcd.temporal import any_id
 from replace_etcd.temporal.admin_clusters import prefix_of, usual_id
@@ -287,9 +290,10 @@ async def _is_polled(client: Client, task_queue: str, kind: TaskQueueType.ValueT
     return any(poller.last_access_time.ToDatetime(UTC) > since for poller in answer.pollers)
 
 
-def no_worker(task_queue: str) -> str:
-    """The message for when `has_worker` is false."""
-    return f"no worker polls the task queue {task_queue}; start one with: replace-etcd worker"
+def no_worker(task_queue: str) -> Failure:
+    """What is wrong when `has_worker` is false."""
+    start = WayOut.of("start one with", ours("worker"))
+    return Failure(cause=f"no worker polls the task queue {task_queue}", remedies=[start])
 
 
 def no_worker_for_waits(task_queue: str) -> str:
@@ -382,7 +386,7 @@ async def _heartbeat_text(described: WorkflowExecutionDescription, details: Payl
     return text if isinstance(text, str) else ""
 
 
-async def _failure_text(described: WorkflowExecutionDescription, failure: Failure) -> str:
+async def _failure_text(described: WorkflowExecutionDescription, failure: TemporalFailure) -> str:
     if failure.HasField("timeout_failure_info"):  # Temporal's own message does not explain what happened
         lost_worker = failure.timeout_failure_info.timeout_type == TimeoutType.TIMEOUT_TYPE_HEARTBEAT
         return "the attempt stopped reporting" if lost_worker else "the attempt ran out of time"

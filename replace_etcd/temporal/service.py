@@ -25,6 +25,7 @@ from temporalio.envconfig import ClientConfig
 from temporalio.runtime import Runtime
 from temporalio.service import RPCError, RPCStatusCode
 
+from replace_etcd.models.commands import OtherProgram
 from replace_etcd.models.janitor import WORKFLOW_TYPE
 from replace_etcd.models.record import NAMESPACE_ID
 from replace_etcd.temporal import search_attributes
@@ -127,11 +128,18 @@ async def register_search_attributes(client: Client) -> None:
             return
         if error.status in REFUSED and await _can_be_searched(client):
             return
-        names = " ".join(f"--name {key.name} --type Keyword" for key in search_attributes.ALL)
+        register = command_to_register(client.namespace, [key.name for key in search_attributes.ALL])
         raise NotReady(
-            f"cannot register the search attributes: {error.message}; let an operator run: "
-            f"temporal operator search-attribute create --namespace {client.namespace} {names}"
+            f"cannot register the search attributes: {error.message}; let an operator run: {register}"
         ) from error
+
+
+def command_to_register(namespace: str, names: list[str]) -> OtherProgram:
+    """The command of Temporal's CLI that registers these search attributes."""
+    words = ["temporal", "operator", "search-attribute", "create", "--namespace", namespace]
+    return OtherProgram(
+        words=words + [word for name in names for word in ("--name", name, "--type", "Keyword")]
+    )
 
 
 async def _can_be_searched(client: Client) -> bool:

@@ -325,7 +325,7 @@ async def test_a_node_and_a_recovery_name_their_cluster_and_ask(client, script, 
 )
 def test_command_without_kubectl_keeps_the_user_cluster(typed, printed, tmp_path):
     with as_plugin("", tmp_path, *shlex.split(typed)):
-        assert invocation.without_kubectl() == f"replace-etcd {printed}"
+        assert shlex.join(invocation.without_kubectl()) == f"replace-etcd {printed}"
 
 
 async def test_plan_names_the_admin_cluster_else_the_context_else_the_uid(clusters):

@@ -10,6 +10,7 @@ from replace_etcd.api.problems import Problem
 from replace_etcd.api.services import Services
 from replace_etcd.api.site.forms import validated
 from replace_etcd.api.tokens import Role
+from replace_etcd.models.commands import OurCommand
 from replace_etcd.models.phase import Phase
 from replace_etcd.runs.answers import command
 from replace_etcd.runs.view import RunView
@@ -43,7 +44,7 @@ class Button:
     choice: str
     kind: Kind
     meaning: str
-    command: str
+    command: OurCommand
     obstacle: str
 
 

@@ -11,6 +11,7 @@ from datetime import datetime, timedelta
 from fastapi import APIRouter, Request, Response
 from temporalio.client import WorkflowExecution
 
+from replace_etcd import shown_values
 from replace_etcd.api import incidents
 from replace_etcd.api.authentication import Reader
 from replace_etcd.api.problems import Problem
@@ -98,7 +99,7 @@ async def _add_running(runs: Runs, services: Services) -> None:
     running = [run async for run in services.client.list_workflows(query, limit=MOST_RUNNING)]
     runs.running |= {run.run_id: (_phase(run) or "running").replace("_", " ") for run in running}
     if running and not await replacements.has_worker(services.client, services.task_queue):
-        why = replacements.no_worker(services.task_queue)
+        why = str(replacements.no_worker(services.task_queue))
         runs.needs += [
             Need(run.run_id, _title(run, services), "no worker", "bad", why=why) for run in running
         ]
@@ -118,7 +119,9 @@ async def _ask(run: WorkflowExecution, services: Services) -> Need | None:
         return None
     asked = question_of(progress.waiting_for)
     told = progress.situation or Situation(cause=progress.reason)
-    cause = told.what_happened or (progress.diagnosis.summary if progress.diagnosis else "")
+    cause = shown_values.account_of(told).what_happened or (
+        progress.diagnosis.summary if progress.diagnosis else ""
+    )
     # The state that the run has seen may be older than the survey at the top of the page.
     why = one_line(cause or told.state_at(render.now()))
     return Need(run.run_id, _title(run, services), asked.state, asked.tone, progress.waiting_since, why)

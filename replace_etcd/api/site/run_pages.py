@@ -19,6 +19,7 @@ from replace_etcd.api.site.render import page, redirect
 from replace_etcd.api.tokens import Role
 from replace_etcd.audit.store import AuditStore, AuditUnavailable
 from replace_etcd.audit.views import Filters, ReplacementView
+from replace_etcd.models.commands import OurCommand
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.shown_question import question_id
@@ -103,7 +104,7 @@ async def _page(
 class Offer:
     """What a plan's page offers. `latest` is the newest run of the user cluster since the plan was made."""
 
-    command: str
+    command: OurCommand
     latest: ReplacementView | None = None
 
     @property
@@ -117,8 +118,7 @@ async def _offer_of(services: Services, plan: RunView) -> Offer | None:
     request, view = _request_of(plan), plan.view
     if request is None:
         return None
-    command = start_command(request, request.failed_replica)
-    command += f" --admin-cluster {view.admin_cluster}" if view.admin_cluster else ""
+    command = start_command(request, request.failed_replica, view.admin_cluster)
     since = Filters(admin_cluster=view.admin_cluster, user_cluster=view.user_cluster, since=view.started_at)
 
     def latest(store: AuditStore) -> ReplacementView | None:

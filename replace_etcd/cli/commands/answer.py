@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Mapping
 from datetime import timedelta
 from typing import TYPE_CHECKING, Annotated, Literal
@@ -16,11 +15,12 @@ from replace_etcd.cli.follow import report_ending
 from replace_etcd.cli.options import Text, login_name, run_name
 from replace_etcd.cli.render.progress import Narrator
 from replace_etcd.cli.render.replacements import print_ending
-from replace_etcd.cli.render.text import new_console, print_text
+from replace_etcd.cli.render.text import new_console, print_lines
 from replace_etcd.models import Input, kinds, recovery
 from replace_etcd.models.answers import ARGUMENTS
+from replace_etcd.models.commands import ours
 from replace_etcd.models.request import NodeDown, SignedReason
-from replace_etcd.runs.answers import command, user_cluster_of
+from replace_etcd.runs.answers import about_run, command
 from replace_etcd.temporal import replacements
 
 if TYPE_CHECKING:
@@ -130,7 +130,6 @@ async def send_answer(name: str, update: str, fields: Mapping[str, object]) -> i
     async with connection.connect_without_worker() as (client, session):
         described = await connection.find_run(client, name)
         _check_fits(described, update, argument)
-        user_cluster = user_cluster_of(described.id)
         is_suspended = session and attend.is_suspended(session, described)
         if session and is_suspended and await session.lock_queue(described.task_queue):
             return await _answer_and_attend(session, described, update, argument)
@@ -139,8 +138,8 @@ async def send_answer(name: str, update: str, fields: Mapping[str, object]) -> i
         context = connection.settings().context
         await same_cluster.require(client, described.task_queue, namespace, context)
         await _send(client, described, update, argument)
-    accepted = f"{described.id} has accepted the answer; follow it with: replace-etcd watch {user_cluster}"
-    print_text(new_console(), accepted)
+    accepted = f"{described.id} has accepted the answer; follow it with:"
+    print_lines(new_console(), [accepted, about_run("watch", described.id)])
     is_slow = isinstance(argument, NodeDown) and not argument.out_of_service
     if is_slow and kinds.of_type(described.workflow_type).moves_volume and not invocation.is_local():
         new_console().print(SLOW_DETACH, markup=False)
@@ -159,8 +158,10 @@ def _check_fits(described: WorkflowExecutionDescription, update: str, argument: 
         return
     if update == "approve" and kind.approval_needs_name and not has_name:
         raise CliError(
-            f"a {kind.noun} may lose writes; approve it with the NAME of etcd's StatefulSet:\n"
-            f"  {command('approve', described.id, kind)}"
+            [
+                f"a {kind.noun} may lose writes; approve it with the NAME of etcd's StatefulSet:\n  ",
+                command("approve", described.id, kind),
+            ]
         )
     if isinstance(argument, NodeDown) and argument.out_of_service and not kind.moves_volume:
         raise CliError(f"a {kind.noun} moves no volume and taints no node; leave out --out-of-service")
@@ -176,8 +177,7 @@ async def _send(
         raise CliError(f"the answer was rejected: {error}", Exit.REFUSED) from None
     except TimeoutError as error:
         raise CliError(
-            f"{error}, but the run may still accept it; check with:"
-            f" replace-etcd status {user_cluster_of(described.id)}",
+            [f"{error}, but the run may still accept it; check with: ", about_run("status", described.id)],
             Exit.FAILED,
         ) from None
 
@@ -207,10 +207,7 @@ async def _check_can_answer(client: Client, described: WorkflowExecutionDescript
     """Fail immediately if the run has ended, or if no worker polls its task queue."""
     if described.status is not WorkflowExecutionStatus.RUNNING:
         state = described.status.name.lower() if described.status else "closed"
-        raise CliError(
-            f"{described.id} has already ended ({state}), so nothing was sent;"
-            f" see how it ended with: replace-etcd status {shlex.quote(name)}",
-            Exit.REFUSED,
-        )
+        ended = f"{described.id} has already ended ({state}), so nothing was sent"
+        raise CliError([f"{ended}; see how it ended with: ", ours("status", name)], Exit.REFUSED)
     if not await replacements.has_worker(client, described.task_queue):
-        raise CliError(f"nothing was sent: {replacements.no_worker(described.task_queue)}", Exit.FAILED)
+        raise CliError(["nothing was sent: ", replacements.no_worker(described.task_queue)], Exit.FAILED)

@@ -27,6 +27,7 @@ from replace_etcd.cli.render.audit import print_details, print_page, print_verif
 from replace_etcd.cli.render.help import App
 from replace_etcd.cli.render.text import print_json
 from replace_etcd.models import kinds
+from replace_etcd.models.commands import ours
 from replace_etcd.models.in_words import counted
 from replace_etcd.runtime.text_file import read_text
 from replace_etcd.runtime.waiting import waiting_for
@@ -156,7 +157,10 @@ def show(
             )
     if details is None:
         raise CliError(
-            f"the audit has no replacement {name} in {_shown_url()}; list all with: replace-etcd audit list --plans"
+            [
+                f"the audit has no replacement {name} in {_shown_url()}; list all with: ",
+                ours("audit list", plans=True),
+            ]
         )
     if html is not None:
         with _opened(html, "--html") as file:

@@ -9,8 +9,10 @@ from replace_etcd.cli import connection, invocation, options, requests
 from replace_etcd.cli.exits import Exit, async_command, print_message
 from replace_etcd.cli.render import json_output
 from replace_etcd.cli.render.plan import print_doctor_report
+from replace_etcd.models.commands import OtherProgram, ours
 from replace_etcd.models.doctor import DoctorReport, DoctorRequest
 from replace_etcd.models.plan import Check, Verdict
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.temporal import replacements, search_attributes, service
 from replace_etcd.temporal.worker_queries import ask_worker
 
@@ -71,14 +73,11 @@ async def _check_search_attributes(client: Client) -> Check:
     missing = [each for each in names if each not in known.custom_attributes]
     if not missing:
         return Check(name=name, verdict=Verdict.OK, evidence=f"all {len(names)} are registered")
-    return Check(
-        name=name,
-        verdict=Verdict.REFUSE,
-        evidence=f"not registered: {', '.join(missing)}",
-        way_out="a worker registers them when it starts, if it has permission; otherwise run: temporal operator"
-        f" search-attribute create --namespace {client.namespace}"
-        + "".join(f" --name {each} --type Keyword" for each in missing),
+    register = service.command_to_register(client.namespace, missing)
+    way_out = WayOut.of(
+        "a worker registers them when it starts, if it has permission; otherwise run", register
     )
+    return Check.refuse(name, f"not registered: {', '.join(missing)}", way_out)
 
 
 async def _check_schedule(client: Client) -> Check:
@@ -93,8 +92,10 @@ async def _check_schedule(client: Client) -> Check:
         return Check(name=name, verdict=Verdict.WARN, evidence=f"{schedule} {problem}", way_out=way_out)
     if described.schedule.state.paused:
         evidence = f"{schedule} is paused: {described.schedule.state.note or 'no reason given'}"
-        way_out = f"temporal schedule toggle --unpause --schedule-id {schedule_id}"
-        return Check(name=name, verdict=Verdict.WARN, evidence=evidence, way_out=way_out)
+        resume = OtherProgram(
+            words=["temporal", "schedule", "toggle", "--unpause", "--schedule-id", schedule_id]
+        )
+        return Check.warn(name, evidence, WayOut.of("resume it with", resume))
     runs = described.info.recent_actions
     last = f"last run at {runs[-1].started_at:%H:%M:%S} UTC" if runs else "no run yet"
     return Check(name=name, verdict=Verdict.OK, evidence=f"{schedule}, {last}")
@@ -104,10 +105,11 @@ async def check_worker(client: Client, task_queue: str) -> Check:
     """Check that a worker polls the main task queue, and also the task queue for long-waiting steps."""
     if not await replacements.has_worker(client, task_queue):
         evidence = f"no worker polls the task queue {task_queue}"
-        way_out = "start one with: replace-etcd worker; or name another task queue in REPLACE_ETCD_TASK_QUEUE"
-        return Check(name="worker", verdict=Verdict.REFUSE, evidence=evidence, way_out=way_out)
+        otherwise = "or name another task queue in REPLACE_ETCD_TASK_QUEUE"
+        return Check.refuse(
+            "worker", evidence, WayOut.of("start one with", ours("worker"), afterwards=otherwise)
+        )
     if not await replacements.waits_have_worker(client, task_queue):
         evidence = replacements.no_worker_for_waits(task_queue)
-        way_out = "start a worker of this version: replace-etcd worker"
-        return Check(name="worker", verdict=Verdict.WARN, evidence=evidence, way_out=way_out)
+        return Check.warn("worker", evidence, WayOut.of("start a worker of this version", ours("worker")))
     return Check(name="worker", verdict=Verdict.OK, evidence=f"polls the task queue {task_queue}")

@@ -6,13 +6,11 @@ An option that was not given is not sent, so that the value from `--input` or th
 from __future__ import annotations
 
 import asyncio
-import shlex
 from contextlib import suppress
 from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
-import rich.text
 import typer
 from rich.console import Console
 from temporalio.client import Client, WorkflowFailureError, WorkflowHandle
@@ -28,7 +26,7 @@ from replace_etcd.cli.render import json_output
 from replace_etcd.cli.render.plan import print_cluster, print_next_start
 from replace_etcd.cli.render.progress import Narrator, ProgressView
 from replace_etcd.cli.render.replacements import print_ending, print_failed_replicas, print_started, started
-from replace_etcd.cli.render.text import new_console
+from replace_etcd.cli.render.text import new_console, print_lines
 from replace_etcd.models import kinds
 from replace_etcd.models.failed_replicas import (
     FailedReplicasResult,
@@ -37,7 +35,7 @@ from replace_etcd.models.in_words import counted
 from replace_etcd.models.kinds import Request
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.result import Outcome, Progress
-from replace_etcd.runs.answers import APPROVAL, user_cluster_of
+from replace_etcd.runs.answers import APPROVAL, about_run
 from replace_etcd.temporal import any_id, replacements
 from replace_etcd.temporal.search_attributes import FAILED_REPLICA
 
@@ -307,11 +305,8 @@ async def start_locally(request: Request, show: Show, *, yes: bool = False, conf
         run = replacements.handle_to_follow(client, attended, described.id, described.run_id)
         code = await report(run, request, ending, show)
     if attendant.approver.lacked_terminal:
-        again = (
-            f"{invocation.current.program} {shlex.join([*invocation.current.words, *kind.approval_option])}"
-        )
-        advice = f"to approve without a terminal{kind.approval_hint}:\n  {again}"
-        new_console(stderr=True).print(rich.text.Text(advice))
+        again = invocation.repeated([*invocation.current.words, *kind.approval_option])
+        print_lines(new_console(stderr=True), [f"to approve without a terminal{kind.approval_hint}:", again])
     return code
 
 
@@ -330,17 +325,21 @@ async def _continue_or_start(session: Session, request: Request, narrator: Narra
             raise
         narrator.say(started(run))
         return await run.describe()
-    name = user_cluster_of(found.id)
     if not await session.lock_queue(found.task_queue):
         raise CliError(
-            f"{found.id} is already running in another command of yours; follow it with:\n  replace-etcd watch {name}",
+            [
+                f"{found.id} is already running in another command of yours; follow it with:\n  ",
+                about_run("watch", found.id),
+            ],
             Exit.REFUSED,
         )
     attend.require_known_phase(found)
     if differing := await _differences(client, found, request):
         raise CliError(
-            f"an unfinished run was started with other options: {', '.join(differing)}\n"
-            + attend.how_to_go_on(found),
+            [
+                f"an unfinished run was started with other options: {', '.join(differing)}\n",
+                *attend.how_to_go_on(found),
+            ],
             Exit.REFUSED,
         )
     root = await attend.root_of(client, found)

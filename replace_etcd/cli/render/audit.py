@@ -5,16 +5,16 @@ from calendar import month_abbr
 from rich.table import Column, Table
 from rich.text import Text
 
+from replace_etcd import shown_values
 from replace_etcd.audit.chain import Verification
 from replace_etcd.audit.timeline import lasted
 from replace_etcd.audit.views import NOT_RECORDED, Page, ReplacementDetails, ReplacementView
 from replace_etcd.audit.year import Year
 from replace_etcd.cli.render.text import (
     new_console,
+    print_lines,
     print_prose,
     print_situation,
-    print_text,
-    without_commands,
 )
 from replace_etcd.models.audit import ANSWERS, AuditEvent
 from replace_etcd.models.in_words import counted
@@ -65,9 +65,8 @@ def _narrow(page: Page) -> Table:
     table.add_column(overflow="fold")
     for view in page.items:
         took = f" in {lasted(view.took.total_seconds())}" if view.took else ""
-        what, _, who = _summary(view).partition(", ")
         started = f"{view.started_at:%Y-%m-%d %H:%M}\n{view.run_id[:SHORT_ID]}"
-        table.add_row(started, Text(f"{what}{took}\n{who}"))
+        table.add_row(started, Text(f"{_what(view)}{took}\n{_who(view)}"))
     return table
 
 
@@ -97,12 +96,12 @@ def print_details(details: ReplacementDetails) -> None:
     """Print one replacement with a table of its steps."""
     console = new_console()
     view = details.replacement
-    for line in (_summary(view), f"{view.workflow_id}, run {view.run_id}"):
+    for line in (f"{_what(view)}, {_who(view)}", f"{view.workflow_id}, run {view.run_id}"):
         print_prose(console, line)
     if details.result and details.result.situation:
         print_situation(console, details.result.situation, Text(view.state))
     elif view.reason:
-        print_text(console, view.reason)
+        print_lines(console, shown_values.lines_of_text(view.reason))
     if view.request_reason:
         print_prose(console, f"reason of the request: {view.request_reason}")
     for answer in (event for event in details.events if event.kind in ANSWERS):
@@ -114,7 +113,7 @@ def print_details(details: ReplacementDetails) -> None:
             lasted((step.finished_at - step.started_at).total_seconds()),
             str(step.attempts or "-"),
             Text(step.summary or step.name),
-            Text(without_commands(step.error or step.note)),
+            Text(shown_values.error_of(step) or shown_values.in_short(step.note)),
         )
     console.print(table)
     console.print("everything on one page: --html FILE; for programs: --json", markup=False)
@@ -127,12 +126,15 @@ def _answer(event: AuditEvent) -> str:
     return f"{line}: {why}" if why else line
 
 
-def _summary(view: ReplacementView) -> str:
-    incident = f", {view.incident}" if view.incident else ""
-    requested = f", requested by {view.requested_by or f'somebody ({NOT_RECORDED})'}"
+def _what(view: ReplacementView) -> str:
+    return f"{view.subject or 'the failed replica'} of {view.where}: {view.state}"
+
+
+def _who(view: ReplacementView) -> str:
+    incident = f"{view.incident}, " if view.incident else ""
+    requested = f"requested by {view.requested_by or f'somebody ({NOT_RECORDED})'}"
     approved = f", approved by {view.approved_by}" if view.approved_by else ""
-    replica = view.subject or "the failed replica"
-    return f"{replica} of {view.where}: {view.state}{incident}{requested}{approved}"
+    return f"{incident}{requested}{approved}"
 
 
 def print_verification(found: Verification) -> None:

@@ -11,11 +11,11 @@ from collections.abc import Sequence
 
 import typer
 
-from replace_etcd.cli.invocation import as_typed
+from replace_etcd.cli.wording import line_of, spelled
 from replace_etcd.models.advice_text import printable
+from replace_etcd.models.commands import ours
 from replace_etcd.models.diagnosed import Diagnosed, DiagnosedEtcd, DiagnosedMember, State
 from replace_etcd.models.survey import Health
-from replace_etcd.models.way_out import WayOut
 
 MOST_TABLES = 3
 """With more clusters than this, the healthy clusters are only counted."""
@@ -39,14 +39,14 @@ HEALTH = {
 
 def as_json_text(found: Diagnosed) -> str:
     """Return the result as JSON, with the commands as this invocation needs them."""
-    return found.model_copy(update={"etcds": [*map(_with_typed_commands, found.etcds)]}).model_dump_json(
+    return found.model_copy(update={"etcds": [*map(_with_spelled_commands, found.etcds)]}).model_dump_json(
         indent=2
     )
 
 
-def _with_typed_commands(etcd: DiagnosedEtcd) -> DiagnosedEtcd:
-    kept = [each.model_copy(update={"way_back": _as_typed(each.way_back)}) for each in etcd.kept]
-    return etcd.model_copy(update={"next": etcd.next and _as_typed(etcd.next), "kept": kept})
+def _with_spelled_commands(etcd: DiagnosedEtcd) -> DiagnosedEtcd:
+    kept = [each.model_copy(update={"way_back": spelled(each.way_back)}) for each in etcd.kept]
+    return etcd.model_copy(update={"next": etcd.next and spelled(etcd.next), "kept": kept})
 
 
 def print_diagnosed(found: Diagnosed) -> None:
@@ -58,7 +58,7 @@ def print_diagnosed(found: Diagnosed) -> None:
         rows = [(each.namespace, each.name, _in_short(each)) for each in reversed(others)]
         hint = (
             "For the details of one of these:",
-            as_typed("  replace-etcd diagnose --user-cluster NAMESPACE"),
+            f"  {line_of(ours('diagnose', user_cluster='NAMESPACE'))}",
         )
         blocks.insert(0, [*_table([("NAMESPACE", "STATEFULSET", "PROBLEM"), *rows]), *hint])
     if len(found.etcds) > 1:
@@ -77,7 +77,7 @@ def _block(etcd: DiagnosedEtcd) -> list[str]:
     lines += [f"  {line}" for line in _table(rows) if etcd.members]
     lines += [*_wrapped(etcd.summary), *_kept_data(etcd)]
     if etcd.next:
-        step = _as_typed(etcd.next)
+        step = spelled(etcd.next)
         lines += [*_wrapped(f"Next: {step.sentence}:"), *(f"  {printable(each)}" for each in step.commands)]
         lines += _wrapped(f"{step.afterwards[:1].upper()}{step.afterwards[1:]}.") if step.afterwards else []
     return lines
@@ -89,7 +89,7 @@ def _kept_data(etcd: DiagnosedEtcd) -> list[str]:
     if etcd.kept:
         places = ", ".join(f"{each.path} on the volume of {each.pod}" for each in etcd.kept)
         lines += _wrapped(f"Earlier runs have kept data in {places}; {etcd.kept[0].way_back.sentence}:")
-        lines += [f"  {as_typed(command)}" for each in etcd.kept for command in each.way_back.commands]
+        lines += [f"  {command}" for each in etcd.kept for command in spelled(each.way_back).commands]
     not_listed = defaultdict(list)
     for member in etcd.members:
         if member.role and member.pod in etcd.kept_not_listed:
@@ -125,7 +125,3 @@ def _wrapped(text: str) -> list[str]:
         return [printable(text)]
     width = min(shutil.get_terminal_size().columns, WIDEST)
     return textwrap.wrap(printable(text), width, break_long_words=False, break_on_hyphens=False)
-
-
-def _as_typed(step: WayOut) -> WayOut:
-    return step.model_copy(update={"commands": [as_typed(each) for each in step.commands]})

@@ -3,11 +3,13 @@
 from rich.table import Table
 from rich.text import Text
 
+from replace_etcd import shown_values
 from replace_etcd.cli.exits import print_message
 from replace_etcd.cli.render.replacements import NOT_WRAPPED
-from replace_etcd.cli.render.text import commands_in, new_console, print_line, print_text, without_commands
+from replace_etcd.cli.render.text import new_console, print_line, print_lines
 from replace_etcd.models.discovery import Discovery, HostedEtcd, JoinMethod
 from replace_etcd.models.survey import Survey, SurveyedEtcd, SurveyedMember
+from replace_etcd.shown_values import Line
 
 NONE_SEEN = "no StatefulSet with etcd was found"
 JOIN_METHODS = {
@@ -23,12 +25,12 @@ def print_discovery(found: Discovery) -> None:
         print_line(new_console(), NONE_SEEN)
         return
     headings = ["NAMESPACE", "STATEFULSET", "REPLICAS", "RECOGNISED AS", "NEW MEMBER", "CAN BE REPLACED"]
-    _print_table(headings, [(_discovery_row(etcd), etcd.why_not) for etcd in found.etcds])
+    _print_table(headings, [(_discovery_row(etcd), []) for etcd in found.etcds])
 
 
 def _discovery_row(etcd: HostedEtcd) -> list[str]:
     yes = f"yes, if {etcd.provided_that}" if etcd.provided_that else "yes"
-    can = f"no: {without_commands(etcd.why_not)}" if etcd.why_not else yes
+    can = f"no: {etcd.why_not}" if etcd.why_not else yes
     known = etcd.recognised_as or "unknown"
     joins = JOIN_METHODS.get(etcd.join_method, etcd.join_method.value)
     return [etcd.namespace, etcd.name, str(etcd.replicas), known, joins, can]
@@ -40,11 +42,17 @@ def print_survey(found: Survey, *, wide: bool) -> None:
         print_line(new_console(), f"none of {found.seen} etcd matches" if found.seen else NONE_SEEN)
         return
     headings = ["NAMESPACE", "STATEFULSET", "HEALTHY", "NOT HEALTHY", "REPLACEMENT", *["MEMBERS"] * wide]
-    _print_table(headings, [(_survey_row(etcd, wide=wide), etcd.why) for etcd in found.etcds], wide=wide)
+    _print_table(
+        headings,
+        [(_survey_row(etcd, wide=wide), shown_values.lines_of_text(etcd.why)) for etcd in found.etcds],
+        wide=wide,
+    )
     print_message(found.summary)
 
 
-def _print_table(headings: list[str], rows: list[tuple[list[str], str]], *, wide: bool = False) -> None:
+def _print_table(
+    headings: list[str], rows: list[tuple[list[str], list[Line]]], *, wide: bool = False
+) -> None:
     """Print the rows, and below them each row's reason if it has commands, which a table would wrap."""
     console, table = new_console(), Table(*headings, box=None, pad_edge=False)
     for cells, _ in rows:
@@ -53,13 +61,13 @@ def _print_table(headings: list[str], rows: list[tuple[list[str], str]], *, wide
         console.width = NOT_WRAPPED * (2 if wide else 1)
     console.print(table, soft_wrap=False)
     for (namespace, name, *_), why in rows:
-        if commands_in(why):
-            print_text(console, f"{namespace}/{name}: {why}")
+        if not all(isinstance(line, str) for line in why):
+            print_lines(console, [f"{namespace}/{name}: {why[0]}", *why[1:]])
 
 
 def _survey_row(etcd: SurveyedEtcd, *, wide: bool) -> list[str]:
     others = "; ".join(member.in_words for member in etcd.not_healthy)
-    answer = etcd.replacement.in_words + (f": {without_commands(etcd.why)}" if etcd.why else "")
+    answer = etcd.replacement.in_words + (f": {shown_values.in_short(etcd.why)}" if etcd.why else "")
     row = [etcd.namespace, etcd.name, etcd.healthy, others, answer]
     return [*row, ", ".join(map(_describe_member, etcd.members))] if wide else row
 

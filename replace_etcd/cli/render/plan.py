@@ -4,18 +4,20 @@ What needs attention comes last, so that it is next to the prompt. `verbose` add
 pods of the drain.
 """
 
-import shlex
 from collections.abc import Sequence
 
 from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
+from replace_etcd import shown_values
 from replace_etcd.cli import invocation
-from replace_etcd.cli.render.text import new_console, print_line, print_prose, print_text, without_commands
+from replace_etcd.cli.render.text import new_console, print_line, print_lines, print_prose
+from replace_etcd.cli.wording import spelled
 from replace_etcd.models import kinds
-from replace_etcd.models.advice_text import printable, way_out_of
+from replace_etcd.models.advice_text import printable
 from replace_etcd.models.cluster_identity import ClusterIdentity
+from replace_etcd.models.commands import ours
 from replace_etcd.models.doctor import DoctorReport
 from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
 from replace_etcd.models.overview import changes_of
@@ -45,7 +47,7 @@ def print_plan(console: Console, plan: Plan, *, verbose: bool = False) -> None:
     print_changes(console, changes_of(plan))
     print_findings(console, checks, offers_more=not verbose)
     for check in plan.refusals if is_needless else []:
-        print_text(console, check.way_out, "bold green")
+        print_line(console, check.way_out, "bold green")
 
 
 def print_plan_to_approve(console: Console, progress: Progress, *, verbose: bool = False) -> None:
@@ -121,12 +123,12 @@ def print_findings_of_replicas(console: Console, findings: Sequence[Check]) -> N
         return
     shortened = []
     for each in findings:
-        text = without_commands(each.evidence.removeprefix("refused by the preflight: "))
+        text = shown_values.in_short(each.evidence.removeprefix("refused by the preflight: "))
         shortened.append(Check.of(each.name, each.verdict, text))
     print_findings(console, shortened)
     worst = _worst_last(findings)[-1].name.partition(",")[0]
-    option = " --new-volume" if "--new-volume" in invocation.current.words else ""
-    print_text(console, f"for the details of a replica: replace-etcd plan --user-cluster {worst}{option}")
+    plan = ours("plan", user_cluster=worst, new_volume="--new-volume" in invocation.current.words)
+    print_lines(console, ["for the details of a replica:", plan])
 
 
 def print_next_start(console: Console, checks: Sequence[Check] = (), command: str = "start") -> None:
@@ -137,8 +139,7 @@ def print_next_start(console: Console, checks: Sequence[Check] = (), command: st
         commands["or, so that no other pod is moved:"] = [*_without_drain(words), "--drain", "replica"]
     for sentence, arguments in commands.items():
         print_line(console, sentence)
-        # Not through `as_typed`: the words have the options that select the cluster already.
-        console.print(Text(f"  {invocation.current.program} {shlex.join(arguments)}", "bold"), soft_wrap=True)
+        print_line(console, ["  ", invocation.repeated(arguments)], "bold")
 
 
 def _options_of_plan(typed: list[str]) -> list[str]:
@@ -169,16 +170,21 @@ def _print_check(
     console: Console, check: Check, label: Text | None = None, name: str = "", *, wrap: bool = True
 ) -> None:
     label = label or _label(check.verdict)
-    way_out = way_out_of(check)
-    text = f"{name or f'{check.name}: '}{check.evidence}"
-    if way_out.sentence:
-        sentence = way_out.sentence
-        text = f"{text.removesuffix('.')}; {sentence}:" if way_out.commands else f"{text} ({sentence})"
-    print_prose(console, text, label=label, wrap=wrap)
-    indent = " " * len(label)
+    indent = Text(" " * len(label))
+    way_out = spelled(shown_values.remedy_of(check))
+    is_apart = console.is_terminal and check.verdict is Verdict.REFUSE  # warnings have to fit on one screen
+    statements = [*shown_values.statements_of(check)] if is_apart else [check.evidence]
+    statements[0] = f"{name or f'{check.name}: '}{statements[0]}"
+    if way_out.commands:
+        statements[-1] = f"{statements[-1].removesuffix('.')}; {way_out.sentence}:"
+    elif way_out.sentence:
+        statements[-1] += f" ({way_out})"
+    for number, statement in enumerate(statements):
+        print_prose(console, statement, label=indent if number else label, wrap=wrap)
     for command in way_out.commands:
         print_line(console, f"{indent}  {command}")
-    print_prose(console, way_out.afterwards, label=Text(indent), wrap=wrap)
+    if way_out.commands:
+        print_prose(console, way_out.afterwards, label=indent, wrap=wrap)
 
 
 def _label(verdict: Verdict) -> Text:

@@ -18,22 +18,22 @@ from rich.markup import escape
 from rich.spinner import Spinner
 from rich.text import Text
 
-from replace_etcd.cli.invocation import as_typed, is_local
+from replace_etcd import shown_values
+from replace_etcd.cli.invocation import is_local
 from replace_etcd.cli.render.plan import print_plan_to_approve
 from replace_etcd.cli.render.text import (
-    commands_in,
     print_line,
+    print_lines,
     print_prose,
     print_situation,
-    print_text,
-    without_commands,
 )
+from replace_etcd.cli.wording import text_of
 from replace_etcd.models import kinds
 from replace_etcd.models.advice_text import printable
 from replace_etcd.models.kinds import phases_of
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovered import news_of_step
-from replace_etcd.models.result import Progress, Step
+from replace_etcd.models.result import Progress, Step, one_line
 from replace_etcd.models.situation import Situation
 from replace_etcd.models.step_words import STEP_WORDS, doing
 from replace_etcd.runs.answers import APPROVAL, command, question_of
@@ -66,7 +66,7 @@ class Narrator:
 
     def say(self, text: str) -> None:
         """Print one line of plain text."""
-        self.markup(escape(as_typed(text)))
+        self.markup(escape(text))
 
     def markup(self, text: str, *, clip: bool = False) -> None:
         """Print one line of Rich markup; with `clip`, a terminal shows only what fits on one row."""
@@ -190,10 +190,11 @@ class ProgressView:
     def _print_advice(self, attempt: AttemptStatus) -> None:
         """Print a report that has a command once, above the status line, which is wrapped and drawn again and again."""
         for report in (attempt.failure, attempt.words):
-            commands = tuple(commands_in(report))
+            lines = shown_values.lines_of_text(report)
+            commands = tuple(str(line) for line in lines if not isinstance(line, str))
             if commands and commands not in self._printed_advice:
                 self._printed_advice.add(commands)
-                print_text(self._narrator.console, report)
+                print_lines(self._narrator.console, lines)
 
     def update_replicas(self, running: Mapping[str, ReplicaProgress]) -> None:
         """Show the step and any question of each running replacement of a whole node, given by workflow id."""
@@ -285,10 +286,10 @@ def step_line(step: Step, *, compact: bool = False, verbose: bool = False) -> st
     state = "[red]failed[/]" if step.error and not news else "[green]done[/]  "
     attempts = f" in {step.attempts} attempts" if step.attempts > 1 else ""
     # The full error, and any command, is printed later: as the reason for the hold or for the outcome.
-    error = shorten(without_commands(step.error), LONGEST_ERROR, placeholder=" …")
+    error = shorten(shown_values.error_of(step), LONGEST_ERROR, placeholder=" …")
     summary = step.summary if verbose or step.name not in STEP_WORDS else ""
     words = step.name if verbose else step.words
-    note = _literal(news or error or without_commands(step.note) or summary)
+    note = _literal(news or error or shown_values.in_short(step.note) or summary)
     name = words if compact else f"{words:<{32 if verbose else 46}}{seconds:6.2f} s"
     return f"{state} {name}{attempts}  [{'green' if news else 'dim'}]{note}[/]"
 
@@ -303,7 +304,7 @@ def attempt_note(
     """The number of a repeated attempt with the last error, and the last heartbeat, as markup."""
     if attempt is None:
         return ""
-    shown = as_typed if with_commands else without_commands
+    shown = _in_one_line if with_commands else shown_values.in_short
     failure = _literal(shown(attempt.failure))
     words = _literal(shown(attempt.words))
     error = f"  [yellow]attempt {attempt.number}, last error: {failure}[/]" if failure else ""
@@ -312,6 +313,10 @@ def attempt_note(
     if silence > OVERDUE_HEARTBEAT_SECONDS:
         heartbeat += f" [yellow](last heartbeat {silence:.0f} s ago)[/]"
     return f"{error}{heartbeat}"
+
+
+def _in_one_line(text: str) -> str:
+    return one_line("\n".join(map(text_of, shown_values.lines_of_text(text))))
 
 
 def print_question(
@@ -328,7 +333,7 @@ def print_question(
     answers = kind.answers
     for choice in (each for each in progress.choices if each in answers):
         print_prose(console, f"{answers[choice].meaning}:")
-        print_line(console, f"  {command(choice, workflow_id, kind)}", "bold")
+        print_line(console, ["  ", command(choice, workflow_id, kind)], "bold")
 
 
 def phase_line(progress: Progress, phases: tuple[Phase, ...]) -> Text:

@@ -10,6 +10,7 @@ from rich.table import Table
 from rich.text import Text
 from temporalio.client import WorkflowExecution, WorkflowExecutionDescription
 
+from replace_etcd import shown_values
 from replace_etcd.cli.render.json_output import print_json
 from replace_etcd.cli.render.plan import (
     print_changes,
@@ -18,8 +19,9 @@ from replace_etcd.cli.render.plan import (
     print_plan_to_approve,
 )
 from replace_etcd.cli.render.progress import attempt_note, print_question, step_line
-from replace_etcd.cli.render.text import new_console, print_line, print_prose, print_situation, print_text
+from replace_etcd.cli.render.text import new_console, print_line, print_lines, print_prose, print_situation
 from replace_etcd.models import kinds
+from replace_etcd.models.commands import ours
 from replace_etcd.models.failed_replicas import FailedReplica, Stage
 from replace_etcd.models.janitor import Restored
 from replace_etcd.models.notice import event_in_words
@@ -29,7 +31,7 @@ from replace_etcd.models.recovery import Action
 from replace_etcd.models.result import Outcome, Step, one_line
 from replace_etcd.models.situation import Situation
 from replace_etcd.models.step_words import doing
-from replace_etcd.runs.answers import user_cluster_of
+from replace_etcd.runs.answers import about_run
 from replace_etcd.runs.situations import with_left
 from replace_etcd.runs.view import RunView
 from replace_etcd.runs.web_ui import refusal
@@ -45,9 +47,9 @@ def print_list(console: Console, runs: Sequence[WorkflowExecution], *, filtered:
     """Print the table of `list`, or a hint if there are no replacements."""
     if not runs:
         if filtered:
-            print_line(console, "no replacement matches; list all with: replace-etcd list")
+            print_line(console, ["no replacement matches; list all with: ", ours("list")])
         else:
-            print_line(console, "Temporal has no replacement yet; begin with: replace-etcd plan")
+            print_line(console, ["Temporal has no replacement yet; begin with: ", ours("plan")])
         return
     started = f"STARTED ({datetime.now().astimezone():%Z})"
     table = Table("WORKFLOW", "REPLICA", "INCIDENT", started, "STATE", box=None, pad_edge=False)
@@ -152,7 +154,7 @@ def print_started(run: Handle, *, as_json: bool) -> None:
     console.print(started(run) + ("" if run.run_id else of_many), markup=False)
     if after_start := kinds.of_run(run.id).after_start:
         print_line(console, after_start)
-    print_text(console, f"follow it with: replace-etcd watch {user_cluster_of(run.id)}")
+    print_lines(console, ["follow it with:", about_run("watch", run.id)])
 
 
 def print_failed_replicas(console: Console, replicas: list[FailedReplica]) -> None:
@@ -168,9 +170,9 @@ def print_failed_replicas(console: Console, replicas: list[FailedReplica]) -> No
 def print_taken_over(record: Restored) -> None:
     """Print the result of `take-over`: the objects that were restored, and those that were left in place."""
     console = new_console()
-    print_text(console, record.reason)
+    print_lines(console, shown_values.lines_of_text(record.reason))
     for words in (
         *(f"done: {doing(name)}" for name in record.restored),
         *(f"left: {each}" for each in record.left),
     ):
-        print_text(console, words)
+        print_lines(console, shown_values.lines_of_text(words))

@@ -8,36 +8,27 @@ import json
 import re
 import sys
 import textwrap
+from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
-from typing import Any
 
 from rich.console import Console
 from rich.text import Text
 
-from replace_etcd.cli.invocation import CLUSTER_COMMANDS, as_typed, current
+from replace_etcd import shown_values
+from replace_etcd.cli.invocation import current
+from replace_etcd.cli.wording import Words, text_of
 from replace_etcd.models.advice_text import printable
 from replace_etcd.models.internal import without_internal_fields
 from replace_etcd.models.situation import Situation
+from replace_etcd.shown_values import Account, Line
 
-_PROGRAM = (
-    r"(?:kubectl (?:-|[a-z-]+ )|temporal (?:workflow|operator|server) |etcd[cu]tl -"
-    rf"|replace-etcd (?:-|(?:{'|'.join(CLUSTER_COMMANDS)}|lab|api|demo)\b))"
-)
-_ARGUMENTS = r"""(?:'[^'\n]*'|"(?:[^"\\\n]|\\.)*"|\([^()\n]*\)|;(?! )|[^;\n])*"""
-_COMMAND = re.compile(rf"(?:^|(?<=[:;] )){_PROGRAM}{_ARGUMENTS}", re.MULTILINE)
-"""A command in the text of a remedy: it follows a colon or a semicolon, and ends with its clause."""
-_QUOTED_COMMAND = re.compile(rf"`(?:{_PROGRAM}|etcd[cu]tl )[^`]*`")
+_MENTIONED_COMMAND = re.compile(r"`(?:kubectl|replace-etcd|temporal|etcd[cu]tl) [^`]*`")
 _GLUE = "\0"
 
 
-class _Console(Console):
-    def render_str(self, text: str, **options: Any) -> Text:
-        return super().render_str(as_typed(text), **options)
-
-
 def new_console(*, stderr: bool = False) -> Console:
-    """A console that inserts no line breaks, and that prints each of our commands in the form of this invocation."""
-    return _Console(stderr=stderr, soft_wrap=True, highlight=False, emoji=False)
+    """A console that inserts no line breaks."""
+    return Console(stderr=stderr, soft_wrap=True, highlight=False, emoji=False)
 
 
 def print_json(value: object) -> None:
@@ -50,9 +41,9 @@ def print_json(value: object) -> None:
     sys.stdout.write(text)
 
 
-def print_line(console: Console, text: str, style: str = "") -> None:
+def print_line(console: Console, text: Words, style: str = "") -> None:
     """Print one line literally: not wrapped, and without interpreting markup or control characters."""
-    console.print(Text(printable(as_typed(text)), style=style), soft_wrap=True)
+    console.print(Text(printable(text_of(text)), style=style), soft_wrap=True)
 
 
 def print_prose(
@@ -62,71 +53,52 @@ def print_prose(
 
     A `label` stands before the first line, and the other lines are indented by its width.
     """
-    margin, prose = label or Text(), printable(as_typed(text))
+    margin = label or Text()
+    prose = printable(text)
     for line in _wrapped(prose, console.width - len(margin)) if wrap else filter(None, [prose]):
         console.print(Text.assemble(margin, (line, style)), soft_wrap=True)
         margin = Text(" " * len(margin))
 
 
-def print_text(console: Console, text: str, style: str = "") -> None:
-    """Print a message without wrapping it, with each of its commands on a line of its own."""
-    _print_parts(console, _parts(text), style)
-
-
-def print_labelled(console: Console, label: Text, text: str) -> None:
-    """Print `label: text` as `print_text` does."""
-    parts = _parts(text)
-    first = parts.pop(0)[0] if parts and not parts[0][1] else ""
-    console.print(Text.assemble(label, first and f": {printable(as_typed(first))}"), soft_wrap=True)
-    _print_parts(console, parts)
+def print_lines(console: Console, lines: Iterable[Line], style: str = "", *, indent: str = "") -> None:
+    """Print prose without wrapping it, and each command on an indented line of its own."""
+    for line in lines:
+        if isinstance(line, str):
+            for row in line.splitlines():
+                print_line(console, indent + row, style)
+        else:
+            print_line(console, [f"{indent}  ", line])
 
 
 def print_situation(console: Console, told: Situation, label: Text) -> None:
     """Print how etcd is, then `label` with what has happened, then what is left to do."""
-    print_text(console, told.state_at(datetime.now(UTC)), "bold")
-    first, *others = [*filter(None, [told.what_happened, *told.stays])] or [""]
-    print_labelled(console, label, first)
-    for words in others:
-        print_text(console, words)
-    for way_out in told.remedy:
-        print_labelled(console, Text("next", "bold cyan"), way_out.sentence + ":" * bool(way_out.commands))
-        _print_parts(console, [*((each, True) for each in way_out.commands), *_parts(way_out.afterwards)])
+    print_lines(console, [told.state_at(datetime.now(UTC))], "bold")
+    print_account(console, shown_values.account_of(told), label)
 
 
-def commands_in(text: str) -> list[str]:
-    """The commands that `print_text` puts on lines of their own."""
-    return [part for part, is_command in _parts(text) if is_command]
+def print_account(console: Console, account: Account, label: Text) -> None:
+    """Print `label` with what has happened, the tool's words as a quotation, the other statements, and the remedies."""
+    if account.what_happened:
+        _print_labelled(console, label, [account.what_happened + ":" * bool(account.said)])
+        print_lines(console, [account.said], indent="  | ")
+        print_lines(console, [*account.findings, *account.stays])
+    else:
+        _print_labelled(console, label, [*account.findings, *account.stays])
+    for way_out in account.remedies:
+        commands = shown_values.commands_of(way_out)
+        sentence = way_out.sentence + ":" * bool(commands)
+        _print_labelled(console, Text("next", "bold cyan"), [sentence, *commands, way_out.afterwards])
 
 
-def without_commands(text: str) -> str:
-    """The text up to its first command, for a place that shortens or wraps it: half a command must not be copied."""
-    found = _COMMAND.search(text)
-    return f"{text[: found.start()]}…" if found else text
-
-
-def _print_parts(console: Console, parts: list[tuple[str, bool]], style: str = "") -> None:
-    for part, is_command in parts:
-        print_line(console, f"  {part}" if is_command else part, "" if is_command else style)
-
-
-def _parts(text: str) -> list[tuple[str, bool]]:
-    """Split a text into its lines of prose and its commands; the second item says whether a part is a command."""
-    parts, start = [], 0
-    for found in _COMMAND.finditer(text):
-        parts += [(line, False) for line in text[start : found.start()].splitlines()]
-        command, start = found[0], found.end()
-        if command.count(")") > command.count("("):  # the remedy of a refusal stands in parentheses
-            command = command.removesuffix(")")
-        is_truncated = "…" in command  # as the reason of a replica among many may be
-        parts.append(("…", False) if is_truncated else (command, True))
-    parts += [(line, False) for line in text[start:].splitlines()]
-    trimmed = ((part if is_command else part.strip("; "), is_command) for part, is_command in parts)
-    return [part for part in trimmed if part[0]]
+def _print_labelled(console: Console, label: Text, lines: Sequence[Line]) -> None:
+    first = lines[0] if lines and isinstance(lines[0], str) else ""
+    row, _, more = first.partition("\n")
+    console.print(Text.assemble(label, row and f": {printable(row)}"), soft_wrap=True)
+    print_lines(console, [more, *lines[1:]] if first else lines)
 
 
 def _wrapped(prose: str, width: int) -> list[str]:
-    """Wrap at spaces only, so that names and flags stay whole, and not inside a command."""
-    for command in (_QUOTED_COMMAND, _COMMAND):
-        prose = command.sub(lambda found: found[0].replace(" ", _GLUE), prose)
-    lines = textwrap.wrap(prose, max(width, 20), break_long_words=False, break_on_hyphens=False)
+    """Wrap at spaces only, so that names and flags stay whole, and not inside a command in backticks."""
+    glued = _MENTIONED_COMMAND.sub(lambda found: found[0].replace(" ", _GLUE), prose)
+    lines = textwrap.wrap(glued, max(width, 20), break_long_words=False, break_on_hyphens=False)
     return [line.replace(_GLUE, " ") for line in lines]

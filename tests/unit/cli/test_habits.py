@@ -16,6 +16,9 @@ from replace_etcd.cli import common_options, completion, connection, invocation,
 from replace_etcd.cli.app import COMMANDS, _LazyCommands, app, kubectl_app
 from replace_etcd.cli.exits import CliError
 from replace_etcd.cli.options import parse_time
+from replace_etcd.cli.wording import line_of, spelled, text_of
+from replace_etcd.models.commands import Kubectl, ours
+from replace_etcd.models.way_out import WayOut
 
 KUBECONFIG = {
     "current-context": "a",
@@ -24,6 +27,8 @@ KUBECONFIG = {
         {"name": "b", "context": {"cluster": "c"}},
     ],
 }
+
+UNCORDON = Kubectl(words=["uncordon", "n"])
 
 
 @pytest.fixture(autouse=True)
@@ -220,9 +225,11 @@ def test_option_that_would_be_ignored_is_refused(line, words, monkeypatch):
 )
 def test_printed_command_reaches_the_same_cluster(received, line, printed):
     received(line)
-    text = "replace-etcd adds the member; run:\n  {}\n"
-    assert invocation.as_typed(text.format("replace-etcd start --user-cluster x")) == text.format(printed)
-    assert invocation.as_typed(printed) == printed
+    command = ours("start", user_cluster="x")
+    stored = WayOut(sentence="run", commands=[str(command)])
+    assert spelled(WayOut.of("run", command)).commands == spelled(stored).commands == [printed]
+    mention = f"ann wrote: {command}; "
+    assert text_of([mention, command]) == mention + printed
     assert received(printed.replace("replace-etcd ", ""))["user_cluster"] == "x"
 
 
@@ -239,7 +246,7 @@ def test_commands_of_diagnose_can_be_pasted(received, line, variables, printed):
     os.environ.update(variables)
     received(line)
     invocation.advise_local_mode_if_needed()
-    commands = [invocation.as_typed(f"replace-etcd {each} x") for each in ("start", "diagnose")]
+    commands = [line_of(ours(each, "x")) for each in ("start", "diagnose")]
     assert commands[0] == printed
     for command in commands:
         assert received(command.replace("replace-etcd ", ""))["user_cluster"] == "x"
@@ -253,20 +260,22 @@ def test_text_may_have_windows_line_ends():
         requests.request_of(None, given | {"reason": "overwrites\rthe line"})
 
 
-@pytest.mark.parametrize("command", ["-n x delete pod p", "uncordon n"])
+@pytest.mark.parametrize("command", [Kubectl(namespace="x", words=["delete", "pod", "p"]), UNCORDON])
 def test_printed_kubectl_command_reaches_the_same_cluster(received, command):
     received("kubectl status -n x --context b --kubeconfig 'my file'")
-    printed = f"kubectl --kubeconfig 'my file' --context b {command}"
-    assert invocation.as_typed(f"kubectl {command}") == invocation.as_typed(printed) == printed
+    printed = str(command).replace("kubectl", "kubectl --kubeconfig 'my file' --context b")
+    assert line_of(command) == printed
+    stored = WayOut(sentence="run", commands=[f'{command} && echo "$({command})"'])
+    assert spelled(stored).commands == [f'{printed} && echo "$({printed})"']
 
 
 @pytest.mark.parametrize("typed", ["--token hunter2", "--token=hunter2"])
 def test_token_is_in_no_printed_command(received, typed):
     received(f"kubectl {typed} plan -n x")
     assert invocation.current.overrides == {"token": "hunter2"}
-    assert invocation.as_typed("kubectl uncordon n") == "kubectl --token TOKEN uncordon n"
-    assert invocation.as_typed("replace-etcd list") == "kubectl replace-etcd --token TOKEN list"
-    assert invocation.without_kubectl() == "replace-etcd plan --user-cluster x"
+    assert line_of(UNCORDON) == "kubectl --token TOKEN uncordon n"
+    assert line_of(ours("list")) == "kubectl replace-etcd --token TOKEN list"
+    assert invocation.without_kubectl() == ["replace-etcd", "plan", "--user-cluster", "x"]
     assert "hunter2" not in repr(invocation.current)
 
 

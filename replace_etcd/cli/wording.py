@@ -1,0 +1,41 @@
+"""Writes the commands in a remedy or in a message as this invocation needs them."""
+
+from collections.abc import Sequence
+
+from replace_etcd import shown_values
+from replace_etcd.cli import invocation
+from replace_etcd.models.commands import Command, Spelling
+from replace_etcd.models.failure import Failure
+from replace_etcd.models.way_out import WayOut
+
+Part = str | Command | Failure
+Words = Part | Sequence[Part]
+"""A message of the command line. Its parts follow one another without a separator."""
+
+
+def spelled(way_out: WayOut) -> WayOut:
+    """Return the remedy with `commands` in the spelling of this invocation."""
+    return _in_spelling(way_out, invocation.spelling())
+
+
+def line_of(command: Command) -> str:
+    """Return the command in the spelling of this invocation."""
+    return command.line(invocation.spelling())
+
+
+def text_of(words: Words, spelling: Spelling | None = None) -> str:
+    """Return a message as text, by default in the spelling of this invocation."""
+    spelling = spelling or invocation.spelling()
+    if isinstance(words, str):
+        return words
+    if isinstance(words, Sequence):
+        return "".join(text_of(part, spelling) for part in words)
+    if isinstance(words, Failure):
+        remedies = [_in_spelling(each, spelling) for each in words.remedies]
+        return str(words.model_copy(update={"remedies": remedies}))
+    return words.line(spelling)
+
+
+def _in_spelling(way_out: WayOut, spelling: Spelling) -> WayOut:
+    lines = [command.line(spelling) for command in shown_values.commands_of(way_out)]
+    return way_out.model_copy(update={"commands": lines})

@@ -1,0 +1,87 @@
+"""Finds the commands in the texts that releases up to 0.4.0 have stored, or that a worker of such a release sends.
+
+Those releases wrote a remedy as a sentence, a colon, and commands separated by semicolons. Only `shown_values` calls
+this module, and only for a value that lacks its typed field.
+"""
+
+import re
+import shlex
+
+from replace_etcd.models.commands import Command, Kubectl, OurCommand, ShellLine
+from replace_etcd.models.plan import Check
+from replace_etcd.models.way_out import WayOut
+
+_OF_A_CLUSTER = (
+    "diagnose|plan|start|recover|take-over|approve|decline|resolve|abort|confirm-node-down"
+    "|watch|status|list|doctor|discover|survey|audit|worker"
+)
+_PROGRAM = (
+    r"(?:kubectl (?:-|[a-z-]+ )|temporal (?:workflow|operator|server) |etcd[cu]tl -"
+    rf"|replace-etcd (?:-|(?:{_OF_A_CLUSTER}|lab|api|demo)\b))"
+)
+_ARGUMENTS = r"""(?:'[^'\n]*'|"(?:[^"\\\n]|\\.)*"|\([^()\n]*\)|;(?! )|[^;\n])*"""
+_COMMAND = re.compile(rf"(?:^|(?<=[:;] )){_PROGRAM}{_ARGUMENTS}", re.MULTILINE)
+"""A command follows a colon or a semicolon, and ends with its clause."""
+_KUBECTL = re.compile(
+    r"(?<![\w./-])kubectl(?= (?:-n|annotate|cordon|delete|describe|drain|get|label|patch|taint|uncordon) )"
+)
+_OURS = re.compile(rf"replace-etcd ({_OF_A_CLUSTER})(?![\w-])(.*)")
+
+
+def lines(text: str) -> list[str | Command]:
+    """Split a text into its lines of prose and its commands."""
+    found: list[str | Command] = []
+    start = 0
+    for match in _COMMAND.finditer(text):
+        found += _prose(text[start : match.start()])
+        line = match[0]
+        if line.count(")") > line.count("("):  # the remedy of a refusal stands in parentheses
+            line = line.removesuffix(")")
+        is_truncated = "…" in line  # as the reason of a replica among many may be
+        found.append("…" if is_truncated else command(line))
+        start = match.end()
+    return [*found, *_prose(text[start:])]
+
+
+def without_commands(text: str) -> str:
+    """Return the text up to its first command."""
+    found = _COMMAND.search(text)
+    return f"{text[: found.start()]}…" if found else text
+
+
+def remedy(check: Check) -> WayOut:
+    """Take the sentence, and the words that follow the commands, out of a check's remedy."""
+    sentence, _, afterwards = check.way_out.partition(f": {'; '.join(check.commands)}")
+    return WayOut.of(sentence, *map(command, check.commands), afterwards=afterwards.removeprefix("; "))
+
+
+def command(line: str) -> Command:
+    """Return a command that renders as this line, but with the program names and the flags of another spelling."""
+    if (found := _our_command(line)) and str(found) == line:
+        return found
+    first, *after_kubectl = _KUBECTL.split(line)
+    return ShellLine(parts=[first, *(part for each in after_kubectl for part in (Kubectl(words=[]), each))])
+
+
+def _our_command(line: str) -> OurCommand | None:
+    match = _OURS.fullmatch(line)
+    if match is None:
+        return None
+    try:
+        words = shlex.split(match[2])
+    except ValueError:  # a quotation is not closed
+        return None
+    arguments: list[str] = []
+    options: dict[str, str | None] = {}
+    for word in words:
+        if word.startswith("--"):
+            options[word] = None
+        elif options:
+            options[next(reversed(options))] = word
+        else:
+            arguments.append(word)
+    return OurCommand(name=match[1], arguments=arguments, options=options)
+
+
+def _prose(text: str) -> list[str]:
+    return [stripped for line in text.splitlines() if (stripped := line.strip("; "))]
