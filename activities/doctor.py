@@ -207,7 +207,8 @@ def _summary(objects: ExaminedObjects, etcd: HostedEtcd | None) -> Check:
     refusals = _with_verdict(objects.checks, Verdict.REFUSE)
     why_not = etcd.why_not if etcd else ""
     if refusals:
-        return refusals[0].model_copy(update={"name": "etcd", "evidence": why_not or refusals[0].evidence})
+        first = refusals[0]
+        return Check.refuse("etcd", why_not or first.statements, first.typed_remedy or first.way_out)
     if why_not:
         return Check.of("etcd", Verdict.REFUSE, why_not, SEE_PLAN)
     joins = "which adds a new member by itself"

@@ -45,7 +45,7 @@ from replace_etcd.record.unfinished_recovery import with_unfinished_replacement
 from replace_etcd.recovery import choice, identity, in_place
 from replace_etcd.recovery.answers import ask_running_members, read_stateful_set, with_quorum
 from replace_etcd.recovery.examination import Examination
-from replace_etcd.recovery.findings import check_kept_source, check_need, check_v2_keys
+from replace_etcd.recovery.findings import check_kept_source, check_need, check_v2_keys, with_learners
 from replace_etcd.recovery.opened_copy import delete_copies
 from replace_etcd.recovery.pod import recovery_pod_name
 from replace_etcd.recovery.pods import mount, with_few_attempts
@@ -90,7 +90,7 @@ class RecoverySourceActivities(RecoveryActivities):
             }
             target = await with_usable_volumes(tools, findings, target, volumes, unreadable)
             target = await self._with_choice(target, input.request, found, is_planning=is_planning)
-            no_vote = [*input.unsound, *(pod for pod, status in statuses.items() if status.learner)]
+            no_vote = with_learners(input.unsound, statuses)
             if not choice.is_kept(found.wanted or "") or found.wanted in found.candidates:
                 check_need(findings, target, input.request, no_vote, await self._next_action(target))
             if target.source is None:

@@ -7,6 +7,7 @@ data directory. Without this check they would appear only after the old member i
 import re
 from collections.abc import Iterable, Iterator
 from itertools import chain
+from typing import NamedTuple
 
 from replace_etcd.cluster import Object, Patch
 from replace_etcd.etcd.survivors import container_runs
@@ -28,12 +29,24 @@ _TRUE = ("1", "t", "true")
 MEMBERSHIP = re.compile(r"\bmember\s+(?:add|remove|update|promote)\b|\bsnapshot\s+restore\b")
 
 
-def check_etcd_start(observed: Observation, joining: Joining, allowed: str = "") -> list[Check]:
-    """Check etcd's options, and the scripts that run when a pod starts or stops, except those of the `allowed` kind."""
+class MembershipScript(NamedTuple):
+    """A container or a hook that runs an `etcdctl` command which changes the members."""
+
+    what: str
+    pointer: str
+    """The JSON pointer at which a patch removes the script; empty if only a person can edit it."""
+    change: str
+    is_pre_stop: bool = False
+
+
+def check_etcd_start(
+    observed: Observation, joining: Joining, *, allows_pre_stop: bool = False
+) -> list[Check]:
+    """Check etcd's options, and the scripts that run when a pod starts or stops."""
     return [
         _check_options(observed),
         check_force_new_cluster(observed),
-        check_membership_scripts(observed, joining, allowed),
+        check_membership_scripts(observed, joining, allows_pre_stop=allows_pre_stop),
     ]
 
 
@@ -204,17 +217,15 @@ def _without(path: str, text: str) -> Patch:
     return [tested(path, text), replaced(path, rest)]
 
 
-def check_membership_scripts(observed: Observation, joining: Joining, allowed: str) -> Check:
+def check_membership_scripts(observed: Observation, joining: Joining, *, allows_pre_stop: bool) -> Check:
     """Refuse a script in the pod that changes members or restores a snapshot: it would race with the replacement."""
     spec = observed.stateful_set["spec"]["template"]["spec"]
     name = "membership"
-    found = [
-        each for each in membership_scripts(spec, joining) if not (allowed and each[0].startswith(allowed))
-    ]
+    found = [each for each in membership_scripts(spec, joining) if not (allows_pre_stop and each.is_pre_stop)]
     if found:
-        said = "; ".join(f"{what} runs `{change}`" for what, _, change in found)
-        evidence = f"{said}; nobody else may change the members during the replacement"
-        removable = [{"op": "remove", "path": pointer} for _, pointer, _ in reversed(found) if pointer]
+        statements = [f"{each.what} runs `{each.change}`" for each in found]
+        statements.append("nobody else may change the members during the replacement")
+        removable = [{"op": "remove", "path": each.pointer} for each in reversed(found) if each.pointer]
         stateful_set = observed.stateful_set
         way_out = WayOut.of(
             "remove the script until the end of the replacement",
@@ -225,14 +236,13 @@ def check_membership_scripts(observed: Observation, joining: Joining, allowed: s
             ),
             afterwards=kubectl.afterwards(stateful_set),
         )
-        return Check.refuse(name, evidence, way_out)
-    others = [container["name"] for container in spec.get("initContainers") or []]
-    evidence = joining.membership_evidence
-    return Check.ok(name, f"{evidence}; init containers: {', '.join(others)}" if others else evidence)
+        return Check.refuse(name, statements, way_out)
+    others = ", ".join(container["name"] for container in spec.get("initContainers") or [])
+    return Check.ok(name, [joining.membership_evidence, others and f"init containers: {others}"])
 
 
-def membership_scripts(spec: Object, joining: Joining) -> Iterator[tuple[str, str, str]]:
-    """Yield each script that changes members: a description, the JSON pointer to remove it, and its etcdctl command.
+def membership_scripts(spec: Object, joining: Joining) -> Iterator[MembershipScript]:
+    """Yield each script that changes members.
 
     Init containers are skipped if the image adds the new member, because that may be their job.
     """
@@ -242,13 +252,18 @@ def membership_scripts(spec: Object, joining: Joining) -> Iterator[tuple[str, st
             what = f"{_KINDS[field]} {container['name']}"
             pointer = f"{base}/{field}/{index}"
             if change := _change(arguments(container)):
-                yield what, pointer if field == "initContainers" else "", change
+                yield MembershipScript(what, pointer if field == "initContainers" else "", change)
                 continue
             for hook, action in (container.get("lifecycle") or {}).items():
                 if hook == "preStop" and has_start_scripts(container):
                     continue  # the replacement takes that hook out by itself
                 if change := _change((action.get("exec") or {}).get("command") or []):
-                    yield f"the {hook} hook of {what}", f"{pointer}/lifecycle/{hook}", change
+                    yield MembershipScript(
+                        f"the {hook} hook of {what}",
+                        f"{pointer}/lifecycle/{hook}",
+                        change,
+                        is_pre_stop=hook == "preStop",
+                    )
 
 
 def _change(words: list[str]) -> str:

@@ -40,7 +40,7 @@ def expired_certificates(observed: Observation) -> tuple[str, WayOut] | None:
     """Return which certificates have expired, and the remedy; None if no expired certificate is known."""
     if files := [each for each in observed.certificates if each.certificate.not_after <= observed.now]:
         named = {f"{each.path} {time_left(each.certificate, observed.now)}": None for each in files}
-        return f"Certificates have expired: {', '.join(named)}.", _way_to_renew(observed, files)
+        return f"Certificates have expired: {', '.join(named)}.", way_to_renew(observed, files)
     said = next(filter(None, (_complaint(member, observed) for member in observed.members)), None)
     if said is None:
         return None
@@ -59,7 +59,7 @@ def _complaint(member: MemberEvidence, observed: Observation) -> str:
     return f"{member.name} {finding.text}" if is_expired else ""
 
 
-def _way_to_renew(observed: Observation, expired: list[CertificateFile]) -> WayOut:
+def way_to_renew(observed: Observation, expired: list[CertificateFile]) -> WayOut:
     """The commands change no Secret unless all its files exist, and put no private key on a command line."""
     spec = observed.stateful_set["spec"]["template"]["spec"]
     paths = dict.fromkeys(path for file in expired for path in _with_key(observed, file))

@@ -16,7 +16,7 @@ from replace_etcd.diagnosis.never_formed import NEVER_FORMED, has_no_history, wa
 from replace_etcd.diagnosis.pod import Finding, why_not_started
 from replace_etcd.diagnosis.process import why_silent, why_without_leader
 from replace_etcd.diagnosis.quoting import quoted, without_passwords
-from replace_etcd.diagnosis.remedies import way_out_of
+from replace_etcd.diagnosis.remedies import safe_without_quorum, way_out_of
 from replace_etcd.diagnosis.whose_data import way_to_decide
 from replace_etcd.etcd.etcdctl import ALL_MEMBERS, CORRUPT, NOBODY, Alarm, MemberStatus, alarms_in, belongs_to
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
@@ -195,16 +195,15 @@ def _without_majority(observed: Observation) -> EtcdDiagnosis:
     lost = f"No majority of the {_number(observed.voters)} members follows one leader: the quorum is lost."
     if observed.voters == 1:
         lost = "The only member does not serve: the quorum is lost."
-    repairs = [f"{member.pod}: {member.way_out.sentence}" for member in failed if member.way_out]
-    first = NO_QUORUM
-    if may_regain_quorum(observed, failed):
-        first = f"the data may be intact, so try this before a restore. {'. '.join(repairs) or NO_LEADER}"
     released = [
         f"PersistentVolume {each['metadata']['name']} may have the data of {each['spec']['claimRef']['name']}."
         for each in observed.released_volumes
     ]
     summary = " ".join([lost, *_sentences(failed), *released])
-    way_out = recover_instead(observed.stateful_set, f"{first}. {RECOVER}")
+    may_be_repaired = may_regain_quorum(observed, failed)
+    way_out = (
+        way_to_regain_quorum(observed, failed) if may_be_repaired else recover_instead(observed.stateful_set)
+    )
     return EtcdDiagnosis(cure=Cure.RESTORE, summary=summary, failed=failed, way_out=way_out)
 
 
@@ -215,11 +214,29 @@ def may_regain_quorum(observed: Observation, failed: list[MemberDiagnosis]) -> b
     return answering + sum(member.way_out is not None for member in failed) >= observed.quorum
 
 
-def recover_instead(stateful_set: Object, sentence: str = f"{NO_QUORUM}. {RECOVER}") -> WayOut:
+def way_to_regain_quorum(observed: Observation, failed: list[MemberDiagnosis]) -> WayOut:
+    """Return the remedy of each failed member, and the recovery as the last resort."""
+    repairs = {
+        each.pod: safe_without_quorum(each.way_out, observed.member(each.pod), observed)
+        for each in failed
+        if each.way_out
+    }
+    steps = ". ".join(f"{pod}: {repair.sentence}" for pod, repair in repairs.items()) or NO_LEADER
+    commands = {str(command): command for repair in repairs.values() for command in repair.typed_commands}
+    last_resort = f"{RECOVER} with the last command" if commands else RECOVER
+    return WayOut.of(
+        f"the data may be intact, so try this before a restore. {steps}. {last_resort}",
+        *commands.values(),
+        *recover_instead(observed.stateful_set).typed_commands,
+        afterwards=", ".join(dict.fromkeys(each.afterwards for each in repairs.values() if each.afterwards)),
+    )
+
+
+def recover_instead(stateful_set: Object) -> WayOut:
     """Return the remedy for a lost quorum. The recovery itself refuses if something less than a restore helps."""
     namespace, name = stateful_set["metadata"]["namespace"], stateful_set["metadata"]["name"]
     command = ours("recover", user_cluster=namespace, stateful_set=name)
-    return WayOut.of(sentence, command)
+    return WayOut.of(f"{NO_QUORUM}. {RECOVER}", command)
 
 
 def _problem_of_survivors(

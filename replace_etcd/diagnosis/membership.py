@@ -16,7 +16,7 @@ from replace_etcd.kubernetes.shapes.known_shapes import accepts_learners
 from replace_etcd.models.commands import ours
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis, Problem
 from replace_etcd.models.plan import Member
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.way_out import RESOLVE_RETRY, START_AGAIN, WayOut
 from replace_etcd.observation.value import Observation
 
 WHICH_DATA = (
@@ -113,16 +113,20 @@ def after_pods_left(observed: Observation) -> tuple[str, WayOut]:
 def way_to_remove(
     observed: Observation,
     members: list[Member],
-    sentence: str = "remove it, then start again",
+    sentence: str = "",
     afterwards: str = "",
 ) -> WayOut:
-    """Return the remedy that removes members, with `etcdctl` in the pod of a voter that stays."""
+    """Return the remedy that removes members, with `etcdctl` in the pod of a voter that stays.
+
+    Without a `sentence`, the remedy is that of a run which refuses because of these members.
+    """
     leaving = {member.id for member in members}
     answers = observed.following.items()
     pod = next(pod for pod, each in answers if not (each.learner or each.member_id in leaving))
     removals = [["member", "remove", each.id] for each in members] if observed.etcdctl else []
     commands = [in_pod(observed, pod, each, seconds=8) for each in removals]
-    return WayOut.of(sentence, *commands, afterwards=afterwards)
+    way_out = WayOut.of(sentence or f"remove it, then {START_AGAIN}", *commands, afterwards=afterwards)
+    return way_out if sentence else way_out.with_hold(sentence=f"remove it, then {RESOLVE_RETRY}")
 
 
 def peer_urls_of(observed: Observation, pod: str, name: str, listed: list[Member]) -> list[str]:

@@ -44,7 +44,7 @@ def way_to_form(observed: Observation, failed: list[MemberDiagnosis]) -> WayOut:
     started = [member for member in observed.members if member.logs.current]
     if started and option(observed.container, FLAG.lstrip("-")) == "existing":
         sentence = f"the members wait for a cluster that does not exist: set {FLAG} to new"
-        return _with_restart(sentence, _flag_to_new(observed), observed)
+        return way_to_restart_all(sentence, _flag_to_new(observed), observed)
     is_ordered = spec.get("podManagementPolicy", "OrderedReady") == "OrderedReady"
     waits_for_pods = is_ordered and any(member.pod is None for member in observed.members)
     probes = [name for name in BLOCKING_PROBES if observed.container.get(name)]
@@ -54,7 +54,7 @@ def way_to_form(observed: Observation, failed: list[MemberDiagnosis]) -> WayOut:
             f" the {' and the '.join(probes)} until the cluster has formed"
         )
         edit = kubectl.edit_container(stateful_set, observed.container["name"], **dict.fromkeys(probes))
-        return _with_restart(sentence, [edit], observed)
+        return way_to_restart_all(sentence, [edit], observed)
     is_unresolved = any(_NOT_RESOLVED.search(member.logs.recent or member.logs.current) for member in started)
     if is_unresolved and spec.get("serviceName") and not any(is_ready(each.pod) for each in observed.members):
         publish = {"spec": {"publishNotReadyAddresses": True}}
@@ -92,8 +92,8 @@ def _flag_to_new(observed: Observation) -> list[Command]:
     return [kubectl.edit_template(stateful_set, [tested(flag.path, flag.original), change])]
 
 
-def _with_restart(sentence: str, edit: list[Command], observed: Observation) -> WayOut:
-    """Deleting the pods is safe here, because no member has data or a vote that counts."""
+def way_to_restart_all(sentence: str, edit: list[Command], observed: Observation) -> WayOut:
+    """Return the edit, and the deletion of all pods, which is safe because no member has data or a vote that counts."""
     pods = [member.name for member in observed.members if member.pod]
     restart = kubectl.kubectl(observed.namespace, "delete", "pod", *pods)
     afterwards = kubectl.afterwards(observed.stateful_set)

@@ -25,7 +25,7 @@ from replace_etcd.kubernetes.shapes.hosted_etcd import (
     why_not_in_place,
 )
 from replace_etcd.kubernetes.shapes.known_shapes import accepts_learners
-from replace_etcd.models.commands import OurCommand, ours
+from replace_etcd.models.commands import Command, OurCommand, ours
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cause, Cure, EtcdDiagnosis, NextAction, Problem
 from replace_etcd.models.plan import NOTHING_TO_REPLACE, Member
 from replace_etcd.models.procedures import InPlace, ReplacementProcedure, Runbook
@@ -57,7 +57,7 @@ def assess(
     etcd = read_etcd(observed.stateful_set) if changes_members else None
     if etcd and etcd.own_way and not observed.unfinished_recovery:
         kind = ActionKind.DECIDE
-        way_out = WayOut.of(f"{etcd.recognised_as} manages it; its own way: {etcd.own_way}")
+        way_out = advise(f"{etcd.recognised_as} manages it; its own way: {etcd.own_way}")
     return diagnosis.model_copy(update={"next": NextAction(kind=kind, way_out=way_out)})
 
 
@@ -82,7 +82,7 @@ def next_action(  # noqa: PLR0911
     if observed.unfinished_recovery:  # any other advice could disturb the recovery
         return ActionKind.RESTORE, observed.unfinished_recovery
     if not observed.members:
-        stopped = ActionKind.NOTHING, WayOut.of("the StatefulSet is scaled to 0")
+        stopped = ActionKind.NOTHING, advise("the StatefulSet is scaled to 0")
         return (
             (ActionKind.REPAIR, way_to_scale_back(observed)[1])
             if observed.claims_without_replica
@@ -93,12 +93,12 @@ def next_action(  # noqa: PLR0911
     if observed.unfinished_replacement:  # by its ID, since the newest run may be a refused recovery
         replica, run = observed.unfinished_replacement
         sentence = f"the replacement of {replica} has not finished; see where it stands"
-        return ActionKind.WAIT, WayOut.of(sentence, ours("status", run))
+        return ActionKind.WAIT, advise(sentence, ours("status", run))
     if diagnosis.cure is Cure.REPLACE:
         by_learner = procedure.runs_learner_pod and runs_learners(observed)
         return _replacement(observed, diagnosis, which, obstacle, by_learner)
     if diagnosis.problem is Problem.MEMBERS_LEFT and way_out:
-        return ActionKind.ADD_MEMBERS, WayOut.of(
+        return ActionKind.ADD_MEMBERS, advise(
             way_out.sentence, *(way_out.typed_commands or [ours("plan", **which)])
         )
     if way_out:
@@ -106,13 +106,13 @@ def next_action(  # noqa: PLR0911
     if diagnosis.cure is Cure.NONE_NEEDED and diagnosis.doubts:
         pod = diagnosis.doubts[0].pod
         sentence = f"replace nothing; check the disk, the node and the limits of {pod}"
-        return ActionKind.REPAIR, WayOut.of(sentence, kubectl(observed.namespace, "describe", "pod", pod))
+        return ActionKind.REPAIR, advise(sentence, kubectl(observed.namespace, "describe", "pod", pod))
     said = [fact.why for fact in observed.unread if fact.what == STATUS]
     is_confirmed = not said and all(status.is_healthy_voter for status in observed.statuses.values())
     if diagnosis.cure is Cure.NONE_NEEDED and is_confirmed:
-        return ActionKind.NOTHING, WayOut.of(NOTHING_TO_REPLACE)
+        return ActionKind.NOTHING, advise(NOTHING_TO_REPLACE)
     said += [each.answer.words for each in observed.members if each.answer and each.could_not_be_asked]
-    return ActionKind.REPAIR, WayOut.of(f"{way_to_ask(said)}; then diagnose again", _diagnose_again(observed))
+    return ActionKind.REPAIR, advise(f"{way_to_ask(said)}; then diagnose again", _diagnose_again(observed))
 
 
 def _after_lost_quorum(observed: Observation, diagnosis: EtcdDiagnosis, way_out: WayOut) -> Advice:
@@ -131,10 +131,8 @@ def _remedy(observed: Observation, diagnosis: EtcdDiagnosis, way_out: WayOut) ->
     if way_out.commands:
         return kind, way_out
     if members and kind is not ActionKind.WAIT:
-        return kind, WayOut.of(
-            way_out.sentence, kubectl(observed.namespace, "describe", "pod", members[0].pod)
-        )
-    return kind, WayOut.of(f"{way_out.sentence}; then diagnose again", _diagnose_again(observed))
+        return kind, advise(way_out.sentence, kubectl(observed.namespace, "describe", "pod", members[0].pod))
+    return kind, advise(f"{way_out.sentence}; then diagnose again", _diagnose_again(observed))
 
 
 def _replacement(
@@ -152,7 +150,7 @@ def _replacement(
     if listed and (first_of_all := _unsettled(observed, ClusterHealth(survivors), failed)):
         return first_of_all
     if listed and by_learner and not obstacle and are_replaced_together(observed, diagnosis, leaving):
-        return ActionKind.REPLACE, WayOut.of(f"replace {' and '.join(failed)}", ours("start", **which))
+        return ActionKind.REPLACE, advise(f"replace {' and '.join(failed)}", ours("start", **which))
     if listed and len(failed) > 1 and (of_several := _several(observed, diagnosis, leaving, obstacle)):
         return of_several
     pod = next((pod for pod in failed if leaving and belongs_to(leaving[0], pod)), failed[0])
@@ -161,8 +159,8 @@ def _replacement(
         obstacle = obstacle or f"--initial-cluster does not name the members that {pod} would join"
     if obstacle or (not listed and len(failed) > 1):
         why = obstacle or f"{len(failed)} members have failed"
-        return ActionKind.REPAIR, WayOut.of(f"{why}; the plan has the details", ours("plan", **which))
-    return ActionKind.REPLACE, WayOut.of(f"replace {pod}", ours("start", **which))
+        return ActionKind.REPAIR, advise(f"{why}; the plan has the details", ours("plan", **which))
+    return ActionKind.REPLACE, advise(f"replace {pod}", ours("start", **which))
 
 
 def runs_learners(observed: Observation) -> bool:
@@ -215,12 +213,17 @@ def _unsettled(observed: Observation, survivors: ClusterHealth, failed: list[str
     elif survivors.raft_distance > CLOSE_RAFT_INDEXES or not observed.majority.is_agreed:
         why = "the slow survivor has caught up"
     if why:
-        return ActionKind.WAIT, WayOut.of(f"wait until {why}", _diagnose_again(observed))
+        return ActionKind.WAIT, advise(f"wait until {why}", _diagnose_again(observed))
     # If a member was removed, the alarm may be that of the removed member.
     is_complete = len(listed) == len(observed.members)
     if is_complete and any(alarm.is_left_behind(listed) for alarm in observed.majority.alarms or []):
         return ActionKind.REPAIR, way_to_free_space(observed, survivors.statuses)
     return None
+
+
+def advise(sentence: str, *commands: Command) -> WayOut:
+    """Return advice whose commands only read, or are commands of replace-etcd, which make their own checks."""
+    return WayOut.of(sentence, *commands)
 
 
 def _diagnose_again(observed: Observation) -> OurCommand:

@@ -12,12 +12,13 @@ from replace_etcd.diagnosis.process import failed_probe
 from replace_etcd.etcd.command_results import denial_in
 from replace_etcd.kubernetes import kubectl_commands as kubectl
 from replace_etcd.kubernetes.quantity import quantity
-from replace_etcd.kubernetes.shapes.pod_template import container_index
+from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
+from replace_etcd.kubernetes.shapes.pod_template import container_index, is_ready
 from replace_etcd.models.commands import Command, ShellLine
 from replace_etcd.models.etcd_diagnosis import Cause
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.access import NO_ENV, OF_VARIABLES
-from replace_etcd.observation.value import MemberEvidence
+from replace_etcd.observation.value import MemberEvidence, Observation
 
 LEAST_MEMORY = 512 * MEBIBYTE
 """The lowest memory limit that is suggested, because doubling a limit that is far too low does not help."""
@@ -110,20 +111,27 @@ def way_out_of(cause: Cause, member: MemberEvidence, stateful_set: Object) -> Wa
         return way_to_create(namespace, member.name)
     if cause is Cause.CONFIGURATION:
         sentence = "correct the option in the pod template, without restarting the running pods"
-        return _after_edit(sentence, kubectl.edit_by_hand(stateful_set), member, stateful_set)
+        return way_to_edit_and_restart(sentence, kubectl.edit_by_hand(stateful_set), member, stateful_set)
     if cause is Cause.PROBE:
         probe = failed_probe(member)
         edit = kubectl.edit_container(stateful_set, member.container, **{probe: None})
-        return _after_edit(f"remove the {probe} so that the member can start", [edit], member, stateful_set)
+        return way_to_edit_and_restart(
+            f"remove the {probe} so that the member can start", [edit], member, stateful_set
+        )
     if cause is Cause.OUT_OF_MEMORY and (limit := _higher_limit(member)):
         edit = kubectl.edit_container(stateful_set, member.container, resources={"limits": {"memory": limit}})
-        return _after_edit(f"raise the memory limit, for example to {limit}", [edit], member, stateful_set)
+        return way_to_edit_and_restart(
+            f"raise the memory limit, for example to {limit}", [edit], member, stateful_set
+        )
     if cause is Cause.NETWORK and (restart := _restart(member, namespace)):
         return WayOut.of(f"{REMEDIES[cause]}; a new pod gets a new network interface", *restart)
     return WayOut.of(REMEDIES[cause]) if cause in REMEDIES else None
 
 
-def _after_edit(sentence: str, edit: list[Command], member: MemberEvidence, stateful_set: Object) -> WayOut:
+def way_to_edit_and_restart(
+    sentence: str, edit: list[Command], member: MemberEvidence, stateful_set: Object
+) -> WayOut:
+    """Return the edit of the pod template, and the restart that gives the failed pod the new template."""
     restart = _restart(member, stateful_set["metadata"]["namespace"])
     return WayOut.of(sentence, *edit, *restart, afterwards=kubectl.afterwards(stateful_set))
 
@@ -133,6 +141,36 @@ def _restart(member: MemberEvidence, namespace: str) -> list[Command]:
     loses_claim = any(claim["metadata"].get("deletionTimestamp") for claim in member.claims)
     keeps_data = member.claims and not loses_claim
     return [kubectl.delete_pod(namespace, member.name)] if keeps_data else []
+
+
+def safe_without_quorum(way_out: WayOut, member: MemberEvidence, observed: Observation) -> WayOut:
+    """Return a member's remedy, but without the deletion of its pod if that deletion would do harm without a quorum."""
+    restart = kubectl.delete_pod(observed.namespace, member.name)
+    if restart not in way_out.typed_commands or not (why := _why_not_deleted(member, observed)):
+        return way_out
+    kept = [command for command in way_out.typed_commands if command != restart]
+    sentence = f"{way_out.sentence}; but do not delete the pod without a quorum, because {why}"
+    return way_out.model_copy(
+        update={"sentence": sentence, "commands": [*map(str, kept)], "typed_commands": kept}
+    )
+
+
+def _why_not_deleted(member: MemberEvidence, observed: Observation) -> str:
+    """Return why a failed pod has to stay while its data may be the newest; empty if the pod may be deleted."""
+    containers = (member.pod or {})["spec"]["containers"]
+    if data_ends_with_pod(member.pod, member.container):
+        return "its data would be deleted with it"
+    if any("preStop" in (each.get("lifecycle") or {}) for each in containers):
+        return "its preStop hook may remove the member, or mark its data for deletion"
+    if observed.stateful_set["spec"].get("podManagementPolicy") == "Parallel":
+        return ""
+    earlier = observed.members[: observed.members.index(member)]
+    has_probe = any(
+        "readinessProbe" in each for each in containers
+    )  # it fails without a quorum, if not at once
+    if any(has_probe or not is_ready(each.pod) for each in earlier):
+        return "the StatefulSet creates it again only when the pods before it are Ready"
+    return ""
 
 
 def _higher_limit(member: MemberEvidence) -> str:

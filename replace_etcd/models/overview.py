@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from replace_etcd.models import kinds
 from replace_etcd.models.failed_replicas import FailedReplica, Stage
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import TAKE_SNAPSHOT, Check, Plan, Verdict
+from replace_etcd.models.plan import SNAPSHOT, Check, Plan, Verdict, has_passed
 from replace_etcd.models.target import ReplacementTarget
 
 MOST_NAMES = 4
@@ -21,7 +21,7 @@ def changes_of(plan: Plan) -> list[str]:
     if target is None:
         return plan.actions if kinds.of_plan(plan).actions_are_overview else []
     begins_at = plan.resume.step if plan.resume else Phase.PROTECTING
-    snapshot = "take a snapshot, then " if TAKE_SNAPSHOT in plan.actions else ""
+    snapshot = "take a snapshot, then " if has_passed(plan.checks, SNAPSHOT) else ""
     removal = [] if target.is_removed else [f"{snapshot}remove member {target.member_id} (no way back)"]
     add = f"add {target.replica} as a new member"
     if target.volume_to_leave:

@@ -17,13 +17,15 @@ from replace_etcd.models.target import IfSet, ReplacementTarget
 from replace_etcd.models.way_out import WayOut
 
 NOTHING_TO_REPLACE = "nothing is to be replaced: every member answers"
-"""The remedy of the check that refuses because the cluster is healthy. Code compares this text."""
+"""The remedy of the check that refuses because the cluster is healthy."""
 REPLICA_RECOMMENDED = "recommended: --drain replica"
-"""Appears in the evidence of the drain check if the plan would drain the whole node."""
+TAKE_SNAPSHOT = "take a snapshot of a survivor, and store it outside the cluster"
+DRAIN = "drain"
+"""The name of the check that a plan has only if it would drain the whole node."""
+SNAPSHOT = "snapshot"
+"""The name of the check that passes only if the worker takes snapshots."""
 PROCEDURE = "procedure"
 """The name of the check that says which procedure is used, and why. A short plan shows that check, too."""
-TAKE_SNAPSHOT = "take a snapshot of a survivor, and store it outside the cluster"
-"""The action by which the overview of a plan knows that a snapshot is taken."""
 Evidence = str | list[str]
 """One statement, or several. An empty statement is left out."""
 
@@ -50,6 +52,11 @@ class Check(Message):
     """What `evidence` was rendered from, if that is more than one statement."""
     typed_remedy: Internal[WayOut | None] = None
     """What `way_out` and `commands` were rendered from, if that is more than a sentence."""
+
+    @property
+    def statements(self) -> list[str]:
+        """The statements of the evidence."""
+        return self.typed_statements or [self.evidence]
 
     @classmethod
     def of(cls, name: str, verdict: Verdict, evidence: Evidence, way_out: WayOut | str = "") -> Self:
@@ -85,6 +92,17 @@ class Check(Message):
     def require(cls, name: str, holds: bool, evidence: Evidence, way_out: WayOut | str) -> Self:
         """Return a check that passed if `holds` is true, and a refusal otherwise."""
         return cls.ok(name, evidence) if holds else cls.refuse(name, evidence, way_out)
+
+
+def has_passed(checks: Iterable[Check], name: str) -> bool:
+    """Whether the check of this name was made, and has neither warned nor refused."""
+    return any(check.name == name and check.verdict is Verdict.OK for check in checks)
+
+
+def introduced(words: str, statements: Iterable[str]) -> list[str]:
+    """Return the statements, the first of them after these words."""
+    first, *others = statements
+    return [f"{words}: {first}", *others]
 
 
 def any_refusal(checks: Iterable[Check]) -> bool:

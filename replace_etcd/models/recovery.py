@@ -226,7 +226,9 @@ class Loss(Message):
         """The pods that may have had further writes, of which nothing says how many."""
         return [*self.unread, *self.emptied, *filter(None, [self.damaged])]
 
-    def __str__(self) -> str:
+    @property
+    def statements(self) -> list[str]:
+        """What is known to be lost, and then what may be lost."""
         writes = (
             "1 write is lost, which is" if self.writes == 1 else f"{self.writes} writes are lost, which are"
         )
@@ -248,7 +250,10 @@ class Loss(Message):
             f"the log of {emptied} is gone, with any write that only it had" if self.emptied else "",
             "such writes cannot be counted" if self.uncounted else "",
         ]
-        return "; ".join(filter(None, [*known, *unknown]))
+        return [*filter(None, [*known, *unknown])]
+
+    def __str__(self) -> str:
+        return "; ".join(self.statements)
 
 
 class Candidate(Message):

@@ -6,6 +6,10 @@ from replace_etcd.models import Message
 from replace_etcd.models.commands import Command
 from replace_etcd.models.internal import Internal
 
+START_AGAIN = "start again"
+RESOLVE_RETRY = "resolve retry"
+"""What a person does instead of `START_AGAIN` while a run is held."""
+
 
 class HeldWords(Message):
     """The words of a remedy for a run that is held, and so is continued instead of started again."""
@@ -36,10 +40,15 @@ class WayOut(Message):
     def then_start_again(self) -> Self:
         """Return the remedy with its last step: a new run, or the retry of the run that is held."""
         if self.commands:
-            held = HeldWords(sentence=self.sentence, afterwards="then resolve retry")
-            return self.model_copy(update={"afterwards": "then start again", "typed_hold": held})
-        held = HeldWords(sentence=f"{self.sentence}, then resolve retry")
-        return self.model_copy(update={"sentence": f"{self.sentence}, then start again", "typed_hold": held})
+            remedy = self.model_copy(update={"afterwards": f"then {START_AGAIN}"})
+            return remedy.with_hold(afterwards=f"then {RESOLVE_RETRY}")
+        remedy = self.model_copy(update={"sentence": f"{self.sentence}, then {START_AGAIN}"})
+        return remedy.with_hold(sentence=f"{self.sentence}, then {RESOLVE_RETRY}")
+
+    def with_hold(self, *, sentence: str = "", afterwards: str = "") -> Self:
+        """Return the remedy with other words for a run that is held. A part that is not given stays the same."""
+        held = HeldWords(sentence=sentence or self.sentence, afterwards=afterwards or self.afterwards)
+        return self.model_copy(update={"typed_hold": held})
 
     def while_held(self) -> Self:
         """Return the remedy for a run that is held: no new run can start until that run has ended."""

@@ -13,6 +13,7 @@ from replace_etcd.errors import (
 )
 from replace_etcd.models.plan import Check
 from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.settings import Settings
 from replace_etcd.toolbox import Toolbox
 
@@ -53,4 +54,4 @@ class Attempt:
     def refusal_for(self, name: str, error: ReplacementError) -> Check:
         """Return the refusal of a check whose observation has failed. A transient error is raised instead."""
         self.raise_if_transient(error)
-        return Check.refuse(name, f"could not be checked: {error}", "fix this, then start again")
+        return Check.refuse(name, f"could not be checked: {error}", WayOut.of("fix this").then_start_again())

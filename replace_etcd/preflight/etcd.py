@@ -9,7 +9,7 @@ from replace_etcd.errors import CommandFailed
 from replace_etcd.etcd.command_results import denial_in
 from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis
-from replace_etcd.models.plan import Check
+from replace_etcd.models.plan import Check, introduced
 from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.observation.observe import WaitLimits
 from replace_etcd.observation.value import MemberEvidence, Observation
@@ -84,14 +84,17 @@ def refuse_without_majority(members: Members, diagnosis: EtcdDiagnosis) -> Check
         silent = {pod: each for pod, each in health.silent.items() if not each.is_denied}
         down = replace(health, silent=silent)
         evidence = f"{len(health.statuses) + len(health.denied)} of {observed.voters} members answer"
-        evidence += f", so the quorum is lost; no answer from {down.why_silent or 'the missing pods'}"
-        return Check.refuse("exactly one failed member", evidence, members.advice)
+        statements = [
+            f"{evidence}, so the quorum is lost",
+            f"no answer from {down.why_silent or 'the missing pods'}",
+        ]
+        return Check.refuse("exactly one failed member", statements, members.advice)
     if not_asked := {
         each.name: each.answer.words for each in observed.members if each.answer and each.could_not_be_asked
     }:
         said = list(dict.fromkeys(not_asked.values()))
-        evidence += f"; {', '.join(not_asked)} could not be asked: {'; '.join(said)}"
-        return Check.refuse(ACCESS, evidence, way_to_ask(said))
+        reasons = introduced(f"{', '.join(not_asked)} could not be asked", said)
+        return Check.refuse(ACCESS, [evidence, *reasons], way_to_ask(said))
     evidence += f" and follow {health.followed}, which gives no status: {health.why_silent}"
     return Check.refuse(ACCESS, evidence, TOO_SLOW)
 
@@ -144,10 +147,8 @@ def refuse_missing_pods(observed: Observation, diagnosis: EtcdDiagnosis) -> Chec
     missing = [each.name for each in observed.members if each.pod is None]
     if not missing:
         return None
-    evidence = "; ".join(str(diagnosis.of(pod)) for pod in missing)
-    way_out = way_to_create(observed.namespace, missing[0]).model_copy(
-        update={"afterwards": "then start again"}
-    )
+    evidence = [str(diagnosis.of(pod)) for pod in missing]
+    way_out = way_to_create(observed.namespace, missing[0]).then_start_again()
     return Check.refuse("every replica has a pod", evidence, way_out)
 
 

@@ -270,7 +270,7 @@ class Resumption:
 
     def could_not_check(self, name: str, error: Exception) -> Check:
         """Return the verdict of a check of the successor that has ended with an error."""
-        way_out = "fix this error, then start again"
+        way_out = WayOut.of("fix this error").then_start_again()
         return self.refuse_unless_removed(name, f"could not be checked: {error}", way_out)
 
 

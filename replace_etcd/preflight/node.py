@@ -104,7 +104,7 @@ def check_cordon(node: Object, *, may_be_ours: bool) -> Judged[ReplicaNode]:
     is_cordoned = bool(node["spec"].get("unschedulable")) and not cordon_holders(node)
     if is_cordoned and not may_be_ours:
         sentence = "uncordon the node so that the new member can start there"
-        way_out = WayOut.of(sentence, kubectl("", "uncordon", name), afterwards="then start again")
+        way_out = WayOut.of(sentence, kubectl("", "uncordon", name)).then_start_again()
         return Judged(ReplicaNode(node), [Check.refuse("no cordon", f"{name} is cordoned", way_out)])
     checks = [Check.ok("no cordon", f"{name} is not cordoned")]
     if is_cordoned:

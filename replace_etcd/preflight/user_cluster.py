@@ -12,6 +12,7 @@ from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
 from replace_etcd.kubernetes.shapes.known_shapes import KUBECEPTION
 from replace_etcd.models.plan import Check
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.value import Unread
 from replace_etcd.preflight.credentials.rights import GRANT
 from replace_etcd.preflight.facts import Manifest
@@ -49,10 +50,10 @@ def check_user_cluster(owner: Object | Unread | None) -> list[Check]:
 def _check_no_upgrade(owner: Object) -> Check:
     """Refuse during an upgrade, when the user cluster's controllers would overwrite every edit of the StatefulSet."""
     if signs := work_under_way(owner):
-        return Check.refuse("no upgrade", "; ".join(signs), "wait until it has ended, then start again")
+        return Check.refuse("no upgrade", signs, WayOut.of("wait until it has ended").then_start_again())
     if doubts := unclear_conditions(owner):
         way_out = "check that no upgrade or update of the user cluster is under way"
-        return Check.warn("no upgrade", "; ".join(doubts), way_out)
+        return Check.warn("no upgrade", doubts, way_out)
     return Check.ok("no upgrade", "neither an upgrade nor a change of the user cluster is under way")
 
 

@@ -16,10 +16,10 @@ from replace_etcd.kubernetes.placement.scheduling import CORDON, untolerated_tai
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.shapes.known_shapes import has_start_scripts
 from replace_etcd.models.flag import FlagPlace
-from replace_etcd.models.plan import Findings
+from replace_etcd.models.plan import Findings, introduced
 from replace_etcd.models.recovery import Action, Addition, Candidate, Reading, RecoveryRequest, RecoveryTarget
 from replace_etcd.models.variants import joining_for
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.way_out import RESOLVE_RETRY, START_AGAIN, WayOut
 from replace_etcd.observation.access import ReachedBy
 from replace_etcd.observation.files import NotRead, read_entrypoint
 from replace_etcd.observation.value import Observation
@@ -82,22 +82,22 @@ def check_data(findings: Findings, target: RecoveryTarget) -> None:
     """Refuse if a volume has data that the voters lack, unless the request has chosen the voters' data."""
     addition = addition_of(target)
     voters = f"etcd has a quorum in {', '.join(addition.voters)}, at revision {target.serving_revision}"
-    lacking = "; ".join(
-        f"{each.name}: {each.verdict}" for each in target.candidates if each.has_other_history
-    )
-    unknown = "; ".join(
+    lacking = [f"{each.name}: {each.verdict}" for each in target.candidates if each.has_other_history]
+    unknown = [
         f"{each.name}: {each.verdict}" for each in target.candidates if each.relation == Relation.UNKNOWN
-    )
+    ]
     if lacking and addition.trusts_voters:
-        findings.warn("which data", f"{voters}; as requested, other data is set aside: {lacking}")
+        findings.warn("which data", [voters, *introduced("as requested, other data is set aside", lacking)])
     elif lacking:
         way_out = (
             f"if the voters have the right data, start again with --source {addition.voters[0]}. Otherwise name a"
             " snapshot with --from-snapshot FILE"
         )
-        findings.refuse("which data", f"{voters}, but may have been started anew: {lacking}", way_out)
+        findings.refuse(
+            "which data", introduced(f"{voters}, but may have been started anew", lacking), way_out
+        )
     elif unknown:
-        findings.warn("which data", f"{voters}; {unknown}", "that data is set aside, and stays on its volume")
+        findings.warn("which data", [voters, *unknown], "that data is set aside, and stays on its volume")
     else:
         findings.ok("which data", f"{voters}, and no volume has newer data")
 
@@ -128,15 +128,15 @@ async def check_learners(
             findings.refuse("nodes", evidence, way_out)
         elif member.node:
             pod = objects.pods.get(member.pod) or new_pod(objects.stateful_set, member.pod)
-            await _check_taints(tools, findings, pod, member.node)
+            await check_taints(tools, findings, pod, member.node)
     # A preStop hook does no harm here: a recovery stops only pods that have no member.
     by_us = joining_for(joins_by_itself=False, flag=FlagPlace(pointer="", original="", existing=""))
-    findings.checks += check_etcd_start(observed, by_us, allowed="the preStop hook")
+    findings.checks += check_etcd_start(observed, by_us, allows_pre_stop=True)
     addition = addition.model_copy(update={"skips_scripts": await _has_scripts(tools, observed, findings)})
     return target.model_copy(update={"addition": addition, "clients": []})
 
 
-async def _check_taints(tools: Toolbox, findings: Findings, pod: Object, name: str) -> None:
+async def check_taints(tools: Toolbox, findings: Findings, pod: Object, name: str) -> None:
     """The learner Pod bypasses the scheduler, but the own pod does not: a voter would be left without a pod."""
     try:
         node = await tools.cluster.get(NODE, name)
@@ -148,15 +148,15 @@ async def _check_taints(tools: Toolbox, findings: Findings, pod: Object, name: s
     way_out = WayOut.of(
         f"let {name} accept the pod",
         *([kubectl("", "uncordon", name)] if CORDON in taints else []),
-        afterwards="then start again",
-    )
+        afterwards=f"then {START_AGAIN}",
+    ).with_hold(afterwards=f"then {RESOLVE_RETRY}")
     findings.refuse(f"scheduling on {name}", evidence, way_out)
 
 
 def _check_voters(findings: Findings, health: ClusterHealth) -> None:
     problems = [*map(str, health.alarms or []), *filter(None, [health.difference])]
     way_out = "a new member would copy this: fix it first; `replace-etcd diagnose` has the details"
-    findings.judge("the voters", not problems, "; ".join(problems) or "no alarm, and equal hashkv", way_out)
+    findings.judge("the voters", not problems, problems or "no alarm, and equal hashkv", way_out)
     version = health.versions[0]
     if version_tuple(version)[:2] < LEARNERS_SINCE:
         findings.refuse("learners", f"etcd {version} has no learners", "add the members by hand")

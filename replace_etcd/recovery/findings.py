@@ -1,14 +1,15 @@
 """Decides from the examined data whether a restore is the least that helps, and what it may lose. No I/O."""
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 
 from replace_etcd.diagnosis.membership import way_to_scale_back
 from replace_etcd.diagnosis.next_action import OUTLAST_A_RESTORE
+from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.etcd.histories import EMPTY_REVISION, Relation
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.models.commands import OurCommand, ours
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cure, EtcdDiagnosis, NextAction, Problem
-from replace_etcd.models.plan import Findings
+from replace_etcd.models.plan import Findings, introduced
 from replace_etcd.models.recovery import (
     THE_FILE,
     Action,
@@ -48,9 +49,9 @@ def check_next_action(
     elif diagnosis.problem in (Problem.EXPIRED_CERTIFICATE, Problem.NEVER_FORMED):
         findings.refuse(NEEDED, diagnosis.summary, advice)
     elif lasting and len(observed.members) - len(lasting) < observed.quorum:
-        findings.refuse("start of the members", "; ".join(map(str, lasting)), advice)
+        findings.refuse("start of the members", [*map(str, lasting)], advice)
     elif lasting:
-        findings.warn("start of the members", "; ".join(map(str, lasting)), lasting[0].way_out or "")
+        findings.warn("start of the members", [*map(str, lasting)], lasting[0].way_out or "")
 
 
 def differs_from(target: RecoveryTarget, request: RecoveryRequest) -> bool:
@@ -58,6 +59,11 @@ def differs_from(target: RecoveryTarget, request: RecoveryRequest) -> bool:
     source = target.source.name if target.source else None
     asked = THE_FILE if request.from_snapshot else request.source
     return request.action is not target.action or asked not in (None, source)
+
+
+def with_learners(unsound: Collection[str], statuses: Mapping[str, MemberStatus]) -> list[str]:
+    """Return the pods that do not count toward a sound majority: a learner's data may be sound, but it has no vote."""
+    return [*unsound, *(pod for pod, status in statuses.items() if status.learner)]
 
 
 def check_need(
@@ -75,7 +81,7 @@ def check_need(
         [] if serving or is_named else choice.sound_majority(target.candidates, unsound, len(target.members))
     )
     question = None if is_named else choice.question_of(target.candidates)
-    seen = "; ".join(map(choice.describe, target.candidates))
+    seen = [*map(choice.describe, target.candidates)]
     differ = len(found) > 1 or (action is not None and action.kind is ActionKind.DECIDE)
     # A majority that can run needs no answer about data that is only old or damaged, and which stays as it is.
     if question and (
@@ -104,8 +110,8 @@ def check_need(
         exclusive = [each.pod for each in target.members if each.is_exclusive]
         if moving := [pod for pod in exclusive if target.member(pod).lost_node]:
             way_out = f"once its machine is off, delete pod {moving[0]} by force, so that its volume moves; start again"
-        remedy = _stop_members(target, exclusive) or way_out
-        findings.refuse("source", f"no data can be restored: {seen}", remedy)
+        remedy = way_to_stop_members(target, exclusive) or way_out
+        findings.refuse("source", introduced("no data can be restored", seen), remedy)
     else:
         findings.ok(NEEDED, seen)
         _warn_of_losses(findings, target, source, serving)
@@ -115,9 +121,9 @@ def _all_serve(question: choice.Question) -> bool:
     return all(each.reading is Reading.SERVING for each in question.shown)
 
 
-def _with_doubts(evidence: str, target: RecoveryTarget) -> str:
+def _with_doubts(evidence: str, target: RecoveryTarget) -> list[str]:
     doubts = {f"{each.name}: {each.difference}" for each in target.candidates if each.difference}
-    return "; ".join([evidence, *sorted(doubts)])
+    return [evidence, *sorted(doubts)]
 
 
 def _replaces_serving(target: RecoveryTarget, *, is_named: bool, differ: bool) -> bool:
@@ -206,7 +212,7 @@ def check_v2_keys(findings: Findings, places: list[str]) -> None:
         findings.warn("v2 keys", evidence, "write them again afterwards; they stay in the old data")
 
 
-def _stop_members(target: RecoveryTarget, pods: list[str]) -> WayOut | None:
+def way_to_stop_members(target: RecoveryTarget, pods: list[str]) -> WayOut | None:
     """Return how to stop the members, unless their data would end with the pods, or a preStop hook would mark it."""
     is_unsafe = (
         target.has_start_scripts or target.keeps_pods or any(each.lost_node for each in target.members)
@@ -226,7 +232,7 @@ def _warn_of_losses(
     findings: Findings, target: RecoveryTarget, source: Candidate, serving: list[str]
 ) -> None:
     if loss := target.loss:
-        (findings.ok if loss == Loss() else findings.warn)("lost writes", str(loss))
+        (findings.ok if loss == Loss() else findings.warn)("lost writes", loss.statements)
     _check_values(findings, target, source)
     for each in choice.histories(target.candidates):
         if loss and each[0].name in loss.set_aside:

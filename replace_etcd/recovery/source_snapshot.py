@@ -10,6 +10,7 @@ from replace_etcd.errors import CommandFailed, PreconditionFailed
 from replace_etcd.kubernetes.pods.utility_pod import CLIENT_DIRECTORY, DATA, SCRATCH
 from replace_etcd.models.plan import Findings
 from replace_etcd.models.recovery import RecoveryTarget
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.recovery import choice
 from replace_etcd.recovery.database import File, states_of
 from replace_etcd.recovery.opened_copy import OpenedCopy
@@ -120,14 +121,14 @@ async def check_room(
             return str(error)
         return ""
 
-    short = "; ".join(dict.fromkeys(filter(None, await gather(*map(shortage, volumes)))))
-    way_out = (
-        "make that room, for example by expanding the claim or moving other files away, then start again"
-    )
+    short = [*dict.fromkeys(filter(None, await gather(*map(shortage, volumes))))]
+    way_out = WayOut.of(
+        "make that room, for example by expanding the claim or moving other files away"
+    ).then_start_again()
     findings.judge("room", not short, short or f"each volume has room for {mebibytes(size)}", way_out)
     if size > target.quota > 0:
         evidence = (
             f"the data has {mebibytes(size)}, but etcd accepts no write above {mebibytes(target.quota)}"
         )
-        way_out = "raise --quota-backend-bytes in the pod template, then start again"
+        way_out = WayOut.of("raise --quota-backend-bytes in the pod template").then_start_again()
         findings.refuse("quota", evidence, way_out)

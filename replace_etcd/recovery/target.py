@@ -61,7 +61,7 @@ async def plan_target(
     try:
         members = await describe_members(tools.cluster, observed)
     except NotFound as error:
-        findings.refuse("volumes", str(error), "fix this, then start again")
+        findings.refuse("volumes", str(error), WayOut.of("fix this").then_start_again())
         return None
     template, container = observed.stateful_set["spec"]["template"]["spec"], observed.container
     policies, has_tools = await read_pod_needs(tools, observed)
@@ -177,7 +177,7 @@ def _check_start(observed: Observation, findings: Findings, target: RecoveryTarg
         evidence = "a rollout stands at a partition, but every member would start with the new template"
         findings.refuse("rollout", evidence, "set the partition to 0, or put the old template back")
     if not target.members[0].volume.outlives_pod:
-        _check_empty_dirs(observed, findings, target)
+        check_empty_dirs(observed, findings, target)
     if target.action is Action.RESTORE:
         findings.checks.append(check_force_new_cluster(observed))
         check_v2_keys(findings, ["with --enable-v2, etcd"] if is_on(container, "enable-v2") else [])
@@ -196,7 +196,7 @@ async def _with_admitted_stop(
             findings.ok(ADMISSION, "admitted in a dry run")
             return tried
         refused = refused or admission.refused
-    findings.refuse(ADMISSION, f"refused in a dry run: {refused}", "fix this, then start again")
+    findings.refuse(ADMISSION, f"refused in a dry run: {refused}", WayOut.of("fix this").then_start_again())
     return target
 
 
@@ -206,8 +206,10 @@ def _quota_of(container: Object) -> int:
     return int(quota) if quota.isdecimal() else 0
 
 
-def _check_empty_dirs(observed: Observation, findings: Findings, target: RecoveryTarget) -> None:
-    found, volume = observed.stateful_set, target.members[0].volume
+def check_empty_dirs(observed: Observation, findings: Findings, target: RecoveryTarget) -> None:
+    """Warn that the data ends with its pod, and refuse while a rollout could delete a pod."""
+    found = observed.stateful_set
+    volume = target.members[0].volume
     evidence = f"the data is in {volume}: the pods stay, and the old data is kept only as long as its pod"
     findings.warn("volumes", evidence, "delete no pod of etcd during the recovery")
     revision = (found.get("status") or {}).get("updateRevision")
@@ -226,7 +228,7 @@ async def _with_clients(
     unlisted = [f"any among the {each}, which may not be listed" for each in found.not_searched]
     not_stopped = [*found.others, *unlisted]
     if not_stopped:
-        findings.warn("clients that are not stopped", "; ".join(not_stopped), "stop them yourself")
+        findings.warn("clients that are not stopped", not_stopped, "stop them yourself")
     return target.model_copy(update={"clients": found.to_stop})
 
 

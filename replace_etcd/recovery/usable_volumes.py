@@ -7,6 +7,7 @@ from replace_etcd.kubernetes.shapes.pod_template import NotFound
 from replace_etcd.models.data_volume import Claim
 from replace_etcd.models.plan import Findings
 from replace_etcd.models.recovery import RecoveryTarget
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.record.fence import Attempt
 from replace_etcd.recovery.answers import read_stateful_set
 from replace_etcd.recovery.members import WITHOUT_VOLUME, must_have_new_volumes
@@ -61,8 +62,8 @@ async def with_usable_volumes(
         if isinstance(member.volume, Claim):
             claim = await tools.cluster.get(CLAIM, member.volume.name, target.user_cluster)
         if claim is None:
-            way_out = f"repair that disk, or turn {member.node} off, then start again"
-            findings.refuse("volumes", evidence, way_out)
+            repair = WayOut.of(f"repair that disk, or turn {member.node} off").then_start_again()
+            findings.refuse("volumes", evidence, repair)
             continue
         findings.warn("volumes", evidence, "repair that volume first if you can")
         kept = {"claim_uid": claim["metadata"]["uid"], "volume_to_keep": claim["spec"].get("volumeName", "")}
@@ -72,5 +73,5 @@ async def with_usable_volumes(
         try:
             await must_have_new_volumes(tools.cluster, await read_stateful_set(tools, target), target.members)
         except NotFound as error:
-            findings.refuse("new volumes", str(error), "fix this, then start again")
+            findings.refuse("new volumes", str(error), WayOut.of("fix this").then_start_again())
     return target

@@ -130,7 +130,7 @@ def _diagnosed(found: ExaminedEtcd, kept: dict[str, Kept]) -> DiagnosedEtcd:
         members=[_member(each, statuses.get(each.pod)) for each in surveyed.members],
         replacement=surveyed.replacement,
         diagnosis=surveyed.diagnosis,
-        next=_next_step(found) if state in (State.UNHEALTHY, State.UNKNOWN) else None,
+        next=next_step(found) if state in (State.UNHEALTHY, State.UNKNOWN) else None,
         kept=[
             KeptData(
                 pod=pod,
@@ -146,7 +146,7 @@ def _diagnosed(found: ExaminedEtcd, kept: dict[str, Kept]) -> DiagnosedEtcd:
     )
 
 
-def _next_step(found: ExaminedEtcd) -> WayOut:
+def next_step(found: ExaminedEtcd) -> WayOut:
     """Return the next action with a command. Before a lost quorum is touched, its evidence is saved."""
     again = ours("diagnose", user_cluster=found.etcd.namespace)
     diagnosis = found.diagnosis

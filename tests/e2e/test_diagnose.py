@@ -49,7 +49,7 @@ async def assert_all_agree(backend, etcd):
     assert (surveyed.replacement, surveyed.diagnosis.problem) == ("refused", plan.diagnosis.problem)
 
 
-@carries_out("survey.direct._next_step")
+@carries_out("survey.direct.next_step")
 async def test_it_only_reads_from_health_to_a_lost_quorum(tmp_path):
     log = tmp_path / "audit.log"
     async with lab_backend(LabOptions(kubernetes="simulated", audit_log=log)) as backend:
@@ -97,7 +97,7 @@ async def test_it_only_reads_from_health_to_a_lost_quorum(tmp_path):
 
 @pytest.mark.tier("all")
 @pytest.mark.needs("kubectl")
-@carries_out("diagnosis.next_action._advise")
+@carries_out("diagnosis.next_action.advise")
 async def test_the_next_command_replaces_the_member(tmp_path):
     async with product_in_lab(LabOptions(kubernetes="simulated"), tmp_path) as product:
         kubeconfig = product.lab.kubeconfig
@@ -182,7 +182,7 @@ class TestOnOneLab:
             await paste(etcd["next"]["commands"], kubeconfig, tmp_path)
             await diagnosed_when(kubeconfig, NAMESPACE, is_healthy)
 
-    @carries_out("diagnosis.expiry._way_to_renew")
+    @carries_out("diagnosis.expiry.way_to_renew")
     async def test_expired_certificates(self, backend, tmp_path):
         """Simulated nodes update the files of a Secret only for a new pod, so the test deletes the pods."""
         own = OwnEtcd(backend, "expired", tmp_path)
@@ -208,7 +208,7 @@ class TestOnOneLab:
         await own.when(is_healthy)
         assert (await own.etcdctl("get", "kept")).split() == ["kept", "value"]
 
-    @carries_out("diagnosis.never_formed._with_restart")
+    @carries_out("diagnosis.never_formed.way_to_restart_all")
     async def test_a_cluster_that_never_formed_for_its_flag_and_its_probe(self, backend, tmp_path):
         own = OwnEtcd(backend, "ordered", tmp_path)
         own.set_flag("initial-cluster-state", "existing")

@@ -58,7 +58,7 @@ async def test_the_command_of_a_refused_plan_recovers_and_a_second_run_names_the
         assert "yes" in (await product.etcdctl("kube-etcd-0", "get", "before")).stdout
 
 
-@carries_out("activities.recovery_cluster._check_replacement", "diagnosis.next_action._advise")
+@carries_out("activities.recovery_cluster._check_replacement", "diagnosis.next_action.advise")
 async def test_with_a_quorum_the_printed_commands_finish_the_replacement(tmp_path):
     async with lab(tmp_path) as product:
         await product.destroy()

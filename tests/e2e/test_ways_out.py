@@ -10,6 +10,7 @@ from lab.fixture.names import claim_of, node_of
 from lab.options import LabOptions
 from replace_etcd.kubernetes.edits.headless_service import way_to_restore, widen_by_kubectl
 from replace_etcd.kubernetes.edits.patches import added
+from replace_etcd.models.etcd_diagnosis import Cure
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Verdict
 from replace_etcd.models.recovery import Addition, RecoveryTarget
@@ -244,7 +245,7 @@ OTHERS = [
     Row("preflight.objects.way_to_delete_config_map", "StatefulSet", record_of_a_deleted_etcd),
     Row("preflight.members.resume.check_record", "no other replacement", record_is_taken_by_hand),
     Row(
-        "diagnosis.remedies._after_edit",
+        "diagnosis.remedies.way_to_edit_and_restart",
         "cause of the failure",
         unknown_option,
         editor="/- --no-such-option/d",
@@ -285,6 +286,27 @@ async def test_each_remedy_lets_the_plan_get_further(tmp_path, rows):
     options = LabOptions(pod_management="Parallel")
     async with judged_context(options, "kube-etcd-2", tmp_path) as context:
         await run_rows(context, rows)
+
+
+@pytest.mark.tier("all")
+@carries_out("diagnosis.judge.way_to_regain_quorum")
+async def test_remedy_of_a_member_brings_a_lost_quorum_back_without_a_restore(tmp_path):
+    """One member is damaged, and another rejects an option, so only the repair of that option helps."""
+    async with judged_context(LabOptions(pod_management="Parallel"), "kube-etcd-1", tmp_path) as context:
+        survivor = await context.kube.get("pods", "kube-etcd-0", NAMESPACE)
+        await context.lab.destroy("kube-etcd-2", "corrupt-wal")
+        await unknown_option(context)
+        advice = (await context.harness.plan()).diagnosis.next.way_out
+        *repair, last_resort = advice.commands
+        assert last_resort.startswith("replace-etcd recover"), advice
+        await paste(repair, context.lab.kubeconfig, tmp_path, KUBE_EDITOR="sed -i '/- --no-such-option/d'")
+
+        async def has_quorum():
+            return (await context.harness.plan()).diagnosis.cure is Cure.REPLACE
+
+        await until(has_quorum)
+        now = await context.kube.get("pods", "kube-etcd-0", NAMESPACE)
+        assert now["metadata"]["uid"] == survivor["metadata"]["uid"]
 
 
 async def change_options(context, **data):

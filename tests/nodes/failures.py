@@ -252,7 +252,7 @@ def planned(name, produce, *words, group=IN_TURN, **more):
 
 FAILING_SCRIPT = ["sh", "-c", "echo cannot read the settings >&2; exit 1"]
 MISSING_KEY = {"name": "LEVEL", "valueFrom": {"configMapKeyRef": {"name": "absent", "key": "level"}}}
-AFTER_AN_EDIT = (carries_out("diagnosis.remedies._after_edit"),)
+AFTER_AN_EDIT = (carries_out("diagnosis.remedies.way_to_edit_and_restart"),)
 
 OF_A_RUNNING_MEMBER = [
     refused("database-is-full", database_is_full, f"NOSPACE of {FAILED}", repair=disarm),

@@ -21,7 +21,7 @@ from replace_etcd.models.commands import ours
 from replace_etcd.models.doctor import DoctorReport
 from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
 from replace_etcd.models.overview import changes_of
-from replace_etcd.models.plan import PROCEDURE, REPLICA_RECOMMENDED, Check, DrainedPod, Plan, Verdict
+from replace_etcd.models.plan import DRAIN, PROCEDURE, Check, DrainedPod, Plan, Verdict, has_passed
 from replace_etcd.models.recovered import needs_no_replacement
 from replace_etcd.models.result import Overview, Progress
 
@@ -135,7 +135,7 @@ def print_next_start(console: Console, checks: Sequence[Check] = (), command: st
     """Print the command for the plan just shown, and also with `--drain replica` if a check recommends it."""
     words = [command, *_options_of_plan(invocation.current.words)]
     commands = {"carry it out with:": words}
-    if any(REPLICA_RECOMMENDED in check.evidence for check in checks):
+    if has_passed(checks, DRAIN):
         commands["or, so that no other pod is moved:"] = [*_without_drain(words), "--drain", "replica"]
     for sentence, arguments in commands.items():
         print_line(console, sentence)

@@ -36,9 +36,9 @@ def check_certificates(members: Members, needed: timedelta) -> list[Check]:
         )
         checks.append(Check.ok("certificates", f"{evidence}: {paths}"))
     elif certificates.errors or not certificates.found:
-        evidence = "; ".join(certificates.errors) or "the certificates could not be read in any pod"
+        errors = [*certificates.errors] or ["the certificates could not be read in any pod"]
         way_out = f"check that these certificates stay valid during the replacement: {paths}"
-        checks.append(Check.warn("certificates that could not be read", evidence, way_out))
+        checks.append(Check.warn("certificates that could not be read", errors, way_out))
     return checks
 
 
@@ -46,12 +46,13 @@ def _check_expiry(found: list[Certificate], needed: timedelta) -> Check:
     now = datetime.now(UTC)
     listed = ", ".join(f"{one.subject} {time_left(one, now)}" for one in found)
     if any(one.not_after <= now for one in found):
-        evidence = f"{listed}; members with expired certificates reject each other and appear to have failed"
+        evidence = [listed, "members with expired certificates reject each other and appear to have failed"]
         return Check.refuse("certificates", evidence, f"{RENEW}, then check which members still fail")
     if any(one.not_after - now < needed for one in found):
-        evidence = (
-            f"{listed}; certificates must be valid for {needed}, as the replacement may be on hold that long"
-        )
+        evidence = [
+            listed,
+            f"certificates must be valid for {needed}, as the replacement may be on hold that long",
+        ]
         return Check.refuse("certificates", evidence, f"{RENEW}, or shorten limits.hold")
     return Check.ok("certificates", listed)
 

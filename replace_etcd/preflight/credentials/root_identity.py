@@ -11,23 +11,26 @@ from replace_etcd.diagnosis.remedies import ASK_FOR_SECRET, LOGIN_FAILED, SECRET
 from replace_etcd.etcd.command_results import denial_in, error_message
 from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.kubernetes.shapes.etcdctl_access import POD
-from replace_etcd.models.plan import Check
+from replace_etcd.models.plan import Check, introduced
 from replace_etcd.models.target import Survivor
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.access import client_secrets
 from replace_etcd.observation.value import Observation
 from replace_etcd.preflight.facts import Judged, Manifest, RootClient, Unfinished
 from replace_etcd.settings import Settings
 
 AUTHENTICATION = "authentication"
-NO_ANSWER = "find out why these members report their status but fail this command, then start again"
+NO_ANSWER = WayOut.of(
+    "find out why these members report their status but fail this command"
+).then_start_again()
 START_INSTEAD = (
     "run `replace-etcd start --require-approval` with the same options: it asks etcd from that Pod, shows the plan, and"
     " changes nothing until the plan is approved"
 )
-REPAIR_POD = (
+REPAIR_POD = WayOut.of(
     "check that the Secret exists and has root's credentials, and that Pods of this namespace may start and may reach"
-    " etcd's client port, then start again"
-)
+    " etcd's client port"
+).then_start_again()
 NO_ENDPOINT = (
     "a separate client Pod cannot administer etcd, because the members advertise no client URLs that contain their"
     " pod names: give the etcd pods a certificate with the common name root"
@@ -67,16 +70,15 @@ def refuse_without_secret(health: ClusterHealth, way_out: str) -> Check:
     )
 
 
-def refuse_without_client_pod(health: ClusterHealth, client: RootClient, problem: str | None = None) -> Check:
-    """Refuse because members deny their status, and the client Pod has a `problem`, or may not be created by a plan."""
+def refuse_without_client_pod(health: ClusterHealth, client: RootClient, *problems: str) -> Check:
+    """Refuse because members deny their status, and the client Pod has `problems`, or may not be created by a plan."""
     pod = f"a client Pod with Secret {client.secret}"
-    if problem is None:
-        evidence = (
-            f"{_describe_denial(health)}; only {pod} can examine the members, and a plan creates no Pod"
-        )
-        return Check.refuse(AUTHENTICATION, evidence, START_INSTEAD)
+    denial = _describe_denial(health)
+    if not problems:
+        needs_pod = f"only {pod} can examine the members, and a plan creates no Pod"
+        return Check.refuse(AUTHENTICATION, [denial, needs_pod], START_INSTEAD)
     return Check.refuse(
-        AUTHENTICATION, f"{_describe_denial(health)}; {pod} cannot ask either: {problem}", REPAIR_POD
+        AUTHENTICATION, [denial, *introduced(f"{pod} cannot ask either", problems)], REPAIR_POD
     )
 
 

@@ -9,6 +9,7 @@ from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis
 from replace_etcd.models.plan import Check
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.value import MemberEvidence
 from replace_etcd.preflight.facts import Failure, Judged, Manifest, Members, Resumption
 from replace_etcd.preflight.procedure import PlannedProcedure
@@ -25,6 +26,7 @@ KEEPS_DATA = "read the member's log before you start; the old data is kept until
 LOSES_DATA = (
     "read the member's log before you start; its emptyDir is deleted with the pod, so copy what you need"
 )
+NOT_REACHED = WayOut.of("find out why etcdctl cannot reach the member").then_start_again()
 GRANT_LOGS = "grant get on pods/log; until then, read the log yourself"
 
 
@@ -74,7 +76,7 @@ def check_cause(manifest: Manifest, members: Members, replica: str, resumption: 
     elif _is_explained(found.cause, resumption):
         verdict = Check.ok(NAME, f"{found}, which is expected during an unfinished replacement")
     else:
-        way_out = found.way_out or "find out why etcdctl cannot reach the member, then start again"
+        way_out = found.way_out or NOT_REACHED
         verdict = resumption.refuse_unless_removed(NAME, str(found), way_out)
     if resumption.is_removed:
         return [verdict]

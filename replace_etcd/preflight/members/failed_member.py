@@ -10,7 +10,7 @@ from replace_etcd.models.commands import ours
 from replace_etcd.models.plan import NOTHING_TO_REPLACE, Check, Member
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.target import OtherMember, Survivor
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.way_out import RESOLVE_RETRY, START_AGAIN, WayOut
 from replace_etcd.preflight.facts import Failure, Manifest, Members, Resumption, Unfinished, Volume
 from replace_etcd.preflight.members import resume
 from replace_etcd.preflight.members.membership import listed_by_template
@@ -217,8 +217,9 @@ def refuse_without_peer_url(members: Members, failure: Failure) -> Check | None:
         return None
     evidence = f"the peer URL of {failure.replica} cannot be derived from its template or the other members"
     command = members.command_for_people(["member", "add", failure.member.name, "--peer-urls=URL"])
-    sentence = "add the member with its peer URL, then start again to resume the replacement"
-    return Check.refuse("peer URL", evidence, WayOut.of(sentence, command))
+    add = "add the member with its peer URL"
+    way_out = WayOut.of(f"{add}, then {START_AGAIN} to resume the replacement", command)
+    return Check.refuse("peer URL", evidence, way_out.with_hold(sentence=f"{add}, then {RESOLVE_RETRY}"))
 
 
 def way_without_failed_member(manifest: Manifest, members: Members, unfinished: Unfinished) -> WayOut | str:
@@ -259,7 +260,7 @@ def _check_member_matches_pod(manifest: Manifest, failure: Failure) -> Check:
     hosts = [url.split("//")[-1].split(":")[0].split(".")[0] for url in member.peer_urls]
     if failure.replica in (member.name, *hosts):
         return Check.ok(name, evidence)
-    return Check.warn(name, f"{evidence}; paired with {failure.replica} because all other pods answer")
+    return Check.warn(name, [evidence, f"paired with {failure.replica} because all other pods answer"])
 
 
 def describe_members(members: list[Member]) -> str:

@@ -76,7 +76,7 @@ def check_joining(
         _version_problem(manifest, {each.pod: statuses[each.pod] for each in failure.survivors}),
     )
     if problems := [each for each in found if each]:
-        return resumption.refuse_unless_removed(NAME, "; ".join(problems), EDIT)
+        return resumption.refuse_unless_removed(NAME, problems, EDIT)
     return Check.ok(NAME, "the template gives the new member its own peer URL, and lets it join")
 
 

@@ -21,7 +21,7 @@ def last_start(survivors: Collection[Object], container: str, replica: str) -> C
     """Warn of each survivor's pod that started recently, with the command that shows whether it was only restarted."""
     now = datetime.now(UTC)
     recent = [pod for pod in survivors if (at := _start(pod, container)) is None or now - at < RECENTLY]
-    evidence = "; ".join(_describe(pod, container, now) for pod in recent or survivors)
+    evidence = [_describe(pod, container, now) for pod in recent or survivors]
     if not recent:
         return Check.ok(LAST_START, evidence)
     way_out = WayOut.of(

@@ -37,7 +37,7 @@ def refuse_undecided_data(members: Members, diagnosis: EtcdDiagnosis, source: st
         evidence = f"{source} is not a healthy member of the majority"
         way_out = members.advice if undecided else f"name {' or '.join(healthy)}, or omit --source"
         return Check.refuse(SOURCE, evidence, way_out)
-    return Check.refuse(WHOSE_DATA, "; ".join(undecided), members.advice) if undecided else None
+    return Check.refuse(WHOSE_DATA, undecided, members.advice) if undecided else None
 
 
 def is_proved_wrong(members: Members, failure: Failure, resumption: Resumption) -> bool:

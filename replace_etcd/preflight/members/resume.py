@@ -65,12 +65,12 @@ def check_record(
         verdict = Check.ok(NAME, "the record belongs to this run")
     elif chain is Chain.CLOSED:
         return Judged(
-            continued, [Check.warn(NAME, f"{evidence}; its run has ended, and this run continues it")]
+            continued, [Check.warn(NAME, [evidence, "its run has ended, and this run continues it"])]
         )
     elif request.dry_run:
         verdict = Check.warn(NAME, evidence, "a plan changes nothing; a replacement would be refused")
     elif chain is Chain.UNKNOWN and request.take_over:
-        return Judged(continued, [Check.warn(NAME, f"{evidence}; taken over: {request.take_over}")])
+        return Judged(continued, [Check.warn(NAME, [evidence, f"taken over: {request.take_over}"])])
     elif chain is Chain.UNKNOWN and record.held_by:
         way_out = WayOut.of(
             f"ask {record.held_by} to finish or abort it: the same command continues it on that machine."
@@ -79,7 +79,7 @@ def check_record(
         ).then_start_again()
         verdict = Check.refuse(NAME, evidence, way_out)
     elif chain is Chain.UNKNOWN:
-        verdict = Check.refuse(NAME, f"{evidence}; its Temporal cannot be asked", BY_HAND)
+        verdict = Check.refuse(NAME, [evidence, "its Temporal cannot be asked"], BY_HAND)
     else:
         cancel = OtherProgram(words=["temporal", "workflow", "cancel", "--workflow-id", record.workflow_id])
         way_out = WayOut.of(f"wait for {record.workflow_id}, or stop it", cancel)

@@ -17,7 +17,7 @@ from replace_etcd.etcd.etcdctl import (
 from replace_etcd.etcd.health import CLOSE_RAFT_INDEXES, ClusterHealth
 from replace_etcd.etcd.keyspace import difference_of
 from replace_etcd.etcd.quorum import quorum, tolerance_while_replacing
-from replace_etcd.models.plan import Check, Verdict
+from replace_etcd.models.plan import SNAPSHOT, Check, Verdict
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.value import Unread
 from replace_etcd.preflight.facts import Failure, Judged, Members, Resumption
@@ -39,7 +39,10 @@ def check_statuses(members: Members, failure: Failure, resumption: Resumption) -
         is_proved_wrong(members, failure, resumption) and survivors.followed == failure.member.id
     )
     leader = Check.require(
-        "leader", is_led, f"leader: {survivors.followed}", "wait for an election, then start again"
+        "leader",
+        is_led,
+        f"leader: {survivors.followed}",
+        WayOut.of("wait for an election").then_start_again(),
     )
 
     evidence = f"cluster ids: {', '.join(survivors.clusters)}"
@@ -119,7 +122,9 @@ def _is_of_failed_member(alarm: Alarm, members: Members, failure: Failure, resum
 def check_hashes(hashes: dict[str, HashKv] | Unread) -> Check:
     """Refuse unless all survivors have the same `hashkv`, because the new member could copy corrupt data."""
     if isinstance(hashes, Unread):
-        return Check.refuse("hashkv", hashes.why, "wait until the survivors are less busy, then start again")
+        return Check.refuse(
+            "hashkv", hashes.why, WayOut.of("wait until the survivors are less busy").then_start_again()
+        )
     difference = difference_of(hashes)
     return Check.require(
         "hashkv", not difference, difference or "all survivors have the same data hash", WHOSE_DATA
@@ -131,10 +136,10 @@ def check_snapshot(directory: Path | None, size: int, obstacle: str, *, is_requi
     if directory is None:
         evidence = "no snapshot will be taken: REPLACE_ETCD_SNAPSHOT_DIR is not set"
         way_out = "set REPLACE_ETCD_SNAPSHOT_DIR to a directory with room for the database, or take a snapshot by hand"
-        return Check.of("snapshot", Verdict.REFUSE if is_required else Verdict.WARN, evidence, way_out)
+        return Check.of(SNAPSHOT, Verdict.REFUSE if is_required else Verdict.WARN, evidence, way_out)
     problem, _, way_out = obstacle.rpartition(": ")
     evidence = problem or f"a snapshot of {size / 2**20:.1f} MiB fits into {directory}"
-    return Check.require("snapshot", not problem, evidence, f"{way_out}, then start again")
+    return Check.require(SNAPSHOT, not problem, evidence, WayOut.of(f"{way_out}").then_start_again())
 
 
 def check_etcd_version(statuses: Collection[MemberStatus]) -> list[Check]:

@@ -3,7 +3,7 @@
 from replace_etcd.cluster import Eviction
 from replace_etcd.kubernetes.edits.drain import WORKER
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
-from replace_etcd.models.plan import REPLICA_RECOMMENDED, Check, DrainedPod
+from replace_etcd.models.plan import DRAIN, REPLICA_RECOMMENDED, Check, DrainedPod, introduced
 from replace_etcd.models.request import PdbMode
 from replace_etcd.observation.surroundings import Surroundings
 from replace_etcd.observation.value import Unread
@@ -62,7 +62,7 @@ def check_neighbours(around: Surroundings, node: str, *, is_vendors: bool, will_
 
 def refuse_unlisted_pods(on_node: Unread) -> Check:
     """Refuse to drain a node whose pods may not be listed."""
-    return Check.refuse("drain", f"could not be checked: {on_node.why}", REPLICA_ONLY)
+    return Check.refuse(DRAIN, f"could not be checked: {on_node.why}", REPLICA_ONLY)
 
 
 def check_drain(
@@ -77,16 +77,14 @@ def check_drain(
         *(f"{_name(row)}: {answer.reason}" for row, answer in blocked if answer.status == TWO_BUDGETS),
     ]
     if obstacles:
-        return Check.refuse("drain", "; ".join(obstacles), REPLICA_ONLY)
+        return Check.refuse(DRAIN, obstacles, REPLICA_ONLY)
     left = ", ".join(f"{_name(row)} ({row.reason})" for row in drained if not row.evict)
-    evidence = f"would evict {', '.join(map(_name, evicted)) or 'nothing'}" + (
-        f"; would leave {left}" if left else ""
-    )
+    evidence = [f"would evict {', '.join(map(_name, evicted)) or 'nothing'}", left and f"would leave {left}"]
     if not blocked:
-        return Check.ok("drain", f"{evidence}; {REPLICA_RECOMMENDED}, which would move none of them")
-    reasons = "; ".join(f"{_name(row)}: {answer.reason}" for row, answer in blocked)
+        return Check.ok(DRAIN, [*evidence, f"{REPLICA_RECOMMENDED}, which would move none of them"])
+    reasons = introduced("blocked now", (f"{_name(row)}: {answer.reason}" for row, answer in blocked))
     way_out = f"the drain waits for them, at most limits.drain; or {REPLICA_ONLY}"
-    return Check.warn("drain", f"{evidence}; blocked now: {reasons}", way_out)
+    return Check.warn(DRAIN, [*evidence, *reasons], way_out)
 
 
 def _describe_worker(row: DrainedPod, own_pod: str | None) -> str:

@@ -21,7 +21,7 @@ from replace_etcd.kubernetes.pods.new_pod import (
 from replace_etcd.kubernetes.pods.trial_pod import unproved_images
 from replace_etcd.kubernetes.shapes.certificate_volumes import secrets_of
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
-from replace_etcd.models.plan import Check
+from replace_etcd.models.plan import Check, introduced
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.namespace import References
 from replace_etcd.observation.surroundings import Surroundings
@@ -115,7 +115,7 @@ def check_creation(
     name = "creation of the new pod"
     if since := manifest.stateful_set["metadata"].get("deletionTimestamp"):
         evidence = f"StatefulSet {manifest.name} has been terminating since {since}, and creates no pods"
-        way_out = "create the StatefulSet again once it is gone, then start again"
+        way_out = WayOut.of("create the StatefulSet again once it is gone").then_start_again()
         return resumption.refuse_unless_removed(name, evidence, way_out)
     if not unready:
         return Check.ok(name, f"the StatefulSet creates {replica} as soon as the old pod has terminated")
@@ -126,11 +126,9 @@ def check_creation(
     )
     if has_own_alarm:
         cause = "the cause is the failed member's alarm, which is disarmed before the new pod is needed"
-        return Check.warn(name, f"{evidence}; {cause}")
-    way_out = (
-        f"fix the readiness probe failure that the Events of {listed} report, without restarting the pod"
-    )
-    return resumption.refuse_unless_removed(name, evidence, way_out)
+        return Check.warn(name, [evidence, cause])
+    fix = f"fix the readiness probe failure that the Events of {listed} report, without restarting the pod"
+    return resumption.refuse_unless_removed(name, evidence, fix)
 
 
 def check_admission(answer: Admission, replica: str, resumption: Resumption) -> Check:
@@ -194,7 +192,7 @@ def check_scheduling(
     obstacles += node_fit.obstacles_in_cluster(node.found, pod, others=others, nodes=nodes)
     if not obstacles:
         return Check.ok(name, f"{node.name} can run a pod from the current template")
-    evidence = "; ".join(each.reason for each in obstacles)
+    evidence = [each.reason for each in obstacles]
     return resumption.refuse_unless_removed(name, evidence, way_onto_node(node.name, obstacles))
 
 
@@ -229,16 +227,16 @@ def check_references(
             missing.append(f"{kind} {each} has no key {', '.join(sorted(lacking))}")
     if missing:
         way_out = "restore the missing object or key; until then no etcd pod can start, so do not restart any"
-        return Judged(unread, [resumption.refuse_unless_removed(name, "; ".join(missing), way_out)])
+        return Judged(unread, [resumption.refuse_unless_removed(name, missing, way_out)])
     if unread or not seen:
         return Judged(unread, [])
     mounted = "or is mounted by the utility Pod before the removal"
     return Judged(unread, [Check.ok(name, f"every required Secret and ConfigMap exists, {mounted}")])
 
 
-def doubt_about_start(
+def doubts_about_start(
     planned: Object, admitted: Object, old_pod: Object, node: str, unread: list[str]
-) -> str:
+) -> list[str]:
     """Return why the failed pod does not prove that the new pod's containers start on the node; empty if it does.
 
     `planned` is the pod from the template, and `admitted` is that pod after admission. `unread` names the Secrets and
@@ -247,29 +245,31 @@ def doubt_about_start(
     unproved = unproved_images(admitted, old_pod, node)
     doubts = [unproved[each["name"]] for each in all_containers(planned["spec"]) if each["name"] in unproved]
     doubts += [f"{', '.join(unread)} may not be read"] if unread else []
-    return "; ".join(dict.fromkeys(doubts))
+    return [*dict.fromkeys(doubts)]
 
 
-def check_start_without_trial(doubt: str, replica: str, node: Object, *, may_try: bool) -> Check | None:
-    """Judge the start of the new pod's containers; None if a trial Pod has to settle the doubt."""
+def check_start_without_trial(
+    doubts: list[str], replica: str, node: Object, *, may_try: bool
+) -> Check | None:
+    """Judge the start of the new pod's containers; None if a trial Pod has to settle the doubts."""
     where = node["metadata"]["name"]
-    if not doubt:
+    if not doubts:
         return Check.ok(
             START, f"{replica} has run the template's images on {where}, and no registry is needed"
         )
     if not node_is_ready(node):
-        return Check.warn(START, f"{doubt}; no trial Pod can run on {where} while the node is not Ready")
+        return Check.warn(START, [*doubts, f"no trial Pod can run on {where} while the node is not Ready"])
     if not may_try:
         later = "the replacement tests the template's containers in a trial Pod before it changes anything"
-        return Check.warn(START, f"{doubt}; {later}")
+        return Check.warn(START, [*doubts, later])
     return None
 
 
-def check_start_in_trial(problem: str, node: str) -> Check:
+def check_start_in_trial(problems: list[str], node: str) -> Check:
     """Judge the result of the trial Pod with the template's containers."""
-    if not problem:
+    if not problems:
         return Check.ok(START, f"a trial Pod has started the template's containers on {node}")
     fix = f"make the image available on {node}, or fix the reported error of the container"
     return Check.refuse(
-        START, f"the template does not start on {node}: {problem}", f"{fix}; {IF_TEMPLATE_CHANGES}"
+        START, introduced(f"the template does not start on {node}", problems), f"{fix}; {IF_TEMPLATE_CHANGES}"
     )

@@ -56,7 +56,7 @@ def check_readiness(node: ReplicaNode, lease: Object | Unread | None) -> Judged[
         "bring the node back; if the machine is off for good, the run holds until somebody confirms that with"
         " confirm_node_down, because the etcd member could still be running on it"
     )
-    warning = Check.warn("node", f"{evidence}; {ready.get('message', 'no reason given')}", way_out)
+    warning = Check.warn("node", [evidence, f"{ready.get('message', 'no reason given')}"], way_out)
     return Judged(replace(failed, lease=lease_renewed_at(lease)), [warning])
 
 
@@ -112,7 +112,7 @@ def check_other_nodes(
     # The pod would start within a second, with `--initial-cluster-state=existing` and while its old member is still
     # listed, and the run would roll back.
     sentence = "cordon those nodes for the duration of the replacement"
-    way_out = WayOut.of(sentence, kubectl("", "cordon", *free), afterwards="then start again")
+    way_out = WayOut.of(sentence, kubectl("", "cordon", *free)).then_start_again()
     return Judged(can_move, [Check.refuse(name, evidence, way_out)])
 
 

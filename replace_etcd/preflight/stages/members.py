@@ -134,8 +134,9 @@ async def _start_client_pod(
         target, verdicts = await client_pod.admit_client_pod(
             attempt, manifest, objects.procedure, target, member
         )
-        if obstacles := [each.evidence for each in (*checks, *verdicts) if each.verdict is Verdict.REFUSE]:
-            return refuse_without_client_pod(observed.health, client, "; ".join(obstacles))
+        refusals = [each for each in (*checks, *verdicts) if each.verdict is Verdict.REFUSE]
+        if obstacles := [statement for each in refusals for statement in each.statements]:
+            return refuse_without_client_pod(observed.health, client, *obstacles)
         return await client_pod.start_client_pod(attempt.tools, observed, target, member, until_the_end)
     except ReplacementError as error:
         attempt.raise_if_transient(error)

@@ -151,9 +151,9 @@ async def examine_new_pod(
             return checks
 
         node = _next_node(manifest, replica, site, placement)
-        doubt = new_pod.doubt_about_start(planned, admitted, old_pod, node["metadata"]["name"], unread)
+        doubts = new_pod.doubts_about_start(planned, admitted, old_pod, node["metadata"]["name"], unread)
         verdict = new_pod.check_start_without_trial(
-            doubt, replica, node, may_try=may_try and not any_refusal(checks)
+            doubts, replica, node, may_try=may_try and not any_refusal(checks)
         )
         checks.append(
             verdict or await _try_start(tools, etcd, site, planned, node["metadata"]["name"], needs=needs)

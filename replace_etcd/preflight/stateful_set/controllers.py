@@ -43,7 +43,7 @@ def check_who_replaces(stateful_set: Object, unfinished: Unfinished) -> Judged[P
     found = f"{etcd.namespace}/{etcd.name}: {signs}"
     if etcd.join_method is JoinMethod.IMAGE:
         evidence = f"{etcd.recognised_as} adds members by itself in {found}"
-        verdict = Check.ok(NAME, f"{evidence}; it adds the new one, and replace-etcd does the rest")
+        verdict = Check.ok(NAME, [evidence, "it adds the new one, and replace-etcd does the rest"])
         return Judged(Product(joins_by_itself=True, is_reconciled=etcd.is_reconciled), [verdict])
     evidence = f"{etcd.recognised_as} manages {found}"
     return Judged(Product(), [Check.refuse(NAME, evidence, f"its own way: {etcd.own_way}")])
@@ -99,8 +99,8 @@ def way_to_remove_ownership(manifest: Manifest) -> WayOut:
     )
 
 
-def _listed(applying: list[FieldOwner]) -> str:
-    return "; ".join(f"{owner.manager} applies {', '.join(owner.fields)}" for owner in applying)
+def _listed(applying: list[FieldOwner]) -> list[str]:
+    return [f"{owner.manager} applies {', '.join(owner.fields)}" for owner in applying]
 
 
 def _recent(stateful_set: Object, others: list[FieldOwner]) -> list[str]:

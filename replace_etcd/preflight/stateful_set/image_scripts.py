@@ -9,6 +9,7 @@ member only if the image has no scripts, or scripts that accept a listed member.
 import posixpath
 import re
 from dataclasses import dataclass, replace
+from functools import partial
 
 from replace_etcd.cluster import Object
 from replace_etcd.errors import ReplacementError
@@ -29,7 +30,6 @@ from replace_etcd.preflight.stateful_set import controllers
 
 NAME = "scripts of the image"
 HOOK = "preStop hook"
-REMOVES = "runs `member remove`"
 _REMOVAL = re.compile(r"\bmember\s+remove\b")
 _IDLE = re.compile(r"(?:(?:/usr)?/bin/)?(?:sleep|echo|true|exit|set|:)(?:\s[^$`<>]*)?")
 
@@ -59,8 +59,7 @@ def check_image_scripts(
             elif chosen:
                 start = chosen
         for pointer, container in containers_with_hook(manifest.stateful_set):
-            if does := _what_it_does(container["lifecycle"]["preStop"], seen.hooks[pointer]):
-                hook = _Hook(pointer, container, does)
+            if hook := _dangerous_hook(pointer, container, seen.hooks[pointer]):
                 original = start.procedure.original_flag(manifest, resumption.unfinished, members.statuses)
                 start, verdicts = _check_hook(
                     hook, start, manifest, failure.replica, resumption, original=original, volume=volume
@@ -181,6 +180,7 @@ class _Hook:
     pointer: str
     container: Object
     does: str
+    is_known_to_remove: bool = False
 
 
 def _check_hook(
@@ -199,7 +199,7 @@ def _check_hook(
     if original.original == original.existing or not procedure.model.uses_template:
         consequence = "the new pod is not restarted"
     elif (
-        hook.does == REMOVES
+        hook.is_known_to_remove
         and resumption.joins_only
         and _runs_with_hook(manifest, replica, hook, procedure.flag)
     ):
@@ -218,7 +218,7 @@ def _check_hook(
             f". Stopping {replica} still runs the hook,"
             " so the failed member may be removed before the snapshot"
         )
-    return Judged(start, [Check.warn(HOOK, f"{evidence}; {consequence}")])
+    return Judged(start, [Check.warn(HOOK, [evidence, consequence])])
 
 
 def _runs_with_hook(manifest: Manifest, replica: str, hook: _Hook, flag: FlagPlace) -> bool:
@@ -228,16 +228,20 @@ def _runs_with_hook(manifest: Manifest, replica: str, hook: _Hook, flag: FlagPla
     return has_hook and flag_text_in(pod, manifest.container) == flag.existing
 
 
-def _what_it_does(hook: Object, runs: Text) -> str:
-    """Say why the hook may remove the member; empty if the hook is harmless."""
-    if "exec" not in hook:
-        return "" if "sleep" in hook else "sends a request, which may remove the member"
+def _dangerous_hook(pointer: str, container: Object, runs: Text) -> _Hook | None:
+    """Return the container's preStop hook, with why it may remove the member; None if the hook is harmless."""
+    action = container["lifecycle"]["preStop"]
+    hook = partial(_Hook, pointer, container)
+    if "exec" not in action:
+        return None if "sleep" in action else hook("sends a request, which may remove the member")
     try:
         text = known(runs)
     except NotRead as error:
-        return f"may remove the member: {error}"
+        return hook(f"may remove the member: {error}")
     if _REMOVAL.search(text):
-        return REMOVES
+        return hook("runs `member remove`", is_known_to_remove=True)
     commands = filter(None, (each.strip() for each in re.split(r"[\n;&|]", text)))
     unknown = next((command for command in commands if not _IDLE.fullmatch(command)), "")
-    return f"may remove the member: it is not known what `{unknown.split()[0]}` does" if unknown else ""
+    return (
+        hook(f"may remove the member: it is not known what `{unknown.split()[0]}` does") if unknown else None
+    )

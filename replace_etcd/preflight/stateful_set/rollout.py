@@ -16,7 +16,7 @@ from replace_etcd.models.etcd_diagnosis import Cause, Cure
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.plan import Check
 from replace_etcd.models.variants import ON_DELETE
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.way_out import RESOLVE_RETRY, START_AGAIN, WayOut
 from replace_etcd.preflight.facts import Failure, Manifest, Resumption
 from replace_etcd.preflight.members.resume import only_the_flag_differs
 from replace_etcd.preflight.procedure import PlannedProcedure
@@ -48,12 +48,12 @@ def check_rollout(
         return Check.ok(NAME, "every pod has the template's revision")
     evidence = _evidence(manifest.stateful_set, behind)
     if excuse := _unfinished_replacement(manifest, procedure, resumption, original):
-        return Check.warn(NAME, f"{evidence}; {excuse}")
+        return Check.warn(NAME, [evidence, excuse])
     if cause is not None and cause.cure is Cure.WAIT and _would_be_restarted(manifest, failure):
-        evidence += f"; {failure.replica} may only be restarting for the rollout"
-        return Check.refuse(NAME, evidence, "wait until the rollout has ended")
+        doubt = f"{failure.replica} may only be restarting for the rollout"
+        return Check.refuse(NAME, [evidence, doubt], "wait until the rollout has ended")
     if behind == [failure.replica]:
-        return Check.warn(NAME, f"{evidence}; it is re-created with the template's revision")
+        return Check.warn(NAME, [evidence, "it is re-created with the template's revision"])
     return check_outdated_survivors(manifest, procedure, failure, cause, evidence)
 
 
@@ -91,29 +91,32 @@ def check_outdated_survivors(
     replica = failure.replica
     waiting = _would_be_restarted(manifest, failure)
     if waiting and procedure.product.is_reconciled:
-        evidence += f"; its controller would undo OnDelete, so the rollout could restart {', '.join(waiting)}"
+        danger = f"its controller would undo OnDelete, so the rollout could restart {', '.join(waiting)}"
         way_out = "wait until the rollout has ended; change nothing in the template while a member is down"
-        return Check.refuse(NAME, evidence, way_out)
+        return Check.refuse(NAME, [evidence, danger], way_out)
     if waiting and not _is_stuck_at_failed_pod(manifest, replica, waiting):
-        evidence += f"; the rollout still moves, and restarts {', '.join(waiting)} while a member is down"
-        sentence = "stop the rollout now, which restarts no pod, then start again"
+        danger = f"the rollout still moves, and restarts {', '.join(waiting)} while a member is down"
+        sentence = "stop the rollout now, which restarts no pod"
         stop = kubectl_commands.stop_rollouts(manifest.stateful_set)
-        return Check.refuse(NAME, evidence, manifest.way_to_edit(sentence, stop))
+        edit = manifest.way_to_edit(f"{sentence}, then {START_AGAIN}", stop)
+        return Check.refuse(
+            NAME, [evidence, danger], edit.with_hold(sentence=f"{sentence}, then {RESOLVE_RETRY}")
+        )
     proof = _proof_of_template(manifest, failure, cause)
     if not proof:
         doubt = "no pod has started from the template, which the new member needs"
         if replica not in _pods_behind(manifest):
             doubt = f"only {replica} has the template, which may be why it fails"
-        return Check.refuse(NAME, f"{evidence}; {doubt}", way_back_to_template(manifest, failure, cause))
+        return Check.refuse(NAME, [evidence, doubt], way_back_to_template(manifest, failure, cause))
     if waiting:
-        evidence += f"; the rollout stands at {replica}; {proof}"
-        return Check.warn(NAME, evidence, procedure.after_stuck_rollout(waiting))
+        statements = [evidence, f"the rollout stands at {replica}", proof]
+        return Check.warn(NAME, statements, procedure.after_stuck_rollout(waiting))
     if manifest.stateful_set["spec"]["updateStrategy"] != ON_DELETE:
-        return Check.warn(NAME, f"{evidence}; {proof}")
+        return Check.warn(NAME, [evidence, proof])
     way_out = "nothing restarts them under OnDelete; delete them one at a time once every member is healthy"
     if kubectl_commands.is_without_claims(manifest.stateful_set):
         way_out = f"nothing restarts them under OnDelete; {kubectl_commands.LOSES_DATA}"
-    return Check.warn(NAME, f"{evidence}; {proof}", way_out)
+    return Check.warn(NAME, [evidence, proof], way_out)
 
 
 def _would_be_restarted(manifest: Manifest, failure: Failure) -> list[str]:

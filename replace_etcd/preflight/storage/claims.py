@@ -42,11 +42,11 @@ def check_data_claim(
     bound = claim["spec"].get("volumeName")
     volume = around.volumes.get(bound)
     of_volume = volume_problem(bound, volume) if bound and around.sees_volumes else ""
-    evidence = "; ".join(filter(None, [claim_problem(claim), of_volume]))
+    evidence = [*filter(None, [claim_problem(claim), of_volume])]
     knows_node = node.is_ready and around.sees_nodes
     if not evidence and volume is not None and knows_node and not volume_fits(volume, node.found):
-        evidence = f"the node affinity of PersistentVolume {bound} does not match the labels of {node.name}"
-        return [resumption.refuse_unless_removed(NAME, evidence, f"restore the labels of {node.name}")]
+        misfit = f"the node affinity of PersistentVolume {bound} does not match the labels of {node.name}"
+        return [resumption.refuse_unless_removed(NAME, misfit, f"restore the labels of {node.name}")]
     if not evidence:
         return [Check.ok(NAME, f"claim {metadata['name']} is bound to {bound}")]
     if not bound and not is_deleted:

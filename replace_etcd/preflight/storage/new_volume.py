@@ -13,6 +13,7 @@ from replace_etcd.kubernetes.placement.nodes import is_deleted
 from replace_etcd.kubernetes.placement.storage import claims_of
 from replace_etcd.models.free_volumes import VolumeDemand, has_room
 from replace_etcd.models.plan import Check, Verdict
+from replace_etcd.models.way_out import START_AGAIN, WayOut
 from replace_etcd.observation.surroundings import NewStorage
 from replace_etcd.preflight.facts import Judged, Manifest, Placement, ReplicaNode, Resumption
 
@@ -31,10 +32,13 @@ def check_consent(
     has_consent = is_requested and not resumption.joins_only  # a joining member has data on the volume
     if has_consent or claim["metadata"]["uid"] == claim_being_left(resumption):
         return []
-    way_out = (
-        "bring the node back; if it is lost, start again with --new-volume (field new_volume): the replica then"
-        " starts on another node with an empty volume, and the old volume is kept"
+    if_lost = "bring the node back; if it is lost,"
+    new_run = (
+        f"{START_AGAIN} with --new-volume (field new_volume): the replica then starts on another node with an empty"
+        " volume, and the old volume is kept"
     )
+    # The request of a running workflow cannot change.
+    way_out = WayOut.of(f"{if_lost} {new_run}").with_hold(sentence=f"{if_lost} resolve abandon and {new_run}")
     verdict = Verdict.REFUSE if is_deleted(node.found) else Verdict.WARN  # a deleted node will not come back
     return [Check.of(NAME, verdict, _only_there(replica, claim, node), way_out)]
 
@@ -78,7 +82,7 @@ def check_new_volume(
     way_out = (
         "if the pod cannot use the new volume, the run holds after the removal, with the scheduler's reason"
     )
-    return Judged(placement, [Check.warn(NAME, f"{evidence}; {doubt}", way_out)])
+    return Judged(placement, [Check.warn(NAME, [evidence, doubt], way_out)])
 
 
 def _only_there(replica: str, claim: Object, node: ReplicaNode) -> str:

@@ -16,7 +16,7 @@ from replace_etcd.kubernetes.shapes.pod_template import NotFound
 from replace_etcd.models.data_volume import EmptyDir, HostPath, PodVolume
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.plan import Check
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.way_out import RESOLVE_RETRY, START_AGAIN, WayOut
 from replace_etcd.observation.value import Unread
 from replace_etcd.preflight.credentials.rights import GRANT
 from replace_etcd.preflight.facts import (
@@ -60,11 +60,12 @@ def check_pod_adds_itself(
         return Check.warn(ADDS_ITSELF, evidence)
     if is_refused:
         return Check.refuse(ADDS_ITSELF, evidence, "resolve the other refusals, and plan again")
+    unless_joined = f"if {failure.replica} hangs, or has not joined after its container's next restart"
     way_out = WayOut.of(
         "remove the member, so that the image can add a new one; do not delete the pod",
         members.command_for_people(["member", "remove", failure.member.id]),
-        afterwards=f"if {failure.replica} hangs, or has not joined after its container's next restart, start again",
-    )
+        afterwards=f"{unless_joined}, {START_AGAIN}",
+    ).with_hold(afterwards=f"{unless_joined}, {RESOLVE_RETRY}")
     return Check.refuse(ADDS_ITSELF, evidence, way_out)
 
 
@@ -97,8 +98,8 @@ def check_failed_node(
     way_out = WayOut.of(
         f"bring {node.name} back; or, if it is lost, {stale}remove the member before its pod is deleted",
         members.command_for_people(["member", "remove", failure.member.id]),
-        afterwards="then start again, and confirm that the machine is off",
-    )
+        afterwards=f"then {START_AGAIN}, and confirm that the machine is off",
+    ).with_hold(afterwards=f"then {RESOLVE_RETRY}, and confirm that the machine is off")
     return [Check.refuse(DEAD_NODE, evidence, way_out)]
 
 

@@ -23,9 +23,10 @@ from replace_etcd.kubernetes.pods.wipe import (
 )
 from replace_etcd.kubernetes.shapes.known_shapes import FILES_OF_SCRIPTS
 from replace_etcd.models.data_volume import HostPath
-from replace_etcd.models.plan import Check, Verdict
+from replace_etcd.models.plan import Check, Verdict, introduced
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.models.way_out import WayOut
 
 WIPE = "trial of the wipe"
 FILES = "files that are not etcd's"
@@ -70,8 +71,8 @@ def _failed_trial(target: ReplacementTarget, answer: CommandResult) -> Check:
         TOOL_IS_MISSING: ANOTHER_IMAGE,
         NOT_DELETABLE: "make the volume writable, and let the user of etcd's pods delete these files",
     }
-    way_out = ways_out.get(answer.exit_code, "make the data directory a plain directory of the volume")
-    return Check.refuse(WIPE, evidence, f"{way_out}, then start again")
+    sentence = ways_out.get(answer.exit_code, "make the data directory a plain directory of the volume")
+    return Check.refuse(WIPE, evidence, WayOut.of(sentence).then_start_again())
 
 
 def _passed_trial(target: ReplacementTarget, contents: VolumeContents) -> Check:
@@ -79,8 +80,8 @@ def _passed_trial(target: ReplacementTarget, contents: VolumeContents) -> Check:
     # Beside the data directory, a hostPath may have the data of other members.
     if contents.elsewhere.count and not target.is_removed and not isinstance(target.data_volume, HostPath):
         evidence = f"the data is not in {data_directory(target)}, but in {contents.elsewhere}"
-        way_out = "set --data-dir to the directory that etcd uses, or move that data off the volume"
-        return Check.refuse(WIPE, evidence, f"{way_out}, then start again")
+        sentence = "set --data-dir to the directory that etcd uses, or move that data off the volume"
+        return Check.refuse(WIPE, evidence, WayOut.of(sentence).then_start_again())
     evidence = f"the utility Pod's user can empty the data directory on {target.data_volume}"
     return Check.ok(WIPE, evidence)
 
@@ -97,8 +98,9 @@ def check_files(target: ReplacementTarget, contents: VolumeContents) -> Check:
         return Check.ok(FILES, "the data directory has only etcd's files")
     if isinstance(target.data_volume, HostPath):
         evidence = f"the wipe would delete these files of {target.node} in {target.data_volume}: {deleted}"
-        way_out = "move them out of the data directory, then start again"
-        return Check.refuse(FILES, evidence, way_out)
+        return Check.refuse(
+            FILES, evidence, WayOut.of("move them out of the data directory").then_start_again()
+        )
     evidence = f"these files will be deleted with the old data on {target.data_volume}: {deleted}"
     way_out = "copy the files that you need before the member is removed"
     return Check.warn(FILES, evidence, way_out)
@@ -126,7 +128,7 @@ def check_room(target: ReplacementTarget, contents: VolumeContents) -> Check:
     if contents.staying.count:
         evidence += f"; these files stay on the volume: {contents.staying}"
     expand = f"expand claim {target.claim}, or " if target.claim else ""
-    way_out = f"{expand}move other files off the volume, then start again"
+    way_out = WayOut.of(f"{expand}move other files off the volume").then_start_again()
     return Check.of(ROOM, Verdict.WARN if target.is_removed else Verdict.REFUSE, evidence, way_out)
 
 
@@ -139,7 +141,7 @@ def check_place_of_old_data(target: ReplacementTarget, etcd_container: Object) -
         f"the old data can only be kept inside the data directory ({old_data_on_volume(target)}), and the image may"
         " add no new member while that directory has files"
     )
-    way_out = "repair the error in etcd's log, or move the data off the volume, then start again"
+    way_out = WayOut.of("repair the error in etcd's log, or move the data off the volume").then_start_again()
     return [Check.refuse("place for the old data", evidence, way_out)]
 
 
@@ -158,7 +160,7 @@ def check_full_volume(contents: VolumeContents | None, *, is_dry_run: bool) -> C
         why = "a plan creates no Pod; a start lists them" if is_dry_run else "no Pod can mount the volume"
         return Check.warn(FILES, f"not listed: {why}")
     size = size_in_words(contents.size)
-    if others := "; ".join(filter(None, map(str, (contents.deleted, contents.staying)))):
-        evidence = f"the volume has {size_in_words(contents.free)} of {size} free: {others}"
+    if others := [*filter(None, map(str, (contents.deleted, contents.staying)))]:
+        evidence = introduced(f"the volume has {size_in_words(contents.free)} of {size} free", others)
         return Check.refuse(FILES, evidence, "move them off the volume, or expand its claim")
     return Check.ok(FILES, f"only etcd's files are on the volume of {size}")

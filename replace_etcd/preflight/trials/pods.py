@@ -66,8 +66,8 @@ async def try_new_pod(tools: Toolbox, planned: Object, old_pod: Object) -> tuple
 
 async def try_images(
     tools: Toolbox, planned: Object, fields: dict[str, Any], node: str, owner: Object
-) -> str:
-    """Start the new pod's containers in a trial Pod on the node; return why that failed, or "".
+) -> list[str]:
+    """Start the new pod's containers in a trial Pod on the node; return the reasons if that fails.
 
     `fields` are those of the target that describe our Pods. Any leftover trial Pod is deleted first.
     """
@@ -85,10 +85,12 @@ async def try_images(
         report_progress(f"trying the images of the pod template in pod {name}")
         ended = await cluster.wait_for(POD, name, namespace, has_result, seconds=TRIAL_SECONDS, after=trial)
     except NotYet:
-        return f"the trial Pod has not started within {TRIAL_SECONDS:.0f} s{await _last_event(tools, trial)}"
+        return [
+            f"the trial Pod has not started within {TRIAL_SECONDS:.0f} s{await _last_event(tools, trial)}"
+        ]
     finally:
         await cluster.delete(POD, name, namespace, uid=trial["metadata"]["uid"], grace=0)
-    return "; ".join(failures(ended)) if ended else "somebody has deleted the trial Pod"
+    return [*failures(ended)] if ended else ["somebody has deleted the trial Pod"]
 
 
 async def _last_event(tools: Toolbox, trial: Object) -> str:

@@ -11,7 +11,7 @@ from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.etcd.survivors import LAST_PROBE_SECONDS, PROBE_SECONDS
 from replace_etcd.kubernetes.shapes.etcdctl_access import POD
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
-from replace_etcd.models.plan import Check
+from replace_etcd.models.plan import Check, introduced
 from replace_etcd.models.target import Survivor
 from replace_etcd.observation.access import ReachedBy
 from replace_etcd.observation.value import Observation
@@ -76,6 +76,6 @@ async def choose_client_endpoint(
             failures.append(f"{url}: {error}")
         else:
             return Judged(replace(client, endpoint=pattern), [])
-    evidence = f"{asking} reaches no client URL of {asked}: {'; '.join(failures)}"
-    warning = Check.warn("client URLs", f"{evidence}; the client Pod tries the first URL before the removal")
+    evidence = introduced(f"{asking} reaches no client URL of {asked}", failures)
+    warning = Check.warn("client URLs", [*evidence, "the client Pod tries the first URL before the removal"])
     return Judged(client, [warning])

@@ -6,7 +6,10 @@ from pathlib import Path
 
 ROOT = Path(__file__).parents[3]
 PRODUCT = ("replace_etcd", "activities", "workflows")
-NOT_BUILDERS = {"models.advice_text.way_out_of", "preflight.facts.way_to_edit"}
+NOT_BUILDERS = ("compat.", "models.advice_text.way_out_of", "preflight.facts.way_to_edit")
+"""These only pass on the commands that another function, or an earlier release, has built."""
+ABOUT_THE_SETUP = ("cli.commands.doctor.", "temporal.replacements.no_worker")
+"""The commands of these remedies start a worker or configure Temporal, and so reach no etcd."""
 WORD = re.compile(r"[\w.:/=<>@-]+")
 PLACEHOLDER = re.compile(r"<.*>|\b[A-Z][A-Z_]+\b")
 
@@ -23,10 +26,14 @@ def builders_in(path, text):
 
 
 def _builds_commands(node):
-    if isinstance(node, ast.Call) and getattr(node.func, "attr", "") == "way_to_edit":
-        return True
-    is_way_out = isinstance(node, ast.Call) and getattr(node.func, "id", "") == "WayOut"
-    return is_way_out and any(keyword.arg == "commands" for keyword in node.keywords)
+    if not isinstance(node, ast.Call):
+        return False
+    called = ast.unparse(node.func)
+    if called == "WayOut.of":
+        return len(node.args) > 1
+    if called == "WayOut":
+        return any(keyword.arg == "commands" for keyword in node.keywords)
+    return called.endswith(".way_to_edit")
 
 
 def builders():
@@ -35,9 +42,9 @@ def builders():
     found = [
         builders_in(str(path.relative_to(ROOT)), text)
         for path, text in sources.items()
-        if "WayOut(" in text or "way_to_edit(" in text
+        if "WayOut" in text or "way_to_edit(" in text
     ]
-    return set().union(*found) - NOT_BUILDERS
+    return {name for name in set().union(*found) if not name.startswith((*NOT_BUILDERS, *ABOUT_THE_SETUP))}
 
 
 def is_run_by(command, executed):

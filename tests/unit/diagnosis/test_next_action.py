@@ -22,7 +22,7 @@ from replace_etcd.preflight.procedures.in_place import PlannedInPlace
 from replace_etcd.preflight.procedures.runbook import PlannedRunbook
 from replace_etcd.preflight.stages.members import Unidentified, judge_members
 from replace_etcd.preflight.stages.survivors import check_statuses_and_quorum
-from replace_etcd.recovery.findings import check_need, check_next_action
+from replace_etcd.recovery.findings import check_need, check_next_action, with_learners
 from tests.support.scripted_etcd import ScriptedEtcd
 from tests.unit.diagnosis.observations import DOWN, OUTSIDE, SERVING, observation
 
@@ -76,7 +76,6 @@ def refusals_of_recover(observed, fates, in_place):
     if not findings.refused and diagnosis.next.kind is not ActionKind.ADD_MEMBERS:
         candidates = [candidate(observed, *each) for each in zip(observed.members, fates, strict=True)]
         doubtful = ("damaged", "removed", "hangs", "node down", "own cluster", "own data", "exec refused")
-        doubtful += ("learner",)  # its data is sound, but it has no vote
         unsound = [each.name for each, fate in zip(observed.members, fates, strict=True) if fate in doubtful]
         target = RecoveryTarget.model_construct(
             user_cluster="tenant",
@@ -86,7 +85,7 @@ def refusals_of_recover(observed, fates, in_place):
             source=next((each for each in candidates if each.reading is Reading.COPY), None),
             serving_revision=max((each.revision for each in observed.following.values()), default=0),
         )
-        check_need(findings, target, request, unsound, diagnosis.next)
+        check_need(findings, target, request, with_learners(unsound, observed.statuses), diagnosis.next)
     return [each for each in findings.checks if each.verdict is Verdict.REFUSE]
 
 

@@ -63,15 +63,6 @@ def test_nothing_collects_verdicts_and_every_value_is_frozen():
                 assert kind.__dataclass_params__.frozen, kind
 
 
-def test_remedies_with_commands_have_public_names():
-    """The marks `carries_out` name these functions."""
-    of_preflight = {
-        name for name in ways_out.builders() if name.startswith(("preflight.", "diagnosis.etcd_start."))
-    }
-    assert of_preflight
-    assert {name for name in of_preflight if "._" in name} == set()
-
-
 def test_only_the_choice_knows_the_procedures():
     assert modules_with(r"\.in_place\b|isinstance\(\w+, Planned|procedure\.(model\.)?name") == {
         "procedures/choice.py"

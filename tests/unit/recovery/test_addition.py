@@ -5,7 +5,7 @@ import pytest
 from replace_etcd.etcd.histories import Comparison, Relation
 from replace_etcd.models.plan import Findings
 from replace_etcd.models.recovery import Addition
-from replace_etcd.recovery.addition import _check_taints, check_data, with_comparison
+from replace_etcd.recovery.addition import check_data, check_taints, with_comparison
 from tests.support.scripted_etcd import ScriptedEtcd
 from tests.unit.recovery.targets import copy, target
 
@@ -49,5 +49,5 @@ async def test_a_node_that_would_not_accept_the_next_pod_is_refused(node, comman
     etcd.objects["nodes", "node"]["spec"] = node
     tolerations = [{"key": "dedicated", "operator": "Exists"}]
     pod = {"metadata": {"name": "etcd-1"}, "spec": {"tolerations": tolerations}}
-    await _check_taints(etcd.tools(), findings, pod, "node")
+    await check_taints(etcd.tools(), findings, pod, "node")
     assert [check.commands for check in findings.checks if check.verdict == "refuse"] == commands

@@ -15,8 +15,9 @@ import subprocess, sys
 import pytest
 
 BUILD = '''
+from replace_etcd.models.commands import OtherProgram
 from replace_etcd.models.way_out import WayOut
-def remedy(): return WayOut(sentence="do this", commands=["echo repair etcd-1"])
+def remedy(): return WayOut.of("do this", OtherProgram(words=["echo", "repair", "etcd-1"]))
 print(remedy().commands[0])
 '''
 
@@ -51,6 +52,27 @@ def test_a_run_of_passing_tests_fails_for_what_did_not_run(tmp_path):
     assert "no test has executed renew_lost_volumes\n" in run.stdout
     assert "no test has executed uncordon_node in a rollback\n" in run.stdout
     assert "no test carries out survey.direct." in run.stdout
+
+
+@pytest.mark.parametrize(
+    ("remedy", "has_commands"),
+    [
+        ('WayOut.of("do this", command)', True),
+        ('WayOut.of("do this", *commands).then_start_again()', True),
+        ('manifest.way_to_edit("do this", command)', True),
+        ('WayOut.of("do this", afterwards="then that")', False),
+    ],
+)
+def test_a_function_is_a_builder_only_if_its_remedy_has_commands(remedy, has_commands):
+    found = ways_out.builders_in("replace_etcd/area/module.py", f"def remedy(): return {remedy}")
+    assert found == ({"area.module.remedy"} if has_commands else set())
+
+
+def test_remedies_with_commands_have_public_names():
+    """The marks `carries_out` name these functions."""
+    names = ways_out.builders()
+    assert "diagnosis.alarms.way_to_free_space" in names
+    assert {name for name in names if "._" in name} == set()
 
 
 def test_only_completed_steps_count():
