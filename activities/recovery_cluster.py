@@ -74,7 +74,7 @@ class RecoveryPlanActivities:
     async def plan_recovery(self, request: RecoveryRequest) -> PreflightResult:
         """Return a plan whose data is not examined yet, or the plan of an unfinished recovery. It only reads."""
         findings = Findings()
-        plan = await self._unfinished(request, findings)
+        plan = await self.check_unfinished(request, findings)
         if plan is None and not findings.refused:
             plan = await self._plan(request, findings)
         cluster = await identify_for_plan(self._tools.cluster, self._tools.settings.admin_cluster)
@@ -95,7 +95,7 @@ class RecoveryPlanActivities:
                 "StatefulSet", "it is scaled to 0, and has no claims", "scale it to its former size"
             )
             return None
-        is_replacing = await self._check_replacement(namespace, findings)
+        is_replacing = await self.check_replacement(namespace, findings)
         at_full_size = found.stateful_set | {"spec": found.stateful_set["spec"] | {"replicas": size}}
         observed = await observe(tools, await read_objects(tools, at_full_size), LIMITS)
         diagnosis = assess(await with_unfinished_replacement(tools, observed))
@@ -130,7 +130,8 @@ class RecoveryPlanActivities:
         )
         return Chain.CLOSED if record.outcome or is_earlier_run else await self._tools.runs.state_of(record)
 
-    async def _unfinished(self, request: RecoveryRequest, findings: Findings) -> Plan | None:
+    async def check_unfinished(self, request: RecoveryRequest, findings: Findings) -> Plan | None:
+        """Check the record of another recovery; return its plan if this run continues that recovery."""
         name, record = "no other recovery", await read_record(self._tools, request.user_cluster)
         if record is None or record.recovery is None:
             findings.ok(name, "no recovery has a record in this namespace")
@@ -166,7 +167,7 @@ class RecoveryPlanActivities:
             return _plan(recovery=record.recovery, resume=resume)
         return None
 
-    async def _check_replacement(self, namespace: str, findings: Findings) -> bool:
+    async def check_replacement(self, namespace: str, findings: Findings) -> bool:
         """Return whether a replacement is unfinished. Unless it holds, it could wipe a volume, or change members."""
         name = "no running replacement"
         record = await read_record(self._tools, namespace, self._replacement_record)

@@ -40,7 +40,7 @@ async def typed(product, command, *more):
     assert code == 0, said
 
 
-@carries_out("diagnosis.judge.recover_instead", "activities.recovery_cluster._unfinished")
+@carries_out("diagnosis.judge.recover_instead", "activities.recovery_cluster.check_unfinished")
 async def test_the_command_of_a_refused_plan_recovers_and_a_second_run_names_the_first(tmp_path):
     async with lab(tmp_path) as product:
         assert (await product.etcdctl("kube-etcd-2", "put", "before", "yes")).exit_code == 0
@@ -58,7 +58,7 @@ async def test_the_command_of_a_refused_plan_recovers_and_a_second_run_names_the
         assert "yes" in (await product.etcdctl("kube-etcd-0", "get", "before")).stdout
 
 
-@carries_out("activities.recovery_cluster._check_replacement", "diagnosis.next_action.advise")
+@carries_out("activities.recovery_cluster.check_replacement", "diagnosis.next_action.advise")
 async def test_with_a_quorum_the_printed_commands_finish_the_replacement(tmp_path):
     async with lab(tmp_path) as product:
         await product.destroy()
