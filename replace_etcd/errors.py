@@ -30,7 +30,9 @@ class ReplacementError(Exception):
         findings: Sequence[str] = (),
         remedies: Sequence[WayOut] = (),
     ) -> None:
-        self.failure = Failure(cause=str(cause), said=said, findings=[*findings], remedies=[*remedies])
+        """`cause` is one sentence, or the failure of another error, whose parts are then kept."""
+        first = cause if isinstance(cause, Failure) else Failure(cause=str(cause), said=said)
+        self.failure = Failure.of(first, *findings).with_remedies(*remedies)
         super().__init__(str(self.failure), *more)
 
 
@@ -38,9 +40,15 @@ class ClusterError(ReplacementError):
     """The API server answered with an error; a retry may help (5xx, 429, 409)."""
 
     def __init__(
-        self, status: int, reason: str, message: str, causes: list[dict[str, str]] | None = None
+        self,
+        status: int,
+        reason: str,
+        message: str,
+        causes: list[dict[str, str]] | None = None,
+        *,
+        remedies: Sequence[WayOut] = (),
     ) -> None:
-        super().__init__(f"{status} {reason}: {message}")
+        super().__init__(f"{status} {reason}", said=message, remedies=remedies)
         self.status = status
         self.reason = reason
         self.message = message
@@ -87,7 +95,7 @@ class CommandFailed(ReplacementError):
     """A command in a container ended with a non-zero exit code."""
 
     def __init__(self, command: str, exit_code: int, output: str) -> None:
-        super().__init__(f"{command} ended with exit code {exit_code}: {output.strip()[-500:]}")
+        super().__init__(f"{command} ended with exit code {exit_code}", said=output.strip()[-500:])
         self.exit_code = exit_code
         self.output = output
 

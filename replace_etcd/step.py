@@ -1,6 +1,7 @@
 """`@step` declares an activity together with its timeouts, its summary and its compensations.
 
-Every step sends heartbeats, and reports its errors under the type names that the retry policies use.
+Every step sends heartbeats, and reports its errors under the type names that the retry policies use. The details of
+such an error have its `Failure`.
 
 Temporal's SDK is imported only where a step is declared or runs: `diagnose` shares code with the steps, and must start
 quickly.
@@ -31,6 +32,9 @@ FIRST, BEFORE_OTHERS, IN_TURN = 1, 2, 3
 
 First come the steps that restore something, and the steps during which the survivors have no PodDisruptionBudget."""
 PROGRAMMING_ERRORS = (ArithmeticError, AssertionError, AttributeError, LookupError, NameError, TypeError)
+ROOM_WHILE_RETRIED = 3_600
+"""Bytes for an error that is retried. Temporal keeps 4 KiB of it, encryption included, and garbles a larger error."""
+ROOM_WHEN_FINAL = 200_000
 Summary = str | Callable[[Any], str]
 P = ParamSpec("P")
 R = TypeVar("R", bound=StepResult)
@@ -128,17 +132,33 @@ def options_of(declared: Callable[..., Any]) -> StepOptions:
 def _as_defect(error: Exception) -> Defect:
     frame = traceback.extract_tb(error.__traceback__)[-1]
     place = f"{frame.name}, {Path(frame.filename).name}:{frame.lineno}"
-    return Defect(f"this is a defect of replace-etcd, please report it: {error!r} in {place}")
+    return Defect("this is a defect of replace-etcd, please report it", said=f"{error!r} in {place}")
 
 
 def _for_temporal(error: ReplacementError) -> ReplacementError:
-    """Return the error as Temporal should record it: with its released type name, and without its stack trace.
+    """Return the error as Temporal should record it: with its released type name, and its failure as its detail.
 
-    Temporal takes the type of a failure from the name of its class, and that type decides about a retry. A stack trace
-    would only enlarge the history with each retry.
+    The type decides about a retry. A stack trace would only enlarge the history with each retry. An error that has no
+    room for the detail has only its message, as in earlier releases.
+
+    The error keeps its class, for a caller that runs the step without Temporal. It also becomes a `FailureError`, which
+    Temporal records as it is; from then on, `error.failure` is Temporal's form of the error.
     """
-    if type(error).__name__ != error.type_name:
-        error.__class__ = type(error.type_name, (type(error),), {})
+    from temporalio import activity, converter, exceptions  # noqa: PLC0415
+    from temporalio.api.failure.v1 import ApplicationFailureInfo, Failure  # noqa: PLC0415
+
+    if isinstance(error, exceptions.FailureError):  # a step has called another step
+        return error
+    detail = error.failure.model_dump(mode="json")
+    details = converter.PayloadConverter.default.to_payloads_wrapper([detail])
+    info = ApplicationFailureInfo(type=error.type_name, details=details)
+    recorded = Failure(message=str(error), application_failure_info=info)
+    policy = activity.info().retry_policy
+    is_final = policy is not None and error.type_name in (policy.non_retryable_error_types or ())
+    if recorded.ByteSize() > (ROOM_WHEN_FINAL if is_final else ROOM_WHILE_RETRIED):
+        recorded.application_failure_info.ClearField("details")
+    vars(error).update(vars(exceptions.FailureError(recorded.message, failure=recorded)))
+    error.__class__ = type(error.type_name, (exceptions.FailureError, type(error)), {})
     return error.with_traceback(None)
 
 

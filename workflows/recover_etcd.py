@@ -21,16 +21,17 @@ with workflow.unsafe.imports_passed_through():
     from activities.recovery_cluster import RecoveryPlanActivities as Planning
     from replace_etcd.models import Input, kinds
     from replace_etcd.models.audit import EventKind
+    from replace_etcd.models.ending import Refusal
+    from replace_etcd.models.failure import Failure
     from replace_etcd.models.phase import IRREVERSIBLE, Phase
     from replace_etcd.models.recovery import Action, RecoveryApproval, RecoveryRequest
     from replace_etcd.models.result import Outcome, ReplacementResult
     from replace_etcd.recovery.actions import actions_of
-    from replace_etcd.runs.web_ui import refusal
 
 
 class _Procedure(Protocol):
     async def examine(self, run: Run) -> None: ...
-    async def carry_out(self, run: Run) -> str: ...
+    async def carry_out(self, run: Run) -> Failure | str: ...
 
 
 _PROCEDURES: dict[Action, _Procedure] = {
@@ -106,7 +107,7 @@ class RecoverEtcd(RunWorkflow):
 
     def _must_not_be_refused(self) -> None:
         if self._run.plan.refusals:
-            raise Ended(Outcome.REFUSED, f"{refusal(self._run.plan)}; {UNCHANGED}")
+            raise Ended(Outcome.REFUSED, Refusal.by(self._run.plan.refusals), UNCHANGED)
 
     async def _take_over(self) -> None:
         """Claim the record of the unfinished run. Past the switch, no failure may lead to that run's rollback."""
@@ -127,7 +128,7 @@ class RecoverEtcd(RunWorkflow):
         if run.steps.stop_requested:
             raise Stopped
         if declined:
-            raise Ended(Outcome.DECLINED, "; ".join(declined))
+            raise Ended(Outcome.DECLINED, *declined)
 
     def check_answer(self, name: str, answer: Input) -> None:
         """An approval must name etcd's StatefulSet."""

@@ -70,7 +70,7 @@ class ReplaceEtcdReplica(RunWorkflow):
         except Stopped:
             await run.report.end_as_cancelled(planning.nothing_changed())
         except StepFailed as error:
-            run.report.fail(Outcome.REFUSED, str(error), planning.nothing_changed())
+            run.report.fail(Outcome.REFUSED, error.failure, planning.nothing_changed())
         if run.steps.stop_requested and not run.steps.can_roll_back:  # an earlier run has removed a member
             await run.report.end_as_cancelled(planning.nothing_changed())
 

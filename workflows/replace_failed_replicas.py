@@ -18,6 +18,7 @@ from workflows.fleet.approval import FleetApproval
 from workflows.fleet.replicas import FailedReplicas
 
 with workflow.unsafe.imports_passed_through():
+    from replace_etcd.models.ending import reason_from
     from replace_etcd.models.failed_replicas import (
         GOOD,
         NONE_FOUND,
@@ -40,7 +41,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.result import Outcome, Overview, Progress, Step
     from replace_etcd.models.situation import Situation
-    from replace_etcd.runs.situations import SURVEY
+    from replace_etcd.runs.situations import SURVEY, after
     from replace_etcd.runs.web_ui import in_cluster, page, rejection
     from replace_etcd.temporal.text_limits import show_page
 
@@ -160,12 +161,13 @@ class ReplaceFailedReplicas(TakesAnswers):
         state = self._replicas.state
         found = in_words(state.replicas) or NONE_FOUND
         # A replica's line has only the start of its reason, so one reason is given in full; a plan shows all.
-        first = "" if self._replicas.request.dry_run else first_reason(state.replicas, outcome)
+        is_plan = self._replicas.request.dry_run
+        first = "" if is_plan else first_reason(state.replicas, outcome)
         self._outcome = outcome
-        details = [*filter(None, [first, reason, *state.not_seen])]
-        self._reason = "; ".join([found, *details])
-        is_done = outcome in GOOD or self._replicas.request.dry_run or not state.replicas
-        self._ending = Situation(cause=found, stays=details, remedy=[] if is_done else [SURVEY])
+        self._reason = reason_from(found, first, reason, *state.not_seen)
+        ending = after(found, first and self._replicas.first_failure(outcome), reason, *state.not_seen)
+        is_done = outcome in GOOD or is_plan or not state.replicas
+        self._ending = ending if is_done else ending.model_copy(update={"remedy": [*ending.remedy, SURVEY]})
         self._publish()
         result = fitted(state.replicas, lambda rows: self._result(outcome, rows))
         self._audit.note_result(result)

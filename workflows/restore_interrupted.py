@@ -15,7 +15,7 @@ from workflows.engine.activities import Activity, ResultT, start
 from workflows.engine.answers import accept
 from workflows.engine.audit import of_interrupted
 from workflows.engine.delivery import hand_over
-from workflows.engine.errors import GIVES_UP, StepFailed, reason_of
+from workflows.engine.errors import GIVES_UP, StepFailed, failure_of
 from workflows.engine.run import outlast_cancellation
 from workflows.engine.steps import StepRunner
 from workflows.recovery.rollback import roll_back_or_close
@@ -29,6 +29,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.janitor import JanitorActivities as Janitor
     from activities.record import RecordActivities as Record
     from replace_etcd.models import kinds
+    from replace_etcd.models.ending import Statement, reason_from
     from replace_etcd.models.janitor import (
         ID_PREFIX,
         WORKFLOW_TYPE,
@@ -122,10 +123,10 @@ class RestoreInterruptedReplacement:
         input = ProtectInput(user_cluster=found.user_cluster, why=found.reason)
         summary = f"a budget for {found.user_cluster}"
         try:
-            note = (await start(Janitor.protect_stuck_replacement, input, summary)).note
+            done: Statement = (await start(Janitor.protect_stuck_replacement, input, summary)).note
         except ActivityError as error:
-            note = f"no budget: {reason_of(error.cause or error)}"
-        return found.model_copy(update={"reason": f"{found.reason}; {note}"})
+            done = failure_of(error.cause or error).prefixed("no budget")
+        return found.because(found.reason, done)
 
     async def _restore(self, found: Restored, request: RestoreRequest) -> Restored:
         """Take over the record, and run the compensations for the furthest phase that the interrupted run reached."""
@@ -134,11 +135,12 @@ class RestoreInterruptedReplacement:
             return found
         restore = {kinds.REPLACEMENT: self._restore_replacement, kinds.RECOVERY: self._restore_recovery}
         try:
-            reason = await restore[kinds.of_action(found.action)](found, by_hand)
+            statements = await restore[kinds.of_action(found.action)](found, by_hand)
         except StepFailed as lost:
-            return self._with_result(found, JanitorAction.LOST, f"{lost.why}; {GIVES_UP}")
+            failure = lost.failure.model_copy(update={"step": ""})
+            return self._with_result(found.because(failure, GIVES_UP), JanitorAction.LOST)
         workflow.upsert_search_attributes([OUTCOME.value_set(Outcome.INTERRUPTED.value)])
-        return self._with_result(found, found.verdict, reason, Outcome.INTERRUPTED)
+        return self._with_result(found.because(*statements), found.verdict, Outcome.INTERRUPTED)
 
     async def _take_over(
         self, step: Activity[TakeOverInput, ResultT], found: Restored, by_hand: str | None
@@ -158,19 +160,19 @@ class RestoreInterruptedReplacement:
             return await start(step, input, f"take over the record of {found.workflow_id}")
         except ActivityError as error:
             if isinstance(error.cause, ApplicationError) and error.cause.type == "LockLost":
-                raise StepFailed(step.__name__, "LockLost", error.cause.message) from error
+                raise StepFailed(step.__name__, "LockLost", failure_of(error.cause)) from error
             raise
 
-    async def _restore_recovery(self, found: Restored, _by_hand: str | None) -> str:
-        """Roll back before the switch, and otherwise close the record; returns the reason to record."""
+    async def _restore_recovery(self, found: Restored, _by_hand: str | None) -> list[Statement]:
+        """Roll back before the switch, and otherwise close the record; returns the statements of the reason."""
         steps = RecoverySteps(self._publish)
         self._steps = steps
         taken = await self._take_over(Janitor.take_over_recovery, found, None)
         ended = f"{found.workflow_id} was ended from outside while {found.phase.value}"
         return await roll_back_or_close(steps, taken, ended)
 
-    async def _restore_replacement(self, found: Restored, by_hand: str | None) -> str:
-        """Run the same compensations as the replacement itself would; returns the reason to record."""
+    async def _restore_replacement(self, found: Restored, by_hand: str | None) -> list[Statement]:
+        """Run the same compensations as the replacement itself would; returns the statements of the reason."""
         steps = ReplacementSteps(self._publish)
         self._steps = steps
         taken = await self._take_over(Janitor.take_over_record, found, by_hand)
@@ -181,21 +183,19 @@ class RestoreInterruptedReplacement:
         ended = f"{found.workflow_id} was ended from outside while {found.phase.value}"
         if by_hand:
             ended = f"{found.workflow_id} was taken over by hand while {found.phase.value}: {by_hand}"
-        if found.reason:
-            ended = f"{ended}; before that: {found.reason}"
+        before = f"before that: {found.reason}" if found.reason else ""
         settled = await self._settle_removal(taken)
         if not settled.may_be_sent:
             await compensations.roll_back()
-            return f"{ended}; {steps.rollback_summary}"
+            return [ended, before, steps.restoration]
         removed = settled.is_removed
         stays = taken.target.what_stays(taken.furthest, removed=removed)
-        reason = f"{ended}; {stays}; the next start continues from there"
-        if more := await compensations.rest_safely(removed=removed):
-            reason = f"{reason}; {more}"
+        more = await compensations.rest_safely(removed=removed)
+        statements: list[Statement] = [ended, before, *stays, "the next start continues from there", more]
         await steps.run_compensation(
-            Record.close_replacement_record, outcome=Outcome.INTERRUPTED, reason=reason
+            Record.close_replacement_record, outcome=Outcome.INTERRUPTED, reason=reason_from(*statements)
         )
-        return reason
+        return statements
 
     async def _settle_removal(self, taken: TakenOver) -> RemovalSettled:
         """Find out whether a removal may have been sent, which rules out a rollback."""
@@ -206,7 +206,7 @@ class RestoreInterruptedReplacement:
         return settled.model_copy(update={"is_removed": was_applied or settled.is_removed})
 
     def _with_result(
-        self, found: Restored, verdict: JanitorAction, reason: str, outcome: Outcome | None = None
+        self, found: Restored, verdict: JanitorAction, outcome: Outcome | None = None
     ) -> Restored:
         steps = self._steps
         return found.model_copy(
@@ -214,9 +214,9 @@ class RestoreInterruptedReplacement:
                 "verdict": verdict,
                 "outcome": outcome,
                 "restored": steps.restored,
-                "left": steps.left,
+                "left": [*map(str, steps.leftovers)],
+                "typed_left": steps.leftovers,
                 "steps": steps.done,
-                "reason": reason,
             }
         )
 

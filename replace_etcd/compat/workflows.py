@@ -193,6 +193,7 @@ NAMES = OldNames(
             "announce_plan": _announce_plan,
         },
         "workflows.engine.errors.StepFailed": {
+            "why": property(lambda self: str(self.failure)),
             "is_late": "lost_lock",
             "forgets_what_was_begun": "lacks_earlier_changes",
             "lacks_room": "lacks_the_volume",
@@ -207,7 +208,9 @@ NAMES = OldNames(
         "workflows.replacement.removal_state.Removal": {"has_way_back": "can_roll_back"},
         "workflows.replacement.steps.Steps": {
             "removal": "member_removal.state",
-            "how_much_is_back": "rollback_summary",
+            "how_much_is_back": property(lambda self: str(self.restoration)),
+            "rollback_summary": property(lambda self: str(self.restoration)),
+            "left": property(lambda self: [*map(str, self.leftovers)]),
             "knows_all_that_was_begun": "covers_earlier_runs",
             "pins": "target",
             "way_back": "can_roll_back",

@@ -11,6 +11,8 @@ from pydantic import ConfigDict, Field
 
 from replace_etcd.models import Message
 from replace_etcd.models.cluster_identity import ClusterIdentity
+from replace_etcd.models.ending import Statement, reason_from
+from replace_etcd.models.failure import as_line
 from replace_etcd.models.free_volumes import VolumeDemand
 from replace_etcd.models.in_words import counted
 from replace_etcd.models.notice import WaitReason
@@ -129,18 +131,19 @@ class FailedReplica(Message):
         """The outcome of the replacement, or its stage if it has no outcome."""
         return (self.outcome or self.stage).value
 
-    def end(self, outcome: Outcome, reason: str, at: datetime) -> None:
+    def end(self, outcome: Outcome, reason: Statement, at: datetime) -> None:
         """Record the outcome of the replacement."""
         self.stage, self.outcome, self.ended_at = Stage.ENDED, outcome, at
         self.explain(reason)
 
-    def recover(self, reason: str, at: datetime) -> None:
+    def recover(self, reason: Statement, at: datetime) -> None:
         """Record that the member serves again without a replacement."""
         self.stage, self.outcome, self.ended_at = Stage.RECOVERED, None, at
         self.explain(reason)
 
-    def explain(self, reason: str) -> None:
-        """Store the reason, truncated to `LONGEST_REASON` characters."""
+    def explain(self, *statements: Statement) -> None:
+        """Store the reason, truncated to `LONGEST_REASON` characters. A row has no room for the values."""
+        reason = reason_from(*statements)
         self.reason = reason if len(reason) <= LONGEST_REASON else f"{reason[:LONGEST_REASON]}…"
 
     def as_step(self) -> Step:
@@ -267,7 +270,7 @@ def health_in_words(state: Continued) -> str:
         "with a failed member, where one more failure may lose the quorum": endangered,
         "healthy again": whole,
     }
-    return "; ".join(f"{counted(count, 'etcd cluster')} {how}" for how, count in groups.items() if count > 0)
+    return as_line(*(f"{counted(count, 'etcd cluster')} {how}" for how, count in groups.items() if count > 0))
 
 
 def first_reason(replicas: Iterable[FailedReplica], outcome: Outcome) -> str:

@@ -1,11 +1,13 @@
 """A failure as a value, from the code that raises it to the medium that shows it."""
 
+from __future__ import annotations
+
 from replace_etcd.models import Message
 from replace_etcd.models.way_out import WayOut
 
 
 class Failure(Message):
-    """What has failed, why, and what to do about it."""
+    """What has failed, why, and what to do about it. A change that a step has to leave in place is a failure, too."""
 
     step: str = ""
     """The name of the step that has failed; the engine sets it."""
@@ -17,7 +19,38 @@ class Failure(Message):
     """Further statements, such as one for each pod."""
     remedies: list[WayOut] = []
 
+    @staticmethod
+    def of(*parts: Failure | str) -> Failure:
+        """Return the first part, with the statements and the remedies of the others. Empty parts are left out."""
+        failures = [Failure(cause=each) if isinstance(each, str) else each for each in parts if str(each)]
+        first, *others = failures or [Failure(cause="")]
+        findings = [*first.findings, *(statement for each in others for statement in each.statements)]
+        remedies = {str(remedy): remedy for each in failures for remedy in each.remedies}
+        return first.model_copy(update={"findings": findings, "remedies": [*remedies.values()]})
+
+    def prefixed(self, words: str) -> Failure:
+        """Return the failure with these words before its cause, such as what was attempted."""
+        return self.model_copy(update={"cause": f"{words}: {self.cause}"})
+
+    def with_remedies(self, *remedies: WayOut) -> Failure:
+        """Return the failure with further remedies."""
+        return self.model_copy(update={"remedies": [*self.remedies, *remedies]})
+
+    @property
+    def statements(self) -> list[str]:
+        """The cause with the tool's words, and each finding."""
+        return [f"{self.cause}: {self.said}" if self.said else self.cause, *self.findings]
+
+    @property
+    def description(self) -> str:
+        """The statements on one line, without the remedies."""
+        return as_line(*self.statements)
+
     def __str__(self) -> str:
-        """The released form: the message of an error, and the `reason` of a result."""
-        cause = f"{self.cause}: {self.said}" if self.said else self.cause
-        return "; ".join([cause, *self.findings, *map(str, self.remedies)])
+        """The released form: the message of an error."""
+        return as_line(*self.statements, *self.remedies)
+
+
+def as_line(*statements: object) -> str:
+    """Render statements as one of the released strings, such as a `reason` or a `note`. Empty ones are left out."""
+    return "; ".join(filter(None, map(str, statements)))

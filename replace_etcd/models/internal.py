@@ -12,7 +12,9 @@ from pydantic.json_schema import SkipJsonSchema
 T = TypeVar("T")
 Internal = Annotated[T, Field(exclude_if=lambda value: not value), SkipJsonSchema()]
 """The name of such a field has to be in `NAMES`."""
-NAMES = frozenset({"typed_commands", "typed_failure", "typed_hold", "typed_remedy", "typed_statements"})
+NAMES = frozenset(
+    {"typed_commands", "typed_failure", "typed_hold", "typed_left", "typed_remedy", "typed_statements"}
+)
 
 
 def without_internal_fields(document: Any) -> Any:

@@ -11,6 +11,9 @@ from typing import Self
 from pydantic import Field, model_validator
 
 from replace_etcd.models import Input, Message, Successor
+from replace_etcd.models.ending import Statement, as_failure, reason_from
+from replace_etcd.models.failure import Failure
+from replace_etcd.models.internal import Internal
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Backup
 from replace_etcd.models.recovery import Action, RecoveryTarget
@@ -72,10 +75,20 @@ class Restored(Message):
     """The changes that the janitor has undone."""
     left: list[str] = []
     """The changes that remain in the cluster."""
+    typed_left: Internal[list[Failure]] = []
+    """What `left` was rendered from."""
     steps: list[Step] = []
     reason: str = ""
+    typed_failure: Internal[Failure | None] = None
+    """The statements and the remedies of `reason`; None if the reason is only quoted from the record."""
     action: IfSet[Action | None] = None
     """Set only for the record of a recovery, whose `replica` is the name of the StatefulSet."""
+
+    def because(self, *statements: Statement) -> Self:
+        """Return the record with these statements as its reason."""
+        return self.model_copy(
+            update={"reason": reason_from(*statements), "typed_failure": as_failure(*statements)}
+        )
 
 
 class RestoreResult(Shown):
@@ -126,6 +139,8 @@ class RecoveryTakenOver(StepResult):
     target: RecoveryTarget
     furthest: Phase
     previous_run_ids: list[str]
+    typed_failure: Internal[Failure | None] = None
+    """What `note` was rendered from."""
 
 
 class ProtectInput(Message):

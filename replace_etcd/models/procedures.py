@@ -89,30 +89,27 @@ class Runbook:
             edited.append(f"Service {target.service_to_widen}")
         return f"change, then restore: {', '.join(edited) or 'nothing else'}"
 
-    def what_stays(self, target: _Target, phase: Phase, _steps: Sequence[str], *, removed: bool) -> str:
+    def what_stays(self, target: _Target, phase: Phase, _steps: Sequence[str], *, removed: bool) -> list[str]:
         """Describe the state that an unfinished replacement leaves after the steps with these names.
 
         `removed` means that the survivors have confirmed the removal.
         """
         if phase in REJOINED:
             member = "the new member is a voter"
-            edit = "; the StatefulSet stays as it is now"
+            state = [member, "the StatefulSet stays as it is now"]
         elif removed:
             member = "the member is removed"
-            edit = f": {EDIT_STAYS}, which is safe for members with data"
+            state = [f"{member}: {EDIT_STAYS}, which is safe for members with data"]
         else:
             member = "nobody can tell whether the member is removed: the node stays cordoned"
-            edit = f", and {EDIT_STAYS}"
+            state = [f"{member}, and {EDIT_STAYS}"]
         if not target.edit_policy.allows_edits:
-            return f"{member}; StatefulSet and PodDisruptionBudget were not changed"
-        state = f"{member}{edit}"
+            return [member, "StatefulSet and PodDisruptionBudget were not changed"]
         if service := target.service_to_widen:
-            state = (
-                f"{state}; Service {service} names pods that are not Ready until the replacement is finished"
-            )
+            state.append(f"Service {service} names pods that are not Ready until the replacement is finished")
         if phase in JOINING:
-            return f"{state}; the PodDisruptionBudget admits no eviction until the replacement is finished"
-        return f"{state}; the PodDisruptionBudget is restored"
+            return [*state, "the PodDisruptionBudget admits no eviction until the replacement is finished"]
+        return [*state, "the PodDisruptionBudget is restored"]
 
 
 class InPlace:
@@ -144,14 +141,17 @@ class InPlace:
             return f"change, then restore: Service {target.service_to_widen}"
         return "change no node, StatefulSet, ConfigMap or PodDisruptionBudget"
 
-    def what_stays(self, target: _Target, phase: Phase, steps: Sequence[str], *, removed: bool) -> str:
+    def what_stays(self, target: _Target, phase: Phase, steps: Sequence[str], *, removed: bool) -> list[str]:
         """Describe whether the failed pods are still held, or handed back to the StatefulSet."""
         of_joining = [name for name in steps if name in ("add_member", "run_learner", "wait_for_voter")]
         image_adds = phase in JOINING and not target.joining.workflow_adds_member
         if phase in REJOINED or image_adds or of_joining[-1:] == ["wait_for_voter"]:
-            return f"the old member is removed, and {target.replica} is handed back to the StatefulSet"
+            return [f"the old member is removed, and {target.replica} is handed back to the StatefulSet"]
         member = "the member is removed" if removed else "nobody can tell whether the member is removed"
-        return f"{member}; until its successor is a voter, a finalizer keeps {', '.join(target.replicas)} stopped"
+        return [
+            member,
+            f"until its successor is a voter, a finalizer keeps {', '.join(target.replicas)} stopped",
+        ]
 
 
 ReplacementProcedure = Runbook | InPlace

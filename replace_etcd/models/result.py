@@ -6,6 +6,8 @@ from enum import StrEnum
 from replace_etcd.models import Message
 from replace_etcd.models.cluster_identity import ClusterIdentity
 from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
+from replace_etcd.models.failure import Failure
+from replace_etcd.models.internal import Internal
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Check, DrainedPod, Member, Plan
 from replace_etcd.models.shown import Shown, is_known
@@ -49,6 +51,8 @@ class Step(Message):
     attempts: int
     note: str = ""
     error: str = ""
+    typed_failure: Internal[Failure | None] = None
+    """What `error` was rendered from."""
 
     @property
     def words(self) -> str:
@@ -99,6 +103,8 @@ class ReplacementResult(Shown):
     """The changes that the run has undone."""
     left: list[str] = []
     """The changes and objects that remain in the cluster."""
+    typed_left: Internal[list[Failure]] = []
+    """What `left` was rendered from."""
     cancel_requested: bool = False
     approved_by: str | None = None
     steps: list[Step] = []

@@ -1,6 +1,8 @@
 """What a run tells a person when it waits or ends. The terminal, the pages and the notices all render this. No I/O."""
 
+from collections.abc import Sequence
 from datetime import datetime, timedelta
+from typing import Self
 
 from replace_etcd.models import Message
 from replace_etcd.models.failure import Failure
@@ -27,6 +29,19 @@ class Situation(Message):
     remedy: list[WayOut] = []
     typed_failure: Internal[Failure | None] = None
     """What `step` and `cause` were rendered from, without its remedies. None in a situation of release 0.4.0."""
+
+    @classmethod
+    def of(cls, cause: Failure | str, *remedy: WayOut, stays: Sequence[str] = ()) -> Self:
+        """Return the situation after a failure. These remedies follow the failure's own."""
+        failure = Failure.of(cause)
+        shown = Failure(step=failure.step, cause=failure.cause, said=failure.said, findings=failure.findings)
+        return cls(
+            step=failure.step,
+            cause=failure.description,
+            stays=[*stays],
+            remedy=[*failure.remedies, *remedy],
+            typed_failure=shown if failure.description else None,
+        )
 
     @property
     def what_happened(self) -> str:

@@ -1,11 +1,14 @@
 """The inputs and results of the activities."""
 
 from datetime import UTC, datetime
+from typing import Any, Self
 
 from pydantic import Field
 
 from replace_etcd.models import Message, Successor
 from replace_etcd.models.audit import AuditEvent
+from replace_etcd.models.failure import Failure
+from replace_etcd.models.internal import Internal
 from replace_etcd.models.notice import Notice
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Backup, Check, Member, Plan
@@ -253,6 +256,14 @@ class LeftInPlace(StepResult):
     """The result of a step that may deliberately leave something in the cluster. `left` describes each leftover."""
 
     left: list[str] = []
+    typed_left: Internal[list[Failure]] = []
+    """What `left` was rendered from. Empty in the result of a release up to 0.4.0."""
+
+    @classmethod
+    def of(cls, *left: Failure | str, note: Failure | str = "", **fields: Any) -> Self:
+        """Return the result of a step that leaves these things in place."""
+        typed = [Failure.of(each) for each in left]
+        return cls(left=[*map(str, typed)], typed_left=typed, note=str(note), **fields)
 
 
 class ClosingInput(StepInput):

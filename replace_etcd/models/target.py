@@ -319,7 +319,7 @@ class ReplacementTarget(
         """Whether the StatefulSet and the PodDisruptionBudget may be edited, and what follows from that."""
         return self.procedure.edit_policy(is_reconciled=self.is_reconciled)
 
-    def what_stays(self, phase: Phase, *, removed: bool, steps: Sequence[str] = ()) -> str:
+    def what_stays(self, phase: Phase, *, removed: bool, steps: Sequence[str] = ()) -> list[str]:
         """Describe the state that an unfinished replacement leaves in this phase, after the steps with these names."""
         return self.procedure.what_stays(self, phase, steps, removed=removed)
 

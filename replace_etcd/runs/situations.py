@@ -3,43 +3,54 @@
 from collections.abc import Sequence
 from datetime import datetime
 
+from replace_etcd.compat.stored_failures import remedy_in
 from replace_etcd.models import kinds
-from replace_etcd.models.advice_text import is_command, lines_of, way_out_of
+from replace_etcd.models.advice_text import printable
+from replace_etcd.models.commands import ours
+from replace_etcd.models.ending import Refusal, Restoration, Statement
 from replace_etcd.models.etcd_diagnosis import Cure
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.plan import Check, Plan
 from replace_etcd.models.recovery import Action, RecoveryTarget
 from replace_etcd.models.result import EtcdNow
 from replace_etcd.models.situation import Situation
-from replace_etcd.models.step_words import STEP_WORDS
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.models.way_out import WayOut
 
-RESTART_CLIENTS = WayOut(sentence="restart every client that caches data, also outside this cluster")
-SURVEY = WayOut(sentence="see what each etcd needs now", commands=["replace-etcd survey --failed"])
+RESTART_CLIENTS = WayOut.of("restart every client that caches data, also outside this cluster")
+SURVEY = WayOut.of("see what each etcd needs now", ours("survey", failed=True))
+RETRY = WayOut.of("when that is repaired, resolve retry")
 
 
-def explained(error: str, *stays: str) -> Situation:
-    """Split an error, which may begin with its step's name and end with commands, into its cause and its remedy."""
-    name, _, why = error.partition(": ")
-    step, cause = (name, why) if why and name in STEP_WORDS else ("", error)
-    lines = lines_of(cause)
-    remedy = list[WayOut]()
-    first = next((number for number, line in enumerate(lines) if number and is_command(line)), 0)
-    if first:  # the line before the first command introduces it, unless that line is the whole cause
-        cause = "; ".join(lines[: first - 1] or [lines[0].removesuffix(":")])
-        for line in ["run" if first == 1 else lines[first - 1], *lines[first:]]:
-            if remedy and is_command(line):
-                remedy[-1].commands.append(line)
-            else:
-                remedy.append(WayOut(sentence=line.removesuffix(":")))
-    return Situation(step=step, cause=cause, stays=[*filter(None, stays)], remedy=remedy)
+def remedy_of(check: Check) -> WayOut:
+    """Return the remedy of a check, which a worker of an earlier release may have made."""
+    return check.typed_remedy or remedy_in(check)
 
 
-def refused(refusals: Sequence[Check], *stays: str) -> Situation:
-    """The evidence and the remedy of each check that refuses."""
-    remedy = {check.way_out: way_out_of(check) for check in refusals if check.way_out}
-    cause = "\n".join(check.evidence for check in refusals)
-    return Situation(cause=cause, stays=[*filter(None, stays)], remedy=[*remedy.values()])
+def failure_of_checks(checks: Sequence[Check]) -> Failure:
+    """Return the evidence and the remedies of checks that refuse."""
+    statements = [each for check in checks for each in check.typed_statements or [check.evidence]]
+    remedies = {check.way_out: remedy_of(check) for check in checks if check.way_out}
+    return Failure.of(*statements).with_remedies(*remedies.values())
+
+
+def after(cause: Failure | str, *stays: Statement) -> Situation:
+    """What has happened, and what the run has undone or leaves. The remedies of both are left to do."""
+    if isinstance(cause, Refusal):
+        evidence = "\n".join(check.evidence for check in cause.checks)
+        situation = Situation.of(failure_of_checks(cause.checks)).model_copy(update={"cause": evidence})
+    else:
+        situation = Situation.of(cause)
+    for each in stays:  # `with_left` lists the changes that a rollback has left
+        situation = _with_statement(situation, each.heading if isinstance(each, Restoration) else each)
+    return situation
+
+
+def _with_statement(situation: Situation, statement: Failure | str) -> Situation:
+    told = Situation.of(statement)
+    stays = [*situation.stays, *filter(None, [told.what_happened])]
+    remedy = [*situation.remedy, *(each for each in told.remedy if each not in situation.remedy)]
+    return situation.model_copy(update={"stays": stays, "remedy": remedy})
 
 
 def after_recovery(situation: Situation, target: RecoveryTarget) -> Situation:
@@ -48,22 +59,27 @@ def after_recovery(situation: Situation, target: RecoveryTarget) -> Situation:
         return situation
     source = target.source if target.action is Action.RESTORE else None
     restored = f"the data of {source.name} is restored at revision {source.revision}" if source else ""
-    cause = "; ".join(filter(None, [restored, situation.cause]))
-    return situation.model_copy(update={"cause": cause, "remedy": [RESTART_CLIENTS, *situation.remedy]})
+    cause = Failure.of(restored, situation.typed_failure or "")
+    return Situation.of(cause, RESTART_CLIENTS, *situation.remedy, stays=situation.stays)
 
 
-def with_left(situation: Situation, left: Sequence[str]) -> Situation:
-    """Add each thing that a run has left in place as a statement of its own."""
-    stays = [each.removesuffix(f" {'; '.join(left)}") for each in situation.stays]
-    return situation.model_copy(update={"stays": [*stays, *(f"left in place: {each}" for each in left)]})
+def with_left(situation: Situation, left: Sequence[Failure | str]) -> Situation:
+    """Add each thing that a run has left in place as a statement of its own, and its remedies."""
+    for each in left:
+        situation = _with_statement(situation, Failure.of(each).prefixed("left in place"))
+    return situation
+
+
+def way_to_diagnose(namespace: str) -> WayOut:
+    """Lead to `diagnose`, whose advice depends on how etcd is by then."""
+    return WayOut.of("see what etcd needs now", ours("diagnose", user_cluster=namespace))
 
 
 def with_diagnose(situation: Situation, namespace: str) -> Situation:
-    """Lead to `diagnose`, whose advice depends on how etcd is by then, unless the remedy has that command."""
-    command = f"replace-etcd diagnose --user-cluster {namespace}"
-    if any(command in each.commands for each in situation.remedy):
+    """Add the remedy that leads to `diagnose`, unless another remedy has that command."""
+    advice = way_to_diagnose(namespace)
+    if any(advice.commands[0] in each.commands for each in situation.remedy):
         return situation
-    advice = WayOut(sentence="see what etcd needs now", commands=[command])
     return situation.model_copy(update={"remedy": [*situation.remedy, advice]})
 
 
@@ -98,26 +114,24 @@ def pods_of(plan: Plan | None) -> list[str]:
 
 def as_reason(question: Situation) -> str:
     """The field `reason` of a question, which has each statement and each command on a line of its own."""
-    statements = [question.cause, *map(str, question.remedy)]
-    return "\n".join([*(line for text in statements for line in lines_of(text)), *question.stays])
+    statements = [*question.typed_failure.statements] if question.typed_failure else [question.cause]
+    for each in question.remedy:
+        statements += [
+            f"{each.sentence}:" if each.commands else each.sentence,
+            *each.commands,
+            each.afterwards,
+        ]
+    lines = [line for text in (*statements, *question.stays) for line in text.split("\n") if line]
+    return "\n".join(map(printable, lines))
 
 
-def held(error: str, refusals: list[Check], stays: str, otherwise: Sequence[str] = ()) -> Situation:
-    """The question of a run on hold: what has happened, the remedy, and the state that remains meanwhile."""
-    if refusals:
-        adapted = [check.model_copy(update={"way_out": _while_held(check.way_out)}) for check in refusals]
-        return refused(adapted, f"meanwhile {stays}")
-    found = explained(error, f"meanwhile {stays}")
-    retry = [WayOut(sentence=each) for each in ("when that is repaired, resolve retry", *otherwise)]
-    return found.model_copy(update={"remedy": [*found.remedy, *retry]})
-
-
-def _while_held(way_out: str) -> str:
-    """Adapt a remedy to a hold: no new replacement can start until the held replacement has ended."""
-    new_volume = "start again with --new-volume"  # the request of a running workflow cannot change
-    return way_out.replace("then start again", "then resolve retry").replace(
-        new_volume, f"resolve abandon and {new_volume}"
-    )
+def held(failure: Failure, stays: Sequence[Statement], otherwise: Sequence[WayOut] = ()) -> Situation:
+    """The question of a run on hold: what has happened, the state that remains meanwhile, and the remedies."""
+    first, *others = stays
+    situation = after(failure, f"meanwhile {first}", *others)
+    remedy = [each.while_held() for each in situation.remedy]
+    retry = [] if isinstance(failure, Refusal) else [RETRY, *otherwise]  # a check says itself how to go on
+    return situation.model_copy(update={"remedy": [*remedy, *retry]})
 
 
 def dead_node(target: ReplacementTarget) -> Situation:
@@ -148,4 +162,4 @@ def dead_node(target: ReplacementTarget) -> Situation:
             f" {give_up} and start again with --new-volume"
         )
     remedy = (f"bring the node back and resolve with retry, or {give_up}", otherwise)
-    return Situation(cause=problem, remedy=[WayOut(sentence=each) for each in remedy])
+    return Situation.of(problem, *map(WayOut.of, remedy))

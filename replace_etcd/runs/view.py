@@ -12,6 +12,7 @@ from temporalio.client import Client, WorkflowExecutionDescription
 
 from replace_etcd.audit.views import ReplacementDetails, ReplacementView
 from replace_etcd.audit.year import state_of
+from replace_etcd.compat.stored_failures import failure_in_reason
 from replace_etcd.models import kinds
 from replace_etcd.models.audit import ANSWERS, AuditEvent, EventKind
 from replace_etcd.models.kinds import phases_of
@@ -132,7 +133,7 @@ class RunView:
         """What the run tells people; for a run of release 0.3.0 or older, what its reason and its plan tell."""
         told = self.progress.situation
         if told is None:
-            told = situations.with_left(situations.explained(self.reason), self.left)
+            told = situations.with_left(situations.after(failure_in_reason(self.reason)), self.left)
             told = situations.with_plan(told, self.plan, is_current=self.is_proposal) if self.plan else told
         if self.position and not told.state:  # nobody asks etcd while the steps run
             standing = phases_of(self.view.action, self.phase).standing(self.phase, self.progress)

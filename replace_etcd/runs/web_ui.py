@@ -13,6 +13,7 @@ from replace_etcd.models import kinds
 from replace_etcd.models.advice_text import as_markdown, printable
 from replace_etcd.models.answers import AnswerCommand
 from replace_etcd.models.cluster_identity import ClusterIdentity
+from replace_etcd.models.ending import Refusal
 from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
 from replace_etcd.models.failed_replicas import FailedReplica, in_words
 from replace_etcd.models.invalid import problems
@@ -216,8 +217,7 @@ def _row(one: FailedReplica) -> str:
 
 def refusal(plan: Plan) -> str:
     """Return the error message of a refused replacement: every refusing check with its remedy."""
-    refusals = [f"{check.name}: {check.evidence} ({check.way_out})" for check in plan.refusals]
-    return f"refused by the preflight: {'; '.join(refusals)}"
+    return str(Refusal.by(plan.refusals))
 
 
 def invalid_input(error: ValidationError, kind: type[BaseModel] = ReplacementRequest) -> str:

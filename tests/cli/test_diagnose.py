@@ -37,7 +37,7 @@ async def surveyed(backend):
     return (await survey_directly(str(backend.worker_kubeconfig), Settings(), None, describe)).result
 
 
-@carries_out("runs.situations.with_diagnose")
+@carries_out("runs.situations.way_to_diagnose")
 async def test_command_at_the_end_of_a_run_says_what_etcd_needs(backend, tmp_path):
     cluster = await backend.make("Parallel")
     await backend.fail(cluster)

@@ -236,7 +236,7 @@ def of_interrupted(restored: Restored, etcd: EtcdNow | None = None) -> tuple[lis
         for number, step in enumerate(restored.steps, start=1)
     ]
     found = restored.model_dump(mode="json", exclude={"steps"})
-    told = situations.with_diagnose(Situation(cause=restored.reason), restored.user_cluster)
+    told = situations.with_diagnose(Situation.of(restored.typed_failure or ""), restored.user_cluster)
     told = situations.with_health(told, etcd, now) if etcd else told
     end = event(0, EventKind.INTERRUPTED, restored.outcome, reason=restored.reason, found=found)
     notice = Notice(

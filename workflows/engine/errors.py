@@ -1,6 +1,17 @@
 """The two exceptions that interrupt a run: a requested stop, and a step that has failed after all retries."""
 
+from contextlib import suppress
+
+from temporalio import workflow
 from temporalio.exceptions import ApplicationError, TimeoutError, TimeoutType
+
+with workflow.unsafe.imports_passed_through():
+    from pydantic import ValidationError
+
+    from replace_etcd.compat.stored_failures import failure_in
+    from replace_etcd.models.ending import reason_from
+    from replace_etcd.models.failure import Failure
+    from replace_etcd.models.way_out import WayOut
 
 GIVES_UP = "this run changes nothing any more"
 
@@ -8,15 +19,17 @@ GIVES_UP = "this run changes nothing any more"
 class Stopped(Exception):
     """Somebody has stopped the run while it could still be rolled back."""
 
+    failure = Failure(cause="")
+
 
 class StepFailed(Exception):
     """A step has failed and is not retried. `kind` is the error's type, from `replace_etcd.errors`."""
 
-    def __init__(self, name: str, kind: str, why: str) -> None:
-        super().__init__(f"{name}: {why}")
+    def __init__(self, name: str, kind: str, why: Failure | str) -> None:
         self.name = name
         self.kind = kind
-        self.why = why
+        self.failure = Failure.of(why).model_copy(update={"step": name})
+        super().__init__(reason_from(self.failure))
 
     @property
     def lacks_earlier_changes(self) -> bool:
@@ -28,28 +41,37 @@ class StepFailed(Exception):
         """Whether another run or a later step holds the record, so that this run must not even compensate."""
         return self.kind in ("LockLost", "RemovalForgotten")
 
-
-def reason_of(error: BaseException) -> str:
-    """Return why a step failed.
-
-    Temporal's message for a timeout does not say what to do. So a timeout is described by the step's last progress
-    report, and by the error of the previous attempt.
-    """
-    if not isinstance(error, TimeoutError):
-        message: str = getattr(error, "message", None) or ""
-        if not message and isinstance(error, ApplicationError) and error.type == "TimeoutError":
-            return "an answer did not come in time"
-        return message or str(error)
-    reason = _time_out(error)
-    earlier = reason_of(error.cause) if error.cause else reason
-    return reason if earlier == reason else f"{reason}; the attempt before: {earlier}"
+    def explaining(self, consequence: str) -> Failure:
+        """Return the failure as the reason for this consequence, which takes the place of the step's name."""
+        return self.failure.prefixed(consequence).model_copy(update={"step": ""})
 
 
-def _time_out(error: TimeoutError) -> str:
+def failure_of(error: BaseException) -> Failure:
+    """Return why a step has failed, from the cause of Temporal's `ActivityError`."""
+    if isinstance(error, TimeoutError):
+        return _time_out(error)
+    if isinstance(error, ApplicationError) and error.details:
+        with suppress(ValidationError):  # a newer release may have further kinds of command
+            return Failure.model_validate(error.details[0])
+    message: str = getattr(error, "message", None) or ""
+    if not message and isinstance(error, ApplicationError) and error.type == "TimeoutError":
+        return Failure(cause="an answer did not come in time")
+    return failure_in(message or str(error))
+
+
+def _time_out(error: TimeoutError) -> Failure:
+    """Temporal's message does not say what to do; the step's last report and its previous attempt may."""
     report = str(error.last_heartbeat_details[-1]) if error.last_heartbeat_details else ""
-    last = f"; its last report: {report}" if " " in report else ""  # at first, a step reports only its name
+    earlier = failure_of(error.cause) if error.cause else None
     if error.type is TimeoutType.HEARTBEAT:
-        return f"the step stopped reporting: its process has ended, hangs or cannot reach Temporal{last}"
-    if report or error.cause:
-        return f"the step ran out of time{last}"
-    return "the step ran out of time before it began: check that replace-etcd is running"
+        cause = "the step stopped reporting: its process has ended, hangs or cannot reach Temporal"
+    elif report or earlier:
+        cause = "the step ran out of time"
+    else:
+        remedy = WayOut.of("check that replace-etcd is running")
+        return Failure(cause="the step ran out of time before it began", remedies=[remedy])
+    has_news = " " in report and report != str(earlier)  # at first, a step reports only its name
+    failure = Failure(cause=cause, findings=[f"its last report: {report}"] if has_news else [])
+    if earlier is None or earlier == failure:
+        return failure
+    return Failure.of(failure, earlier.prefixed("the attempt before"))

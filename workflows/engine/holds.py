@@ -4,6 +4,7 @@ Their course is the same for every run. A subclass says what stays meanwhile, an
 """
 
 from abc import ABC, abstractmethod
+from collections.abc import Sequence
 from contextlib import AbstractAsyncContextManager
 from typing import Any, NoReturn
 
@@ -15,6 +16,8 @@ from workflows.engine.report import RunReport
 from workflows.engine.steps import StepRunner
 
 with workflow.unsafe.imports_passed_through():
+    from replace_etcd.models.ending import Statement
+    from replace_etcd.models.failure import Failure
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.request import Choice, Limits, NodeDown, Resolution
     from replace_etcd.models.result import Outcome
@@ -32,17 +35,17 @@ class Holds(ABC):
     async def hold(self, error: Stopped | StepFailed, limits: Limits) -> None:
         """Leave a safe state and ask people. Returns only after `retry`; otherwise the run ends as incomplete."""
         if isinstance(error, StepFailed) and error.lost_lock:
-            self._report.fail(Outcome.LEFT_INCOMPLETE, str(error), GIVES_UP)
+            self._report.fail(Outcome.LEFT_INCOMPLETE, error.failure, GIVES_UP)
         self._steps.enter(Phase.HELD)
         try:
             stays = await self._rest()
-            question = self._question(error, stays)
+            question = self._question(error.failure, stays)
             await self._record_hold(question)
             resolution, in_time = await self._ask(limits, question)
         except StepFailed as lost:
-            self._report.fail(Outcome.LEFT_INCOMPLETE, str(error), str(lost), GIVES_UP)
+            self._report.fail(Outcome.LEFT_INCOMPLETE, error.failure, lost.failure, GIVES_UP)
         if not _is_retry(resolution):
-            await self._give_up(str(error), stays, self._why_not_retried(resolution, in_time=in_time))
+            await self._give_up(error.failure, stays, self._why_not_retried(resolution, in_time=in_time))
 
     async def confirm_nodes_off(self, limits: Limits, why: Situation, choices: list[str]) -> NodeDown | None:
         """Ask about nodes that are not Ready. Returns the confirmation that they are off, or None after `retry`."""
@@ -62,11 +65,11 @@ class Holds(ABC):
         return f"stopped{self._questions.stopped_by}" if in_time else "nobody answered `retry` in time"
 
     @abstractmethod
-    async def _rest(self) -> str:
+    async def _rest(self) -> Sequence[Statement]:
         """Undo what is safe to undo, and describe the state that stays."""
 
     @abstractmethod
-    def _question(self, error: Stopped | StepFailed, stays: str) -> Situation:
+    def _question(self, failure: Failure, stays: Sequence[Statement]) -> Situation:
         """Return what has happened, with the remedy."""
 
     @abstractmethod
@@ -74,7 +77,7 @@ class Holds(ABC):
         """Write the question into the record."""
 
     @abstractmethod
-    async def _give_up(self, cause: str, stays: str, why_not_retried: str, /) -> NoReturn:
+    async def _give_up(self, cause: Failure, stays: Sequence[Statement], why_not_retried: str, /) -> NoReturn:
         """Release the record for the next run, and end the workflow."""
 
     @abstractmethod

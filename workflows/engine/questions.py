@@ -12,6 +12,7 @@ from workflows.engine.steps import StepRunner
 
 with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.audit import EventKind
+    from replace_etcd.models.failure import Failure
     from replace_etcd.models.notice import WaitReason
     from replace_etcd.models.request import Approval, NodeDown, Resolution, SignedReason
     from replace_etcd.models.situation import Situation
@@ -21,7 +22,7 @@ APPROVAL = "approval"
 HELD = "resolve"
 NODE_DOWN = "node"
 RESOLVE = ["resolve retry", "resolve abandon"]
-Why = Situation | str
+Why = Situation | Failure | str
 
 
 @dataclass(frozen=True)
@@ -78,8 +79,8 @@ class Asker:
     ) -> bool:
         """Keep the question open until the condition holds; False if it did not hold in time."""
         now = workflow.now()
-        reason = why if isinstance(why, str) else as_reason(why)
-        told = Situation(cause=why) if isinstance(why, str) else why
+        reason = as_reason(why) if isinstance(why, Situation) else str(why)
+        told = why if isinstance(why, Situation) else Situation.of(why)
         self.open = Question(waiting_for, choices, now, now + limit, reason, told)
         self._changed()
         wait_reason = WaitReason.WAITING_FOR_APPROVAL if waiting_for == APPROVAL else WaitReason.HELD

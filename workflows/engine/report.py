@@ -1,6 +1,7 @@
 """Publishes a run's progress and outcome: the page in the Web UI, search attributes, query and result."""
 
 import asyncio
+from collections.abc import Sequence
 from typing import Any, Generic, NoReturn, TypeVar
 
 from temporalio import workflow
@@ -17,6 +18,8 @@ with workflow.unsafe.imports_passed_through():
     from activities.runs import RunActivities
     from replace_etcd.errors import ALWAYS_FINAL
     from replace_etcd.models import kinds
+    from replace_etcd.models.ending import Refusal, Statement, reason_from
+    from replace_etcd.models.failure import Failure, as_line
     from replace_etcd.models.overview import changes_of
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.plan import Member, Plan
@@ -24,7 +27,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.situation import Situation
     from replace_etcd.models.steps import RunReference
     from replace_etcd.runs import situations
-    from replace_etcd.runs.web_ui import details, refusal
+    from replace_etcd.runs.web_ui import details
     from replace_etcd.temporal.search_attributes import (
         FAILED_REPLICA,
         INCIDENT,
@@ -130,10 +133,15 @@ class RunReport(Generic[RequestT]):
         told = situations.with_plan(told, plan, is_current=is_current)
         is_proposal = self.outcome is Outcome.PLANNED or (question and question.waiting_for == APPROVAL)
         if is_proposal and plan.diagnosis and told.state != plan.diagnosis.summary:
-            return told.model_copy(update={"cause": plan.diagnosis.summary})
+            return told.model_copy(
+                update={
+                    "cause": plan.diagnosis.summary,
+                    "typed_failure": Failure(cause=plan.diagnosis.summary),
+                }
+            )
         return told
 
-    async def end_as_cancelled(self, what: str) -> NoReturn:
+    async def end_as_cancelled(self, what: Statement) -> NoReturn:
         """End the workflow as cancelled. Temporal requires a cancellation for that, so `abort` requests one here."""
         point = self.kind.point_of_no_return
         self.finish(Outcome.CANCELLED, f"stopped before the {point}{self._questions.stopped_by}", what)
@@ -142,19 +150,19 @@ class RunReport(Generic[RequestT]):
             await workflow.wait_condition(lambda: workflow.cancellation_reason() is not None)
         raise asyncio.CancelledError
 
-    def fail(self, outcome: Outcome, reason: str, *stays: str) -> NoReturn:
+    def fail(self, outcome: Outcome, reason: Failure | str, *stays: Statement) -> NoReturn:
         """End the workflow as failed, with the result in the error."""
         result = self.finish(outcome, reason, *stays)
-        message = f"{result.etcd}; {result.reason}" if result.etcd else result.reason
+        message = as_line(result.etcd or "", result.reason)
         raise ApplicationError(message, result, type=ERROR_TYPES[outcome], non_retryable=True)
 
-    def finish(self, outcome: Outcome, reason: str = "", *stays: str) -> ReplacementResult:
+    def finish(self, outcome: Outcome, reason: Failure | str = "", *stays: Statement) -> ReplacementResult:
         """Set the outcome. Only this method does, so that the result, the search attributes and the page agree.
 
         `reason` is the cause of the end, and `stays` says what the run has undone or leaves.
         """
         self.outcome = outcome
-        self._reason = "; ".join(filter(None, [reason, *stays]))
+        self._reason = reason_from(reason, *stays)
         self._ending = self._explain(outcome, reason, stays)
         if outcome is self.kind.success:
             self._steps.enter(Phase.DONE)
@@ -172,7 +180,8 @@ class RunReport(Generic[RequestT]):
             user_cluster=self.request.user_cluster,
             reason=self._reason,
             restored=steps.restored,
-            left=steps.left,
+            left=[*map(str, steps.leftovers)],
+            typed_left=steps.leftovers,
             cancel_requested=steps.stop_requested,
             approved_by=approved.approver if approved else None,
             steps=steps.done,
@@ -193,13 +202,11 @@ class RunReport(Generic[RequestT]):
         """Add what people have to know or do when the run has succeeded."""
         return told
 
-    def _explain(self, outcome: Outcome, reason: str, stays: tuple[str, ...]) -> Situation:
-        plan = self.plan
+    def _explain(self, outcome: Outcome, reason: Failure | str, stays: Sequence[Statement]) -> Situation:
         etcd = self._steps.etcd
-        if plan and plan.refusals and refusal(plan) in reason:
-            rest = reason.partition(refusal(plan))[2].removeprefix("; ")
-            return situations.with_left(situations.refused(plan.refusals, rest, *stays), self._steps.left)
-        told = situations.with_left(situations.explained(reason, *stays), self._steps.left)
+        told = situations.with_left(situations.after(reason, *stays), self._steps.leftovers)
+        if isinstance(reason, Refusal):
+            return told
         if outcome is self.kind.success:
             told = self._after_success(told)
         is_whole = etcd is not None and not etcd.failed and etcd.healthy == etcd.voters

@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
+from itertools import chain
 from typing import Any, Protocol
 
 from temporalio import workflow
@@ -12,10 +13,13 @@ from temporalio.workflow import ActivityCancellationType
 
 from workflows.engine import versions
 from workflows.engine.activities import Activity, InputT, ResultT, Timeouts, config_of, timeouts_of
-from workflows.engine.errors import StepFailed, Stopped, reason_of
+from workflows.engine.errors import StepFailed, Stopped, failure_of
 
 with workflow.unsafe.imports_passed_through():
+    from replace_etcd.compat.stored_failures import failure_in
     from replace_etcd.errors import ALWAYS_FINAL, FINAL
+    from replace_etcd.models.ending import Restoration
+    from replace_etcd.models.failure import Failure
     from replace_etcd.models.phase import Phase, further
     from replace_etcd.models.recovery_steps import FencedInput
     from replace_etcd.models.request import Limits
@@ -66,7 +70,7 @@ class StepRunner:
         self._changed = changed
         self._noted = noted
         self._published_phase: Phase | None = None
-        self._left: dict[str, list[str]] = {}
+        self._left: dict[str, list[Failure]] = {}
         self._generation = 0
         self._unsettled: list[int] = []
         """The generations of the steps that have not returned a result."""
@@ -86,17 +90,19 @@ class StepRunner:
         return self._point_of_no_return.can_roll_back
 
     @property
-    def left(self) -> list[str]:
-        """The descriptions of everything that steps have deliberately left in place."""
-        return list(dict.fromkeys(item for items in self._left.values() for item in items))
+    def leftovers(self) -> list[Failure]:
+        """What the steps have deliberately left in place. Of two steps that report the same, the first counts."""
+        found = dict[str, Failure]()
+        for each in chain.from_iterable(self._left.values()):
+            found.setdefault(each.description, each)
+        return [*found.values()]
 
     @property
-    def rollback_summary(self) -> str:
-        """The end of the reason of a run that has rolled back."""
-        but = f", but: {'; '.join(self.left)}" if self.left else ""
+    def restoration(self) -> Restoration:
+        """The last statement of a run that has rolled back."""
         if self.etcd and self.etcd.tolerance < 0:
-            return f"the changes of this run are rolled back{but}"
-        return f"everything is restored{but}"
+            return Restoration("the changes of this run are rolled back", self.leftovers)
+        return Restoration("everything is restored", self.leftovers)
 
     def inherit(self, limits: Limits, previous_run_ids: Sequence[str], furthest: Phase) -> None:
         """Take the request's limits, and the runs whose record this run takes over, with the phase they reached."""
@@ -242,7 +248,7 @@ class StepRunner:
         if isinstance(result, LeftInPlace):
             # A step that restores replaces its earlier report; other steps add to theirs, one volume after another.
             earlier = [] if restores else self._left.get(name, [])
-            self._left[name] = [*earlier, *result.left]
+            self._left[name] = [*earlier, *(result.typed_left or map(failure_in, result.left))]
         if restores and not self._left.get(name):
             self.restored.append(name)
         self._publish(step_ended=True)
@@ -250,18 +256,19 @@ class StepRunner:
     def _note_failure(self, name: str, summary: str, error: ActivityError) -> Exception:
         cause = error.cause
         kind = (cause.type or "") if isinstance(cause, ApplicationError) else type(cause).__name__
-        why = reason_of(cause or error)
+        failure = failure_of(cause or error)
         step = Step(
             name=name,
             summary=summary,
             started_at=self.current_since or workflow.now(),
             finished_at=workflow.now(),
             attempts=0,
-            error=why,
+            error=str(failure),
+            typed_failure=failure,
         )
         self._note(step, None)
         self._publish(step_ended=True)
-        return Stopped() if isinstance(cause, CancelledError) else StepFailed(name, kind, why)
+        return Stopped() if isinstance(cause, CancelledError) else StepFailed(name, kind, failure)
 
     def _note(self, step: Step, result: StepResult | None) -> None:
         self.done.append(step)

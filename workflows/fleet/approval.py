@@ -12,6 +12,7 @@ from workflows.fleet.replicas import FailedReplicas
 with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.audit import EventKind
     from replace_etcd.models.failed_replicas import FailedReplica, Stage, in_words
+    from replace_etcd.models.failure import Failure
     from replace_etcd.models.in_words import counted
     from replace_etcd.models.request import Approval, Choice, NodeDown
 
@@ -64,9 +65,11 @@ class FleetApproval(Asker):
         lost = [f"{node} is not Ready" for node in nodes[:MAX_NAMED_REPLICAS]]
         if len(nodes) > len(lost):
             lost.append(f"{counted(len(nodes) - len(lost), 'more node')} not Ready")
-        found = "; ".join([in_words(self._replicas.state.replicas), *self._replicas.state.not_seen, *lost])
-        why = f"{found}; to be replaced, {request.at_once} at once: {named}{more}"
-        why += _claims_and_volumes(planned)
+        state = self._replicas.state
+        replaced = f"to be replaced, {request.at_once} at once: {named}{more}"
+        why = Failure.of(
+            in_words(state.replicas), *state.not_seen, *lost, replaced, _claims_and_volumes(planned)
+        )
         answers = ["approve", "decline"]
         limit = request.limits.approval
         is_answered = await self._ask(APPROVAL, answers, limit, why, self._is_answered)
@@ -125,7 +128,7 @@ class FleetApproval(Asker):
 
 
 def _claims_and_volumes(planned: list[FailedReplica]) -> str:
-    """The part of the question that says which claims `new_volume` deletes, and which volumes are kept."""
+    """The statement that says which claims `new_volume` deletes, and which volumes are kept."""
     moved = [each for each in planned if each.volume_to_keep]
     if not moved:
         return ""
@@ -134,5 +137,5 @@ def _claims_and_volumes(planned: list[FailedReplica]) -> str:
     claims = ", ".join(f"{each.user_cluster}/{each.claim_to_delete}" for each in named)
     volumes = ", ".join(each.volume_to_keep for each in named)
     return (
-        f"; --new-volume deletes the claims {claims}{more}, and keeps their PersistentVolumes {volumes}{more}"
+        f"--new-volume deletes the claims {claims}{more}, and keeps their PersistentVolumes {volumes}{more}"
     )

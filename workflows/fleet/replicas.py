@@ -16,13 +16,14 @@ from temporalio.exceptions import (
 
 from workflows.engine import versions
 from workflows.engine.activities import start
-from workflows.engine.errors import reason_of
+from workflows.engine.errors import failure_of
 
 with workflow.unsafe.imports_passed_through():
     from activities.etcd_health import SurveyActivities
     from activities.preflight import PreflightActivities
     from activities.runs import ReplacementRunActivities as Runs
     from replace_etcd.models import kinds
+    from replace_etcd.models.ending import Refusal, reason_from
     from replace_etcd.models.failed_replicas import (
         ApprovedPlan,
         Continued,
@@ -33,24 +34,32 @@ with workflow.unsafe.imports_passed_through():
         RunningReplacements,
         Stage,
         digest,
+        first_reason,
     )
+    from replace_etcd.models.failure import Failure
     from replace_etcd.models.fleet_size import ROOM_FOR_REPLICAS, ROOM_FOR_STEPS, room_for, size_of
     from replace_etcd.models.free_volumes import VolumeDemand, has_room, with_demand
     from replace_etcd.models.notice import WaitReason
     from replace_etcd.models.plan import Plan, Verdict
     from replace_etcd.models.result import Outcome, ReplacementResult
+    from replace_etcd.models.situation import Situation
+    from replace_etcd.models.step_words import doing
     from replace_etcd.models.steps import RunReference
     from replace_etcd.models.survey import Replacement, SurveyedEtcd, SurveyRequest
-    from replace_etcd.runs.web_ui import refusal
+    from replace_etcd.models.way_out import WayOut
+    from replace_etcd.runs.situations import after
     from replace_etcd.temporal.admin_clusters import prefix_of
 
-NO_VOLUME_LEFT = (
-    "new volume: the free PersistentVolumes that fit its claim are needed by replicas that come first; add a volume,"
-    " then start again"
+NO_VOLUME_LEFT = Failure(
+    cause="new volume: the free PersistentVolumes that fit its claim are needed by replicas that come first",
+    remedies=[WayOut.of("add a volume").then_start_again()],
 )
-NO_ROOM_LEFT = (
-    "new volume: this run cannot keep track of more free PersistentVolumes; start again when it has ended"
+NO_ROOM_LEFT = Failure(
+    cause="new volume: this run cannot keep track of more free PersistentVolumes",
+    remedies=[WayOut.of("start again when it has ended")],
 )
+LARGEST_EXPLANATION = 10_000
+"""The bytes that the situation of one replica may add to the run's result."""
 MOST_REPLICAS = 2_000
 """With very long names, fewer replicas fit into the state that a run passes to its continue-as-new."""
 MOST_NOT_SEEN = 10
@@ -66,6 +75,8 @@ class FailedReplicas:
         self.state = state or Continued()
         self.starts_no_more = False
         self._ended = ended
+        self._explained: dict[tuple[str, str], Situation] = {}
+        """By etcd, the values behind the reason of its row. They do not fit into the state of a continue-as-new."""
 
     async def find(self) -> None:
         """List the failed replicas, the most endangered first, and note which already have a running replacement."""
@@ -76,8 +87,8 @@ class FailedReplicas:
             query = RunningQuery(user_clusters=[each.namespace for each in etcds])
             running = await start(Runs.find_running_replacements, query, "replacements that run already")
         except ActivityError as error:
-            why = f"cannot find the failed replicas: {reason_of(error.cause or error)}"
-            raise ApplicationError(why, non_retryable=True) from error
+            why = failure_of(error.cause or error).prefixed("cannot find the failed replicas")
+            raise ApplicationError(str(why), non_retryable=True) from error
         self.state.admin_cluster = running.admin_cluster
         self.state.cluster = found.cluster
         rows = [self._row(each, running) for each in etcds[:MOST_REPLICAS]]
@@ -161,17 +172,18 @@ class FailedReplicas:
         for row, volumes in zip(rows, await asyncio.gather(*map(self.plan, rows)), strict=True):
             if volumes and (why := self._reserve(VolumeDemand(volumes=volumes))):
                 row.end(Outcome.REFUSED, why, workflow.now())
+                self._explain(row, after(why))
                 self._ended(row)
 
-    def _reserve(self, demand: VolumeDemand) -> str:
-        """Count one of the free volumes as taken; returns why that is not possible, or an empty string."""
+    def _reserve(self, demand: VolumeDemand) -> Failure | None:
+        """Count one of the free volumes as taken; returns why that is not possible, or None."""
         if not has_room(demand, self.state.volume_demands):
             return NO_VOLUME_LEFT
         demands = with_demand(self.state.volume_demands, demand)
         if size_of(demands) > self._room_for_demands and versions.state_fits_a_payload():
             return NO_ROOM_LEFT
         self.state.volume_demands = demands
-        return ""
+        return None
 
     @cached_property
     def _room_for_demands(self) -> int:
@@ -191,10 +203,11 @@ class FailedReplicas:
         try:
             plan = (await start(PreflightActivities.preflight, request, summary)).plan
         except ActivityError as error:
-            why = f"the preflight failed: {reason_of(error.cause or error)}"
+            why: Failure | None = failure_of(error.cause or error).prefixed("the preflight failed")
         else:
             why = self._why_not(plan)
         if why:
+            self._explain(row, after(why))
             await self._end(row, Outcome.REFUSED, why)
         elif target := plan.target:
             row.replica = target.replica
@@ -205,21 +218,38 @@ class FailedReplicas:
             if target.volume_to_leave:
                 row.claim_to_delete = target.claim
                 row.volume_to_keep = target.volume_to_leave
-            row.explain("; ".join(each.evidence for each in plan.checks if each.verdict is Verdict.WARN))
+            row.explain(*(each.evidence for each in plan.checks if each.verdict is Verdict.WARN))
             row.stage = Stage.PLANNED
             return plan.free_volumes
         return []
 
-    def _why_not(self, plan: Plan) -> str:
+    def _why_not(self, plan: Plan) -> Failure | None:
         target = plan.target
         if target is None:
-            return refusal(plan)
+            return Refusal.by(plan.refusals)
         if self.request.node not in (None, target.node):
-            return f"{target.replica} is on {target.node}, not on {self.request.node}"
+            return Failure(cause=f"{target.replica} is on {target.node}, not on {self.request.node}")
         if not target.node_ready and not target.volume_can_move and not target.volume_to_leave:
-            bound = f"volume {target.data_volume} is bound to {target.node}, which is not Ready: bring the node back"
-            return bound if target.pod_volume else f"{bound}, or start again with --new-volume"
-        return ""
+            otherwise = "" if target.pod_volume else ", or start again with --new-volume"
+            return Failure(
+                cause=f"volume {target.data_volume} is bound to {target.node}, which is not Ready",
+                remedies=[WayOut.of(f"bring the node back{otherwise}")],
+            )
+        return None
+
+    def _explain(self, row: FailedReplica, situation: Situation | None) -> None:
+        if situation and situation.typed_failure and size_of(situation) <= LARGEST_EXPLANATION:
+            self._explained[row.user_cluster, row.stateful_set] = situation
+
+    def first_failure(self, outcome: Outcome) -> Failure | str:
+        """Return why the first replica with this outcome has ended, with the remedies if this run knows them."""
+        row = next((each for each in self.state.replicas if each.outcome is outcome and each.reason), None)
+        told = self._explained.get((row.user_cluster, row.stateful_set)) if row else None
+        if row is None or told is None or told.typed_failure is None:
+            return first_reason(self.state.replicas, outcome)
+        failure = Failure.of(told.typed_failure, *told.stays).with_remedies(*told.remedy)
+        where = f"{row.user_cluster}: {doing(told.step)} failed" if told.step else row.user_cluster
+        return failure.prefixed(where).model_copy(update={"step": ""})
 
     async def replace(self, row: FailedReplica) -> None:
         """Start the replica's replacement, which refuses any plan but the approved one, and wait until it ends."""
@@ -231,7 +261,8 @@ class FailedReplicas:
                 outcome = result.outcome_to_act_on
                 reason = result.reason
             except ChildWorkflowError as error:
-                outcome, reason = _ending(error.cause)
+                outcome, reason, situation = _ending(error.cause)
+                self._explain(row, situation)
             await self._end(row, outcome, reason)
             self._count(row)
 
@@ -249,11 +280,11 @@ class FailedReplicas:
                 row.is_held = True
                 row.explain(f"held: {told.reason}")
 
-    async def _end(self, row: FailedReplica, outcome: Outcome, reason: str) -> None:
+    async def _end(self, row: FailedReplica, outcome: Outcome, reason: Failure | str) -> None:
         """Note the outcome. A member that is healthy again, for example on another node, counts as recovered."""
         nothing_done = outcome in (Outcome.REFUSED, Outcome.ROLLED_BACK)
         if nothing_done and await self._serves_again(row):
-            row.recover(f"it serves again; {reason}", workflow.now())
+            row.recover(reason_from("it serves again", reason), workflow.now())
         else:
             row.end(outcome, reason, workflow.now())
         self._ended(row)
@@ -312,12 +343,13 @@ class FailedReplicas:
         self.state.refused += row.outcome in (Outcome.REFUSED, Outcome.ROLLED_BACK)
 
 
-def _ending(cause: BaseException | None) -> tuple[Outcome, str]:
-    """Return the outcome and the reason for a child's error (docs/contract.md, Outcomes)."""
+def _ending(cause: BaseException | None) -> tuple[Outcome, str, Situation | None]:
+    """Return the outcome, the reason and the situation for a child's error (docs/contract.md, Outcomes)."""
     if isinstance(cause, ApplicationError):
         if not cause.details:
-            return Outcome.REFUSED, cause.message
-        return ReplacementResult.model_validate(cause.details[0]).outcome_to_act_on, cause.message
+            return Outcome.REFUSED, cause.message, None
+        result = ReplacementResult.model_validate(cause.details[0])
+        return result.outcome_to_act_on, cause.message, result.situation
     if isinstance(cause, CancelledError):
-        return Outcome.CANCELLED, "cancelled before the member was removed; all changes are rolled back"
-    return Outcome.INTERRUPTED, f"ended from outside: {cause}"
+        return Outcome.CANCELLED, "cancelled before the member was removed; all changes are rolled back", None
+    return Outcome.INTERRUPTED, f"ended from outside: {cause}", None

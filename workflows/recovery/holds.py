@@ -1,6 +1,6 @@
 """What a recovery asks people after its approval: whether lost nodes are off, and how to go on after a failure."""
 
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
 from typing import NoReturn
 
@@ -15,6 +15,8 @@ from workflows.recovery.run import Ended, Run
 with workflow.unsafe.imports_passed_through():
     from activities.record import RecoveryRecordActivities as Record
     from activities.recovery_cluster import RecoveryMemberActivities as Members
+    from replace_etcd.models.ending import Statement, reason_from
+    from replace_etcd.models.failure import Failure
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.recovery import Action
     from replace_etcd.models.request import Resolution
@@ -23,11 +25,11 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.way_out import WayOut
     from replace_etcd.runs.situations import as_reason, held
 
-STAYS = "the clients stay stopped, and the old data is kept on each volume; do not scale etcd yourself"
-OR_NEW_VOLUME = ("a member that has lost its node or its claim gets a new volume after retry",)
+STAYS = ("the clients stay stopped, and the old data is kept on each volume", "do not scale etcd yourself")
+OR_NEW_VOLUME = (WayOut.of("a member that has lost its node or its claim gets a new volume after retry"),)
 OR_UNDO = (
-    "if a majority serves, retry finishes without the other members",
-    "to return to the old data instead, resolve abandon, and then recover with --undo",
+    WayOut.of("if a majority serves, retry finishes without the other members"),
+    WayOut.of("to return to the old data instead, resolve abandon, and then recover with --undo"),
 )
 
 
@@ -35,15 +37,13 @@ async def wait_until_nodes_are_off(run: Run) -> None:
     """Ask people to confirm that no member runs on a node that is not Ready."""
     if not run.target.lost_nodes:
         return
-    confirm = WayOut(sentence="if you know that each machine is off, confirm it")
-    abort = WayOut(sentence="if a node can come back, abort, because its data may be newer")
-    why = Situation(
-        cause=f"not Ready: {_lost_nodes(run)}. A member may still run there", remedy=[confirm, abort]
-    )
+    confirm = WayOut.of("if you know that each machine is off, confirm it")
+    abort = WayOut.of("if a node can come back, abort, because its data may be newer")
+    why = Situation.of(f"not Ready: {_lost_nodes(run)}. A member may still run there", confirm, abort)
     await _Holds(run).confirm_nodes_off(run.request.limits, why, ["confirm_node_down", "abort"])
 
 
-async def with_holds(run: Run, steps: Callable[[Run], Awaitable[str]]) -> str:
+async def with_holds(run: Run, steps: Callable[[Run], Awaitable[Failure | str]]) -> Failure | str:
     """Run these steps. If one fails past the point of no return, hold, and after `retry` run them again."""
     is_continued = run.plan.resume is not None
     while True:
@@ -83,12 +83,12 @@ async def _observe_members(run: Run) -> None:
 
 async def _are_off(run: Run, nodes: str, pods: str) -> bool:
     """Return True if somebody confirms that the machines are off, and False after `retry`."""
-    retry = WayOut(sentence="bring each node back and resolve retry")
-    confirm = WayOut(
-        sentence="or, if you know that each machine is off, confirm it, and the recovery continues without the"
+    retry = WayOut.of("bring each node back and resolve retry")
+    confirm = WayOut.of(
+        "or, if you know that each machine is off, confirm it, and the recovery continues without the"
         f" volume of {pods}, which is kept"
     )
-    why = Situation(cause=f"not Ready: {nodes}", remedy=[retry, confirm])
+    why = Situation.of(f"not Ready: {nodes}", retry, confirm)
     choices = [*RESOLVE, "abort", "confirm_node_down"]
     return await _Holds(run).confirm_nodes_off(run.request.limits, why, choices) is not None
 
@@ -104,20 +104,26 @@ class _Holds(Holds):
         super().__init__(run.steps, run.questions, run.report)
         self._run = run
 
-    async def _rest(self) -> str:
+    async def _rest(self) -> Sequence[Statement]:
         return STAYS
 
-    def _question(self, error: Stopped | StepFailed, stays: str) -> Situation:
+    def _question(self, failure: Failure, stays: Sequence[Statement]) -> Situation:
         otherwise = OR_UNDO if self._run.is_switched else OR_NEW_VOLUME
-        return held(str(error), [], stays, otherwise if self._run.target.action is Action.RESTORE else ())
+        return held(failure, stays, otherwise if self._run.target.action is Action.RESTORE else ())
 
     async def _record_hold(self, question: Situation) -> None:
-        await self._write_into_record(as_reason(question))
+        await self._write_into_record(
+            as_reason(question),
+            Failure.of(question.typed_failure or "").with_remedies(*question.remedy),
+            question.stays,
+        )
 
-    async def _give_up(self, cause: str, stays: str, _why_not_retried: str = "") -> NoReturn:
-        stays = f"{stays}; the next recovery continues here"
-        await self._write_into_record(f"{cause}; {stays}", Outcome.LEFT_INCOMPLETE)
-        self._report.fail(Outcome.LEFT_INCOMPLETE, cause, stays)
+    async def _give_up(
+        self, cause: Failure, stays: Sequence[Statement], _why_not_retried: str = ""
+    ) -> NoReturn:
+        stays = [*stays, "the next recovery continues here"]
+        await self._write_into_record(reason_from(cause, *stays), cause, stays, Outcome.LEFT_INCOMPLETE)
+        self._report.fail(Outcome.LEFT_INCOMPLETE, cause, *stays)
 
     @asynccontextmanager
     async def _waiting_for_nodes(self, why: Situation) -> AsyncIterator[None]:
@@ -127,13 +133,16 @@ class _Holds(Holds):
 
     async def _give_up_on_nodes(self, why: Situation, _resolution: Resolution | None) -> NoReturn:
         if not self._steps.can_roll_back:
-            await self._give_up(why.cause, STAYS)
+            await self._give_up(Failure.of(why.cause), STAYS)
         if self._steps.stop_requested:
             raise Stopped
         raise Ended(Outcome.DECLINED, f"nobody confirmed that {_lost_nodes(self._run)} is off")
 
-    async def _write_into_record(self, reason: str, outcome: Outcome | None = None) -> None:
+    async def _write_into_record(
+        self, reason: str, cause: Failure, stays: Sequence[Statement], outcome: Outcome | None = None
+    ) -> None:
+        """Write the reason. If the record is lost, end the run with the cause and with what stays."""
         try:
             await self._run.compensate(Record.note_recovery_reason, reason=reason, outcome=outcome)
         except StepFailed as lost:
-            self._report.fail(Outcome.LEFT_INCOMPLETE, reason, str(lost))
+            self._report.fail(Outcome.LEFT_INCOMPLETE, cause, *stays, lost.failure)

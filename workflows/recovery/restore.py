@@ -16,17 +16,17 @@ with workflow.unsafe.imports_passed_through():
     from activities.recovery_workloads import RecoveryWorkloadActivities as Workloads
     from replace_etcd.errors import PreconditionFailed
     from replace_etcd.models.etcd_diagnosis import Cause
+    from replace_etcd.models.failure import Failure
     from replace_etcd.models.phase import Phase
+    from replace_etcd.models.way_out import WayOut
+    from replace_etcd.runs.situations import way_to_diagnose
 
 UNSOUND = (Cause.DAMAGED_DATA, Cause.LOST_DATA, Cause.OTHER_CLUSTER, Cause.DIFFERENT_DATA, Cause.REMOVED)
 COMPENSATIONS = ("discard_restored_data", "delete_recovery_pods", "start_members", "start_clients")
 SET_ASIDE = (
     "writes that etcd has acknowledged since the plan are only in the old data, to which --undo returns"
 )
-WITHOUT = (
-    "a majority serves the restored data, but not {}, so hashes, alarms and a write were not verified;"
-    " see what etcd needs now: replace-etcd diagnose --user-cluster {}"
-)
+WITHOUT = "a majority serves the restored data, but not {}, so hashes, alarms and a write were not verified"
 
 
 async def examine(run: Run) -> None:
@@ -37,7 +37,7 @@ async def examine(run: Run) -> None:
 
 
 # fmt: off
-async def carry_out(run: Run) -> str:
+async def carry_out(run: Run) -> Failure | str:
     """Restore, or finish the switch of an earlier run. Return what the result has to add."""
     if not run.plan.resume:
         await wait_until_nodes_are_off(run)
@@ -62,7 +62,7 @@ async def _stop(run: Run) -> None:
         await run.step(Data.restore_beside_old_data, pods=run.with_volume)
 
 
-async def _switch_and_start(run: Run) -> str:
+async def _switch_and_start(run: Run) -> Failure | str:
     if not run.is_switched:
         is_prepared = not (run.lacks_a_volume or run.target.keeps_pods)       # a deleted pod has a new emptyDir
         if run.steps.furthest is Phase.SWITCHING and versions.recovery_looks_again():
@@ -84,11 +84,11 @@ async def _switch_and_start(run: Run) -> str:
     await run.step(Workloads.start_clients)
     await run.step(Record.delete_recovery_record)
     aside = SET_ASIDE if run.sets_writes_aside else ""
-    return "; ".join(filter(None, [str(run.target.loss or ""), aside, unverified]))
+    return Failure.of(str(run.target.loss or ""), aside, unverified)
 # fmt: on
 
 
-async def _verify(run: Run) -> str:
+async def _verify(run: Run) -> Failure | str:
     """Verify the cluster. After a hold or an interruption a majority is enough, and the result names the other pods."""
     failed = list[str]()
     # The verification would wait in vain for a member that is still lost.
@@ -104,7 +104,11 @@ async def _verify(run: Run) -> str:
             if not failed:
                 raise
     run.note_verified(failed)
-    return WITHOUT.format(", ".join(failed), run.target.user_cluster) if failed else ""
+    if not failed:
+        return ""
+    return Failure(
+        cause=WITHOUT.format(", ".join(failed)), remedies=[way_to_diagnose(run.target.user_cluster)]
+    )
 
 
 async def _look_again(run: Run) -> bool:
@@ -143,10 +147,11 @@ async def _ask_about_new_writes(run: Run, switched: list[str]) -> None:
         if error.kind != PreconditionFailed.type_name or error.name == "stop_members":
             raise
         run.sets_writes_aside = True
-        choice = (
-            f"the switch is made on {', '.join(switched)} already; `retry` finishes it, and then {SET_ASIDE}"
-        )
-        raise StepFailed(error.name, error.kind, f"{error.why}; {choice}") from error
+        made = f"the switch is made on {', '.join(switched)} already"
+        finish = WayOut.of(f"`retry` finishes it, and then {SET_ASIDE}")
+        raise StepFailed(
+            error.name, error.kind, Failure.of(error.failure, made).with_remedies(finish)
+        ) from error
 
 
 def _mountable(run: Run) -> list[str]:

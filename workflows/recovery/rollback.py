@@ -12,6 +12,8 @@ with workflow.unsafe.imports_passed_through():
     from activities.recovery_departed import RecoveryDepartedActivities as Departed
     from activities.recovery_departed import RecoveryLearnerActivities as Learners
     from activities.recovery_workloads import RecoveryWorkloadActivities as Workloads
+    from replace_etcd.compat.stored_failures import failure_in
+    from replace_etcd.models.ending import Statement, reason_from
     from replace_etcd.models.janitor import RecoveryTakenOver
     from replace_etcd.models.phase import IRREVERSIBLE, Phase
     from replace_etcd.models.recovery import Action, RecoveryRequest
@@ -61,25 +63,25 @@ async def roll_back_and_end(run: Run, error: Ended | Stopped | StepFailed) -> Re
     has_begun = bool(run.steps.to_undo & {"discard_restored_data", "start_clients", "release_departed_pods"})
     was_deleting = run.request.action is Action.DELETE_OLD_DATA and run.steps.phase is Phase.PREPARING
     if isinstance(error, StepFailed) and error.lost_lock:
-        run.report.fail(Outcome.LEFT_INCOMPLETE if has_begun else Outcome.REFUSED, str(error), GIVES_UP)
+        run.report.fail(Outcome.LEFT_INCOMPLETE if has_begun else Outcome.REFUSED, error.failure, GIVES_UP)
     try:
         if run.steps.to_undo:
             await roll_back(run)
     except StepFailed as lost:
-        run.report.fail(Outcome.LEFT_INCOMPLETE, str(error), str(lost), GIVES_UP)
+        run.report.fail(Outcome.LEFT_INCOMPLETE, error.failure, lost.failure, GIVES_UP)
     if isinstance(error, Ended):
         if error.outcome is Outcome.PLANNED:
             return run.report.finish(Outcome.PLANNED)
-        run.report.fail(error.outcome, str(error))
+        run.report.fail(error.outcome, error.failure, *error.stays)
     if isinstance(error, Stopped):
-        await run.report.end_as_cancelled(PARTLY_DELETED if was_deleting else run.steps.rollback_summary)
+        await run.report.end_as_cancelled(PARTLY_DELETED if was_deleting else run.steps.restoration)
     if not has_begun:
-        run.report.fail(Outcome.REFUSED, str(error), PARTLY_DELETED if was_deleting else UNCHANGED)
-    return run.report.fail(Outcome.ROLLED_BACK, str(error), run.steps.rollback_summary)
+        run.report.fail(Outcome.REFUSED, error.failure, PARTLY_DELETED if was_deleting else UNCHANGED)
+    return run.report.fail(Outcome.ROLLED_BACK, error.failure, run.steps.restoration)
 
 
-async def roll_back_or_close(steps: Steps, taken: RecoveryTakenOver, ended: str) -> str:
-    """For the janitor: roll back before the switch; after it, close the record for the next run. Return the reason.
+async def roll_back_or_close(steps: Steps, taken: RecoveryTakenOver, ended: str) -> list[Statement]:
+    """For the janitor: roll back before the switch; after it, close the record for the next run. Say which.
 
     The janitor never switches data, because that needs an approval.
     """
@@ -91,11 +93,12 @@ async def roll_back_or_close(steps: Steps, taken: RecoveryTakenOver, ended: str)
     steps.enter(taken.furthest)
     if taken.furthest in IRREVERSIBLE:
         run.pass_point_of_no_return()
-        reason = f"{ended}; {taken.note}"
+        state = taken.typed_failure or failure_in(taken.note)
+        reason = reason_from(ended, state)
         await run.compensate(Record.note_recovery_reason, reason=reason, outcome=Outcome.INTERRUPTED)
-        return reason
+        return [ended, state]
     await roll_back(run, after=taken.furthest)
     if taken.target.action is Action.DELETE_OLD_DATA and taken.furthest is Phase.PREPARING:
-        return f"{ended}; {PARTLY_DELETED}"
+        return [ended, PARTLY_DELETED]
     is_restore = taken.target.action is Action.RESTORE and not taken.target.addition
-    return f"{ended}; {steps.rollback_summary}{'; the quorum is not recovered' if is_restore else ''}"
+    return [ended, steps.restoration, "the quorum is not recovered" if is_restore else ""]

@@ -11,6 +11,8 @@ from workflows.engine.run import BaseRun
 from workflows.recovery.steps import Steps
 
 with workflow.unsafe.imports_passed_through():
+    from replace_etcd.models.ending import reason_from
+    from replace_etcd.models.failure import Failure
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.recovery import RecoveryRequest, RecoveryTarget
     from replace_etcd.models.recovery_steps import MembersObserved, TargetUpdated
@@ -23,9 +25,11 @@ with workflow.unsafe.imports_passed_through():
 class Ended(Exception):
     """The run ends with this outcome, once its Pods and its record are deleted."""
 
-    def __init__(self, outcome: Outcome, reason: str = "") -> None:
-        super().__init__(reason)
+    def __init__(self, outcome: Outcome, reason: Failure | str = "", *stays: str) -> None:
+        super().__init__(reason_from(reason, *stays))
         self.outcome = outcome
+        self.failure = Failure.of(reason)
+        self.stays = stays
 
 
 class Report(RunReport[RecoveryRequest]):

@@ -12,6 +12,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.recovery_data import RecoveryDataActivities as Data
     from activities.recovery_data import RecoverySourceActivities as Source
     from activities.recovery_workloads import RecoveryWorkloadActivities as Workloads
+    from replace_etcd.models.failure import Failure
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.result import Outcome
 
@@ -21,7 +22,7 @@ async def examine(run: Run) -> None:
     await run.step(Source.find_kept_data)
 
 
-async def carry_out(run: Run) -> str:
+async def carry_out(run: Run) -> Failure | str:
     """Undo the last restore, also one that has failed its verification; or finish the undo of an earlier run."""
     if not run.plan.resume:
         if versions.undo_looks_again():
@@ -37,10 +38,9 @@ async def _confirm_old_data(run: Run) -> None:
     run.steps.enter(Phase.EXAMINING)
     await examine(run)
     if run.plan.refusals or run.target.token != approved:
-        why = "".join(f"; {check.evidence}" for check in run.plan.refusals)
-        raise Ended(
-            Outcome.REFUSED, f"the old data has changed since the plan was approved{why}; {UNCHANGED}"
-        )
+        evidence = [check.evidence for check in run.plan.refusals]
+        changed = Failure.of("the old data has changed since the plan was approved", *evidence)
+        raise Ended(Outcome.REFUSED, changed, UNCHANGED)
 
 
 async def _switch_and_start(run: Run) -> str:

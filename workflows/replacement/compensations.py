@@ -17,6 +17,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.node import NodeActivities as Node
     from activities.pod_disruption_budget import PodDisruptionBudgetActivities as Budget
     from activities.utility_pod import UtilityPodActivities as Utility
+    from replace_etcd.models.failure import Failure
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.plan import Backup
     from replace_etcd.models.request import Procedure
@@ -40,7 +41,7 @@ class ProcedureRollback(Protocol):
     def describe_stuck_utility_pod(self) -> str:
         """Say what stays if the utility Pod does not terminate."""
 
-    async def rest_after_removal(self, steps: Steps, /) -> str:
+    async def rest_after_removal(self, steps: Steps, /) -> Failure | str:
         """Do what else a safe state needs once the member is removed; return what has failed, if anything."""
 
 
@@ -71,7 +72,7 @@ class Compensations:
         for activity in self._procedure.COMPENSATIONS:
             await self._undo(activity)
 
-    async def rest_safely(self, *, removed: bool) -> str:
+    async def rest_safely(self, *, removed: bool) -> Failure | str:
         """Leave the cluster in a safe state after the removal, when a rollback is no longer possible.
 
         This restores the PodDisruptionBudget, deletes the utility Pod and uncordons the node; `existing` and `OnDelete`
@@ -85,7 +86,7 @@ class Compensations:
         except StepFailed as error:
             if error.lost_lock:
                 raise
-            return f"{self._procedure.describe_stuck_utility_pod()}: {error.why}"
+            return error.explaining(self._procedure.describe_stuck_utility_pod())
         if not removed:
             return ""
         await self._undo(Node.uncordon_node)

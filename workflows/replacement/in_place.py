@@ -25,6 +25,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.record import RecordActivities as Record
     from activities.utility_pod import UtilityPodActivities as Utility
     from activities.verification import VerificationActivities as Verification
+    from replace_etcd.models.failure import Failure
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.target import UNSEEN, ReplacementTarget
 
@@ -93,7 +94,7 @@ def describe_stuck_utility_pod() -> str:
     return "the utility Pod is not gone"
 
 
-async def rest_after_removal(steps: Steps) -> str:
+async def rest_after_removal(steps: Steps) -> Failure | str:
     """Finish an interrupted hand-over, which would leave a voter without a pod. Otherwise the pod stays held."""
     summary = "checking that no voter is without its pod"
     try:
@@ -103,5 +104,5 @@ async def rest_after_removal(steps: Steps) -> str:
     except StepFailed as error:
         if error.lost_lock:
             raise
-        return f"the new member may be without a pod: {error.why}"
+        return error.explaining("the new member may be without a pod")
     return ""

@@ -12,11 +12,11 @@ from workflows.replacement.run import Run
 
 with workflow.unsafe.imports_passed_through():
     from activities.preflight import PreflightActivities
+    from replace_etcd.models.ending import Refusal
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.plan import Plan, Resume
     from replace_etcd.models.result import Outcome
     from replace_etcd.models.target import ReplacementTarget
-    from replace_etcd.runs.web_ui import refusal
     from replace_etcd.temporal.search_attributes import FAILED_REPLICA
 
 CHANGED_SINCE_APPROVAL = "the cluster has changed since the plan was approved"
@@ -26,7 +26,7 @@ async def make_plan(run: Run) -> None:
     """Check everything before the first change. If a check refuses, the run ends as refused."""
     plan = await _preflight(run)
     if plan.target is None:
-        run.report.fail(Outcome.REFUSED, refusal(plan), nothing_changed())
+        run.report.fail(Outcome.REFUSED, Refusal.by(plan.refusals), nothing_changed())
     _adopt(run, plan, plan.target)
 
 
@@ -67,7 +67,7 @@ async def plan_again(run: Run, *, locked_node: str | None = None, pod_was_moved:
     plan = await _preflight(run)
     target = plan.target
     if target is None:
-        raise StepFailed("preflight", "PreflightRefused", refusal(plan))
+        raise StepFailed("preflight", "PreflightRefused", Refusal.by(plan.refusals))
     is_second_removal = bool(approved and approved.follows_earlier_removal and target.follows_earlier_removal)
     approval_applies = run.questions.approved and (run.steps.can_roll_back or is_second_removal)
     if approval_applies and not differs_only_as_expected(approved, target, pod_was_moved=pod_was_moved):

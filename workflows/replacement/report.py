@@ -9,6 +9,8 @@ from workflows.engine.audit import AuditTrail
 from workflows.engine.report import RunReport
 
 with workflow.unsafe.imports_passed_through():
+    from replace_etcd.models.ending import Statement
+    from replace_etcd.models.failure import Failure
     from replace_etcd.models.request import ReplacementRequest
     from replace_etcd.models.result import Outcome, ReplacementResult
     from replace_etcd.temporal import announcements
@@ -19,7 +21,7 @@ class Report(RunReport[ReplacementRequest]):
 
     new_member_id: str | None = None
 
-    def finish(self, outcome: Outcome, reason: str = "", *stays: str) -> ReplacementResult:
+    def finish(self, outcome: Outcome, reason: Failure | str = "", *stays: Statement) -> ReplacementResult:
         """Set the outcome, and announce the plan of a dry run."""
         result = super().finish(outcome, reason, *stays)
         if self.request.dry_run:

@@ -4,7 +4,7 @@ Before the removal every change is rolled back. After the removal the best outco
 what is safe to restore, and asks people how to continue (docs/contract.md, Stop and resume, 2 to 4).
 """
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, nullcontext
 from typing import NoReturn
 
@@ -25,6 +25,8 @@ with workflow.unsafe.imports_passed_through():
     from activities.etcd_members import EtcdMemberActivities as Members
     from activities.record import RecordActivities as Record
     from activities.stateful_set import GuardActivities as Guard
+    from replace_etcd.models.ending import Statement, reason_from
+    from replace_etcd.models.failure import Failure
     from replace_etcd.models.notice import WaitReason
     from replace_etcd.models.request import Limits, NodeDown, Resolution
     from replace_etcd.models.result import Outcome
@@ -58,7 +60,7 @@ class Rollback(Holds):
             try:
                 await steps.confirm_removal()
             except StepFailed as failed:
-                self._report.fail(Outcome.LEFT_INCOMPLETE, str(error), str(failed), GIVES_UP)
+                self._report.fail(Outcome.LEFT_INCOMPLETE, error.failure, failed.failure, GIVES_UP)
         return steps.can_roll_back
 
     async def roll_back(self, error: Stopped | StepFailed) -> NoReturn:
@@ -67,33 +69,30 @@ class Rollback(Holds):
         if isinstance(error, StepFailed) and error.lost_lock:
             nothing_begun = error.name == "claim_replacement_record"
             outcome = Outcome.REFUSED if nothing_begun else Outcome.LEFT_INCOMPLETE
-            self._report.fail(outcome, str(error), GIVES_UP)
+            self._report.fail(outcome, error.failure, GIVES_UP)
         try:
-            await self._roll_back_all_changes(str(error))
+            await self._roll_back_all_changes(error.failure)
         except StepFailed as lost:
-            self._report.fail(Outcome.LEFT_INCOMPLETE, str(lost), GIVES_UP)
+            self._report.fail(Outcome.LEFT_INCOMPLETE, lost.failure, GIVES_UP)
         if stopped:
-            await self._report.end_as_cancelled(self._steps.rollback_summary)
-        self._report.fail(Outcome.ROLLED_BACK, str(error), self._steps.rollback_summary)
+            await self._report.end_as_cancelled(self._steps.restoration)
+        self._report.fail(Outcome.ROLLED_BACK, error.failure, self._steps.restoration)
 
     async def hold(self, error: Stopped | StepFailed, limits: Limits) -> None:
         """After the removal, restore what is safe and ask people; returns only if somebody answers `retry`."""
         versions.mark_earlier_changes_inherited()
         await super().hold(error, limits)
 
-    async def _rest(self) -> str:
+    async def _rest(self) -> list[Statement]:
         steps = self._steps
         removed = steps.member_removal.has_removed_a_member
         stays = steps.target.what_stays(
             steps.furthest, removed=removed, steps=[each.name for each in steps.done]
         )
-        more = await self._compensations.rest_safely(removed=removed)
-        return f"{stays}; {more}" if more else stays
+        return [*stays, await self._compensations.rest_safely(removed=removed)]
 
-    def _question(self, error: Stopped | StepFailed, stays: str) -> Situation:
-        plan = self._report.plan
-        is_refused = isinstance(error, StepFailed) and error.kind == "PreflightRefused"
-        return held(str(error), plan.refusals if is_refused and plan else [], stays)
+    def _question(self, failure: Failure, stays: Sequence[Statement]) -> Situation:
+        return held(failure, stays)
 
     async def _record_hold(self, question: Situation) -> None:
         await self._steps.run_compensation(Guard.note_hold, reason=as_reason(question))
@@ -166,7 +165,7 @@ class Rollback(Holds):
             reason=confirmation.reason,
         )
 
-    async def _roll_back_all_changes(self, why: str) -> None:
+    async def _roll_back_all_changes(self, why: Failure) -> None:
         """Run the compensations. After a workflow reset, first find the earlier run's changes in the record."""
         steps = self._steps
         compensations = self._compensations
@@ -182,22 +181,25 @@ class Rollback(Holds):
                 await self._leave_safe_after_reset(earlier, why)
             await compensations.roll_back()
 
-    async def _leave_safe_after_reset(self, earlier: EarlierChanges, why: str) -> NoReturn:
+    async def _leave_safe_after_reset(self, earlier: EarlierChanges, why: Failure) -> NoReturn:
         """A removal was sent before the workflow was reset: restore what is safe, and record what remains."""
         removed = earlier.is_removed
         self._steps.member_removal.note_sent(is_applied=removed)
         self._steps.enter(earlier.furthest)
         stays = earlier.target.what_stays(earlier.furthest, removed=removed)
-        await self._give_up(why, stays, await self._compensations.rest_safely(removed=removed))
+        await self._give_up(why, [*stays, await self._compensations.rest_safely(removed=removed)])
 
-    async def _give_up(self, cause: str, *stays: str) -> NoReturn:
+    async def _give_up(
+        self, cause: Failure, stays: Sequence[Statement], why_not_retried: str = ""
+    ) -> NoReturn:
         """Write the reason into the record and end the workflow; the next start resumes the replacement."""
         outcome = Outcome.LEFT_INCOMPLETE
-        reason = "; ".join(filter(None, [cause, *stays]))
+        stays = [*stays, why_not_retried]
+        reason = reason_from(cause, *stays)
         try:
             await self._steps.run_compensation(
                 Record.close_replacement_record, outcome=outcome, reason=reason
             )
         except StepFailed as lost:
-            stays = (*stays, str(lost), GIVES_UP)
+            stays = [*stays, lost.failure, GIVES_UP]
         self._report.fail(outcome, cause, *stays)

@@ -26,7 +26,7 @@ from replace_etcd.settings import PUBLIC_UTILITY_IMAGE, Settings
 from tests.support.ready_pods import Cluster
 from tests.support.script import TARGET
 from tests.support.stateful_sets import stateful_set
-from workflows.engine.errors import reason_of
+from workflows.engine.errors import failure_of
 
 DEDICATED = {"key": "dedicated", "operator": "Equal", "value": "etcd", "effect": "NoSchedule"}
 
@@ -135,7 +135,7 @@ async def test_create_utility_pod_fails_with_the_image_to_mirror(monkeypatch: py
     assert what_to_copy in str(raised.value)
     ended = TimeoutError("activity ScheduleToClose timeout", type=None, last_heartbeat_details=[])
     ended.__cause__ = ApplicationError(str(raised.value))
-    assert what_to_copy in reason_of(ended)
+    assert what_to_copy in str(failure_of(ended))
 
 
 def test_a_pod_that_waits_for_its_volumes_names_its_secrets() -> None:

@@ -11,7 +11,9 @@ from replace_etcd import shown_values
 from replace_etcd.cli.render.plan import print_plan, print_plan_to_approve
 from replace_etcd.cli.render.text import print_lines
 from replace_etcd.models.advice_text import lines_of, way_out_of
+from replace_etcd.models.ending import Refusal
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Check, Plan, Verdict
 from replace_etcd.models.request import ReplacementRequest
@@ -53,9 +55,9 @@ def test_remedy_can_be_recovered_from_a_check():
     assert way_out_of(CHECK) == WAY_OUT
 
 
-@pytest.mark.parametrize(("why", "refusals"), [(f"it is wrong; {WAY_OUT}", []), ("", [CHECK])])
-def test_a_hold_has_each_command_on_a_line_of_its_own(why, refusals):
-    lines = as_reason(held(why, refusals, "the member is removed")).splitlines()
+@pytest.mark.parametrize("failure", [Failure(cause="it is wrong", remedies=[WAY_OUT]), Refusal.by([CHECK])])
+def test_a_hold_has_each_command_on_a_line_of_its_own(failure):
+    lines = as_reason(held(failure, ["the member is removed"])).splitlines()
     start = lines.index("change etcd's script:")
     assert lines[start + 1 : start + 3] == COMMANDS
 
@@ -99,7 +101,9 @@ def test_advice_has_each_command_on_its_own_line():
 
 
 def test_the_page_leads_with_the_present_and_renders_no_log_as_markup():
-    progress = TO_APPROVE.model_copy(update={"situation": held(f"{LOG[2]}; {WAY_OUT}", [], "nothing stays")})
+    progress = TO_APPROVE.model_copy(
+        update={"situation": held(Failure(cause=LOG[2], remedies=[WAY_OUT]), ["nothing stays"])}
+    )
     page = details("replace-etcd.a", ReplacementRequest(user_cluster="a"), PLAN, progress)
     assert page.index("nothing stays") < page.index("kube-etcd-1 crashes (`walpb: crc mismatch`)")
     tokens = MarkdownIt().enable("table").parse(page)

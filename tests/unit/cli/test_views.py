@@ -15,6 +15,7 @@ from temporalio.api.workflow.v1 import PendingActivityInfo
 from temporalio.converter import DataConverter
 
 from replace_etcd.cli.render.progress import Narrator, ProgressView
+from replace_etcd.compat.stored_failures import failure_in_reason
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.result import Overview, Progress, Step
@@ -284,7 +285,9 @@ def test_continued_run_prints_only_its_new_steps():
 
 def test_hold_says_how_etcd_is_then_its_cause_then_the_remedy():
     error = "add_member: the volume is full; it has 0 bytes; enlarge it: kubectl -n a edit pvc data"
-    told = situations.held(error, [], "the member is removed").model_copy(update={"state": "2 of 2 voters"})
+    told = situations.held(failure_in_reason(error), ["the member is removed"]).model_copy(
+        update={"state": "2 of 2 voters"}
+    )
     assert Screen().show(Progress(phase=Phase.HELD, waiting_for="resolve", situation=told)).splitlines() == [
         "2 of 2 voters",
         "held, waits for a decision: adding the new member failed: the volume is full; it has 0 bytes",

@@ -15,7 +15,7 @@ from replace_etcd.preflight.facts import Placement, Volume
 from replace_etcd.preflight.members.last_start import LAST_START, last_start
 from replace_etcd.preflight.stages.old_pod import check_old_data
 from replace_etcd.preflight.storage.volume import VolumeTrial
-from replace_etcd.runs.situations import explained
+from replace_etcd.runs.situations import after
 from tests.support.planning import members_of, planning
 from tests.support.script import TARGET
 from tests.unit.diagnosis.examples import compared
@@ -103,7 +103,7 @@ def test_the_run_goes_on(relation, facts, is_kept, verdict):
 def test_the_run_stops_with_the_comparison_and_both_commands(relation, facts, error, words):
     with pytest.raises(error) as raised:
         judged(relation, **facts, in_place=True, client_secret="root")
-    told = explained(f"create_utility_pod: {raised.value}")
+    told = after(raised.value.failure)
     assert words in told.cause
     assert told.cause.endswith("kube-etcd-1 (50 keys), and the majority (1 key)")
     etcd = f"--user-cluster {TARGET.user_cluster} --stateful-set kube-etcd"

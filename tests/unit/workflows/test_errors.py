@@ -3,9 +3,13 @@
 import pytest
 from temporalio.exceptions import ApplicationError, TimeoutError, TimeoutType
 
-from workflows.engine.errors import reason_of
+from workflows.engine.errors import failure_of
 
 BLOCKED = "0 of 1 pods gone; tenant/api-0 blocked: the disruption budget api needs 1 healthy pods"
+
+
+def reason_of(error):
+    return str(failure_of(error))
 
 
 def time_out(kind, *heartbeat, cause=None):
@@ -20,7 +24,7 @@ def time_out(kind, *heartbeat, cause=None):
     [
         ([BLOCKED], f"the step ran out of time; its last report: {BLOCKED}"),
         (["drain_node"], "the step ran out of time"),
-        ([], "the step ran out of time before it began: check that replace-etcd is running"),
+        ([], "the step ran out of time before it began; check that replace-etcd is running"),
     ],
 )
 def test_a_time_out_says_what_the_step_waited_for(kind, heartbeat, reason):

@@ -1,0 +1,55 @@
+"""Reads a failure that a release up to 0.4.0 has sent or stored, which is only a text.
+
+Such a text is the message of a step's error, an entry of `left`, the `reason` of a run, or the `way_out` of a check.
+"""
+
+from replace_etcd.compat import stored_texts
+from replace_etcd.models.commands import Command
+from replace_etcd.models.failure import Failure
+from replace_etcd.models.plan import Check
+from replace_etcd.models.step_words import STEP_WORDS
+from replace_etcd.models.way_out import HeldWords, WayOut
+
+NEW_VOLUME = "start again with --new-volume"
+
+
+def failure_in(message: str) -> Failure:
+    """Split a message that may end with commands into its statements and its remedies."""
+    statements = list[str]()
+    remedies = list[tuple[str, list[Command]]]()
+    for line in stored_texts.lines(message):
+        if isinstance(line, str) and remedies:
+            remedies += [(clause.removesuffix(":"), []) for clause in line.split("; ")]
+        elif isinstance(line, str):
+            statements += line.split("; ")
+        elif remedies:
+            remedies[-1][1].append(line)
+        elif statements:  # the clause before the first command introduces it, unless that is the whole cause
+            statements[-1] = statements[-1].removesuffix(":")
+            remedies.append((statements.pop() if statements[1:] else "run", [line]))
+    if not remedies:
+        return Failure(cause=message)
+    return Failure.of(*statements).with_remedies(
+        *(WayOut.of(words, *commands) for words, commands in remedies)
+    )
+
+
+def failure_in_reason(reason: str) -> Failure:
+    """Read the `reason` of a run, which may begin with the name of the step that has failed."""
+    name, _, message = reason.partition(": ")
+    if message and name in STEP_WORDS:
+        return failure_in(message).model_copy(update={"step": name})
+    return failure_in(reason)
+
+
+def remedy_in(check: Check) -> WayOut:
+    """Rebuild the remedy of a check, with its words for a hold."""
+    remedy = stored_texts.remedy(check) if check.commands else WayOut.of(check.way_out)
+    held = HeldWords(sentence=_while_held(remedy.sentence), afterwards=_while_held(remedy.afterwards))
+    is_same = (held.sentence, held.afterwards) == (remedy.sentence, remedy.afterwards)
+    return remedy if is_same else remedy.model_copy(update={"typed_hold": held})
+
+
+def _while_held(words: str) -> str:
+    retried = words.replace("then start again", "then resolve retry")
+    return retried.replace(NEW_VOLUME, f"resolve abandon and {NEW_VOLUME}")
