@@ -48,6 +48,7 @@ from replace_etcd.kubernetes.pods.wipe import (
 from replace_etcd.kubernetes.shapes.data_directory import data_directory_in_container
 from replace_etcd.kubernetes.shapes.pod_template import NotFound
 from replace_etcd.models.data_volume import HostPath
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.steps import LeftInPlace, StepInput, UtilityPodInput
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.record.fence import fenced
@@ -115,7 +116,7 @@ class DataDirectoryActivities(Activities):
                     target.user_cluster, pod, CONTAINER, command, seconds=WIPE_SECONDS
                 )
         if answer.exit_code in REFUSALS:
-            raise PreconditionFailed(f"nothing was deleted: {why_not_wiped(answer)}")
+            raise PreconditionFailed(why_not_wiped(answer).prefixed("nothing was deleted"))
         if answer.exit_code != 0:
             raise CommandFailed("emptying the data directory", answer.exit_code, answer.stderr)
         if input.keeps_history:
@@ -123,7 +124,7 @@ class DataDirectoryActivities(Activities):
             way_back = way_to_bring_back(
                 target.user_cluster, stateful_set_name(target), source_of_history(target)
             )
-            return LeftInPlace(note=stays, left=[f"{stays}; {way_back}"])
+            return LeftInPlace.of(Failure(cause=stays, remedies=[way_back]), note=stays)
         kept = f"; its old data is in {old_data_on_volume(target)}" if target.keeps_old_data else ""
         return LeftInPlace(note=f"{target.data_path} on {target.data_volume} is empty{kept}")
 
@@ -212,7 +213,7 @@ class OldDataActivities(Activities):
             try:
                 answer = await self._delete(target)
             except ReplacementError as error:
-                return _leftover(target, str(error))
+                return _leftover(target, error.failure)
         if answer.exit_code == NOT_FOUND:
             return LeftInPlace(note=f"there is no {old_data_on_volume(target)}")
         if answer.exit_code != 0:
@@ -255,6 +256,7 @@ class OldDataActivities(Activities):
         )
 
 
-def _leftover(target: ReplacementTarget, why: str) -> LeftInPlace:
-    left = f"the old data stays in {old_data_on_volume(target)}, and is no longer needed: {why}"
-    return LeftInPlace(note=left, left=[left])
+def _leftover(target: ReplacementTarget, why: Failure | str) -> LeftInPlace:
+    stays = f"the old data stays in {old_data_on_volume(target)}, and is no longer needed"
+    left = Failure.of(why).prefixed(stays)
+    return LeftInPlace.of(left, note=left)

@@ -27,8 +27,10 @@ from replace_etcd.kubernetes.edits.out_of_service import (
 from replace_etcd.kubernetes.edits.patches import guarded_delete, guarded_patch
 from replace_etcd.kubernetes.placement import nodes
 from replace_etcd.kubernetes.waits import wait_for
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.steps import LeftInPlace, NodeDownInput, StepInput, StepResult
 from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.record.template_guard import guarded_edit
 from replace_etcd.step import report_progress, step
@@ -80,7 +82,8 @@ class DeadNodeActivities(Activities):
         async with fenced(self._tools, input) as attempt:
             if not target.volume_can_move and not target.volume_to_leave:
                 raise PreconditionFailed(
-                    f"the volume of {target.replica} is bound to {target.node}: bring the node back"
+                    f"the volume of {target.replica} is bound to {target.node}",
+                    remedies=[WayOut.of("bring the node back")],
                 )
             await self._must_still_be_down(target)
             await self._delete(attempt, target)
@@ -116,9 +119,9 @@ class DeadNodeActivities(Activities):
             explaining_timeout(self._tools, target, target.replica),
         ):
             while True:
-                advice = await self._advise(attempt, target)
-                waiting = f"waiting for the container of {target.replica}{advice}"
-                report_progress(waiting)
+                waiting = Failure.of(f"waiting for the container of {target.replica}")
+                waiting = waiting.with_remedies(*await self._advise(attempt, target))
+                report_progress(str(waiting))
                 if pod := await self._started_pod(target):
                     break
                 if time.monotonic() > turn_ends:
@@ -136,15 +139,15 @@ class DeadNodeActivities(Activities):
         except NotYet:
             return None
 
-    async def _advise(self, attempt: Attempt, target: ReplacementTarget) -> str:
+    async def _advise(self, attempt: Attempt, target: ReplacementTarget) -> list[WayOut]:
         """Return what speeds up the wait. If the node has answered, remove our taint, and advise nothing."""
         node = await self._tools.cluster.get(NODE, target.node)
         if node is None:
-            return f"; a network volume leaves the deleted node {target.node} after six minutes"
+            return [WayOut.of(f"a network volume leaves the deleted node {target.node} after six minutes")]
         if not nodes.is_planned_node(node, target) or await self._has_answered(node, target):
             await self._untaint(attempt, target)
-            return ""
-        return "" if is_out_of_service(node) else f"; {way_to_detach(target.node)}"
+            return []
+        return [] if is_out_of_service(node) else [way_to_detach(target.node)]
 
     async def _untaint(self, attempt: Attempt, target: ReplacementTarget) -> bool:
         """Give up this user cluster's share of the taint; return whether it had a share."""
@@ -233,7 +236,7 @@ class VolumeClaimActivities(Activities):
             await release_node(self._tools, attempt, target)
             node = await self._wait_for_node(target)
         left = f"PersistentVolume {target.volume_to_leave} is kept, with the old data: see its annotation"
-        return LeftInPlace(note=f"{target.replica} is on {node} now, with a new volume", left=[left])
+        return LeftInPlace.of(left, note=f"{target.replica} is on {node} now, with a new volume")
 
     async def _delete_pod(self, attempt: Attempt, target: ReplacementTarget, *, has_old_claim: bool) -> None:
         """Delete the pod if it uses the old claim or is unscheduled, so that it is re-created with a new claim.
@@ -258,6 +261,9 @@ class VolumeClaimActivities(Activities):
             await wait_for(self._tools, _pod_of(target), is_placed, until, NEW_VOLUME_SECONDS)
         except NotYet as error:
             conditions = (seen.get("status") or {}).get("conditions") or []
-            said = [each.get("message", "") for each in conditions if each["type"] == "PodScheduled"]
-            raise NotYet(f"{target.replica} has no node yet: {''.join(said) or error}") from error
+            said = "".join(each.get("message", "") for each in conditions if each["type"] == "PodScheduled")
+            cause = f"{target.replica} has no node yet"
+            raise NotYet(
+                Failure(cause=cause, said=said) if said else error.failure.prefixed(cause)
+            ) from error
         return str(seen["spec"]["nodeName"])

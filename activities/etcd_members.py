@@ -132,7 +132,8 @@ class EtcdMemberActivities(Activities):
             removal.must_have_no_successor(members, target)
         except PreconditionFailed as error:
             await attempt.end()
-            raise RemovalDidNotStart(f"the image has replaced its member by itself: {error}") from error
+            failure = error.failure.prefixed("the image has replaced its member by itself")
+            raise RemovalDidNotStart(failure) from error
 
     async def _check_before_removal(
         self,
@@ -209,7 +210,7 @@ class EtcdMemberActivities(Activities):
             await attempt.end()
             if isinstance(error, NotSent):
                 raise
-            raise RemovalDidNotStart(str(error)) from error
+            raise RemovalDidNotStart(error.failure) from error
         except (OutcomeUnknown, Unreachable) as error:
             report_progress(f"member remove gave no answer: {error}")
 
@@ -409,4 +410,4 @@ def _phase_before_removal(target: ReplacementTarget) -> Phase:
 
 def _not_removed(error: PreconditionFailed, *, may_be_sent: bool) -> ReplacementError:
     """Return the error for a failed precondition: definite only if no earlier attempt can have sent the removal."""
-    return (OutcomeUnknown if may_be_sent else RemovalDidNotStart)(str(error))
+    return (OutcomeUnknown if may_be_sent else RemovalDidNotStart)(error.failure)

@@ -157,7 +157,7 @@ class InPlaceActivities(Activities):
         try:
             removal.must_leave_no_member(members, target)
         except PreconditionFailed as error:
-            raise VolumeTaken(str(error)) from error
+            raise VolumeTaken(error.failure) from error
 
     async def _hold(self, attempt: Attempt, target: ReplacementTarget) -> None:
         pod = await self._tools.cluster.get(POD, target.replica, target.user_cluster)

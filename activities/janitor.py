@@ -16,6 +16,8 @@ from replace_etcd.audit.completion import complete_audit
 from replace_etcd.cluster import CONFIG_MAP, NODE, PDB, Object
 from replace_etcd.errors import ClusterError, Conflict, Forbidden, LockLost, UnknownRecord, Unreachable
 from replace_etcd.kubernetes.edits.disruption_budget import backup_of, with_existing_owners
+from replace_etcd.models.ending import reason_from
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import counted
 from replace_etcd.models.janitor import (
     JanitorAction,
@@ -32,6 +34,7 @@ from replace_etcd.models.record import Record
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import StepResult
 from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.credentials.rights import GRANT_LIST
 from replace_etcd.record.config_map import record_data
 from replace_etcd.record.node_holders import read_record, release_from_gone_holders
@@ -51,8 +54,10 @@ VERDICTS = {
 # limit above LONGEST_WAIT (replace_etcd/models/request.py).
 WAITING = (Phase.WAITING_FOR_APPROVAL, Phase.WAITING_FOR_NODE, Phase.HELD)
 LONGEST_WAIT = timedelta(days=30)
-BY_HAND = "follow the instructions in the ConfigMap, then delete it"
-WITHOUT_PLAN = f"the record was written by an older release, and lacks the plan: {BY_HAND}"
+BY_HAND = WayOut.of("follow the instructions in the ConfigMap, then delete it")
+WITHOUT_PLAN = Failure(
+    cause="the record was written by an older release, and lacks the plan", remedies=[BY_HAND]
+)
 
 
 class JanitorActivities(Activities):
@@ -104,13 +109,18 @@ class JanitorActivities(Activities):
         """Like `take_over_record`, for the record of a recovery."""
         record = await self._of_recoveries._take(input)
         target = record.recovery
-        note = ""
+        state = None
         assert target is not None  # noqa: S101 - the search has returned only such records
         if record.furthest in IRREVERSIBLE:
             closed = record.model_copy(update={"outcome": Outcome.INTERRUPTED})
-            note = f"{STATES[record.furthest]}; {how_to_continue(target.user_cluster, target.stateful_set, closed)}"
+            remedy = how_to_continue(target.user_cluster, target.stateful_set, closed)
+            state = Failure(cause=STATES[record.furthest], remedies=[remedy])
         return RecoveryTakenOver(
-            target=target, furthest=record.furthest, previous_run_ids=record.previous_run_ids, note=note
+            target=target,
+            furthest=record.furthest,
+            previous_run_ids=record.previous_run_ids,
+            note=str(state or ""),
+            typed_failure=state,
         )
 
     @step(attempt=30, total=60, priority=FIRST)
@@ -179,7 +189,8 @@ class JanitorActivities(Activities):
         try:
             return await self._tools.cluster.find(CONFIG_MAP, fields=f"metadata.name={settings.record}")
         except Forbidden as error:
-            raise Forbidden(error.status, error.reason, f"{error.message}; {GRANT_LIST}") from error
+            grant = WayOut.of(GRANT_LIST)
+            raise Forbidden(error.status, error.reason, error.message, remedies=[grant]) from error
 
     async def _one_record(self, user_cluster: str) -> Object | None:
         """Read a record during a sweep. A forbidden record, as in a deleted user cluster, is logged and skipped."""
@@ -197,11 +208,14 @@ class JanitorActivities(Activities):
             record = Record.from_data(config_map.get("data") or {})
         except UnknownRecord as error:
             activity.logger.error(str(error))
-            return Restored(user_cluster=user_cluster, verdict=JanitorAction.UNREADABLE, reason=str(error))
+            return Restored(user_cluster=user_cluster, verdict=JanitorAction.UNREADABLE).because(
+                error.failure
+            )
         except (ValidationError, KeyError) as error:
-            why = f"ConfigMap {user_cluster}/{self._tools.settings.record} is no valid record ({error}); {BY_HAND}"
-            activity.logger.error(why)
-            return Restored(user_cluster=user_cluster, verdict=JanitorAction.UNREADABLE, reason=why)
+            cause = f"ConfigMap {user_cluster}/{self._tools.settings.record} is no valid record"
+            invalid = Failure(cause=cause, said=str(error), remedies=[BY_HAND])
+            activity.logger.error(str(invalid))
+            return Restored(user_cluster=user_cluster, verdict=JanitorAction.UNREADABLE).because(invalid)
         if record.taken_by_hand:
             return _found(user_cluster, record, JanitorAction.BY_HAND, f"by {record.taken_by_hand}")
         if record.outcome is not None:
@@ -215,7 +229,7 @@ class JanitorActivities(Activities):
                 f" for {idle.total_seconds() / 60:.0f} minutes; its run is {chain.value}{held and f', and {held}'}"
             )
             return _found(user_cluster, record, JanitorAction.STUCK, why)
-        return _found(user_cluster, record, VERDICTS[chain], "; ".join(filter(None, [held, record.reason])))
+        return _found(user_cluster, record, VERDICTS[chain], held, record.reason)
 
     async def _run_state(self, record: Record) -> Chain:
         """Return the state of the record's run. A run with this janitor's own workflow id counts as closed.
@@ -287,12 +301,12 @@ def _target_of(record: Record) -> ReplacementTarget:
     return record.target
 
 
-def _found(user_cluster: str, record: Record, verdict: JanitorAction, reason: str) -> Restored:
+def _found(user_cluster: str, record: Record, verdict: JanitorAction, *reason: str) -> Restored:
     fields = record.model_dump(include={"replica", "first_run_id", "phase", "furthest", "updated_at"})
     return Restored(
         user_cluster=user_cluster,
         verdict=verdict,
-        reason=reason,
+        reason=reason_from(*reason),
         workflow_id=record.interrupted_workflow_id or record.workflow_id,
         run_id=record.interrupted_run_id or record.run_id,
         action=record.action,

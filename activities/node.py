@@ -44,6 +44,7 @@ from replace_etcd.kubernetes.edits.drain import Drain, evict_until_decided
 from replace_etcd.kubernetes.edits.patches import added, annotations_of, guarded_patch
 from replace_etcd.kubernetes.placement.nodes import is_planned_node
 from replace_etcd.kubernetes.waits import until_gone
+from replace_etcd.models.failure import as_line
 from replace_etcd.models.steps import (
     DrainInput,
     EvictionInput,
@@ -138,7 +139,7 @@ class NodeActivities(Activities):
             node, note = await self._patch(attempt, target, partial(cordon, adopt=target.cordon_is_ours))
         gone = await release_from_gone_holders(self._tools, node, but=target.user_cluster) if node else []
         released = [f"released from {each.user_cluster}: {each.why}" for each in gone]
-        return StepResult(note="; ".join([note, *released]))
+        return StepResult(note=as_line(note, *released))
 
     @step("uncordon {target.node}", attempt=90, total=900, gives_back=True, priority=FIRST)
     async def uncordon_node(self, input: UncordonInput) -> StepResult:
@@ -155,7 +156,7 @@ class NodeActivities(Activities):
             change = partial(uncordon, keep_exclusive=input.keeps_it)
             _, note = await self._patch(attempt, input.target, change, may_be_gone=True)
             if input.fence.continues_earlier_run:
-                note += await self._release_others(attempt, input.target)
+                note = as_line(note, *await self._release_others(attempt, input.target))
         return StepResult(note=note)
 
     @step("let survivors start on {target.node}", attempt=MONTH, total=MONTH, waits=True)
@@ -333,9 +334,9 @@ class NodeActivities(Activities):
                 node = await guarded_patch(tools, attempt, NODE, target.node, None, change=decide)
         return exclusive_holder(node)
 
-    async def _release_others(self, attempt: Attempt, target: ReplacementTarget) -> str:
+    async def _release_others(self, attempt: Attempt, target: ReplacementTarget) -> list[str]:
         """Release all other nodes that this user cluster holds. That is safe: it has only one run at a time."""
-        notes = ""
+        notes = []
         for node in await self._tools.cluster.find(NODE):
             name, uid = node["metadata"]["name"], node["metadata"]["uid"]
             if name == target.node or target.user_cluster not in holder_names(node):
@@ -344,9 +345,9 @@ class NodeActivities(Activities):
             try:
                 await release_node(self._tools, attempt, there)
             except (Forbidden, Invalid) as error:  # the remaining compensations still have to run
-                notes += f"; {name} could not be released: {error}"
+                notes.append(f"{name} could not be released: {error}")
             else:
-                notes += f"; {name} was released, too"
+                notes.append(f"{name} was released, too")
         return notes
 
     async def _patch(

@@ -12,6 +12,7 @@ from temporalio.exceptions import ApplicationError
 from activities import Activities
 from replace_etcd.audit.views import NOT_RECORDED
 from replace_etcd.models import kinds
+from replace_etcd.models.failure import as_line
 from replace_etcd.models.notice import Notice
 from replace_etcd.models.steps import NoticeInput, StepResult
 from replace_etcd.runs.answers import command
@@ -48,7 +49,7 @@ class NotificationActivities(Activities):
         done += [*delivery.taken, *(f"{name}{GIVEN_UP}{why}" for name, why in final.items())]
         report_progress(TAKEN + ", ".join(done))
         if again := {name: why for name, why in delivery.refused.items() if name not in final}:
-            raise ApplicationError("; ".join(f"{name}: {why}" for name, why in again.items()))
+            raise ApplicationError(as_line(*(f"{name}: {why}" for name, why in again.items())))
         return StepResult(note=_note(done))
 
     def _with_next_steps(self, notice: Notice) -> Notice:

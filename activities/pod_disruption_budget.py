@@ -135,7 +135,7 @@ class PodDisruptionBudgetActivities(Activities):
                 # The runbook's etcd always has a PDB; other products may have none.
                 expects_pdb = stateful_set_name(input.target) == usual
                 is_missing = expects_pdb and await self._read(input) is None
-                return LeftInPlace(note=note, left=[missing_budget(input.target.pdb)] if is_missing else [])
+                return LeftInPlace.of(*([missing_budget(input.target.pdb)] if is_missing else []), note=note)
             wanted = await with_existing_owners(self._tools.cluster, wanted)
             budget = await self._read(input)
             if budget is None:
@@ -145,12 +145,12 @@ class PodDisruptionBudgetActivities(Activities):
         if budget["spec"] == wanted["spec"]:
             return LeftInPlace(note=limit_of(wanted))
         left = f"PodDisruptionBudget {input.target.pdb} was changed by somebody else, and is left as it is"
-        return LeftInPlace(note=limit_of(budget), left=[left])
+        return LeftInPlace.of(left, note=limit_of(budget))
 
     async def _stay_strict(self, attempt: Attempt, input: BudgetInput) -> LeftInPlace:
         if not is_temporary(await self._make_strict(attempt, input)):
             return LeftInPlace(note="somebody else has created or changed the PodDisruptionBudget")
-        return LeftInPlace(note="maxUnavailable: 0", left=[STAYS_STRICT.format(input.target.pdb)])
+        return LeftInPlace.of(STAYS_STRICT.format(input.target.pdb), note="maxUnavailable: 0")
 
     async def _may_lack_a_voter(self, target: ReplacementTarget, attempt: Attempt) -> bool:
         """Whether the new member was added and is not yet a voter, or the survivors do not answer.

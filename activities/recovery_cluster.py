@@ -27,8 +27,10 @@ from replace_etcd.kubernetes.fleet_stop import stop_reason
 from replace_etcd.kubernetes.placement.nodes import node_is_ready, node_of_volume
 from replace_etcd.kubernetes.placement.scheduling import volume_fits
 from replace_etcd.kubernetes.pods.new_pod import new_pod
+from replace_etcd.models.commands import OtherProgram, ours
 from replace_etcd.models.data_volume import Claim
-from replace_etcd.models.etcd_diagnosis import Problem
+from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis, Problem
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import counted
 from replace_etcd.models.phase import IRREVERSIBLE, Phase
 from replace_etcd.models.plan import Findings, Plan, Resume
@@ -52,6 +54,7 @@ from replace_etcd.recovery.findings import UNDO_LOSES, check_next_action, differ
 from replace_etcd.recovery.members import WITHOUT_VOLUME, can_move, on_lost_node
 from replace_etcd.recovery.pod import is_over, recovery_pod_name
 from replace_etcd.recovery.target import plan_target
+from replace_etcd.runs.situations import way_to_diagnose
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import report_progress, step
 from replace_etcd.temporal.runs import Chain
@@ -144,7 +147,7 @@ class RecoveryPlanActivities:
                 name, f"{evidence}; its Temporal cannot be asked", "if that run is gone, add --take-over WHY"
             )
         elif chain not in (Chain.CLOSED, Chain.UNKNOWN):
-            follow = WayOut(sentence="follow it", commands=[f"replace-etcd watch {record.workflow_id}"])
+            follow = WayOut.of("follow it", ours("watch", record.workflow_id))
             findings.refuse(name, evidence, follow)
         elif _undoes_a_finished_switch(record, request):
             ended = f"{evidence}, and has ended after its switch; this run returns to the old data"
@@ -180,8 +183,10 @@ class RecoveryPlanActivities:
         if record.phase is Phase.HELD or await self._state_of(record) is not Chain.RUNNING:
             findings.warn(name, evidence, "do not continue that replacement before the recovery has ended")
         else:
-            stop = f"temporal workflow terminate --workflow-id {record.workflow_id}"
-            way_out = WayOut(sentence="wait until it holds, or end it", commands=[stop])
+            stop = OtherProgram(
+                words=["temporal", "workflow", "terminate", "--workflow-id", record.workflow_id]
+            )
+            way_out = WayOut.of("wait until it holds, or end it", stop)
             findings.refuse(name, evidence, way_out)
         return True
 
@@ -231,7 +236,9 @@ class RecoveryMemberActivities(RecoveryActivities):
         name = target.stateful_set
         found = await self._tools.cluster.get(STATEFUL_SET, name, target.user_cluster)
         if found is None:
-            raise PreconditionFailed(f"somebody has deleted StatefulSet {name}: create it again")
+            raise PreconditionFailed(
+                f"somebody has deleted StatefulSet {name}", remedies=[WayOut.of("create it again")]
+            )
         for member in target.members:
             spec = new_pod(found, member.pod)["spec"]
             volumes = spec.get("volumes") or []
@@ -239,8 +246,8 @@ class RecoveryMemberActivities(RecoveryActivities):
             has_claim = not isinstance(member.volume, Claim) or member.volume.name in claims
             if not has_claim or all(each["name"] != target.container for each in spec["containers"]):
                 raise PreconditionFailed(
-                    f"StatefulSet {name} no longer runs container {target.container} on {member.volume}:"
-                    " create it again from its former manifest"
+                    f"StatefulSet {name} no longer runs container {target.container} on {member.volume}",
+                    remedies=[WayOut.of("create it again from its former manifest")],
                 )
         return str(found["metadata"]["uid"])
 
@@ -285,9 +292,12 @@ class RecoveryMemberActivities(RecoveryActivities):
     async def _failed(self, target: RecoveryTarget, found: MembersObserved, phase: Phase) -> list[str]:
         needed, lost = quorum(len(target.members)), ", ".join(found.lost)
         if len(target.members) - len(found.lost) < needed:
+            record = self._tools.settings.record
+            remedy = WayOut.of(
+                f"if they cannot come back, resolve abandon, delete ConfigMap {record}, and recover again"
+            )
             raise PreconditionFailed(
-                f"the restored cluster has no quorum without the lost volumes of {lost}; if they cannot come back,"
-                f" resolve abandon, delete ConfigMap {self._tools.settings.record}, and recover again"
+                f"the restored cluster has no quorum without the lost volumes of {lost}", remedies=[remedy]
             )
         if phase is not Phase.VERIFYING:
             return []
@@ -321,13 +331,14 @@ class RecoveryVerificationActivities(RecoveryActivities):
                 )
             note = f"{counted(len(members), 'voter')} of cluster {identity.cluster_id(target)}"
             if denial := await self._write(attempt, target, first):
-                left = f"hashes, alarms and a write were not verified, because etcd denies them to the pods: {denial}"
-                return Verified(members=members, note=note, left=[left])
+                left = "hashes, alarms and a write were not verified, because etcd denies them to the pods"
+                return Verified.of(Failure(cause=left, said=denial), members=members, note=note)
             if difference := await hash_difference(self._survivors, target, pods):
                 raise NoProgress(difference)
             if alarms := await self._survivors.alarms_by(target, first):
                 raise NoProgress(
-                    f"etcd has raised {', '.join(map(str, alarms))}; for the remedy run: replace-etcd diagnose"
+                    f"etcd has raised {', '.join(map(str, alarms))}",
+                    remedies=[way_to_diagnose(target.user_cluster)],
                 )
         return Verified(members=members, note=f"{note}, equal hashkv, no alarm, one write")
 
@@ -347,7 +358,7 @@ class RecoveryVerificationActivities(RecoveryActivities):
                 if asked.health.leader and len(asked.statuses) == len(running):
                     return target, asked.health
             if time.monotonic() > deadline:
-                raise NoProgress(diagnose(await observe(self._tools, objects)).summary)
+                raise NoProgress(why_no_leader(diagnose(await observe(self._tools, objects))))
             report_progress(
                 f"{len(running)} of {len(target.members)} members run; waiting until all follow one leader"
             )
@@ -362,9 +373,19 @@ class RecoveryVerificationActivities(RecoveryActivities):
             if answer.exit_code and (denial := denial_in(answer.stderr)):
                 return denial
             if "database space exceeded" in answer.stderr:
-                raise NoProgress("the data exceeds etcd's quota; for the remedy run: replace-etcd diagnose")
+                raise NoProgress(
+                    "the data exceeds etcd's quota", remedies=[way_to_diagnose(target.user_cluster)]
+                )
             output_of(f"etcdctl {words[0]}", answer)
         return ""
+
+
+def why_no_leader(diagnosis: EtcdDiagnosis) -> Failure:
+    """Only the members' remedies apply: the remedy for a cluster without a quorum is the recovery itself."""
+    remedies = [each.way_out for each in diagnosis.failed if each.way_out and each.cause.cure is Cure.REPAIR]
+    return Failure.of(
+        "the members do not all follow one leader", Failure(cause=diagnosis.summary, remedies=remedies)
+    )
 
 
 def _must_be_the_new_cluster(target: RecoveryTarget, health: ClusterHealth) -> None:

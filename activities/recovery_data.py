@@ -24,6 +24,7 @@ from replace_etcd.etcd.histories import EMPTY_REVISION
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
 from replace_etcd.models.etcd_diagnosis import NextAction
+from replace_etcd.models.failure import Failure, as_line
 from replace_etcd.models.in_words import counted
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Check, Findings, Verdict
@@ -39,6 +40,7 @@ from replace_etcd.models.recovery_steps import (
 )
 from replace_etcd.models.result import Snapshot
 from replace_etcd.models.steps import LeftInPlace, StepResult
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.observe import observe, read_objects
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.record.unfinished_recovery import with_unfinished_replacement
@@ -55,7 +57,7 @@ from replace_etcd.recovery.usable_volumes import mount_usable, with_usable_volum
 from replace_etcd.recovery.volume import RUNNING, SOURCE, MemberVolume, directory_of, where_kept
 from replace_etcd.runtime.gather import gather
 from replace_etcd.snapshot.file import mebibytes
-from replace_etcd.snapshot.on_worker import SnapshotOnWorker, folder_for, host, worker_side
+from replace_etcd.snapshot.on_worker import SnapshotOnWorker, directory_problem, folder_for, host, worker_side
 from replace_etcd.step import FIRST, HOUR, report_progress, reporting, step
 
 
@@ -277,9 +279,8 @@ def _must_be_as_approved(approved: RecoveryTarget, now: RecoveryTarget, findings
     if now.loss and approved.loss and now.loss.writes > approved.loss.writes:
         refusals.append(str(now.loss))
     if refusals:
-        raise PreconditionFailed(
-            f"now that the members are stopped, the plan does not hold: {'; '.join(refusals)}"
-        )
+        cause = "now that the members are stopped, the plan does not hold"
+        raise PreconditionFailed(Failure.of(*refusals).prefixed(cause))
 
 
 def _not_read(pod: str, target: RecoveryTarget) -> Candidate:
@@ -326,12 +327,12 @@ class RecoveryDataActivities(RecoveryActivities):
                 running = await self._fetch(attempt, target, await volume_of(target.running_pod), RUNNING)
                 checks.append(Check.of("running data", Verdict.OK, f"saved at {running.host}:{running.path}"))
             snapshot = await self._fetch(attempt, target, await volume_of(target.source_pod))
-        notes = [f"{mebibytes(snapshot.size)} at {snapshot.host}:{snapshot.path}"]
+        saved = f"{mebibytes(snapshot.size)} at {snapshot.host}:{snapshot.path}"
         return TargetUpdated(
             target=target.model_copy(update={"snapshot_path": snapshot.path}),
             snapshot=snapshot,
             checks=checks,
-            note="; ".join([*notes, *(f"the {each.name} is {each.evidence}" for each in checks)]),
+            note=as_line(saved, *(f"the {each.name} is {each.evidence}" for each in checks)),
         )
 
     @step(
@@ -390,15 +391,16 @@ class RecoveryDataActivities(RecoveryActivities):
             try:
                 await gather(*(each.exchange(aside, following) for each in volumes if each not in new))
             except PreconditionFailed as error:
-                raise NoProgress(str(error)) from error
+                raise NoProgress(error.failure) from error
         what = "the data with the writes since the recovery" if following == "old" else "the former data"
         kept = f"{what} is {where_kept(target, aside)}"
-        return LeftInPlace(left=[kept, *(f"the volume of {each.member.pod} has no old data" for each in new)])
+        return LeftInPlace.of(kept, *(f"the volume of {each.member.pod} has no old data" for each in new))
 
     @step("delete the restored data, which was not used", attempt=300, gives_back=True, priority=FIRST)
     async def discard_restored_data(self, input: PodsInput) -> LeftInPlace:
         """Undo `restore_beside_old_data`. Idempotent. A volume that cannot be mounted must not block the rollback."""
-        target, left = input.target, list[str]()
+        target = input.target
+        left = list[Failure]()
         async with fenced(self._tools, input) as attempt:
 
             async def discard(pod: str) -> None:
@@ -407,7 +409,9 @@ class RecoveryDataActivities(RecoveryActivities):
                 except RecordGone:
                     raise
                 except (NoProgress, PreconditionFailed) as error:
-                    left.append(f"{directory_of(pod)} may be left on the volume of {pod}: {error}")
+                    left.append(
+                        error.failure.prefixed(f"{directory_of(pod)} may be left on the volume of {pod}")
+                    )
                     return
                 await attempt.check_before_change()
                 await volume.discard()
@@ -418,7 +422,7 @@ class RecoveryDataActivities(RecoveryActivities):
                 pod for pod in exclusive if await self._tools.cluster.get(POD, pod, target.user_cluster)
             ]
             await gather(*(discard(pod) for pod in input.pods if pod not in in_use))
-        return LeftInPlace(left=left)
+        return LeftInPlace.of(*left)
 
     @step("delete the data that recoveries have kept", attempt=600, total=900)
     async def delete_kept_data(self, input: PodsInput) -> StepResult:
@@ -464,7 +468,10 @@ class RecoveryDataActivities(RecoveryActivities):
             return
         stateful_set = await read_stateful_set(self._tools, target)
         if stateful_set["spec"]["replicas"] or await pods_of(self._tools, stateful_set):
-            raise NoProgress(f"somebody has scaled {target.stateful_set} up again: pause its controller")
+            raise NoProgress(
+                f"somebody has scaled {target.stateful_set} up again",
+                remedies=[WayOut.of("pause its controller")],
+            )
 
     async def _fetch(
         self, attempt: Attempt, target: RecoveryTarget, volume: MemberVolume, path: str = SOURCE
@@ -474,13 +481,13 @@ class RecoveryDataActivities(RecoveryActivities):
         if not size or target.source is None:
             name = recovery_pod_name(volume.member, settings)
             raise NoProgress(
-                f"pod {name} no longer has the snapshot, and {host()} has no {target.snapshot_path or 'copy'}"
-                + (": copy that file there" if target.snapshot_path else "")
+                f"pod {name} no longer has the snapshot, and {host()} has no {target.snapshot_path or 'copy'}",
+                remedies=[WayOut.of("copy that file there")] if target.snapshot_path else [],
             )
-        if settings.snapshot_dir is None or (problem := await asyncio.to_thread(worker_side, settings, size)):
-            raise SnapshotRefused(
-                problem if settings.snapshot_dir else "REPLACE_ETCD_SNAPSHOT_DIR is not set"
-            )
+        if settings.snapshot_dir is None:
+            raise SnapshotRefused("REPLACE_ETCD_SNAPSHOT_DIR is not set")
+        if problem := await asyncio.to_thread(directory_problem, settings, size):
+            raise SnapshotRefused(problem)
         run = target.token[-8:]
         folder = await asyncio.to_thread(folder_for, settings.snapshot_dir, target.user_cluster, run)
         kind = "recovery" if path == SOURCE else "running"
@@ -509,7 +516,10 @@ async def _must_be_as_checked(volume: MemberVolume, fingerprints: dict[str, str]
     if pod not in fingerprints or await volume.has_begun_to_switch():
         return
     if await volume.fingerprint() not in (fingerprints[pod], ""):
-        raise NoProgress(f"etcd has run in {pod} since its data was checked: pause whatever has started it")
+        raise NoProgress(
+            f"etcd has run in {pod} since its data was checked",
+            remedies=[WayOut.of("pause whatever has started it")],
+        )
 
 
 async def _restore(attempt: Attempt, volume: MemberVolume, path: Path) -> None:

@@ -16,7 +16,7 @@ from replace_etcd.diagnosis.judge import diagnose_member
 from replace_etcd.diagnosis.pod import why_not_started
 from replace_etcd.diagnosis.process import why_silent
 from replace_etcd.diagnosis.remedies import ASK_FOR_SECRET
-from replace_etcd.diagnosis.waiting import describe_with_remedy, needs_a_person
+from replace_etcd.diagnosis.waiting import failure_of_member, needs_a_person
 from replace_etcd.errors import (
     CannotStart,
     CommandFailed,
@@ -40,6 +40,7 @@ from replace_etcd.kubernetes.edits.stateful_set import pods_of
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.pods.utility_pod import DATA
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
+from replace_etcd.models.failure import Failure, as_line
 from replace_etcd.models.in_words import counted
 from replace_etcd.models.plan import Findings, Member
 from replace_etcd.models.recovery import Candidate, RecoveryTarget
@@ -124,7 +125,7 @@ class RecoveryDepartedActivities(RecoveryActivities):
             check_data(findings, target)
             health = await read_health(self._survivors, target, addition.voters, listed_by=addition.voters)
             if problems := [*filter(None, [health.why_silent]), *health.unanswered]:
-                raise NotYet("; ".join(problems))
+                raise NotYet(Failure.of(*problems))
             objects = await read_objects(tools, await read_stateful_set(tools, target))
             target = await check_learners(tools, objects, findings, target, health)
         return TargetUpdated(
@@ -187,7 +188,9 @@ class RecoveryDepartedActivities(RecoveryActivities):
 
         Idempotent: only what still has our finalizer or our edit is changed.
         """
-        tools, target, left = self._tools, input.target, list[str]()
+        tools = self._tools
+        target = input.target
+        left = list[Failure]()
         async with fenced(tools, input) as attempt:
             with suppress(PreconditionFailed):  # the StatefulSet was deleted, and only its pods have our edit
                 left = await undo_edits_of_release_0_3(tools, attempt, target)
@@ -199,7 +202,7 @@ class RecoveryDepartedActivities(RecoveryActivities):
                     await _wait_for_other_voters(learner, target)
                 await learner.hand_over()
             await restore_headless_service(tools, attempt, target)
-        return LeftInPlace(note="; ".join(left), left=left)
+        return LeftInPlace.of(*left, note=as_line(*left))
 
     async def _with_access(self, target: RecoveryTarget, findings: Findings) -> RecoveryTarget:
         """Return the target with root's Secret only if the etcd pods may not administer etcd themselves."""
@@ -334,14 +337,14 @@ class RecoveryLearnerActivities(RecoveryActivities):
             problems += [*health.unanswered, *map(str, health.alarms or []), health.difference]
             if health.leader is None or len(members) != len(pods):
                 problems.append(f"{len(members)} members are listed, and the pods follow {health.followed}")
-            progress.report("; ".join(filter(None, problems)))
+            progress.report(Failure.of(*problems))
             return not any(problems)
 
         async with fenced(tools, input, changes=False):
             await wait_until(is_whole, "the members", tools=tools, seconds=READY_SECONDS)
         kept = f"the former data of {', '.join(addition_of(target).departed)} is {where_kept(target, 'old')}"
-        return Verified(
-            members=members, note=f"{counted(len(members), 'voter')}, equal hashkv, no alarm", left=[kept]
+        return Verified.of(
+            kept, members=members, note=f"{counted(len(members), 'voter')}, equal hashkv, no alarm"
         )
 
     @step("remove the learner, and put its old data back", attempt=600, gives_back=True, priority=FIRST)
@@ -369,16 +372,15 @@ class RecoveryLearnerActivities(RecoveryActivities):
             is_final = isinstance(error, NoProgress) or activity.info().attempt >= ATTEMPTS
             if isinstance(error, RecordGone) or not is_final:
                 raise
-            return LeftInPlace(
-                left=[f"a learner may be listed, and its pod's old data may be in {place}: {error}"]
-            )
+            stays = f"a learner may be listed, and its pod's old data may be in {place}"
+            return LeftInPlace.of(error.failure.prefixed(stays))
         left = [f"the new voters stay: {', '.join(voting)}"] if voting else []
         left += [
             f"the member that somebody else has added for {pod} stays; the pod's old data may be in {place}"
             for pod in listed
             if pod not in voting
         ]
-        return LeftInPlace(note=", ".join(pods), left=left)
+        return LeftInPlace.of(*left, note=", ".join(pods))
 
     async def _start(self, attempt: Attempt, voters: Voters, pod: str) -> str:
         """Return the name of the pod that runs the new member."""
@@ -435,10 +437,9 @@ class RecoveryLearnerActivities(RecoveryActivities):
         if member.is_running and not member.container_status.get("restartCount"):
             return NotYet(f"{name} does not answer yet: its etcd starts, or receives the snapshot")
         finding = why_not_started(member) or why_silent(member, now_of(cluster))
-        found = describe_with_remedy(
-            diagnose_member(finding, member, await read_stateful_set(self._tools, target))
-        )
-        return (CannotStart if needs_a_person(finding, member, seconds) else NotYet)(found)
+        found = diagnose_member(finding, member, await read_stateful_set(self._tools, target))
+        error = CannotStart if needs_a_person(finding, member, seconds) else NotYet
+        return error(failure_of_member(finding, found))
 
     async def _put_old_data_back(self, attempt: Attempt, target: RecoveryTarget, pod: str) -> None:
         if not await has_claim(self._tools, target, pod):

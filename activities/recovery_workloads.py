@@ -19,10 +19,12 @@ from replace_etcd.kubernetes.placement.scheduling import labels_of, matches_labe
 from replace_etcd.kubernetes.pods.client_pod import is_owned_by_record
 from replace_etcd.kubernetes.waits import until_gone, until_observed
 from replace_etcd.models.data_volume import Claim
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovery import Client, LostNode, RecoveryMember, RecoveryTarget
 from replace_etcd.models.recovery_steps import RecoveryInput
 from replace_etcd.models.steps import LeftInPlace, StepResult
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.recovery import in_place
 from replace_etcd.recovery.answers import read_stateful_set
@@ -98,7 +100,8 @@ class RecoveryWorkloadActivities(RecoveryActivities):
             found = await read_stateful_set(tools, target)
             if found["spec"]["replicas"]:
                 raise PreconditionFailed(
-                    f"somebody has scaled {target.stateful_set} up again: pause its controller"
+                    f"somebody has scaled {target.stateful_set} up again",
+                    remedies=[WayOut.of("pause its controller")],
                 )
             if await pods_of(tools, found):
                 raise NotYet(f"{target.stateful_set} has created another pod meanwhile")
@@ -127,7 +130,7 @@ class RecoveryWorkloadActivities(RecoveryActivities):
             else:
                 found = await read_stateful_set(tools, target)
             if found is None:
-                return LeftInPlace(left=[f"somebody has deleted StatefulSet {target.stateful_set}"])
+                return LeftInPlace.of(f"somebody has deleted StatefulSet {target.stateful_set}")
             stopped = [] if is_rollback and not is_stopped_by_recovery(found) else members
             problems = await gather(*(self._create_pod(attempt, found, member) for member in stopped))
             resize = partial(scaled_back, at_least=0 if is_rollback else len(target.members))
@@ -139,7 +142,7 @@ class RecoveryWorkloadActivities(RecoveryActivities):
             for member in members:
                 await guarded_patch(tools, attempt, POD, member.pod, target.user_cluster, change=change)
         note = ", ".join(each.pod for each in stopped) or "none was stopped"
-        return LeftInPlace(note=note, left=[each for each in problems if each])
+        return LeftInPlace.of(*filter(None, problems), note=note)
 
     @step("create new claims, and keep the lost volumes", attempt=240, total=600)
     async def renew_lost_volumes(self, input: RecoveryInput) -> LeftInPlace:
@@ -163,7 +166,7 @@ class RecoveryWorkloadActivities(RecoveryActivities):
                 attempt.settled()
         kept = [each.volume_to_keep for each in members if each.volume_to_keep]
         left = [f"PersistentVolume {name} is kept, with the old data: see its annotation" for name in kept]
-        return LeftInPlace(note=", ".join(str(each.volume) for each in members), left=left)
+        return LeftInPlace.of(*left, note=", ".join(str(each.volume) for each in members))
 
     @step("delete the recovery Pods", attempt=180, total=900, gives_back=True, priority=FIRST)
     async def delete_recovery_pods(self, input: RecoveryInput) -> StepResult:
@@ -211,8 +214,10 @@ class RecoveryWorkloadActivities(RecoveryActivities):
                 f"node {lost.name} has answered since the plan was made, and may have newer data"
             )
 
-    async def _create_pod(self, attempt: Attempt, stateful_set: Object, member: RecoveryMember) -> str:
-        """Return why the pod is left to the controller, which may do no better; empty if the pod exists."""
+    async def _create_pod(
+        self, attempt: Attempt, stateful_set: Object, member: RecoveryMember
+    ) -> Failure | None:
+        """Return why the pod is left to the controller, which may do no better; None if the pod exists."""
         cluster, namespace = self._tools.cluster, stateful_set["metadata"]["namespace"]
         pod = await cluster.get(POD, member.pod, namespace)
         is_condemned = (
@@ -224,23 +229,25 @@ class RecoveryWorkloadActivities(RecoveryActivities):
             with suppress(Forbidden):  # the wait below then shows it
                 node = pod["spec"].get("nodeName")
                 if node and not node_is_ready(await cluster.get(NODE, node) or {}):
-                    return f"the former pod {member.pod} cannot terminate, because {node} is not Ready"
+                    return Failure(
+                        cause=f"the former pod {member.pod} cannot terminate, because {node} is not Ready"
+                    )
             try:
                 await delete_pod(self._tools, attempt, pod, grace=MEMBER_GRACE_SECONDS)
             except NotYet:
-                return f"the former pod {member.pod} does not terminate"
+                return Failure(cause=f"the former pod {member.pod} does not terminate")
         elif pod is not None:
-            return ""
+            return None
         record, _ = await attempt.read()
         await attempt.check_before_change()
         try:
             with suppress(Conflict):
                 await cluster.create(POD, member_pod(stateful_set, member, record), namespace)
         except (Forbidden, Invalid) as error:
-            return f"pod {member.pod} could not be created: {error}"
+            return error.failure.prefixed(f"pod {member.pod} could not be created")
         finally:
             attempt.settled()
-        return ""
+        return None
 
     def _handed_to(self, stateful_set: Object, pod: Object | None) -> Patch:
         is_ours = pod is not None and is_owned_by_record(pod, self._tools.settings)

@@ -108,7 +108,7 @@ class ReplicaPodActivities(Activities):
                     f"no pod has the template's revision, and the data is in {target.data_volume}: each pod that a"
                     " rollout re-creates may start without its data, and then needs a replacement before the next pod"
                 )
-                return LeftInPlace(note=left, left=[left])
+                return LeftInPlace.of(left, note=left)
 
             def decide(found: Object | None) -> Patch:
                 if found is None or not has_other_revision(found, stateful_set):

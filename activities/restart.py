@@ -13,7 +13,7 @@ from collections.abc import Sequence
 
 from activities import Activities
 from replace_etcd.cluster import CLAIM, NODE, POD, Object
-from replace_etcd.diagnosis.waiting import PodWatch, describe_with_remedy, explaining_timeout
+from replace_etcd.diagnosis.waiting import PodWatch, explaining_timeout
 from replace_etcd.errors import NotYet, PreconditionFailed
 from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, MemberStatus
 from replace_etcd.etcd.health import read_statuses
@@ -32,9 +32,11 @@ from replace_etcd.kubernetes.ordinals import first_ordinal
 from replace_etcd.kubernetes.placement.scheduling import obstacles
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.kubernetes.waits import wait_for
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import in_words
 from replace_etcd.models.steps import LeftInPlace, NewMemberInput, StepInput, StepResult
 from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.record.template_guard import guarded_edit
 from replace_etcd.runtime.backoff import pause_after
@@ -44,6 +46,8 @@ RECREATED_SECONDS = 120.0
 REPLACED_SECONDS = 60.0
 SCHEDULABLE_SECONDS = 120.0
 SAFE_TO_RESTART_SECONDS = 45.0
+ALL_VOTERS_SECONDS = 240.0
+"""Less than an attempt may take, so that the error has the diagnosis as a value; a timeout has only a text."""
 
 
 class RestartActivities(Activities):
@@ -108,8 +112,8 @@ class RestartActivities(Activities):
                 return LeftInPlace(note="nothing to do: the StatefulSet was deleted")
             done = await self._replace(attempt, target, stateful_set)
             serving = await self._template.restore_strategy(attempt, target)
-        left = [*done.left, *([on_delete_stays(serving)] if serving else [])]
-        return done.model_copy(update={"left": left})
+        left = [*done.typed_left, *([Failure(cause=on_delete_stays(serving))] if serving else [])]
+        return LeftInPlace.of(*left, note=done.note)
 
     async def _replace(
         self, attempt: Attempt, target: ReplacementTarget, stateful_set: Object
@@ -121,7 +125,7 @@ class RestartActivities(Activities):
             return LeftInPlace(note="the pod has the original flag")
         if (flag := flag_of(stateful_set, target)) != target.flag.original:
             why = f"{target.replica} is not replaced: the new pod would have {flag}, which somebody else has set"
-            return LeftInPlace(note=why, left=[why])
+            return LeftInPlace.of(why, note=why)
         if pod is not None and await self._survivors.may_serve(target, pod):
             return await self._restart_if_safe(attempt, target, pod, stateful_set)
         if pod is not None:
@@ -162,12 +166,17 @@ class RestartActivities(Activities):
                 await self._wait_for_node(pod)
                 voters = await self._wait_for_all_voters(target, stateful_set)
         except (TimeoutError, NotYet):
-            why = (
-                f"{target.replica} runs with {target.flag.existing} and is not restarted: not every voter is healthy, "
-                "or its node is cordoned; delete the pod once all voters are healthy, and check that updateStrategy is "
-                f"{in_words(target.update_strategy)}"
+            strategy = in_words(target.update_strategy)
+            left = Failure(
+                cause=f"{target.replica} runs with {target.flag.existing} and is not restarted:"
+                " not every voter is healthy, or its node is cordoned",
+                remedies=[
+                    WayOut.of(
+                        f"delete the pod once all voters are healthy, and check that updateStrategy is {strategy}"
+                    )
+                ],
             )
-            return LeftInPlace(note=why, left=[why])
+            return LeftInPlace.of(left, note=left)
         await self._restart(attempt, target, pod, voters)
         return LeftInPlace(note=f"{target.replica} served again: restarted with the original flag")
 
@@ -245,9 +254,12 @@ class RestartActivities(Activities):
                 return voters
             pods = ()
             others = "".join(f", not {pod}" for pod in names if pod not in voters)
-            found = await watch.diagnosis(next(iter(health.not_healthy), target.replica))
-            why = f": {describe_with_remedy(found)}" if found else ""
-            report_progress(f"{len(voters)} of {target.voters} voters healthy{others}{why}")
+            found = await watch.failure(next(iter(health.not_healthy), target.replica))
+            healthy = f"{len(voters)} of {target.voters} voters healthy{others}"
+            waiting = found.prefixed(healthy) if found else Failure(cause=healthy)
+            report_progress(str(waiting))
+            if time.monotonic() - began > ALL_VOTERS_SECONDS:
+                raise NotYet(waiting)
             await asyncio.sleep(pause_after(time.monotonic() - began))
 
 

@@ -25,10 +25,12 @@ from replace_etcd.errors import (
     SnapshotRefused,
 )
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH, utility_pod_name
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import counted
 from replace_etcd.models.result import Snapshot
 from replace_etcd.models.steps import SnapshotInput, SnapshotTaken
 from replace_etcd.models.target import Survivor
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.runtime.gather import gather
 from replace_etcd.snapshot.file import TrailingChecksum, mebibytes
@@ -72,7 +74,8 @@ class SnapshotActivities(Activities):
         directory = self._tools.settings.snapshot_dir
         if directory is None and input.required:
             raise SnapshotRefused(
-                f"{NO_DIRECTORY}, and require_snapshot asks for one: set it, then start again"
+                f"{NO_DIRECTORY}, and require_snapshot asks for one",
+                remedies=[WayOut.of("set it").then_start_again()],
             )
         if directory is None:
             return SnapshotTaken(note=f"skipped: {NO_DIRECTORY}")
@@ -122,9 +125,9 @@ class SnapshotActivities(Activities):
             raise
         node = input.target.utility_node or input.target.node
         in_pod = space_problem(f"{SCRATCH} (ephemeral storage of {node})", free, db_size)
-        problems = [each for each in (in_pod, self._transfers.refusal(transfer, db_size)) if each]
+        problems = [each for each in (in_pod, self._transfers.reserve(transfer, db_size)) if each]
         if problems:
-            raise SnapshotRefused("; ".join(problems))
+            raise SnapshotRefused(Failure.of(*problems))
         return survivor
 
     async def _choose(self, input: SnapshotInput) -> tuple[Survivor, int]:
@@ -210,7 +213,7 @@ def _directory_errors() -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        raise SnapshotRefused(f"the snapshot cannot be written on {host()}: {error}") from error
+        raise SnapshotRefused(f"the snapshot cannot be written on {host()}", said=str(error)) from error
 
 
 @contextmanager
@@ -221,4 +224,4 @@ def _refused_after_last_attempt() -> Iterator[None]:
     except (CommandFailed, SnapshotDamaged) as error:
         if activity.info().attempt < ATTEMPTS:
             raise
-        raise SnapshotRefused(f"no good snapshot in {ATTEMPTS} attempts: {error}") from error
+        raise SnapshotRefused(error.failure.prefixed(f"no good snapshot in {ATTEMPTS} attempts")) from error

@@ -26,6 +26,7 @@ from replace_etcd.kubernetes.edits.stateful_set import (
     way_to_roll_out,
     would_restart,
 )
+from replace_etcd.models.failure import Failure, as_line
 from replace_etcd.models.in_words import in_words
 from replace_etcd.models.phase import PAST_THE_REMOVAL, REJOINED
 from replace_etcd.models.steps import HoldInput, LeftInPlace, StepInput, StepResult
@@ -135,12 +136,12 @@ class StatefulSetActivities(Activities):
             others = await self._restarted_by(target.update_strategy, stateful_set)
             left = []
             if others and target.update_strategy != strategy_during_replacement(target):
-                left = [f"{on_delete_stays(others)}; {way_to_roll_out(target)}"]
+                left = [Failure(cause=on_delete_stays(others), remedies=[way_to_roll_out(target)])]
             else:
                 # No pod differs from the template, so there is no need to wait for the controller.
                 await self._template.edit(attempt, target, decide, found=stateful_set, waits=False)
             left += await self._restore_service(attempt, target)
-        return LeftInPlace(note="; ".join(left) or in_words(target.update_strategy), left=left)
+        return LeftInPlace.of(*left, note=as_line(*left) or in_words(target.update_strategy))
 
     @step(
         "restore {target.flag.original} and the update strategy", attempt=120, gives_back=True, priority=FIRST
@@ -160,10 +161,10 @@ class StatefulSetActivities(Activities):
                 note = "nothing to do: the StatefulSet was deleted"
                 left = []
             left += await self._restore_service(attempt, target)
-        return LeftInPlace(note="; ".join(left) or note, left=left)
+        return LeftInPlace.of(*left, note=as_line(*left) or note)
 
-    async def _restore_template(self, attempt: Attempt, target: ReplacementTarget) -> list[str]:
-        """Restore the flag, then the update strategy; return a message for each thing that was not restored."""
+    async def _restore_template(self, attempt: Attempt, target: ReplacementTarget) -> list[Failure]:
+        """Restore the flag, then the update strategy; return each thing that was not restored."""
         await self._template.edit(
             attempt, target, lambda found: flag_restoring_patch(found, target) or [touch(found)]
         )
@@ -171,9 +172,11 @@ class StatefulSetActivities(Activities):
         serving = await self._template.restore_strategy(attempt, target)
         left = []
         if flag_of(found, target) != target.flag.original:
-            left.append(f"somebody else has changed the flag, and it stays {flag_of(found, target)}")
+            left.append(
+                Failure(cause=f"somebody else has changed the flag, and it stays {flag_of(found, target)}")
+            )
         if set(serving) - {target.replica}:  # the next compensation reports the replica itself
-            left += [on_delete_stays(serving), str(way_to_roll_out(target))]
+            left.append(Failure(cause=on_delete_stays(serving), remedies=[way_to_roll_out(target)]))
         return left
 
     async def _widen_service(self, attempt: Attempt, target: ReplacementTarget) -> None:
@@ -185,17 +188,15 @@ class StatefulSetActivities(Activities):
                 raise
             report_progress(f"Service {target.service_to_widen} does not name the new member yet: {error}")
 
-    async def _restore_service(self, attempt: Attempt, target: ReplacementTarget) -> list[str]:
-        """Restore the headless Service. If that is impossible, return a message with the remedy instead of failing."""
+    async def _restore_service(self, attempt: Attempt, target: ReplacementTarget) -> list[Failure]:
+        """Restore the headless Service. If that is impossible, return the remedy instead of failing."""
         try:
             await headless_service.restore_headless_service(self._tools, attempt, target)
         except (ClusterError, Unreachable) as error:
             if not isinstance(error, Forbidden | Invalid) and activity.info().attempt < SERVICE_TRIES:
                 raise
-            return [
-                f"Service {target.service_to_widen} still names pods that are not Ready ({error});"
-                f" {headless_service.way_to_restore(target)}"
-            ]
+            stays = f"Service {target.service_to_widen} still names pods that are not Ready"
+            return [error.failure.prefixed(stays).with_remedies(headless_service.way_to_restore(target))]
         return []
 
     async def _restarted_by(self, strategy: Object, stateful_set: Object) -> list[str]:

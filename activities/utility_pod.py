@@ -25,10 +25,12 @@ from replace_etcd.kubernetes.pods.utility_pod import (
 )
 from replace_etcd.kubernetes.shapes.etcdctl_access import credentials_of
 from replace_etcd.kubernetes.shapes.pod_template import NotFound
+from replace_etcd.models.failure import as_line
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.steps import LeftInPlace, StepInput, UtilityPodReady
 from replace_etcd.models.target import UNSEEN, ReplacementTarget
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.planned import with_own_volume
 from replace_etcd.observation.value import Compared
 from replace_etcd.preflight import history
@@ -38,6 +40,7 @@ from replace_etcd.preflight.trials.certificates import check_in_utility_pod
 from replace_etcd.preflight.trials.volume import try_volume
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.recovery.only_copy import compare_with_survivors
+from replace_etcd.runs.situations import failure_of_checks
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import FIRST, report_progress, step
 
@@ -97,7 +100,7 @@ class UtilityPodActivities(Activities):
             for other in [] if target.is_removed or target.source else target.each_replica[1:]:
                 of_history += await self._look_ahead(other)
         checks = [*trial.checks, *of_history]
-        note += "".join(f"; {check.evidence}" for check in checks if check.verdict is Verdict.WARN)
+        note = as_line(note, *(check.evidence for check in checks if check.verdict is Verdict.WARN))
         return UtilityPodReady(
             uid=uid, member_inode=trial.member_inode, checks=checks, keeps_history=keeps_history, note=note
         )
@@ -125,7 +128,7 @@ class UtilityPodActivities(Activities):
                 if input.fence.phase is not Phase.ROLLING_BACK or await self._node_answers(target):
                     raise
                 left = f"pod {name} is deleted, but ends only when {target.node} answers again"
-                return LeftInPlace(note=left, left=[left])
+                return LeftInPlace.of(left, note=left)
         return LeftInPlace()
 
     async def _keeps_history(
@@ -195,8 +198,8 @@ class UtilityPodActivities(Activities):
         except CommandFailed as error:
             if kind_of(error) is not OutcomeKind.FAILED:
                 raise
-            why = f"Secret {target.client_secret} does not let etcdctl administer etcd: {error}"
-            raise PreconditionFailed(why) from error
+            why = f"Secret {target.client_secret} does not let etcdctl administer etcd"
+            raise PreconditionFailed(error.failure.prefixed(why)) from error
 
     async def _wait_until_ready(self, pod: Object) -> None:
         """Wait until the Pod is Ready; `NotYet` names the obstacle, such as an image that cannot be pulled."""
@@ -207,7 +210,7 @@ class UtilityPodActivities(Activities):
             )
         except NotYet as error:
             why = why_not_ready(await self._tools.cluster.get(POD, name, namespace))
-            raise NotYet(f"{error}; {why}" if why else str(error)) from error
+            raise NotYet(error.failure, findings=[why]) from error
 
     async def _node_answers(self, target: ReplacementTarget) -> bool:
         if target.node_uid == UNSEEN:
@@ -235,7 +238,8 @@ class UtilityPodActivities(Activities):
         name = pod["metadata"]["name"]
         if not _is_ours(pod, input):
             raise PreconditionFailed(
-                f"there is a pod {name} that this replacement did not create: delete it, then start again"
+                f"there is a pod {name} that this replacement did not create",
+                remedies=[WayOut.of("delete it").then_start_again()],
             )
         target, sources = input.target, pod["spec"].get("volumes") or []
         if mounts_data(target) and not any(_has_source(each, target.data_volume.source) for each in sources):
@@ -246,8 +250,8 @@ class UtilityPodActivities(Activities):
         trial = await try_volume(self._tools.cluster, target, pod, run)
         if not mounts_data(target):  # the Pod has an emptyDir instead, so only its tools matter
             trial = VolumeTrial([check for check in trial.checks if check.name == WIPE and _refuses(check)])
-        if refusals := [f"{check.evidence} ({check.way_out})" for check in trial.checks if _refuses(check)]:
-            raise (NoProgress if target.is_removed else PreconditionFailed)("; ".join(refusals))
+        if refusals := [check for check in trial.checks if _refuses(check)]:
+            raise (NoProgress if target.is_removed else PreconditionFailed)(failure_of_checks(refusals))
         return trial
 
 

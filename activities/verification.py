@@ -8,10 +8,12 @@ from replace_etcd.etcd.etcdctl import known_to_corrupt
 from replace_etcd.etcd.health import ClusterHealth, read_health
 from replace_etcd.etcd.keyspace import hash_difference
 from replace_etcd.etcd.survivors import Survivors, pods_of_survivors
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.plan import Member
 from replace_etcd.models.result import EtcdNow
 from replace_etcd.models.steps import MembersSeen, NewMemberInput
 from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.record.fence import fenced
 from replace_etcd.record.traces import traces_of
 from replace_etcd.runtime.gather import gather
@@ -48,7 +50,7 @@ class VerificationActivities(Activities):
         if activity.info().attempt >= HASH_ATTEMPTS:
             await must_have_data_of_survivors(self._survivors, target, health)
         if problems := [*health_problems(health, target, input.new_member_id), *objects]:
-            raise NotYet("; ".join(problems))
+            raise NotYet(Failure.of(*problems))
         note = f"{target.voters} started voters, equal hashkv, nothing left behind"
         if evicted := [pod for pod in pods_of_survivors(target) if pod not in survivors]:
             note += f"; {', '.join(evicted)} was evicted by somebody else, and waits for a node"
@@ -66,13 +68,21 @@ async def must_have_data_of_survivors(
         return
     new = health.statuses[target.replica]
     known = (
-        f"; etcd {new.version} is known to corrupt data when killed" if known_to_corrupt(new.version) else ""
+        f"etcd {new.version} is known to corrupt data when killed" if known_to_corrupt(new.version) else ""
     )
-    removal = etcd.by_hand(target, survivors[0], ["member", "remove", new.member_id])
     raise NewMemberDiffers(
-        f"{target.replica} serves other data than the survivors, which agree; {health.difference}{known};"
-        " while the survivors are healthy, remove it, so that it can be replaced once more"
-        f" (etcd refuses for 5 s after the start of a member): {removal}"
+        f"{target.replica} serves other data than the survivors, which agree",
+        findings=[health.difference, known],
+        remedies=[way_to_remove(etcd, target, new.member_id)],
+    )
+
+
+def way_to_remove(etcd: Survivors, target: ReplacementTarget, member_id: str) -> WayOut:
+    """Return the remedy for a new member with wrong data."""
+    return WayOut.of(
+        "while the survivors are healthy, remove it, so that it can be replaced once more"
+        " (etcd refuses for 5 s after the start of a member)",
+        etcd.command_by_hand(target, target.survivors[0].pod, ["member", "remove", member_id]),
     )
 
 

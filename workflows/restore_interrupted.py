@@ -190,7 +190,7 @@ class RestoreInterruptedReplacement:
             return [ended, before, steps.restoration]
         removed = settled.is_removed
         stays = taken.target.what_stays(taken.furthest, removed=removed)
-        more = await compensations.rest_safely(removed=removed)
+        more = await compensations.leave_safe_state(removed=removed)
         statements: list[Statement] = [ended, before, *stays, "the next start continues from there", more]
         await steps.run_compensation(
             Record.close_replacement_record, outcome=Outcome.INTERRUPTED, reason=reason_from(*statements)

@@ -33,6 +33,14 @@ def _commit_index(self: Any) -> int:
     return int(found[1]) if found else 0
 
 
+def _by_hand(self: Any, place: Any, pod: str, arguments: list[str]) -> str:
+    return str(self.command_by_hand(place, pod, arguments))
+
+
+def _refusal(self: Any, transfer: Any, db_size: int) -> str:
+    return str(self.reserve(transfer, db_size) or "")
+
+
 NAMES = OldNames(
     moved={
         **refiled("activities", {"etcd": "keyspace survivors"}),
@@ -224,6 +232,7 @@ NAMES = OldNames(
         },
         "activities.stateful_set.StatefulSetActivities": {"strategy_back": _strategy_back},
         "replace_etcd.etcd.client.EtcdClient": {
+            "by_hand": _by_hand,
             "having_asked": "prefetch",
             "having_asked_through": "prefetch_through",
             "known_answer": "prefetched_result",
@@ -267,6 +276,7 @@ NAMES = OldNames(
         },
         "replace_etcd.snapshot.in_pod.SnapshotInPod": {"look": "status", "make_room": "clean_up"},
         "replace_etcd.snapshot.on_worker.Transfer": {"to_come": "missing"},
+        "replace_etcd.snapshot.on_worker.Transfers": {"refusal": _refusal},
         "replace_etcd.step.StepOptions": {"order": "input"},
     },
     classes_with_keywords=(

@@ -108,6 +108,10 @@ async def _wait_for_node_down(self: Any, limit: Any, why: Any) -> Any:
     return confirmation
 
 
+async def _rest_safely(self: Any, *, removed: bool) -> str:
+    return str(await self.leave_safe_state(removed=removed))
+
+
 def _procedures() -> Any:
     return import_module("workflows.replacement.procedures").PROCEDURES
 
@@ -204,6 +208,7 @@ NAMES = OldNames(
             "hold_for_node": _hold_for_node,
             "wait_for_node_down": _wait_for_node_down,
         },
+        "workflows.replacement.compensations.Compensations": {"rest_safely": _rest_safely},
         "workflows.replacement.parent.Parent": {"tell": "notify"},
         "workflows.replacement.removal_state.Removal": {"has_way_back": "can_roll_back"},
         "workflows.replacement.steps.Steps": {

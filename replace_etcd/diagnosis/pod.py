@@ -4,13 +4,15 @@ The checks follow the lifecycle of a pod: created, scheduled, admitted by the ku
 `process.py` diagnoses a container that has started.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime
+from typing import Self
 
 from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.etcd_log import last_lines
 from replace_etcd.diagnosis.quoting import quoted
 from replace_etcd.models.etcd_diagnosis import Cause
+from replace_etcd.models.failure import Failure, as_line
 from replace_etcd.observation.replica import BACK_OFF
 from replace_etcd.observation.value import MemberEvidence
 
@@ -38,6 +40,14 @@ class Finding:
     cause: Cause
     text: str
     log: tuple[str, ...] = ()
+    parts: Failure | None = field(default=None, compare=False)
+    """What `text` was rendered from, if it quotes Kubernetes or etcd."""
+
+    @classmethod
+    def quoting(cls, cause: Cause, clause: str, quote: str, *more: str, log: tuple[str, ...] = ()) -> Self:
+        """Return a finding whose clause is followed by a quotation from `quoted`, and by further statements."""
+        parts = Failure(cause=clause, said=quote.strip("`"), findings=[*more])
+        return cls(cause, as_line(f"{clause} ({quote})", *more), log, parts)
 
 
 def why_not_started(member: MemberEvidence) -> Finding | None:
@@ -47,10 +57,11 @@ def why_not_started(member: MemberEvidence) -> Finding | None:
         text = f"is unavailable because its node is down: {member.node.name} {state}"
         return Finding(Cause.NODE_DOWN, text)
     if member.pod is None:
-        why = f"; for the reason, describe statefulset {member.name.rpartition('-')[0]}"
         if member.events:
-            why = f": the StatefulSet cannot create it ({quoted(member.events[-1]['message'])})"
-        return Finding(Cause.NO_POD, f"has no pod{why}")
+            said = quoted(member.events[-1]["message"])
+            return Finding.quoting(Cause.NO_POD, "has no pod: the StatefulSet cannot create it", said)
+        stateful_set = member.name.rpartition("-")[0]
+        return Finding(Cause.NO_POD, f"has no pod; for the reason, describe statefulset {stateful_set}")
     return (
         _terminating(member.pod)
         or _unscheduled(member, member.pod)
@@ -76,12 +87,13 @@ def _unscheduled(member: MemberEvidence, pod: Object) -> Finding | None:
     scheduled = next((condition for condition in conditions if condition["type"] == "PodScheduled"), None)
     if scheduled is None:
         return Finding(Cause.STARTING, "waits for the scheduler")
-    text = (
-        f"cannot be scheduled ({quoted(scheduled.get('message') or scheduled.get('reason') or 'no reason')})"
-    )
+    said = quoted(scheduled.get("message") or scheduled.get("reason") or "no reason")
+    more = []
     if member.node and member.node.taints:
-        text += f"; its volume is on {member.node.name}, which has the taints {', '.join(member.node.taints)}"
-    return Finding(Cause.UNSCHEDULABLE, text)
+        more.append(
+            f"its volume is on {member.node.name}, which has the taints {', '.join(member.node.taints)}"
+        )
+    return Finding.quoting(Cause.UNSCHEDULABLE, "cannot be scheduled", said, *more)
 
 
 def _rejected(pod: Object) -> Finding | None:
@@ -89,7 +101,9 @@ def _rejected(pod: Object) -> Finding | None:
     status = pod.get("status") or {}
     if status.get("phase") != "Failed" or not status.get("reason"):
         return None
-    return Finding(Cause.REJECTED_BY_NODE, f"was evicted or rejected by the kubelet ({_reason_of(status)})")
+    return Finding.quoting(
+        Cause.REJECTED_BY_NODE, "was evicted or rejected by the kubelet", _reason_of(status)
+    )
 
 
 def _initializing(member: MemberEvidence) -> Finding | None:
@@ -121,16 +135,16 @@ def _waiting(member: MemberEvidence, status: Object) -> Finding | None:
         return None
     if reason in IMAGE_REASONS:
         said = _pull_error(member) or _reason_of(waiting)
-        text = f"does not start: the image {status.get('image')} cannot be pulled ({said})"
-        return Finding(Cause.IMAGE, text)
+        text = f"does not start: the image {status.get('image')} cannot be pulled"
+        return Finding.quoting(Cause.IMAGE, text, said)
     if reason not in BEING_CREATED:
-        text = f"does not start: its container {status['name']} cannot be started ({_reason_of(waiting)})"
-        return Finding(Cause.CONTAINER, text)
+        text = f"does not start: its container {status['name']} cannot be started"
+        return Finding.quoting(Cause.CONTAINER, text, _reason_of(waiting))
     obstacles = [event for event in member.events if event.get("reason") not in _IRRELEVANT_EVENT_REASONS]
     if not obstacles:
         return Finding(Cause.STARTING, "is starting")
     cause, text = CREATION_EVENTS.get(obstacles[-1].get("reason", ""), (Cause.CONTAINER, "the kubelet warns"))
-    return Finding(cause, f"does not start: {text} ({_reason_of(obstacles[-1])})")
+    return Finding.quoting(cause, f"does not start: {text}", _reason_of(obstacles[-1]))
 
 
 _IRRELEVANT_EVENT_REASONS = (

@@ -86,14 +86,14 @@ def _previous_log_is_more_informative(logs: Logs) -> bool:
 
 def _finding_from_log(symptom: str, logged: LogFinding) -> Finding:
     cause, text = TROUBLES[logged.trouble]
-    return Finding(cause, f"{symptom}: {text} ({quoted(logged.quote)})")
+    return Finding.quoting(cause, f"{symptom}: {text}", quoted(logged.quote))
 
 
 def _diagnose_running(member: MemberEvidence, now: datetime) -> Finding:
     symptom, logs = "runs, but does not answer", member.logs
     said = member.answer.words if member.answer else ""
     if _CERTIFICATE_ERROR.search(said):
-        return Finding(Cause.CERTIFICATE, f"{symptom}: a certificate is not usable ({quoted(said)})")
+        return Finding.quoting(Cause.CERTIFICATE, f"{symptom}: a certificate is not usable", quoted(said))
     if logged := read_log(logs.recent):
         return _finding_from_log(symptom, logged)
     return Finding(Cause.HANGS, symptom) if logs.unread else _hangs_or_starts(member, now)
@@ -123,7 +123,7 @@ def _diagnose_exited(member: MemberEvidence, logged: LogFinding | None) -> Findi
     ended = last_termination(member.container_status)
     if ended.get("reason") in NOT_STARTED:
         said = quoted(ended.get("message") or describe_exit(ended))
-        return Finding(Cause.CONTAINER, f"does not start: its command cannot be run ({said})")
+        return Finding.quoting(Cause.CONTAINER, "does not start: its command cannot be run", said)
     if ended.get("reason") == "OOMKilled":
         return _diagnose_kill(member, ended)
     error = last_error(member.logs.current)
@@ -148,7 +148,7 @@ def _diagnose_crash(member: MemberEvidence, ended: Object, error: str | None) ->
         said = f": {quoted(lines[-1])}" if lines else ", without a log"
         return Finding(Cause.CONTAINER, f"exits before etcd starts ({describe_exit(ended)}{said})", lines)
     said = quoted(error) if error else describe_exit(ended)
-    return Finding(Cause.UNKNOWN_ERROR, f"crashes with an unrecognized error ({said})", lines)
+    return Finding.quoting(Cause.UNKNOWN_ERROR, "crashes with an unrecognized error", said, log=lines)
 
 
 def _diagnose_kill(member: MemberEvidence, ended: Object) -> Finding:

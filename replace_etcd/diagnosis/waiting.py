@@ -15,6 +15,7 @@ from replace_etcd.errors import CannotStart, NotYet, RecordGone
 from replace_etcd.etcd.progress import TRANSIENT_ERRORS, Progress, Reached
 from replace_etcd.kubernetes.edits.stateful_set import read_stateful_set
 from replace_etcd.models.etcd_diagnosis import Cause, MemberDiagnosis
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.target import UNSEEN, ReplacementTarget
 from replace_etcd.observation.replica import collect_member, now_of, with_node
 from replace_etcd.observation.value import MemberEvidence
@@ -50,6 +51,7 @@ class PodWatch:
         self._target = target
         self._due = time.monotonic() + DIAGNOSIS_SECONDS
         self._found: MemberDiagnosis | None = None
+        self._failure: Failure | None = None
         self._since = 0.0
         """When the current cause was first diagnosed, by the monotonic clock."""
         self.waiting_cannot_help = False
@@ -64,6 +66,10 @@ class PodWatch:
             self._due = time.monotonic() + DIAGNOSIS_SECONDS
         return self._found
 
+    async def failure(self, pod: str, *, at_once: bool = False) -> Failure | None:
+        """Return the newest diagnosis with its remedy; None while nothing is known to be wrong."""
+        return self._failure if await self.diagnosis(pod, at_once=at_once) else None
+
     async def _refresh(self, name: str) -> None:
         cluster, target = self._tools.cluster, self._target
         member = MemberEvidence(name, target.container, await cluster.get(POD, name, target.user_cluster))
@@ -75,11 +81,13 @@ class PodWatch:
         finding = why_not_started(member) or why_silent(member, now_of(cluster))
         if finding.cause is Cause.HANGS or (finding.cause is Cause.STARTING and member.is_running):
             # A member that is receiving its snapshot does not answer either; the step reports that case itself.
-            self._found, self.waiting_cannot_help = None, False
+            self._found = None
+            self.waiting_cannot_help = False
             return
         if self._found is None or self._found.cause is not finding.cause:
             self._since = time.monotonic()
         self._found = diagnose_member(finding, member, await read_stateful_set(self._tools, target))
+        self._failure = failure_of_member(finding, self._found)
         self.waiting_cannot_help = needs_a_person(finding, member, time.monotonic() - self._since)
 
 
@@ -95,9 +103,11 @@ def needs_a_person(finding: Finding, member: MemberEvidence, seconds: float) -> 
     return has_crashed and status.get("restartCount", 0) >= RESTART_LIMITS.get(finding.cause, float("inf"))
 
 
-def describe_with_remedy(found: MemberDiagnosis) -> str:
-    """Format the diagnosis of a member, followed by its remedy."""
-    return f"{found}; {found.way_out}" if found.way_out else str(found)
+def failure_of_member(finding: Finding, found: MemberDiagnosis) -> Failure:
+    """Return the diagnosis that was made from this finding as a failure, with the remedy."""
+    parts = finding.parts or Failure(cause=finding.text)
+    remedies = [found.way_out] if found.way_out else []
+    return parts.model_copy(update={"cause": f"{found.pod} {parts.cause}", "remedies": remedies})
 
 
 def with_diagnosis(reached: Reached, tools: Toolbox, target: ReplacementTarget, pod: str = "") -> Reached:
@@ -115,13 +125,11 @@ def with_diagnosis(reached: Reached, tools: Toolbox, target: ReplacementTarget, 
         except RecordGone:
             raise
         except TRANSIENT_ERRORS as error:
-            seen = str(error)
-        found = await watch.diagnosis(pod or target.replica)
-        if found and watch.waiting_cannot_help:
-            raise CannotStart(
-                f"the new member cannot join, and waiting does not help: {describe_with_remedy(found)}"
-            )
-        raise NotYet(describe_with_remedy(found) if found else seen)
+            seen = error.failure
+        failure = await watch.failure(pod or target.replica)
+        if failure and watch.waiting_cannot_help:
+            raise CannotStart(failure.prefixed("the new member cannot join, and waiting does not help"))
+        raise NotYet(failure or seen)
 
     return watched
 
@@ -132,8 +140,8 @@ async def explaining_timeout(tools: Toolbox, target: ReplacementTarget, pod: str
     try:
         yield
     except NotYet as error:
-        found = await PodWatch(tools, target).diagnosis(pod, at_once=True)
-        raise NotYet(f"{error}; {describe_with_remedy(found)}" if found else str(error)) from error
+        diagnosed = await PodWatch(tools, target).failure(pod, at_once=True)
+        raise NotYet(Failure.of(error.failure, diagnosed or "")) from error
 
 
 def _node_of(pod: Object | None) -> str:

@@ -35,6 +35,7 @@ from replace_etcd.etcd.etcdctl import (
 from replace_etcd.etcd.fixed_endpoint import SHORTEST_SECONDS, STATUS_OF_ALL, only_of_own_member, status_at
 from replace_etcd.kubernetes.pods.client_pod import CONTAINER, access_in_client_pod, client_pod_name
 from replace_etcd.kubernetes.shapes.etcdctl_access import documented_access
+from replace_etcd.models.commands import EtcdctlInPod
 from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import Target
 from replace_etcd.models.target import EtcdctlAccess, ReplacementTarget
@@ -153,14 +154,17 @@ class EtcdClient:
         access = access_in_client_pod(place, self.tools.settings)
         return await self._client_pod.execute(place, command(access), arguments, seconds=limit)
 
-    def by_hand(self, place: Place, pod: str, arguments: list[str]) -> str:
-        """Return the `kubectl exec` command line with which a person does the same as `run`."""
-        access, where = self._access(place), f"{pod} -c {place.container}"
+    def command_by_hand(self, place: Place, pod: str, arguments: list[str]) -> EtcdctlInPod:
+        """Return the command with which a person does the same as `run`."""
+        access = self._access(place)
+        runs_in = pod
+        container = place.container
         if isinstance(place, Target) and needs_client_pod(place, arguments):
             access = access_in_client_pod(place, self.tools.settings)
-            where = f"{client_pod_name(self.tools.settings)} -c {CONTAINER}"
-        command = etcdctl(arguments, access, endpoint=access.endpoint_in(pod), seconds=BY_HAND_SECONDS)
-        return f"kubectl -n {place.user_cluster} exec {where} -- {shlex.join(command)}"
+            runs_in = client_pod_name(self.tools.settings)
+            container = CONTAINER
+        words = etcdctl(arguments, access, endpoint=access.endpoint_in(pod), seconds=BY_HAND_SECONDS)
+        return EtcdctlInPod(namespace=place.user_cluster, pod=runs_in, container=container, words=words)
 
     def _access(self, place: Place) -> EtcdctlAccess:
         return place.etcdctl or documented_access(self.tools.settings)

@@ -24,6 +24,7 @@ from replace_etcd.kubernetes.pods.client_pod import (
 from replace_etcd.kubernetes.pods.utility_pod import has_started, why_not_ready
 from replace_etcd.models.recovery import Target
 from replace_etcd.models.target import EtcdctlAccess
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.toolbox import Toolbox
 
 READY_SECONDS = 60.0
@@ -72,9 +73,8 @@ class ClientPod:
             await self._must_be_ready(target)
         except ReplacementError as error:
             is_permanent = isinstance(error, NotYet | Forbidden | Invalid)
-            raise (NotStarted if is_permanent else NotSent)(
-                f"etcdctl needs pod {self._name}: {error}"
-            ) from error
+            failure = error.failure.prefixed(f"etcdctl needs pod {self._name}")
+            raise (NotStarted if is_permanent else NotSent)(failure) from error
         is_read_only = arguments[0] in READ_ONLY_COMMANDS or arguments[:2] in TRIED_WITHOUT_ROOT
         if not is_read_only and time.monotonic() - began > MAX_WAIT_SECONDS:
             raise NotSent(f"pod {self._name} had to start first; now the command can be sent")
@@ -97,7 +97,7 @@ class ClientPod:
             await cluster.wait_for(POD, self._name, namespace, has_started, seconds=READY_SECONDS)
         except NotYet as error:
             why = why_not_ready(await cluster.get(POD, self._name, namespace))
-            raise NotYet(f"{error}; {why}" if why else str(error)) from error
+            raise NotYet(error.failure, findings=[why]) from error
 
     async def _has_usable_node(self, pod: Object) -> bool:
         """Whether the Pod is unscheduled, or its node is not known to have failed."""
@@ -111,7 +111,10 @@ class ClientPod:
         """Return the client Pod, or None; `NotYet` if a pod of that name was not created by replace-etcd."""
         pod = await self._tools.cluster.get(POD, self._name, namespace)
         if pod is not None and not is_owned_by_record(pod, self._tools.settings):
-            raise NotYet(f"there is a pod {self._name} that replace-etcd did not create: delete it")
+            raise NotYet(
+                f"there is a pod {self._name} that replace-etcd did not create",
+                remedies=[WayOut.of("delete it")],
+            )
         return pod
 
     async def _create(self, target: Target) -> None:

@@ -52,7 +52,7 @@ def status_at(url: str, of_all: CommandResult, *, may_be_removed: bool) -> Comma
     """
     entries = _entries(of_all)
     if not entries:
-        raise NotYet(f"{url} could not be probed: {error_message(of_all.stderr)}")
+        raise NotYet(f"{url} could not be probed", said=error_message(of_all.stderr))
     if wanted := [each for each in entries if each["Endpoint"] == url]:
         return CommandResult(json.dumps(wanted), "", 0)
     if url not in of_all.stderr and not may_be_removed:

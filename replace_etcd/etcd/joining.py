@@ -22,6 +22,7 @@ from replace_etcd.kubernetes.edits.patches import ChangePermit
 from replace_etcd.models.plan import Member
 from replace_etcd.models.steps import MemberAdded
 from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.step import report_progress
 from replace_etcd.toolbox import Toolbox
 
@@ -72,8 +73,9 @@ async def add_until_listed(
                     await asyncio.sleep(POLL_SECONDS)
     except TimeoutError:
         raise OutcomeUnknown(
-            f"etcd has not added {target.member_name} within {ADD_SECONDS:.0f} s: {last_error};"
-            " check that all other members run and reach each other"
+            f"etcd has not added {target.member_name} within {ADD_SECONDS:.0f} s",
+            said=last_error,
+            remedies=[WayOut.of("check that all other members run and reach each other")],
         ) from None
 
 
@@ -104,7 +106,7 @@ async def wait_for_image(
     except CannotStart:
         raise
     except NoProgress as error:
-        raise NotYet(str(error)) from error
+        raise NotYet(error.failure) from error
     return found
 
 
@@ -184,7 +186,7 @@ async def promote(
     if learner.value is not None:
         distance = describe_lag(learner.value, survivor)
         progress.see_lag(_lag(learner.value, survivor))
-    progress.report(f"{distance}; {progress.last_refusal}")
+    progress.report(distance)
     return False
 
 

@@ -8,6 +8,7 @@ from replace_etcd.errors import NotYet
 from replace_etcd.etcd.client import EtcdClient, Place, output_of
 from replace_etcd.etcd.command_results import error_message
 from replace_etcd.etcd.etcdctl import HashKv, parse_hash
+from replace_etcd.models.failure import Failure
 from replace_etcd.runtime.gather import gather
 
 NEWEST_HASH = ["endpoint", "hashkv", "-w", "json"]
@@ -23,18 +24,18 @@ async def hash_difference(etcd: EtcdClient, place: Place, pods: Sequence[str]) -
 
 async def read_hashes(etcd: EtcdClient, place: Place, pods: Sequence[str]) -> dict[str, HashKv]:
     """Return the members' hashes at one revision, by pod; `NotYet` if no comparable hashes can be read in time."""
-    why = ""
+    why = Failure(cause="")
     try:
         async with asyncio.timeout(HASH_SECONDS):
             for _ in range(HASH_TRIES):
                 try:
                     return await _comparable_hashes(etcd, place, pods)
                 except NotYet as error:
-                    why = str(error)
+                    why = error.failure
                 await asyncio.sleep(HASH_PAUSE_SECONDS)
     except TimeoutError:
         raise NotYet(f"hashkv of {', '.join(pods)} takes more than {HASH_SECONDS:.0f} s") from None
-    raise NotYet(f"hashkv of {', '.join(pods)} could not be compared at one revision: {why}")
+    raise NotYet(why.prefixed(f"hashkv of {', '.join(pods)} could not be compared at one revision"))
 
 
 async def _comparable_hashes(etcd: EtcdClient, place: Place, pods: Sequence[str]) -> dict[str, HashKv]:
@@ -52,7 +53,7 @@ async def _comparable_hashes(etcd: EtcdClient, place: Place, pods: Sequence[str]
     answers = await gather(*(etcd.ask(place, pod, question) for pod in others))
     for pod, answer in zip(others, answers, strict=True):
         if answer.exit_code != 0:
-            raise NotYet(f"{pod}: {error_message(answer.stderr)}")
+            raise NotYet(pod, said=error_message(answer.stderr))
         other = hashes[pod] = parse_hash(answer.stdout)
         if other.compact_revision != own.compact_revision:
             raise NotYet(f"{first} is compacted at {own.compact_revision}, {pod} at {other.compact_revision}")

@@ -58,7 +58,9 @@ class Learner:
             return self.replica
         if found is not None and has_ended(found):
             await self.delete()
-            raise NotYet(f"pod {self.name} has ended: {found['status'].get('message') or 'no reason given'}")
+            raise NotYet(
+                f"pod {self.name} has ended", said=found["status"].get("message") or "no reason given"
+            )
         if found is None:
             named = [each.model_copy(update={"name": each.name or self.member_name}) for each in members]
             manifest = learner_pod(

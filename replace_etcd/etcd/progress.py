@@ -16,6 +16,7 @@ from replace_etcd.errors import (
     RecordGone,
     Unreachable,
 )
+from replace_etcd.models.failure import Failure, as_line
 from replace_etcd.runtime.backoff import pause_after
 from replace_etcd.step import report_progress
 from replace_etcd.toolbox import Toolbox
@@ -36,18 +37,19 @@ class Progress:
     """Tracks when a wait last made progress, and raises `NoProgress` if that is too long ago."""
 
     def __init__(self, what: str, seconds: float) -> None:
-        self._what, self._seconds = what, seconds
+        self._what = what
+        self._seconds = seconds
         self._seen: set[object] = set()
         self._least_lag = math.inf
         self._since = time.monotonic()
-        self.last_report = "no state was observed yet"
+        self.last_report: Failure | str = "no state was observed yet"
         self.last_refusal = ""
-        """The last refusal of the awaited change. A timeout quotes it, whatever was reported afterwards."""
+        """The last refusal of the awaited change. Every later report quotes it, and so does a timeout."""
 
-    def report(self, text: str) -> None:
+    def report(self, text: Failure | str) -> None:
         """Report the current state. If the wait times out, the last report is given as the reason."""
         self.last_report = text
-        report_progress(text)
+        report_progress(as_line(text, self.last_refusal))
 
     def see(self, sign: object) -> None:
         """Note an observed value, such as a stage. A value that was not seen before counts as progress."""
@@ -58,13 +60,14 @@ class Progress:
     def see_lag(self, entries: int) -> None:
         """Note how many raft entries a member is behind. Only a new minimum is progress, as writes raise any index."""
         if entries < self._least_lag:
-            self._least_lag, self._since = entries, time.monotonic()
+            self._least_lag = entries
+            self._since = time.monotonic()
 
-    def must_be_progressing(self, why: str) -> None:
+    def must_be_progressing(self, why: Failure | str) -> None:
         """Raise `NoProgress` if there has been no progress for too long."""
         if time.monotonic() - self._since > self._seconds:
-            refusal = "" if self.last_refusal in why else f"; {self.last_refusal}"
-            raise NoProgress(f"{self._what}: no progress for {self._seconds:.0f} s; {why}{refusal}")
+            cause = f"{self._what}: no progress for {self._seconds:.0f} s"
+            raise NoProgress(Failure.of(cause, why, self.last_refusal))
 
 
 Reached = Callable[[Progress], Awaitable[bool]]
@@ -73,7 +76,8 @@ Reached = Callable[[Progress], Awaitable[bool]]
 
 async def wait_until(reached: Reached, what: str, *, tools: Toolbox, seconds: float) -> None:
     """Poll `reached` until it returns True; `NoProgress` after `seconds` without progress."""
-    progress, began = Progress(what, seconds), time.monotonic()
+    progress = Progress(what, seconds)
+    began = time.monotonic()
     while True:
         try:
             async with tools.questions:
@@ -83,7 +87,7 @@ async def wait_until(reached: Reached, what: str, *, tools: Toolbox, seconds: fl
         except RecordGone:  # this attempt may no longer act; the next attempt re-creates the record
             raise
         except TRANSIENT_ERRORS as error:
-            why = str(error)
-            report_progress(f"waiting for {what}: {why}")
+            why = error.failure
+            report_progress(as_line(why.prefixed(f"waiting for {what}"), progress.last_refusal))
         progress.must_be_progressing(why)
         await asyncio.sleep(pause_after(time.monotonic() - began))

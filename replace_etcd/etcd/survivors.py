@@ -33,6 +33,7 @@ from replace_etcd.etcd.etcdctl import (
     parse_members,
 )
 from replace_etcd.etcd.health import largest_group_with_leader, read_statuses, unplanned_members
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import Target
 from replace_etcd.models.result import EtcdNow
@@ -201,11 +202,11 @@ class Survivors(EtcdClient):
             await self.prefetch_through(target, pods[0], ENDPOINT_STATUS), target, pods
         )
         if others := unplanned_members(health, target):
-            raise PreconditionFailed("; ".join(others))
+            raise PreconditionFailed(Failure.of(*others))
         for pod, answer in health.silent.items():
             if answer.error is not None and not isinstance(answer.error, CommandFailed):
                 raise answer.error
-            raise NotYet(f"survivor {pod} does not answer: {answer.words}") from answer.error
+            raise NotYet(f"survivor {pod} does not answer", said=answer.words) from answer.error
         for pod, status in health.statuses.items():
             if status.leader_id == NOBODY:
                 raise NotYet(f"survivor {pod} has no leader right now")

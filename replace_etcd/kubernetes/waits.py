@@ -27,7 +27,7 @@ async def wait_for(
         try:
             return await tools.cluster.wait_for(*place, holds, seconds=seconds, after=after)
         except NotYet as error:
-            raise NotYet(f"waited {seconds:.0f} s until {until}{why and f': {why}'}") from error
+            raise NotYet(f"waited {seconds:.0f} s until {until}", said=why) from error
 
 
 async def until_gone(

@@ -6,6 +6,7 @@ from replace_etcd.diagnosis.whose_data import way_to_decide
 from replace_etcd.errors import NoProgress, PreconditionFailed
 from replace_etcd.kubernetes.edits.stateful_set import stateful_set_name
 from replace_etcd.kubernetes.pods.wipe import HISTORY, old_data_on_volume
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.observation.value import Compared
@@ -70,7 +71,7 @@ def _deleted(evidence: str) -> OldHistory:
     return OldHistory(False, Check.of(OLD_HISTORY, Verdict.WARN, f"{evidence}; {NO_PLACE}, so it is deleted"))
 
 
-def _question(target: ReplacementTarget, evidence: str, compared: Compared) -> str:
+def _question(target: ReplacementTarget, evidence: str, compared: Compared) -> Failure:
     """The next start keeps this run's procedure, because the default may drain a node."""
     way_out = way_to_decide(
         target.user_cluster,
@@ -81,4 +82,4 @@ def _question(target: ReplacementTarget, evidence: str, compared: Compared) -> s
         start_options=procedure_of(target).start_options(target),
     )
     sides = f". {compared.own}, and {compared.majority}" if compared.own else ""
-    return f"{evidence}{sides}; {way_out}"
+    return Failure(cause=f"{evidence}{sides}", remedies=[way_out])

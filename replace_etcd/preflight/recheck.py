@@ -5,7 +5,7 @@ raise `PreconditionFailed` with every reason, and the run rolls back. Deviations
 node that is unreachable for some seconds) raise `NotYet`, and the recheck is retried.
 """
 
-from replace_etcd.errors import Forbidden, Invalid, NotYet, PreconditionFailed
+from replace_etcd.errors import Forbidden, Invalid, NotYet, PreconditionFailed, ReplacementError
 from replace_etcd.etcd.etcdctl import Alarm
 from replace_etcd.etcd.health import read_health
 from replace_etcd.etcd.survivors import Survivors, pods_of_survivors
@@ -14,6 +14,7 @@ from replace_etcd.kubernetes.edits.stateful_set import must_be_edited, read_stat
 from replace_etcd.kubernetes.placement.storage import claim_problem
 from replace_etcd.kubernetes.pods.new_pod import lasting_finalizers, new_pod, try_admission
 from replace_etcd.kubernetes.pods.utility_pod import utility_pod_name
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.observation.planned import PlannedObjects, observe_planned, read_kept_budget
 from replace_etcd.observation.reading import or_unread
@@ -48,15 +49,18 @@ async def recheck_before_change(
     health, errors = await gather(
         read_health(survivors, target, pods, listed_by=pods), _recheck_objects(tools, target, moment)
     )
-    permanent = [
-        *(str(each) for each in errors if isinstance(each, LASTING)),
+    permanent: list[Failure | str] = [
+        *(_failure_of(each) for each in errors if isinstance(each, LASTING)),
         *permanent_changes(health, target),
     ]
     if permanent:
-        raise PreconditionFailed(f"before the {moment.value}: {'; '.join(permanent)}")
-    temporary = [*map(str, errors), *temporary_changes(health, target, moment)]
+        raise PreconditionFailed(Failure.of(*permanent).prefixed(f"before the {moment.value}"))
+    temporary: list[Failure | str] = [
+        *(_failure_of(each) for each in errors),
+        *temporary_changes(health, target, moment),
+    ]
     if temporary:
-        raise NotYet(f"before the {moment.value}: {'; '.join(temporary)}")
+        raise NotYet(Failure.of(*temporary).prefixed(f"before the {moment.value}"))
     return health.alarms or []
 
 
@@ -65,6 +69,10 @@ async def must_keep_quorum(tools: Toolbox, target: ReplacementTarget) -> None:
     procedure = procedure_of(target)
     if procedure.relies_on_budget(target):
         must_protect_quorum(target, procedure, await read_kept_budget(tools, target))
+
+
+def _failure_of(error: Exception) -> Failure | str:
+    return error.failure if isinstance(error, ReplacementError) else str(error)
 
 
 async def _recheck_objects(tools: Toolbox, target: ReplacementTarget, moment: Moment) -> list[Exception]:
@@ -111,6 +119,6 @@ async def _try_new_pod(
             refused = (await try_admission(tools.cluster, pod, ending)).refused
         problems += problems_of_new_pod(seen, pod, [*pods.values()], refused)
     if any(problems):
-        raise PreconditionFailed("; ".join(filter(None, problems)))
+        raise PreconditionFailed(Failure.of(*problems))
     if has_stopped and pod is not None and (gates := pod["spec"].get("schedulingGates")):
         raise NotYet(f"the new pod still has the scheduling gate {', '.join(gate['name'] for gate in gates)}")

@@ -10,6 +10,7 @@ from replace_etcd.cluster import CONFIG_MAP, Object
 from replace_etcd.errors import Forbidden, UnknownRecord
 from replace_etcd.kubernetes.edits.scale import is_stopped_by_recovery
 from replace_etcd.kubernetes.pods.member_pods import pod_names
+from replace_etcd.models.commands import ours
 from replace_etcd.models.phase import IRREVERSIBLE
 from replace_etcd.models.phase_tables import ADDITION, RESTORE
 from replace_etcd.models.record import Record
@@ -45,9 +46,7 @@ async def unfinished_recovery(tools: Toolbox, stateful_set: Object) -> Unfinishe
     except UnknownRecord as error:
         return UnfinishedRecovery(
             f"a recovery may hold {namespace}/{name}: {error}",
-            WayOut(
-                sentence=f"do not scale {name} yourself; continue with the release that has begun the recovery"
-            ),
+            WayOut.of(f"do not scale {name} yourself; continue with the release that has begun the recovery"),
         )
     except (Forbidden, KeyError, ValueError):  # the annotation still shows the recovery
         record = None
@@ -69,13 +68,13 @@ async def unfinished_recovery(tools: Toolbox, stateful_set: Object) -> Unfinishe
 
 def how_to_continue(namespace: str, name: str, record: Record | None) -> WayOut:
     """Return the command that finishes the switch; before the switch, it rolls back and plans again."""
-    is_undo = record and record.action is Action.UNDO
-    command = f"replace-etcd recover --user-cluster {namespace} --stateful-set {name}"
+    is_undo = record is not None and record.action is Action.UNDO
+    command = ours("recover", user_cluster=namespace, stateful_set=name, undo=is_undo)
     has_ended = record is None or record.outcome is not None
     start = "start the recovery again" if has_ended else "if that run has ended, start the recovery again"
     does = "finish it" if record is None or record.furthest in IRREVERSIBLE else "roll back and plan again"
     sentence = f"do not scale {name} yourself; {start} to {does}"
-    return WayOut(sentence=sentence, commands=[f"{command} --undo" if is_undo else command])
+    return WayOut.of(sentence, command)
 
 
 async def with_unfinished_replacement(tools: Toolbox, observed: Observation) -> Observation:

@@ -13,6 +13,7 @@ from replace_etcd.kubernetes.kubectl_commands import set_strategy
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.shapes.pod_template import container_in, container_index
 from replace_etcd.kubernetes.waits import until_observed
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.variants import ON_DELETE
@@ -139,7 +140,9 @@ async def keep_stopped(tools: Toolbox, attempt: Attempt, target: RecoveryTarget,
     await held_pod.hold(tools, attempt, pod)
 
 
-async def undo_edits_of_release_0_3(tools: Toolbox, attempt: Attempt, target: RecoveryTarget) -> list[str]:
+async def undo_edits_of_release_0_3(
+    tools: Toolbox, attempt: Attempt, target: RecoveryTarget
+) -> list[Failure]:
     """Restore the command and the update strategy, which that release edited; return what has to stay."""
     addition, place = addition_of(target), (STATEFUL_SET, target.stateful_set, target.user_cluster)
 
@@ -175,7 +178,7 @@ async def undo_edits_of_release_0_3(tools: Toolbox, attempt: Attempt, target: Re
             "once every member is healthy, and not before, continue the rollout",
             set_strategy(target.user_cluster, target.stateful_set, strategy),
         )
-        return [f"{on_delete_stays(outdated)}; {way_out}"]
+        return [Failure(cause=on_delete_stays(outdated), remedies=[way_out])]
     if strategy != ON_DELETE:
         await guarded_patch(
             tools, attempt, *place, change=lambda _: [added("/spec/updateStrategy", strategy)]

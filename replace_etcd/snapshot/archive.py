@@ -39,7 +39,7 @@ async def unpacked(path: Path, settings: Settings) -> AsyncIterator[Path]:
         try:
             await asyncio.to_thread(_unpack, path, file)
         except (OSError, EOFError, zlib.error, zstd.ZstdError, tarfile.TarError) as error:
-            raise SnapshotDamaged(f"it cannot be unpacked: {error}") from error
+            raise SnapshotDamaged("it cannot be unpacked", said=str(error)) from error
         yield Path(file.name)
 
 

@@ -15,6 +15,7 @@ from replace_etcd.kubernetes.pods.utility_pod import (
     access_in_utility_pod,
     utility_pod_name,
 )
+from replace_etcd.models.failure import as_line
 from replace_etcd.models.steps import SnapshotInput
 from replace_etcd.models.target import Survivor
 from replace_etcd.snapshot.file import SnapshotStatus, free_bytes, parse_snapshot_status
@@ -99,7 +100,7 @@ class SnapshotInPod:
             else:
                 return url
         raise CommandFailed(
-            f"etcdctl endpoint status at each client URL of {survivor.pod}", 1, "; ".join(failures)
+            f"etcdctl endpoint status at each client URL of {survivor.pod}", 1, as_line(*failures)
         )
 
     async def save(self, endpoint: str) -> None:
@@ -128,8 +129,8 @@ class SnapshotInPod:
         )
         if answer.exit_code != 0:
             raise SnapshotDamaged(
-                f"reading {self.path} in the utility Pod ended with exit code {answer.exit_code}:"
-                f" {answer.stderr.strip()}"
+                f"reading {self.path} in the utility Pod ended with exit code {answer.exit_code}",
+                said=answer.stderr.strip(),
             )
 
     def _limited(self, command: list[str], seconds: int, pid_file: str = "") -> list[str]:

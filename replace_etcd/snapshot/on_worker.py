@@ -13,6 +13,8 @@ from pathlib import Path
 from typing import BinaryIO, Self
 
 from replace_etcd.cluster import Sink
+from replace_etcd.models.failure import Failure
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.settings import Settings
 from replace_etcd.snapshot.file import TrailingChecksum, mebibytes, space_needed
 
@@ -117,38 +119,48 @@ class Transfers:
             self._current.remove(transfer)
             self._turns.release()
 
-    def refusal(self, transfer: Transfer, db_size: int) -> str:
-        """Reserve disk space for a snapshot. Return the reason if that is impossible, or an empty string."""
+    def reserve(self, transfer: Transfer, db_size: int) -> Failure | None:
+        """Reserve disk space for a snapshot. Return the reason if that is impossible."""
         others = sum(each.missing for each in self._current if each is not transfer)
         transfer.size = db_size
-        return worker_side(self._settings, db_size, others)
+        return directory_problem(self._settings, db_size, others)
 
 
-def worker_side(settings: Settings, db_size: int, others: int = 0) -> str:
-    """Return why this worker cannot store a snapshot of this size; empty if it can, or if snapshots are disabled.
+def directory_problem(settings: Settings, db_size: int, others: int = 0) -> Failure | None:
+    """Return why this worker cannot store a snapshot of this size; None if it can, or if snapshots are disabled.
 
     `others` is the number of bytes that other snapshots have still to write.
     """
     directory = settings.snapshot_dir
     if directory is None:
-        return ""
+        return None
     if not directory.is_dir():
-        return f"{directory} is not a directory on {host()}: create it, or mount one there"
+        remedy = WayOut.of("create it, or mount one there")
+        return Failure(cause=f"{directory} is not a directory on {host()}", remedies=[remedy])
     if not os.access(directory, os.W_OK | os.X_OK):
-        return f"{directory} on {host()} is not writable for uid {os.geteuid()}: make that user its owner"
+        remedy = WayOut.of("make that user its owner")
+        return Failure(
+            cause=f"{directory} on {host()} is not writable for uid {os.geteuid()}", remedies=[remedy]
+        )
     free = max(0, shutil.disk_usage(directory).free - others)
     pending = f" (after {mebibytes(others)} for other snapshots)" if others else ""
     return space_problem(f"{directory} on {host()}{pending}", free, db_size)
 
 
-def space_problem(place: str, free: int, db_size: int) -> str:
-    """Return a message with the numbers and the remedy if `free` is too small for the snapshot; otherwise empty."""
+def worker_side(settings: Settings, db_size: int) -> str:
+    """Return `directory_problem` as the evidence of a check; empty if there is no problem."""
+    problem = directory_problem(settings, db_size)
+    return f"{problem.cause}: {problem.remedies[0]}" if problem else ""
+
+
+def space_problem(place: str, free: int, db_size: int) -> Failure | None:
+    """Return the numbers and the remedy if `free` is too small for the snapshot."""
     needed = space_needed(db_size)
     if free >= needed:
-        return ""
-    return (
-        f"{place} has {mebibytes(free)} free, but a snapshot of {mebibytes(db_size)} needs {mebibytes(needed)}:"
-        " free some space there"
+        return None
+    return Failure(
+        cause=f"{place} has {mebibytes(free)} free, but a snapshot of {mebibytes(db_size)} needs {mebibytes(needed)}",
+        remedies=[WayOut.of("free some space there")],
     )
 
 

@@ -95,7 +95,7 @@ async def test_forbidden_service_change_does_not_block_the_rollback(harness: Act
         activities.restore_flag_and_strategy, harness.input(StepInput, Phase.ROLLING_BACK)
     )
     assert await state(harness) == (NEW, {"type": "RollingUpdate"})
-    assert done.left[0].startswith("Service peers still names pods that are not Ready (403 Forbidden")
+    assert done.left[0].startswith("Service peers still names pods that are not Ready: 403 Forbidden")
     harness.target = harness.target.model_copy(update={"is_removed": True})
     await harness.run(activities.join_existing_on_delete, harness.input(StepInput, Phase.ADDING))
     assert await state(harness) == (EXISTING, {"type": "OnDelete"})

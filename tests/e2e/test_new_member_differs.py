@@ -14,7 +14,7 @@ from tests.support.lab.kubectl import Kubectl, KubectlError
 from tests.support.product import FAILED, NAMESPACE, WITHIN, product_behind_proxy, replaced, until
 from tests.support.recovery import change_value
 from tests.support.stale_attempts import arrived
-from tests.support.way_out import commands_in
+from tests.support.way_out import carries_out, commands_in
 
 pytestmark = pytest.mark.timeout(600)
 
@@ -30,6 +30,7 @@ async def is_accepted(kubectl, removal):
     return True
 
 
+@carries_out("activities.verification.way_to_remove")
 @pytest.mark.tier("all")
 @pytest.mark.needs("namespaces", "kubectl", "etcd-3.5")
 async def test_run_holds_and_replaces_the_member_again_after_its_removal(tmp_path):

@@ -284,7 +284,7 @@ class TestOnOneLab:
         await prepared.shell("mount -t tmpfs -o size=1m small /snapshot")
         try:
             with pytest.raises(
-                SnapshotRefused, match=r"/snapshot .*1\.0 MiB free, .* needs \d+\.\d MiB: free some"
+                SnapshotRefused, match=r"/snapshot .*1\.0 MiB free, .* needs \d+\.\d MiB; free some"
             ):
                 await prepared.take(tmp_path)
         finally:

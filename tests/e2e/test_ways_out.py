@@ -474,7 +474,7 @@ async def test_a_moving_rollout_is_stopped_and_a_service_is_restored(tmp_path):
         assert (await context.stateful_set())["spec"]["updateStrategy"] == ON_DELETE
 
         target = (await context.harness.planned_target()).model_copy(update={"service_to_widen": "kube-etcd"})
-        await paste([widen_by_kubectl(target), *way_to_restore(target).commands], kubeconfig, tmp_path)
+        await paste([str(widen_by_kubectl(target)), *way_to_restore(target).commands], kubeconfig, tmp_path)
         assert (
             "publishNotReadyAddresses"
             not in (await context.kube.get("services", "kube-etcd", NAMESPACE))["spec"]

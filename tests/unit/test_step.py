@@ -1,28 +1,38 @@
 """`@step` gives Temporal the type names that decide about retries, without any interceptor."""
 
+from dataclasses import replace
+
 import pytest
 from temporalio.api.failure.v1 import Failure
+from temporalio.common import RetryPolicy
 from temporalio.converter import DataConverter
 from temporalio.testing import ActivityEnvironment
 
 from replace_etcd.errors import ALWAYS_FINAL, FINAL, Defect, EarlierChangesUnknown, Forbidden, NotYet
 from replace_etcd.models.steps import RunReference, StepResult
+from replace_etcd.runs.situations import way_to_diagnose
 from replace_etcd.step import options_of, step
+from replace_etcd.temporal.encryption import Encryption, data_converter
+from replace_etcd.temporal.encryption_keys import KeyFile
+from tests.support.encryption import line
+from workflows.engine import errors
 
 RUN = RunReference(workflow_id="replace-etcd.a", run_id="1")
 
 
-async def failure_of(error, *, only_reads=False):
+async def failure_of(error, *, only_reads=False, final=(), converter=DataConverter.default):
     """What Temporal records for a step that raises this error."""
 
     @step(attempt=1, only_reads=only_reads)
     async def failing(input: RunReference) -> StepResult:
         raise error from TimeoutError()
 
+    environment = ActivityEnvironment()
+    environment.info = replace(environment.info, retry_policy=RetryPolicy(non_retryable_error_types=final))
     with pytest.raises((type(error), Defect)) as raised:
-        await ActivityEnvironment().run(failing, RUN)
+        await environment.run(failing, RUN)
     failure = Failure()
-    await DataConverter.default.encode_failure(raised.value, failure)
+    await converter.encode_failure(raised.value, failure)
     return failure
 
 
@@ -41,6 +51,31 @@ async def test_an_expected_error_has_its_released_type_and_neither_stack_trace_n
     assert (failure.application_failure_info.type, failure.message) == (type_name, message)
     assert "raise error" not in failure.stack_trace
     assert not failure.HasField("cause")
+
+
+@pytest.mark.parametrize(
+    ("length", "final", "has_parts"), [(10, (), True), (2_500, (), False), (2_500, ["NotYet"], True)]
+)
+async def test_parts_reach_the_workflow_if_temporal_has_room_for_them(length, final, has_parts):
+    error = NotYet("no pod", said="x" * length, findings=["no node"], remedies=[way_to_diagnose("a")])
+    sent = error.failure
+    recorded = await failure_of(error, final=final)
+    received = errors.failure_of(await DataConverter.default.decode_failure(recorded))
+    assert (received == sent, str(received), received.remedies) == (has_parts, str(sent), sent.remedies)
+    assert final or recorded.ByteSize() < 4096
+
+
+async def test_largest_error_that_is_retried_is_encrypted_and_still_fits(tmp_path):
+    (tmp_path / "keys").write_text(line("2026"))
+    converter = data_converter(Encryption(KeyFile(tmp_path / "keys")), encrypts=True)
+    sizes = {}
+    for length in range(1_500, 1_900, 10):
+        recorded = await failure_of(NotYet("no pod", said="secret" + "x" * length), converter=converter)
+        assert b"secret" not in recorded.SerializeToString()
+        if recorded.application_failure_info.HasField("details"):
+            sizes[length] = recorded.ByteSize()
+            assert errors.failure_of(await converter.decode_failure(recorded)).said.startswith("secret")
+    assert (max(sizes) < 1_890, max(sizes.values()) < 4096) == (True, True)
 
 
 async def test_an_unexpected_error_keeps_its_stack_trace():

@@ -72,7 +72,7 @@ class Compensations:
         for activity in self._procedure.COMPENSATIONS:
             await self._undo(activity)
 
-    async def rest_safely(self, *, removed: bool) -> Failure | str:
+    async def leave_safe_state(self, *, removed: bool) -> Failure | str:
         """Leave the cluster in a safe state after the removal, when a rollback is no longer possible.
 
         This restores the PodDisruptionBudget, deletes the utility Pod and uncordons the node; `existing` and `OnDelete`

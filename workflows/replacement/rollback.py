@@ -89,7 +89,7 @@ class Rollback(Holds):
         stays = steps.target.what_stays(
             steps.furthest, removed=removed, steps=[each.name for each in steps.done]
         )
-        return [*stays, await self._compensations.rest_safely(removed=removed)]
+        return [*stays, await self._compensations.leave_safe_state(removed=removed)]
 
     def _question(self, failure: Failure, stays: Sequence[Statement]) -> Situation:
         return held(failure, stays)
@@ -187,7 +187,7 @@ class Rollback(Holds):
         self._steps.member_removal.note_sent(is_applied=removed)
         self._steps.enter(earlier.furthest)
         stays = earlier.target.what_stays(earlier.furthest, removed=removed)
-        await self._give_up(why, [*stays, await self._compensations.rest_safely(removed=removed)])
+        await self._give_up(why, [*stays, await self._compensations.leave_safe_state(removed=removed)])
 
     async def _give_up(
         self, cause: Failure, stays: Sequence[Statement], why_not_retried: str = ""

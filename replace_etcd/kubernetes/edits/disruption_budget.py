@@ -6,10 +6,12 @@ from typing import Any
 from replace_etcd.cluster import PDB, AdminCluster, Kind, Object, Patch
 from replace_etcd.errors import Forbidden, PreconditionFailed
 from replace_etcd.kubernetes.edits.patches import ChangePermit, added, annotations_of, guarded_patch
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import in_words
 from replace_etcd.models.plan import Backup
 from replace_etcd.models.steps import BudgetInput
 from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.settings import Settings
 from replace_etcd.toolbox import Toolbox
 
@@ -126,10 +128,12 @@ def restoring_patch(budget: Object, wanted: Object) -> Patch:
     return [added("/metadata/annotations", annotations_of(wanted)), added("/spec", wanted["spec"])]
 
 
-def missing_budget(name: str) -> str:
-    """Return the message for an etcd that had no PDB before the replacement, and so has none to restore."""
-    way_out = "if somebody deleted it by step 2 of the runbook, apply its backup"
-    return f"there is no PodDisruptionBudget {name}, as before the replacement; {way_out}"
+def missing_budget(name: str) -> Failure:
+    """Say that an etcd had no PDB before the replacement, and so has none to restore."""
+    return Failure(
+        cause=f"there is no PodDisruptionBudget {name}, as before the replacement",
+        remedies=[WayOut.of("if somebody deleted it by step 2 of the runbook, apply its backup")],
+    )
 
 
 def strict_spec(selector: Object) -> Object:

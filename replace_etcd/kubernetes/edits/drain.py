@@ -13,8 +13,10 @@ from replace_etcd.errors import ClusterError, DrainBlocked, NotYet, OutcomeUnkno
 from replace_etcd.kubernetes.edits.patches import ChangePermit
 from replace_etcd.kubernetes.placement.resources import has_ended
 from replace_etcd.kubernetes.shapes.hosted_etcd import is_etcd_pod
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.plan import DrainedPod
 from replace_etcd.models.steps import DrainInput
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import report_progress
 from replace_etcd.toolbox import Toolbox
@@ -27,25 +29,32 @@ MIRROR = "kubernetes.io/config.mirror"
 TRIES = 5
 LABELS = {"app": "replace-etcd-worker"}
 """The labels of the workers in `deploy/`."""
+IS_ETCD = Failure(cause="it is an etcd pod, too", remedies=[WayOut.of("use --drain replica")])
+HAS_DATA = Failure(cause="its emptyDir data would be lost", remedies=[WayOut.of("set delete_emptydir_data")])
+IS_UNMANAGED = Failure(
+    cause="no controller would re-create it", remedies=[WayOut.of("use --force-drain or --drain replica")]
+)
 
 
-def verdict(pod: Object, *, delete_emptydir_data: bool, force: bool, etcd_name: str) -> tuple[bool, str, str]:
-    """Return whether to evict a pod, the reason if not, and why the pod blocks the whole drain (or empty)."""
+def verdict(
+    pod: Object, *, delete_emptydir_data: bool, force: bool, etcd_name: str
+) -> tuple[bool, str, Failure | None]:
+    """Return whether to evict a pod, the reason if not, and why the pod blocks the whole drain, if it does."""
     metadata, spec = pod["metadata"], pod["spec"]
     owner = next((o for o in metadata.get("ownerReferences") or [] if o.get("controller")), None)
     finished = has_ended(pod)
     volumes = spec.get("volumes") or []
     if MIRROR in (metadata.get("annotations") or {}):
-        return False, "mirror pod", ""
+        return False, "mirror pod", None
     if owner is not None and owner["kind"] == "DaemonSet" and not finished:
-        return False, "DaemonSet pod", ""
+        return False, "DaemonSet pod", None
     if is_etcd_pod(pod, etcd_name):
-        return False, "etcd pod", "it is an etcd pod, too; use --drain replica"
+        return False, "etcd pod", IS_ETCD
     if any("emptyDir" in volume for volume in volumes) and not delete_emptydir_data and not finished:
-        return False, "emptyDir data", "its emptyDir data would be lost; set delete_emptydir_data"
+        return False, "emptyDir data", HAS_DATA
     if owner is None and not finished and not force:
-        return False, "unmanaged", "no controller would re-create it; use --force-drain or --drain replica"
-    return True, "", ""
+        return False, "unmanaged", IS_UNMANAGED
+    return True, "", None
 
 
 async def pods_on(tools: Toolbox, node: str) -> list[Object]:
@@ -55,9 +64,11 @@ async def pods_on(tools: Toolbox, node: str) -> list[Object]:
 
 async def drain_verdicts(
     tools: Toolbox, pods: list[Object], *, delete_emptydir_data: bool, force: bool, skip: set[str]
-) -> tuple[list[DrainedPod], list[str]]:
+) -> tuple[list[DrainedPod], list[Failure]]:
     """Return the decision for each pod on the node, and the reasons that block the drain."""
-    rows, forbidden, workers = [], [], await workers_among(tools, pods)
+    rows = []
+    forbidden = []
+    workers = await workers_among(tools, pods)
     for pod in pods:
         metadata = pod["metadata"]
         if metadata["uid"] in skip:
@@ -66,11 +77,13 @@ async def drain_verdicts(
             pod, delete_emptydir_data=delete_emptydir_data, force=force, etcd_name=tools.settings.stateful_set
         )
         if metadata["uid"] in workers and (evict or objection) and not has_ended(pod):
-            evict, reason, objection = False, WORKER, ""
+            evict = False
+            reason = WORKER
+            objection = None
         name, namespace, uid = metadata["name"], metadata["namespace"], metadata["uid"]
         rows.append(DrainedPod(namespace=namespace, name=name, uid=uid, evict=evict, reason=reason))
         if objection:
-            forbidden.append(f"{namespace}/{name}: {objection}")
+            forbidden.append(objection.prefixed(f"{namespace}/{name}"))
     return rows, forbidden
 
 
@@ -101,7 +114,7 @@ class Drain:
             skip={*self._input.skip_uids, self._input.target.pod_uid},
         )
         if forbidden:
-            raise DrainBlocked("; ".join(forbidden))
+            raise DrainBlocked(Failure.of(*forbidden))
         evicted = [row for row in rows if row.evict]
         self._total = len(evicted)
         self._remaining = {_name(row): "to be evicted" for row in evicted}
@@ -116,9 +129,8 @@ class Drain:
         except (ClusterError, NotYet) as error:
             if self._permit.nothing_under_way:
                 raise
-            raise OutcomeUnknown(
-                f"an eviction failed while another eviction had no response yet and may still take effect: {error}"
-            ) from error
+            cause = "an eviction failed while another eviction had no response yet and may still take effect"
+            raise OutcomeUnknown(error.failure.prefixed(cause)) from error
 
     async def _evict_and_wait(self, row: DrainedPod) -> None:
         while reason := await self._evict(row):

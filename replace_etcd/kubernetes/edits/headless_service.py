@@ -6,11 +6,11 @@ change from a Service that always has the field.
 """
 
 import json
-import shlex
 
 from replace_etcd.cluster import SERVICE, Object, Patch
 from replace_etcd.errors import PreconditionFailed
 from replace_etcd.kubernetes.edits.patches import ChangePermit, added, guarded_patch, touch, untouch
+from replace_etcd.models.commands import Kubectl
 from replace_etcd.models.recovery import Target
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.models.way_out import WayOut
@@ -60,24 +60,24 @@ async def must_publish_all_pods(tools: Toolbox, target: ReplacementTarget) -> No
             )
 
 
-def widen_by_kubectl(target: ReplacementTarget) -> str:
+def widen_by_kubectl(target: ReplacementTarget) -> Kubectl:
     """Return the kubectl command that sets `publishNotReadyAddresses` and marks the change as ours."""
     return _by_kubectl(target, {"metadata": {"annotations": {OURS: "true"}}, "spec": {ALL_PODS: True}})
 
 
-def restore_by_kubectl(target: ReplacementTarget) -> str:
+def restore_by_kubectl(target: ReplacementTarget) -> Kubectl:
     """Return the kubectl command that restores the Service; it also succeeds if the Service is partly restored."""
     return _by_kubectl(target, {"metadata": {"annotations": {OURS: None}}, "spec": {ALL_PODS: None}})
 
 
 def way_to_restore(target: ReplacementTarget) -> WayOut:
     """Return the remedy for a Service that the worker could not restore."""
-    return WayOut(sentence="restore the Service", commands=[restore_by_kubectl(target)])
+    return WayOut.of("restore the Service", restore_by_kubectl(target))
 
 
-def _by_kubectl(target: ReplacementTarget, merged: Object) -> str:
-    command = ["kubectl", "-n", target.user_cluster, "patch", "service", target.service_to_widen]
-    return shlex.join([*command, "--type=merge", "-p", json.dumps(merged)])
+def _by_kubectl(target: ReplacementTarget, merged: Object) -> Kubectl:
+    words = ["patch", "service", target.service_to_widen, "--type=merge", "-p", json.dumps(merged)]
+    return Kubectl(namespace=target.user_cluster, words=words)
 
 
 def _widened(found: Object | None) -> Patch:

@@ -14,6 +14,7 @@ from replace_etcd.kubernetes.placement.scheduling import HOSTNAME
 from replace_etcd.kubernetes.waits import until_observed, wait_for
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.models.variants import ON_DELETE
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.toolbox import Toolbox
 
 PINNED = "replace-etcd/pinned-to"
@@ -84,8 +85,11 @@ async def unpin_when_created(tools: Toolbox, permit: ChangePermit, target: Repla
     except NotYet as error:
         node = await tools.cluster.get(NODE, target.node)
         if node is not None and node_is_ready(node):
-            stays = f"until then the pod template may select {target.node}, so do not delete a survivor's pod"
-            raise NotYet(f"pod {target.replica} is not re-created yet: {error}; {stays}") from error
+            keep = WayOut.of(
+                f"until then the pod template may select {target.node}, so do not delete a survivor's pod"
+            )
+            failure = error.failure.prefixed(f"pod {target.replica} is not re-created yet")
+            raise NotYet(failure, remedies=[keep]) from error
         await _edit(tools, permit, target, None)
         raise NotYet(f"pod {target.replica} is not re-created, and {target.node} is not Ready") from error
     stateful_set = await _edit(tools, permit, target, None)

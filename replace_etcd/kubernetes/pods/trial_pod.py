@@ -127,7 +127,7 @@ def why_failed(failure: Object) -> str:
 def must_run(pod: Object) -> None:
     """Raise `NotStarted` if the trial Pod has failed."""
     if failure := failure_of(pod):
-        raise NotStarted(f"pod {pod['metadata']['name']} does not run: {why_failed(failure)}")
+        raise NotStarted(f"pod {pod['metadata']['name']} does not run", said=why_failed(failure))
 
 
 async def delete_left_over(cluster: AdminCluster, name: str, namespace: str) -> None:
@@ -153,7 +153,9 @@ async def started(
             found = await cluster.wait_for(POD, name, namespace, is_decided, seconds=START_SECONDS, after=pod)
         except NotYet as error:
             why = why_not_ready(await cluster.get(POD, name, namespace))
-            raise NotYet(f"pod {name} has not started within {START_SECONDS:g} s: {why or error}") from error
+            raise NotYet(
+                f"pod {name} has not started within {START_SECONDS:g} s", said=str(why or error)
+            ) from error
         yield found or pod
     finally:
         await cluster.delete(POD, name, namespace, uid=pod["metadata"]["uid"], grace=0)

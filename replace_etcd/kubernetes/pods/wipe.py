@@ -11,6 +11,7 @@ from enum import StrEnum
 
 from replace_etcd.cluster import CommandResult
 from replace_etcd.kubernetes.pods.utility_pod import DATA, data_directory, log_directory
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.target import ReplacementTarget
 
 HISTORY = "-history"
@@ -202,12 +203,12 @@ def old_data_on_volume(target: ReplacementTarget, suffix: str = "") -> str:
     return f"{posixpath.relpath(old_data_directory(target), DATA)}{suffix} on {target.data_volume}"
 
 
-def why_not_wiped(answer: CommandResult) -> str:
+def why_not_wiped(answer: CommandResult) -> Failure:
     """Return why the wipe script refused or failed, including its error output."""
     said = "; ".join(answer.stderr.strip().splitlines())[:600]
     printable = "".join(character if character.isprintable() else "?" for character in said)
     if answer.exit_code == TOOL_IS_MISSING:
-        return f"the image has no {printable}"
+        return Failure(cause=f"the image has no {printable}")
     if answer.exit_code in REFUSALS:
-        return ": ".join(filter(None, [REFUSALS[answer.exit_code], printable]))
-    return printable or f"exit code {answer.exit_code}"
+        return Failure(cause=REFUSALS[answer.exit_code], said=printable)
+    return Failure(cause=printable or f"exit code {answer.exit_code}")

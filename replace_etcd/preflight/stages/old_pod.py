@@ -191,7 +191,9 @@ async def examine_drain(
         dry_runs = await try_drain(attempt.tools, drained)
     except ReplacementError as error:
         return Judged(drained, [attempt.refusal_for("check drain", error)])
-    return Judged(drained, [drain.check_drain(drained, forbidden, dry_runs, attempt.settings.own_pod)])
+    return Judged(
+        drained, [drain.check_drain(drained, [*map(str, forbidden)], dry_runs, attempt.settings.own_pod)]
+    )
 
 
 def check_old_data(

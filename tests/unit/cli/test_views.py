@@ -290,7 +290,8 @@ def test_hold_says_how_etcd_is_then_its_cause_then_the_remedy():
     )
     assert Screen().show(Progress(phase=Phase.HELD, waiting_for="resolve", situation=told)).splitlines() == [
         "2 of 2 voters",
-        "held, waits for a decision: adding the new member failed: the volume is full; it has 0 bytes",
+        "held, waits for a decision: adding the new member failed: the volume is full",
+        "it has 0 bytes",
         "meanwhile the member is removed",
         "next: enlarge it:",
         "  kubectl -n a edit pvc data",

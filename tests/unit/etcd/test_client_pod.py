@@ -50,7 +50,7 @@ async def test_only_commands_that_need_root_run_in_the_client_pod() -> None:
 async def test_manual_command_matches_the_command_of_the_worker(words):
     cluster = Cluster()
     pod = await cluster.run(*words)
-    typed = shlex.split(Survivors(cluster.tools).by_hand(OF_ROOT, "kube-etcd-0", words))
+    typed = shlex.split(str(Survivors(cluster.tools).command_by_hand(OF_ROOT, "kube-etcd-0", words)))
     assert typed[typed.index("exec") + 1] == pod
     by_hand, by_worker = (
         [word for word in command if "-timeout=" not in word]
@@ -82,7 +82,7 @@ async def test_a_pod_of_somebody_else_is_left_alone() -> None:
     cluster = Cluster()
     await cluster.run("user", "list")
     del cluster.pods[NAME]["metadata"]["ownerReferences"]
-    with pytest.raises(NotStarted, match="did not create: delete it"):
+    with pytest.raises(NotStarted, match="did not create; delete it"):
         await cluster.run("user", "list")
     assert NAME in cluster.pods
 

@@ -48,7 +48,7 @@ def pod(
 def test_pods_are_filtered_as_by_kubectl_drain(subject: Object, evict: bool, forbidden: str) -> None:
     answer = verdict(subject, delete_emptydir_data=False, force=False, etcd_name="kube-etcd")
     assert answer[0] is evict
-    assert (forbidden in answer[2]) if forbidden else (answer[2] == "")
+    assert (forbidden in str(answer[2])) if forbidden else (answer[2] is None)
 
 
 def test_options_allow_evicting_unmanaged_pods_and_pods_with_emptydir_data() -> None:

@@ -200,11 +200,11 @@ async def test_concurrent_transfers_do_not_reserve_the_same_space(tmp_path: Path
     transfers = Transfers(Settings(snapshot_dir=tmp_path))
     more_than_half = int(shutil.disk_usage(tmp_path).free * 0.6)
     async with transfers.turn(tmp_path, nothing) as first, transfers.turn(tmp_path, nothing) as second:
-        assert transfers.refusal(first, more_than_half) == ""
-        problem = transfers.refusal(second, more_than_half)
+        assert transfers.reserve(first, more_than_half) is None
+        problem = str(transfers.reserve(second, more_than_half))
         assert "for other snapshots) has " in problem
     async with transfers.turn(tmp_path, nothing) as third:
-        assert transfers.refusal(third, more_than_half) == ""
+        assert transfers.reserve(third, more_than_half) is None
 
 
 def test_written_bytes_are_no_longer_reserved(tmp_path: Path) -> None:

@@ -3,6 +3,8 @@
 import pytest
 from temporalio.exceptions import ApplicationError, TimeoutError, TimeoutType
 
+from replace_etcd.models.failure import Failure
+from replace_etcd.models.way_out import WayOut
 from workflows.engine.errors import failure_of
 
 BLOCKED = "0 of 1 pods gone; tenant/api-0 blocked: the disruption budget api needs 1 healthy pods"
@@ -50,3 +52,25 @@ def test_the_error_of_an_earlier_attempt_is_kept():
 
 def test_timeout_inside_a_step_has_a_message():
     assert reason_of(ApplicationError("", type="TimeoutError")) == "an answer did not come in time"
+
+
+def test_remedy_of_an_earlier_attempt_stays_a_remedy():
+    earlier = Failure(
+        cause="no pod", said="quota", findings=["no node"], remedies=[WayOut.of("raise the quota")]
+    )
+    attempt = ApplicationError(str(earlier), earlier.model_dump(mode="json"))
+    assert failure_of(time_out(TimeoutType.SCHEDULE_TO_CLOSE, str(earlier), cause=attempt)) == Failure(
+        cause="the step ran out of time",
+        findings=["the attempt before: no pod: quota", "no node"],
+        remedies=earlier.remedies,
+    )
+
+
+@pytest.mark.parametrize(
+    "details", [[], [{"cause": "new", "remedies": [{"typed_commands": [{"kind": "new"}]}]}]]
+)
+def test_message_is_read_if_another_release_has_sent_no_details_or_unknown_ones(details):
+    message = "it is full; it has 0 bytes; enlarge it: kubectl -n a edit pvc data; then wait"
+    failure = failure_of(ApplicationError(message, *details))
+    assert (failure.statements, str(failure)) == (["it is full", "it has 0 bytes"], message)
+    assert [each.commands for each in failure.remedies] == [["kubectl -n a edit pvc data"], []]
