@@ -292,8 +292,10 @@ async def test_each_remedy_lets_the_plan_get_further(tmp_path, rows):
 @carries_out("diagnosis.judge.way_to_regain_quorum")
 async def test_remedy_of_a_member_brings_a_lost_quorum_back_without_a_restore(tmp_path):
     """One member is damaged, and another rejects an option, so only the repair of that option helps."""
-    async with judged_context(LabOptions(pod_management="Parallel"), "kube-etcd-1", tmp_path) as context:
-        survivor = await context.kube.get("pods", "kube-etcd-0", NAMESPACE)
+    async with activities_in_lab(LabOptions(pod_management="Parallel")) as harness:
+        context = RowContext(harness, "kube-etcd-1", tmp_path)
+        await context.set_strategy(HELD_BACK)
+        await context.lab.start_traffic()
         await context.lab.destroy("kube-etcd-2", "corrupt-wal")
         await unknown_option(context)
         advice = (await context.harness.plan()).diagnosis.next.way_out
@@ -305,8 +307,9 @@ async def test_remedy_of_a_member_brings_a_lost_quorum_back_without_a_restore(tm
             return (await context.harness.plan()).diagnosis.cure is Cure.REPLACE
 
         await until(has_quorum)
-        now = await context.kube.get("pods", "kube-etcd-0", NAMESPACE)
-        assert now["metadata"]["uid"] == survivor["metadata"]["uid"]
+        await context.lab.stop_traffic()
+        judgement = (await context.lab.report()).judgement
+        assert (judgement.lost_writes, judgement.restarted) == (0, ["kube-etcd-1"])
 
 
 async def change_options(context, **data):
