@@ -52,12 +52,18 @@ from replace_etcd.recovery.opened_copy import delete_copies
 from replace_etcd.recovery.pod import recovery_pod_name
 from replace_etcd.recovery.pods import mount, with_few_attempts
 from replace_etcd.recovery.source import Reader, file_of
-from replace_etcd.recovery.source_snapshot import check_room, has_snapshot, save_source, with_peer_urls
+from replace_etcd.recovery.source_snapshot import (
+    check_room,
+    has_snapshot,
+    refuse_snapshot_directory,
+    save_source,
+    with_peer_urls,
+)
 from replace_etcd.recovery.usable_volumes import mount_usable, with_usable_volumes
 from replace_etcd.recovery.volume import RUNNING, SOURCE, MemberVolume, directory_of, where_kept
 from replace_etcd.runtime.gather import gather
 from replace_etcd.snapshot.file import mebibytes
-from replace_etcd.snapshot.on_worker import SnapshotOnWorker, directory_problem, folder_for, host, worker_side
+from replace_etcd.snapshot.on_worker import SnapshotOnWorker, directory_problem, folder_for, host
 from replace_etcd.step import FIRST, HOUR, report_progress, reporting, step
 
 
@@ -266,8 +272,9 @@ class RecoverySourceActivities(RecoveryActivities):
         await gather(*map(delete_copies, volumes))
         size = await copy.volume.size_of(SOURCE)
         await check_room(findings, target, [each for each in staying if each.has_data], size)
-        if problem := await asyncio.to_thread(worker_side, self._tools.settings, size * (1 + bool(running))):
-            findings.refuse("snapshot directory", problem, "then start again")
+        needed = size * (1 + bool(running))
+        if problem := await asyncio.to_thread(directory_problem, self._tools.settings, needed):
+            refuse_snapshot_directory(findings, problem)
         return target.model_copy(update={"running_pod": running})
 
 

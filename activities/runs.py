@@ -88,4 +88,5 @@ class ReplacementRunActivities:
                 still, type=NotYet.__name__, category=ApplicationErrorCategory.BENIGN
             ) from None
         outcome = ending.result.outcome_to_act_on if ending.result else ending.outcome
-        return ReplacementEnded(outcome=outcome or Outcome.REFUSED, reason=ending.reason)
+        left = ending.result.typed_left if ending.result else []
+        return ReplacementEnded(outcome=outcome or Outcome.REFUSED, reason=ending.reason, typed_left=left)

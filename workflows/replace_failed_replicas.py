@@ -66,6 +66,7 @@ class ReplaceFailedReplicas(TakesAnswers):
         super().__init__(self._approval, Rejections(self._audit, self._publish))
         self._outcome: Outcome | None = None
         self._reason = ""
+        self._is_good_news = False
         self._ending = Situation()
         self._audit.situation = self._situation
 
@@ -163,6 +164,8 @@ class ReplaceFailedReplicas(TakesAnswers):
         # A replica's line has only the start of its reason, so one reason is given in full; a plan shows all.
         is_plan = self._replicas.request.dry_run
         first = "" if is_plan else first_reason(state.replicas, outcome)
+        has_details = bool(first or reason or state.not_seen)
+        self._is_good_news = not has_details and all(row.stage is Stage.RECOVERED for row in state.replicas)
         self._outcome = outcome
         self._reason = reason_from(found, first, reason, *state.not_seen)
         ending = after(found, first and self._replicas.first_failure(outcome), reason, *state.not_seen)
@@ -186,6 +189,7 @@ class ReplaceFailedReplicas(TakesAnswers):
             steps=_steps(rows)[:MAX_STEPS_IN_RESULT],
             replicas=rows,
             counts=counts(rows),
+            typed_good_news=self._is_good_news,
             cluster=self._replicas.state.cluster,
             situation=self._situation(),
         )

@@ -41,6 +41,12 @@ def _refusal(self: Any, transfer: Any, db_size: int) -> str:
     return str(self.reserve(transfer, db_size) or "")
 
 
+def _is_needless(plan: Any) -> bool:
+    """Whether the only reason to refuse is that no member has failed."""
+    remedies = [check.way_out for check in plan.refusals]
+    return remedies == ["nothing is to be replaced: every member answers"]
+
+
 NAMES = OldNames(
     moved={
         **refiled("activities", {"etcd": "keyspace survivors"}),
@@ -242,7 +248,7 @@ NAMES = OldNames(
         "replace_etcd.models.Successor": {"heir_of": "previous_run_ids"},
         "replace_etcd.models.discovery.HostedEtcd": {"way_back": "join_method"},
         "replace_etcd.models.janitor.TakenOver": {"pins": "target"},
-        "replace_etcd.models.plan.Plan": {"pins": "target"},
+        "replace_etcd.models.plan.Plan": {"pins": "target", "is_needless": property(_is_needless)},
         "replace_etcd.models.record.Record": {"pins": "target"},
         "replace_etcd.models.request.ReplacementRequest": {"drain_mode": "drain"},
         "replace_etcd.models.steps.EarlierChanges": {"pins": "target", "way_back": "can_roll_back"},

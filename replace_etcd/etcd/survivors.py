@@ -193,7 +193,8 @@ class Survivors(EtcdClient):
             *(self.answers(target, survivor, seconds=seconds) for survivor in target.survivors)
         )
         if any(answered):
-            raise Recovered(f"member {target.member_name} ({target.member_id}) answers again")
+            cause = f"member {target.member_name} ({target.member_id}) answers again"
+            raise Recovered(Failure(cause=cause, recovered_member=target.member_name))
 
     async def must_be_healthy(self, target: ReplacementTarget) -> None:
         """Check that every survivor answers, has a leader and has the planned id; `NotYet` if that may be temporary."""

@@ -2,7 +2,7 @@
 
 import hashlib
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from datetime import datetime
 from enum import StrEnum
 from typing import Annotated
@@ -11,10 +11,11 @@ from pydantic import ConfigDict, Field
 
 from replace_etcd.models import Message
 from replace_etcd.models.cluster_identity import ClusterIdentity
-from replace_etcd.models.ending import Statement, reason_from
-from replace_etcd.models.failure import as_line
+from replace_etcd.models.ending import Restoration, Statement, reason_from
+from replace_etcd.models.failure import Failure, as_line
 from replace_etcd.models.free_volumes import VolumeDemand
 from replace_etcd.models.in_words import counted
+from replace_etcd.models.internal import Internal
 from replace_etcd.models.notice import WaitReason
 from replace_etcd.models.request import (
     Approval,
@@ -110,6 +111,8 @@ class FailedReplica(Message):
     stage: Stage = Stage.FOUND
     outcome: Outcome | None = None
     reason: str = ""
+    typed_news: Internal[str] = ""
+    """What people are told if the member has recovered."""
     workflow_id: str = ""
     run_id: str = ""
     started_at: datetime | None = None
@@ -136,15 +139,20 @@ class FailedReplica(Message):
         self.stage, self.outcome, self.ended_at = Stage.ENDED, outcome, at
         self.explain(reason)
 
-    def recover(self, reason: Statement, at: datetime) -> None:
-        """Record that the member serves again without a replacement."""
-        self.stage, self.outcome, self.ended_at = Stage.RECOVERED, None, at
+    def recover(self, reason: Statement, at: datetime, left: Sequence[Failure] = ()) -> None:
+        """Record that the member serves again without a replacement, and the changes that a rollback has `left`."""
+        self.stage = Stage.RECOVERED
+        self.outcome = None
+        self.ended_at = at
         self.explain(reason)
+        news = f"{self.replica or 'the member'} has recovered, and needs no replacement"
+        self.typed_news = _truncated(
+            reason_from(news, Restoration("everything is restored", left) if left else "")
+        )
 
     def explain(self, *statements: Statement) -> None:
         """Store the reason, truncated to `LONGEST_REASON` characters. A row has no room for the values."""
-        reason = reason_from(*statements)
-        self.reason = reason if len(reason) <= LONGEST_REASON else f"{reason[:LONGEST_REASON]}…"
+        self.reason = _truncated(reason_from(*statements))
 
     def as_step(self) -> Step:
         """Return this replica as a step of the `progress` query, so that `watch` prints a line when it has ended."""
@@ -157,7 +165,12 @@ class FailedReplica(Message):
             attempts=1,
             note=self.reason if self.stage is Stage.RECOVERED else "",
             error=f"{self.state}: {self.reason}" if self.outcome and self.outcome not in GOOD else "",
+            typed_news=self.typed_news,
         )
+
+
+def _truncated(text: str) -> str:
+    return text if len(text) <= LONGEST_REASON else f"{text[:LONGEST_REASON]}…"
 
 
 class Continued(Message):
@@ -216,6 +229,7 @@ class ReplacementEnded(StepResult):
 
     outcome: Outcome
     reason: str = ""
+    typed_left: Internal[list[Failure]] = []
 
 
 class ApprovedPlan(Message):

@@ -18,6 +18,8 @@ class Failure(Message):
     findings: list[str] = []
     """Further statements, such as one for each pod."""
     remedies: list[WayOut] = []
+    recovered_member: str = ""
+    """The name of the member, if the step has failed only because that member answers again."""
 
     @staticmethod
     def of(*parts: Failure | str) -> Failure:

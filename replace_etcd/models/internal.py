@@ -13,7 +13,16 @@ T = TypeVar("T")
 Internal = Annotated[T, Field(exclude_if=lambda value: not value), SkipJsonSchema()]
 """The name of such a field has to be in `NAMES`."""
 NAMES = frozenset(
-    {"typed_commands", "typed_failure", "typed_hold", "typed_left", "typed_remedy", "typed_statements"}
+    {
+        "typed_commands",
+        "typed_failure",
+        "typed_good_news",
+        "typed_news",
+        "typed_hold",
+        "typed_left",
+        "typed_remedy",
+        "typed_statements",
+    }
 )
 
 

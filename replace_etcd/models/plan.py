@@ -52,6 +52,8 @@ class Check(Message):
     """What `evidence` was rendered from, if that is more than one statement."""
     typed_remedy: Internal[WayOut | None] = None
     """What `way_out` and `commands` were rendered from, if that is more than a sentence."""
+    typed_good_news: Internal[bool] = False
+    """Whether the check refuses only because the member answers."""
 
     @property
     def statements(self) -> list[str]:
@@ -87,6 +89,11 @@ class Check(Message):
     def refuse(cls, name: str, evidence: Evidence, way_out: WayOut | str) -> Self:
         """Return a reason to refuse the replacement."""
         return cls.of(name, Verdict.REFUSE, evidence, way_out)
+
+    @classmethod
+    def needless(cls, name: str, evidence: Evidence, way_out: WayOut | str) -> Self:
+        """Return the refusal to replace a member that answers, which is good news."""
+        return cls.refuse(name, evidence, way_out).model_copy(update={"typed_good_news": True})
 
     @classmethod
     def require(cls, name: str, holds: bool, evidence: Evidence, way_out: WayOut | str) -> Self:
@@ -236,8 +243,3 @@ class Plan(Message):
         """Return the plan with the checks that a later step made, which replace earlier checks of the same name."""
         names = {check.name for check in checks}
         return self.model_copy(update={"checks": [*(c for c in self.checks if c.name not in names), *checks]})
-
-    @property
-    def is_needless(self) -> bool:
-        """Whether the only reason to refuse is that no member has failed."""
-        return [check.way_out for check in self.refusals] == [NOTHING_TO_REPLACE]

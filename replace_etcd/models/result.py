@@ -53,6 +53,8 @@ class Step(Message):
     error: str = ""
     typed_failure: Internal[Failure | None] = None
     """What `error` was rendered from."""
+    typed_news: Internal[str] = ""
+    """The good news, if this step stands for a replica among many whose member has recovered."""
 
     @property
     def words(self) -> str:
@@ -105,6 +107,8 @@ class ReplacementResult(Shown):
     """The changes and objects that remain in the cluster."""
     typed_left: Internal[list[Failure]] = []
     """What `left` was rendered from."""
+    typed_good_news: Internal[bool] = False
+    """Whether the run of many replicas has found none that needs a replacement, and has nothing else to report."""
     cancel_requested: bool = False
     approved_by: str | None = None
     steps: list[Step] = []

@@ -14,6 +14,7 @@ from replace_etcd.kubernetes.placement.nodes import is_planned_node, node_is_rea
 from replace_etcd.kubernetes.placement.storage import volume_problem
 from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
 from replace_etcd.kubernetes.pods.utility_pod import uses_data
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.plan import Member
 from replace_etcd.models.target import UNSEEN, ReplacementTarget
 from replace_etcd.observation.planned import PlannedObjects
@@ -181,7 +182,7 @@ def _must_have_pods(
     users = [each["metadata"]["name"] for each in pods if uses_data(each, target)]
     others = [f"pod {name} uses {target.data_volume}" for name in users if name not in ours]
     if wrong := [*_changed_survivors(pods, target), *others]:
-        raise PreconditionFailed("; ".join(wrong))
+        raise PreconditionFailed(Failure.of(*wrong))
 
 
 def _changed_survivors(pods: list[Object], target: ReplacementTarget) -> list[str]:

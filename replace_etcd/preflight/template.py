@@ -17,6 +17,7 @@ from replace_etcd.kubernetes.shapes.known_shapes import expects_entrypoint, is_o
 from replace_etcd.kubernetes.shapes.pod_template import NotFound
 from replace_etcd.models.data_volume import Claim, EmptyDir
 from replace_etcd.models.discovery import HostedEtcd
+from replace_etcd.models.failure import as_line
 from replace_etcd.models.plan import Check, Verdict, any_refusal
 from replace_etcd.models.request import Procedure, ReplacementRequest
 from replace_etcd.observation.namespace import read_options
@@ -67,7 +68,7 @@ async def judge(tools: Toolbox, stateful_set: Object, *, with_remedy: bool = Fal
             objects, conditions = _with_template(await examine_as_written(tools, objects.manifest))
     refusals = [check.evidence for check in objects.checks if check.verdict is Verdict.REFUSE]
     verdict = {
-        "why_not": etcd.why_not or "; ".join(refusals),
+        "why_not": etcd.why_not or as_line(*refusals),
         "provided_that": ", and ".join(filter(None, [etcd.provided_that, *conditions])),
     }
     return Judgement(etcd.model_copy(update=verdict), objects)

@@ -10,6 +10,7 @@ from datetime import UTC, datetime
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.etcd.histories import Comparison, Relation, compare
 from replace_etcd.etcd.quorum import quorum
+from replace_etcd.models.failure import as_line
 from replace_etcd.models.recovery import SOUND, THE_FILE, Candidate, Loss, Reading
 from replace_etcd.recovery import choice
 from replace_etcd.recovery.answers import with_quorum
@@ -273,9 +274,7 @@ class Examination:
             await used.copy.describe_keys() if used else "its keys cannot be read",
             last_written(files),
         ]
-        self._change(
-            name, contents="; ".join(filter(None, facts)), loss=self.loss(candidate) if used else None
-        )
+        self._change(name, contents=as_line(*facts), loss=self.loss(candidate) if used else None)
 
     async def confirm_soundness(self, unsound: Sequence[str]) -> None:
         """If a majority seems sound, so that nothing would be restored, ask etcd whether it starts on each volume."""

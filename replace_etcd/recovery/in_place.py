@@ -56,7 +56,9 @@ async def stop(
             until = f"etcd has stopped in pod {member.pod}"
             await wait_for(tools, (POD, member.pod, namespace), has_stopped, until, GONE_SECONDS)
         if not has_stopped(pod := await tools.cluster.get(POD, member.pod, namespace)):
-            raise NotYet(f"etcd is not stopped in pod {member.pod}: {why_not_ready(pod) or 'it still runs'}")
+            raise NotYet(
+                f"etcd is not stopped in pod {member.pod}", said=why_not_ready(pod) or "it still runs"
+            )
 
     await gather(*map(stop_one, members))
 

@@ -35,6 +35,7 @@ from replace_etcd.etcd.etcdctl import (
 from replace_etcd.etcd.key_counts import LIST_KEYS, KeyCounts
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
 from replace_etcd.models.target import EtcdctlAccess
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.recovery.pod import ETCD, SHELL
 from replace_etcd.recovery.volume import KILLED, LONG_SECONDS, MemberVolume, error_in
 from replace_etcd.runtime.gather import gather
@@ -181,12 +182,13 @@ class OpenedCopy:
             raise NotYet("the port for the copy is taken")
         if ended.exit_code == KILLED:
             raise PreconditionFailed(
-                f"etcd was killed while it opened the data of {self.volume.member.pod}: raise its memory limit"
+                f"etcd was killed while it opened the data of {self.volume.member.pod}",
+                remedies=[WayOut.of("raise its memory limit")],
             )
         finding = read_log(log)
         if finding and finding.trouble not in CURED_BY_REPLACEMENT:  # no verdict on the data
             raise PreconditionFailed(
-                f"etcd does not start in the Pod for {self.volume.member.pod} ({error_in(log)})"
+                f"etcd does not start in the Pod for {self.volume.member.pod}", said=error_in(log)
             )
         raise SnapshotDamaged(f"etcd does not start on it ({error_in(log)})")
 
@@ -229,7 +231,8 @@ async def opened(
         if not done:
             raise StartTooSlow(
                 f"etcd has not started on a copy of the data of {volume.name} within {seconds:.0f} s, and has not"
-                " called that data damaged: give etcd's pods more CPU, or name other data with --source"
+                " called that data damaged",
+                remedies=[WayOut.of("give etcd's pods more CPU, or name other data with --source")],
             )
         for task in done:
             task.result()

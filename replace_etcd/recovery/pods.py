@@ -23,6 +23,7 @@ from replace_etcd.kubernetes.pods.utility_pod import has_started, where_to_copy,
 from replace_etcd.kubernetes.waits import until_gone, wait_for
 from replace_etcd.models.data_volume import Claim
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.record.fence import Attempt
 from replace_etcd.recovery.answers import read_stateful_set
 from replace_etcd.recovery.pod import LABEL, is_over, recovery_pod, recovery_pod_name, volume_source
@@ -31,7 +32,7 @@ from replace_etcd.toolbox import Toolbox
 
 MOUNT_SECONDS, READY_SECONDS, DETACH_SECONDS = 30.0, 90.0, 450.0
 GONE_SECONDS = 120.0
-NO_EMPTY_DIR = "; if the kubelet has another --root-dir, set REPLACE_ETCD_KUBELET_DIRECTORY to it"
+NO_EMPTY_DIR = WayOut.of("if the kubelet has another --root-dir, set REPLACE_ETCD_KUBELET_DIRECTORY to it")
 ATTEMPTS = 4
 
 
@@ -57,7 +58,9 @@ async def mount(
     is_stranded = bool(found and member.lost_node and found["spec"].get("nodeName") == member.lost_node.name)
     if found is not None and (is_stranded or not _can_be_used(found, source)):
         if LABEL not in labels_of(found):
-            raise NoProgress(f"there is a pod {name} that replace-etcd did not create: delete it")
+            raise NoProgress(
+                f"there is a pod {name} that replace-etcd did not create", remedies=[WayOut.of("delete it")]
+            )
         await delete_pod(tools, attempt, found, grace=0 if is_stranded else None)
         found = None
     if found is None:
@@ -100,7 +103,6 @@ def _can_be_used(pod: Object, volume: Object) -> bool:
 
 async def _until_ready(tools: Toolbox, pod: Object, member: RecoveryMember) -> Object:
     name, namespace = pod["metadata"]["name"], pod["metadata"]["namespace"]
-    remedy = "" if member.volume.outlives_pod else NO_EMPTY_DIR
 
     def is_decided(now: Object | None) -> bool:
         return has_started(now) or bool(_failure(now))
@@ -120,7 +122,9 @@ async def _until_ready(tools: Toolbox, pod: Object, member: RecoveryMember) -> O
         if said := await _why_not_mounted(tools.cluster, pod, member, reasons):
             raise CannotMount(f"pod {name} cannot mount it ({quoted(said)})")
     if not has_started(pod):
-        raise NoProgress(f"pod {name} does not start: {_failure(pod) or why_not_ready(pod) + remedy}")
+        failure = _failure(pod)
+        remedies = [] if failure or member.volume.outlives_pod else [NO_EMPTY_DIR]
+        raise NoProgress(f"pod {name} does not start", said=failure or why_not_ready(pod), remedies=remedies)
     return pod
 
 
@@ -168,4 +172,4 @@ async def with_few_attempts() -> AsyncIterator[None]:
     except (CommandFailed, NotStarted, NotYet, SnapshotDamaged) as error:
         if activity.info().attempt < ATTEMPTS:
             raise
-        raise NoProgress(str(error)) from error
+        raise NoProgress(error.failure) from error

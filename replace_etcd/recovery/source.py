@@ -13,7 +13,9 @@ from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.etcdctl import MemberStatus, etcdctl
 from replace_etcd.etcd.histories import EMPTY_REVISION
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH, access_in_utility_pod
+from replace_etcd.models.failure import as_line
 from replace_etcd.models.recovery import THE_FILE, Candidate, Reading, RecoveryTarget, VolumeFacts
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.recovery.database import Database
 from replace_etcd.recovery.directory import build, continue_log
 from replace_etcd.recovery.files import read_databases, read_log
@@ -175,7 +177,9 @@ class Reader:
             if isinstance(error, StartTooSlow) and self.wanted in (None, way.host) and not way.damage:
                 raise
             if any(words in str(error).lower() for words in OF_THE_POD):
-                raise PreconditionFailed(f"the data of {way.host} could not be opened: {error}") from error
+                raise PreconditionFailed(
+                    error.failure.prefixed(f"the data of {way.host} could not be opened")
+                ) from error
             self._unusable.update(filter(None, [way.database]))
             files.database_problem = files.database_problem or str(error)
             await volume.shell("deleting a copy", 'rm -rf "$1"', directory)
@@ -303,7 +307,7 @@ def problems_of(files: Files) -> str:
     of_database = f"its database is damaged: {damage}" if damage else ""
     if files.database_problem:
         of_database = f"its database: {files.database_problem}"
-    return "; ".join(filter(None, [of_database, files.log_problem]))
+    return as_line(of_database, files.log_problem)
 
 
 def _sizes_of(path: Path) -> tuple[int, int]:
@@ -317,7 +321,8 @@ def file_of(settings: Settings, name: str) -> tuple[Path, int]:
     path = (directory or Path()) / name
     if directory is None or ".." in path.parts or not path.is_relative_to(directory):
         raise PreconditionFailed(
-            f"{name} is not in the snapshot directory, {directory} on {host()}: copy it there"
+            f"{name} is not in the snapshot directory, {directory} on {host()}",
+            remedies=[WayOut.of("copy it there")],
         )
     if not path.is_file() or not (size := path.stat().st_size):
         raise PreconditionFailed(f"{path} is empty, or does not exist on {host()}")

@@ -8,9 +8,10 @@ from pathlib import Path
 
 from replace_etcd.errors import CommandFailed, PreconditionFailed
 from replace_etcd.kubernetes.pods.utility_pod import CLIENT_DIRECTORY, DATA, SCRATCH
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.plan import Findings
 from replace_etcd.models.recovery import RecoveryTarget
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.way_out import RESOLVE_RETRY, START_AGAIN, WayOut
 from replace_etcd.recovery import choice
 from replace_etcd.recovery.database import File, states_of
 from replace_etcd.recovery.opened_copy import OpenedCopy
@@ -105,6 +106,12 @@ async def with_peer_urls(target: RecoveryTarget, copy: OpenedCopy, listed: Colle
     return target.with_members(
         [each.model_copy(update={"peer_url": urls[each.pod]}) for each in target.members]
     )
+
+
+def refuse_snapshot_directory(findings: Findings, problem: Failure) -> None:
+    """Refuse because the worker cannot store the snapshot."""
+    last_step = WayOut.of(f"then {START_AGAIN}").with_hold(sentence=f"then {RESOLVE_RETRY}")
+    findings.refuse("snapshot directory", f"{problem.cause}: {problem.remedies[0]}", last_step)
 
 
 async def check_room(

@@ -23,6 +23,7 @@ from replace_etcd.kubernetes.pods.utility_pod import DATA, SCRATCH
 from replace_etcd.kubernetes.pods.wipe import OLD_DATA
 from replace_etcd.kubernetes.shapes.known_shapes import MEMBER_ID_FILE, REMOVAL_MARKER
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.recovery import identity
 from replace_etcd.recovery.database import File, in_blocks
 from replace_etcd.recovery.pod import ETCD, SHELL, recovery_pod_name
@@ -353,7 +354,8 @@ class MemberVolume:
         answer = await self.run(container, [tool, "snapshot", "status", file])
         if answer.exit_code == KILLED:
             raise PreconditionFailed(
-                f"{tool} was killed while it checked {self.name}: raise its memory limit"
+                f"{tool} was killed while it checked {self.name}",
+                remedies=[WayOut.of("raise its memory limit")],
             )
         return f"{tool} snapshot status: {error_in(answer.stderr)}" if answer.exit_code else ""
 

@@ -147,12 +147,6 @@ def directory_problem(settings: Settings, db_size: int, others: int = 0) -> Fail
     return space_problem(f"{directory} on {host()}{pending}", free, db_size)
 
 
-def worker_side(settings: Settings, db_size: int) -> str:
-    """Return `directory_problem` as the evidence of a check; empty if there is no problem."""
-    problem = directory_problem(settings, db_size)
-    return f"{problem.cause}: {problem.remedies[0]}" if problem else ""
-
-
 def space_problem(place: str, free: int, db_size: int) -> Failure | None:
     """Return the numbers and the remedy if `free` is too small for the snapshot."""
     needed = space_needed(db_size)

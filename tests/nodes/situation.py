@@ -15,6 +15,7 @@ from lab.fixture.names import NAMESPACE
 from lab.observe import is_ready
 from lab.real_nodes.models import Reset
 from replace_etcd.cli.exits import Exit
+from replace_etcd.models.plan import NOTHING_TO_REPLACE
 from tests.nodes.evidence import save_evidence
 from tests.support.backends.real_nodes import FAILED, POLL, cli, continuing, eventually
 from tests.support.faults.observations import sightings
@@ -98,7 +99,7 @@ async def until_nothing_is_to_be_replaced(product):
     await product.backend.until_pod(is_ready)
 
     async def is_healthy():
-        return (await plan_of(product)).is_needless
+        return [check.way_out for check in (await plan_of(product)).refusals] == [NOTHING_TO_REPLACE]
 
     await eventually(is_healthy, "a plan that finds every member healthy")
 

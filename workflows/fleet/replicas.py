@@ -1,7 +1,7 @@
 """Finds, plans and replaces the failed replicas of one `ReplaceFailedReplicas`, and counts the failures."""
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import cached_property
 from itertools import accumulate
 
@@ -258,19 +258,18 @@ class FailedReplicas:
         if child := await self._start(row):
             try:
                 result = await child
-                outcome = result.outcome_to_act_on
-                reason = result.reason
+                await self._end(row, result.outcome_to_act_on, result.reason)
             except ChildWorkflowError as error:
-                outcome, reason, situation = _ending(error.cause)
-                self._explain(row, situation)
-            await self._end(row, outcome, reason)
+                outcome, reason, failed = _ending(error.cause)
+                self._explain(row, failed.situation if failed else None)
+                await self._end(row, outcome, reason, failed.typed_left if failed else [])
             self._count(row)
 
     async def follow(self, row: FailedReplica) -> None:
         """Wait for the end of a replacement that an earlier run of this workflow has started."""
         child = RunReference(workflow_id=row.workflow_id, run_id=row.run_id)
         ended = await start(Runs.wait_for_replacement, child, f"the end of {row.workflow_id}")
-        await self._end(row, ended.outcome, ended.reason)
+        await self._end(row, ended.outcome, ended.reason, ended.typed_left)
         self._count(row)
 
     def note_event(self, told: ReplicaEvent) -> None:
@@ -280,11 +279,13 @@ class FailedReplicas:
                 row.is_held = True
                 row.explain(f"held: {told.reason}")
 
-    async def _end(self, row: FailedReplica, outcome: Outcome, reason: Failure | str) -> None:
+    async def _end(
+        self, row: FailedReplica, outcome: Outcome, reason: Failure | str, left: Sequence[Failure] = ()
+    ) -> None:
         """Note the outcome. A member that is healthy again, for example on another node, counts as recovered."""
         nothing_done = outcome in (Outcome.REFUSED, Outcome.ROLLED_BACK)
         if nothing_done and await self._serves_again(row):
-            row.recover(reason_from("it serves again", reason), workflow.now())
+            row.recover(reason_from("it serves again", reason), workflow.now(), left)
         else:
             row.end(outcome, reason, workflow.now())
         self._ended(row)
@@ -343,13 +344,13 @@ class FailedReplicas:
         self.state.refused += row.outcome in (Outcome.REFUSED, Outcome.ROLLED_BACK)
 
 
-def _ending(cause: BaseException | None) -> tuple[Outcome, str, Situation | None]:
-    """Return the outcome, the reason and the situation for a child's error (docs/contract.md, Outcomes)."""
+def _ending(cause: BaseException | None) -> tuple[Outcome, str, ReplacementResult | None]:
+    """Return the outcome, the reason and the result for a child's error (docs/contract.md, Outcomes)."""
     if isinstance(cause, ApplicationError):
         if not cause.details:
             return Outcome.REFUSED, cause.message, None
         result = ReplacementResult.model_validate(cause.details[0])
-        return result.outcome_to_act_on, cause.message, result.situation
+        return result.outcome_to_act_on, cause.message, result
     if isinstance(cause, CancelledError):
         return Outcome.CANCELLED, "cancelled before the member was removed; all changes are rolled back", None
     return Outcome.INTERRUPTED, f"ended from outside: {cause}", None

@@ -52,7 +52,7 @@ def check_silence(
             evidence = f"{url} answers, but denies its status: {probe.error}"
             return Judged(members, [Check.refuse(SILENT, evidence, way_to_ask([str(probe.error)]))])
         if probe.value and probe.value.member_id == failure.member.id:
-            refusal = Check.refuse(SILENT, f"{url} answers", "the member has recovered: nothing to replace")
+            refusal = Check.needless(SILENT, f"{url} answers", "the member has recovered: nothing to replace")
             return Judged(with_answer(ClusterHealth({replica: probe.value})), [refusal])
         if probe.error and members.cause_of(replica) is Cause.NOT_ASKED:
             members = with_answer(ClusterHealth({}, {replica: probe}))

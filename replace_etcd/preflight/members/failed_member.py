@@ -66,7 +66,10 @@ def find_failed_member(
     suspects = _one_at_a_time(suspects, request.failed_replica)
     found = _failure_among(suspects, manifest, procedure, members, start, new_volume=request.new_volume)
     if found is None:
-        refusal = Check.refuse(NAME, str(suspects), way_without_failed_member(manifest, members, unfinished))
+        if len(members.listed) < manifest.replicas:
+            refusal = Check.refuse(NAME, str(suspects), "add the missing member first")
+        else:
+            refusal = Check.needless(NAME, str(suspects), way_without_failed_member(manifest, unfinished))
         return Identification(Failure(""), start, [refusal])
 
     failure, resumption = found
@@ -222,10 +225,8 @@ def refuse_without_peer_url(members: Members, failure: Failure) -> Check | None:
     return Check.refuse("peer URL", evidence, way_out.with_hold(sentence=f"{add}, then {RESOLVE_RETRY}"))
 
 
-def way_without_failed_member(manifest: Manifest, members: Members, unfinished: Unfinished) -> WayOut | str:
+def way_without_failed_member(manifest: Manifest, unfinished: Unfinished) -> WayOut | str:
     """Return the remedy if there is no member to replace. An earlier run may have changes to roll back."""
-    if len(members.listed) < manifest.replicas:
-        return "add the missing member first"
     if unfinished.record is None:
         return NOTHING_TO_REPLACE
     take_over = ours("take-over", manifest.namespace, reason="it has recovered")

@@ -17,6 +17,7 @@ from replace_etcd.etcd.etcdctl import (
 from replace_etcd.etcd.health import CLOSE_RAFT_INDEXES, ClusterHealth
 from replace_etcd.etcd.keyspace import difference_of
 from replace_etcd.etcd.quorum import quorum, tolerance_while_replacing
+from replace_etcd.models.failure import Failure as Obstacle
 from replace_etcd.models.plan import SNAPSHOT, Check, Verdict
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.value import Unread
@@ -131,15 +132,17 @@ def check_hashes(hashes: dict[str, HashKv] | Unread) -> Check:
     )
 
 
-def check_snapshot(directory: Path | None, size: int, obstacle: str, *, is_required: bool) -> Check:
+def check_snapshot(
+    directory: Path | None, size: int, obstacle: Obstacle | None, *, is_required: bool
+) -> Check:
     """Check that the worker has a directory with room for the snapshot. The utility Pod's space is checked later."""
     if directory is None:
         evidence = "no snapshot will be taken: REPLACE_ETCD_SNAPSHOT_DIR is not set"
         way_out = "set REPLACE_ETCD_SNAPSHOT_DIR to a directory with room for the database, or take a snapshot by hand"
         return Check.of(SNAPSHOT, Verdict.REFUSE if is_required else Verdict.WARN, evidence, way_out)
-    problem, _, way_out = obstacle.rpartition(": ")
-    evidence = problem or f"a snapshot of {size / 2**20:.1f} MiB fits into {directory}"
-    return Check.require(SNAPSHOT, not problem, evidence, WayOut.of(f"{way_out}").then_start_again())
+    if obstacle:
+        return Check.refuse(SNAPSHOT, obstacle.statements, obstacle.remedies[0].then_start_again())
+    return Check.ok(SNAPSHOT, f"a snapshot of {size / 2**20:.1f} MiB fits into {directory}")
 
 
 def check_etcd_version(statuses: Collection[MemberStatus]) -> list[Check]:

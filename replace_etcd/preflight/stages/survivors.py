@@ -21,7 +21,7 @@ from replace_etcd.preflight.stages.members import ExaminedEtcd
 from replace_etcd.preflight.stages.objects import ExaminedObjects, examine_rights
 from replace_etcd.preflight.trials.probes import choose_client_endpoint, probe_failed_member
 from replace_etcd.runtime.gather import gather
-from replace_etcd.snapshot.on_worker import worker_side
+from replace_etcd.snapshot.on_worker import directory_problem
 from replace_etcd.step import report_progress
 
 
@@ -137,7 +137,7 @@ async def ask_survivors(attempt: Attempt, procedure: PlannedProcedure, etcd: Exa
         return AskedSurvivors(etcd.client, checks, has_own_alarm, is_fatal=True)
 
     size = ClusterHealth(members.statuses).database_size
-    obstacle = worker_side(tools.settings, size)
+    obstacle = directory_problem(tools.settings, size)
     checks.append(
         survivors.check_snapshot(
             tools.settings.snapshot_dir, size, obstacle, is_required=attempt.request.require_snapshot

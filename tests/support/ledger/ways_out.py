@@ -31,8 +31,6 @@ def _builds_commands(node):
     called = ast.unparse(node.func)
     if called == "WayOut.of":
         return len(node.args) > 1
-    if called == "WayOut":
-        return any(keyword.arg == "commands" for keyword in node.keywords)
     return called.endswith(".way_to_edit")
 
 

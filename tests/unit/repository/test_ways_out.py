@@ -13,6 +13,8 @@ COMMAND = re.compile(
     r"\bkubectl (-|(annotate|apply|cordon|create|delete|describe|drain|edit|exec|get|label|logs|patch|rollout|scale|set"
     r"|taint|uncordon)\b)|\btemporal workflow \w+"
 )
+RELEASED = ("replace_etcd/compat/", "replace_etcd/models/advice_text.py")
+"""These rebuild a remedy from the strings that an earlier release has stored."""
 BUILDERS = (
     "replace_etcd/record/by_hand/",  # a script, which tests/e2e/test_by_hand.py runs
     "replace_etcd/cli/commands/lab.py",  # how to inspect a lab
@@ -53,7 +55,19 @@ def test_no_sentence_has_a_command_in_it():
         if COMMAND.search(text) and not path.startswith(BUILDERS)
         for sentence in sentences_with_commands(text)
     ]
-    assert found == [], "put the command into WayOut.commands"
+    assert found == [], "pass the command to WayOut.of"
+
+
+def test_no_remedy_gets_its_commands_as_strings():
+    found = [
+        f"{path}:{node.lineno}"
+        for path, text in sources(*PRODUCT).items()
+        if "WayOut(" in text and not path.startswith(RELEASED)
+        for node in ast.walk(ast.parse(text))
+        if isinstance(node, ast.Call) and ast.unparse(node.func) == "WayOut"
+        if any(keyword.arg == "commands" for keyword in node.keywords)
+    ]
+    assert found == [], "use WayOut.of with typed commands"
 
 
 def test_only_the_builders_change_a_stateful_set():

@@ -24,8 +24,8 @@ from replace_etcd.snapshot.on_worker import (
     SnapshotOnWorker,
     Transfer,
     Transfers,
+    directory_problem,
     folder_for,
-    worker_side,
 )
 
 CONTENT = bytes(range(256)) * 4
@@ -103,16 +103,16 @@ def test_needed_space_allows_for_database_growth() -> None:
 
 
 def test_existing_directory_is_accepted(tmp_path: Path) -> None:
-    assert worker_side(Settings(snapshot_dir=tmp_path), 0) == ""
-    assert worker_side(Settings(), 2**60) == "", "snapshots are disabled"
+    assert directory_problem(Settings(snapshot_dir=tmp_path), 0) is None
+    assert directory_problem(Settings(), 2**60) is None, "snapshots are disabled"
 
 
 def test_missing_or_full_directory_is_reported(tmp_path: Path) -> None:
     missing, file = tmp_path / "missing", tmp_path / "file"
     file.touch()
-    assert f"{missing} is not a directory" in worker_side(Settings(snapshot_dir=missing), 0)
-    assert f"{file} is not a directory" in worker_side(Settings(snapshot_dir=file), 0)
-    problem = worker_side(Settings(snapshot_dir=tmp_path), 2**60)
+    assert f"{missing} is not a directory" in directory_problem(Settings(snapshot_dir=missing), 0).cause
+    assert f"{file} is not a directory" in directory_problem(Settings(snapshot_dir=file), 0).cause
+    problem = directory_problem(Settings(snapshot_dir=tmp_path), 2**60).cause
     assert f"{tmp_path} on " in problem
     assert f"needs {space_needed(2**60) / 2**20:.1f} MiB" in problem
 
@@ -120,7 +120,7 @@ def test_missing_or_full_directory_is_reported(tmp_path: Path) -> None:
 def test_unwritable_directory_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """`os.access` is patched because root may write anywhere. The mode bits would not reveal a read-only mount."""
     monkeypatch.setattr(os, "access", lambda path, _: path != tmp_path)
-    assert "is not writable" in worker_side(Settings(snapshot_dir=tmp_path), 0)
+    assert "is not writable" in directory_problem(Settings(snapshot_dir=tmp_path), 0).cause
 
 
 async def test_small_frames_are_written_in_few_blocks(tmp_path, monkeypatch):

@@ -1,0 +1,32 @@
+"""A check renders its released strings from values, and a remedy has its own words for a hold."""
+
+from replace_etcd.models.commands import ours
+from replace_etcd.models.plan import Check, introduced
+from replace_etcd.models.way_out import WayOut
+
+
+def test_statements_are_kept_beside_the_evidence():
+    check = Check.warn("drain", ["would evict a; b", "", *introduced("blocked now", ["a", "b"])])
+    assert check.evidence == "would evict a; b; blocked now: a; b"
+    assert check.statements == ["would evict a; b", "blocked now: a", "b"]
+
+
+def test_one_statement_and_a_plain_sentence_add_no_internal_field():
+    assert Check.refuse("node", ["it is down"], "repair it").model_dump().keys() == {
+        *("name", "verdict", "evidence", "way_out")
+    }
+
+
+def test_remedy_keeps_its_words_for_a_hold_in_a_payload():
+    remedies = [WayOut.of("repair it"), WayOut.of("repair it", ours("diagnose"))]
+    sent = [
+        Check.refuse("node", "it is down", each.then_start_again()).model_dump_json() for each in remedies
+    ]
+    checks = [*map(Check.model_validate_json, sent)]
+    assert [(each.way_out, str(each.typed_remedy.while_held())) for each in checks] == [
+        ("repair it, then start again", "repair it, then resolve retry"),
+        (
+            "repair it: replace-etcd diagnose; then start again",
+            "repair it: replace-etcd diagnose; then resolve retry",
+        ),
+    ]
