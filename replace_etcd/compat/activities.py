@@ -282,7 +282,7 @@ NAMES = OldNames(
         },
         "replace_etcd.snapshot.in_pod.SnapshotInPod": {"look": "status", "make_room": "clean_up"},
         "replace_etcd.snapshot.on_worker.Transfer": {"to_come": "missing"},
-        "replace_etcd.snapshot.on_worker.Transfers": {"refusal": _refusal},
+        "replace_etcd.snapshot.on_worker.Transfers": {"refusal": renaming(arrival="transfer")(_refusal)},
         "replace_etcd.step.StepOptions": {"order": "input"},
     },
     classes_with_keywords=(

@@ -136,6 +136,7 @@ class ShellLine(_Command):
 Command = Annotated[
     OurCommand | Kubectl | ObjectPatch | EtcdctlInPod | OtherProgram | ShellLine, Field(discriminator="kind")
 ]
+ShellLine.model_rebuild()  # later, in Temporal's sandbox, pydantic could not resolve the name `Command`
 
 
 def in_sequence(first: Command, *later: Command) -> ShellLine:

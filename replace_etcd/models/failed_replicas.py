@@ -150,9 +150,9 @@ class FailedReplica(Message):
             reason_from(news, Restoration("everything is restored", left) if left else "")
         )
 
-    def explain(self, *statements: Statement) -> None:
+    def explain(self, reason: Statement = "", *more: Statement) -> None:
         """Store the reason, truncated to `LONGEST_REASON` characters. A row has no room for the values."""
-        self.reason = _truncated(reason_from(*statements))
+        self.reason = _truncated(reason_from(reason, *more))
 
     def as_step(self) -> Step:
         """Return this replica as a step of the `progress` query, so that `watch` prints a line when it has ended."""
