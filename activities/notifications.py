@@ -12,6 +12,7 @@ from temporalio.exceptions import ApplicationError
 from activities import Activities
 from replace_etcd.audit.views import NOT_RECORDED
 from replace_etcd.models import kinds
+from replace_etcd.models.commands import ours
 from replace_etcd.models.failure import as_line
 from replace_etcd.models.notice import Notice
 from replace_etcd.models.steps import NoticeInput, StepResult
@@ -63,7 +64,7 @@ class NotificationActivities(Activities):
             str(command(choice, notice.run_id, kind)) for choice in notice.choices if choice in kind.answers
         ]
         link = f"{pages}/replacements/{quote(notice.run_id, safe='')}" if pages else ""
-        show = f"replace-etcd status {notice.run_id}"
+        show = str(ours("status", notice.run_id))
         admin_cluster = self._tools.settings.admin_cluster  # the workflow cannot read settings
         option = f" --admin-cluster {admin_cluster}" if admin_cluster else ""
         starts = [each + option for each in notice.commands]

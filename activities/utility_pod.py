@@ -19,13 +19,13 @@ from replace_etcd.kubernetes.pods.utility_pod import (
     credentials_of_client,
     has_started,
     mounts_data,
+    obstacle_of,
     utility_pod,
     utility_pod_name,
-    why_not_ready,
 )
 from replace_etcd.kubernetes.shapes.etcdctl_access import credentials_of
 from replace_etcd.kubernetes.shapes.pod_template import NotFound
-from replace_etcd.models.failure import as_line
+from replace_etcd.models.failure import Failure, as_line
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.steps import LeftInPlace, StepInput, UtilityPodReady
@@ -209,8 +209,8 @@ class UtilityPodActivities(Activities):
                 POD, name, namespace, has_started, seconds=READY_SECONDS, after=pod
             )
         except NotYet as error:
-            why = why_not_ready(await self._tools.cluster.get(POD, name, namespace))
-            raise NotYet(error.failure, findings=[why]) from error
+            why = obstacle_of(await self._tools.cluster.get(POD, name, namespace))
+            raise NotYet(Failure.of(error.failure, why)) from error
 
     async def _node_answers(self, target: ReplacementTarget) -> bool:
         if target.node_uid == UNSEEN:

@@ -21,7 +21,8 @@ from replace_etcd.kubernetes.pods.client_pod import (
     client_pod_name,
     is_owned_by_record,
 )
-from replace_etcd.kubernetes.pods.utility_pod import has_started, why_not_ready
+from replace_etcd.kubernetes.pods.utility_pod import has_started, obstacle_of
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.recovery import Target
 from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.models.way_out import WayOut
@@ -96,8 +97,8 @@ class ClientPod:
         try:
             await cluster.wait_for(POD, self._name, namespace, has_started, seconds=READY_SECONDS)
         except NotYet as error:
-            why = why_not_ready(await cluster.get(POD, self._name, namespace))
-            raise NotYet(error.failure, findings=[why]) from error
+            why = obstacle_of(await cluster.get(POD, self._name, namespace))
+            raise NotYet(Failure.of(error.failure, why)) from error
 
     async def _has_usable_node(self, pod: Object) -> bool:
         """Whether the Pod is unscheduled, or its node is not known to have failed."""

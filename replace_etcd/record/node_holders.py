@@ -18,6 +18,7 @@ from replace_etcd.kubernetes.edits import cordon
 from replace_etcd.kubernetes.edits.out_of_service import taint_holders
 from replace_etcd.kubernetes.edits.patches import tested
 from replace_etcd.models import Message
+from replace_etcd.models.failure import as_line
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.record import Record
 from replace_etcd.models.steps import LONG_AGO, Fence
@@ -166,7 +167,7 @@ async def _state_by_record(tools: Toolbox, record: Record, *, has_cordon: bool) 
     if not has_cordon:
         return HolderState.GONE, why
     if record.outcome or not tools.settings.janitor_interval_seconds:
-        return HolderState.UNFINISHED, "; ".join(filter(None, [why, record.reason]))
+        return HolderState.UNFINISHED, as_line(why, record.reason)
     return HolderState.INTERRUPTED, why
 
 

@@ -19,9 +19,9 @@ from replace_etcd.kubernetes.pods.utility_pod import (
     CONTAINER,
     has_started,
     mounts_data,
+    obstacle_of,
     pod_manifest,
     utility_pod,
-    why_not_ready,
 )
 from replace_etcd.kubernetes.shapes.pod_template import owner_reference
 from replace_etcd.models.target import UNSEEN, ReplacementTarget
@@ -152,10 +152,9 @@ async def started(
         try:
             found = await cluster.wait_for(POD, name, namespace, is_decided, seconds=START_SECONDS, after=pod)
         except NotYet as error:
-            why = why_not_ready(await cluster.get(POD, name, namespace))
-            raise NotYet(
-                f"pod {name} has not started within {START_SECONDS:g} s", said=str(why or error)
-            ) from error
+            obstacle = obstacle_of(await cluster.get(POD, name, namespace))
+            why = obstacle if obstacle.cause else error.failure
+            raise NotYet(why.prefixed(f"pod {name} has not started within {START_SECONDS:g} s")) from error
         yield found or pod
     finally:
         await cluster.delete(POD, name, namespace, uid=pod["metadata"]["uid"], grace=0)

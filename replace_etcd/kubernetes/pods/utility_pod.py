@@ -11,8 +11,10 @@ from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.placement.scheduling import HOSTNAME
 from replace_etcd.kubernetes.shapes.data_directory import reaches_data
 from replace_etcd.kubernetes.shapes.etcdctl_access import PASSWORD_FILE, documented_access
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.recovery import Target
 from replace_etcd.models.target import EtcdctlAccess, ReplacementTarget
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.settings import Settings
 
 CONTAINER = "etcd-utility"
@@ -167,6 +169,11 @@ def common_container_fields(target: Target, settings: Settings) -> Object:
 
 
 def why_not_ready(pod: Object | None) -> str:
+    """Return `obstacle_of` as the evidence of a check."""
+    return str(obstacle_of(pod))
+
+
+def obstacle_of(pod: Object | None) -> Failure:
     """Return Kubernetes' reason why the Pod's container has not started, with a remedy if one is known."""
     status = (pod or {}).get("status") or {}
     statuses = status.get("containerStatuses") or []
@@ -174,16 +181,21 @@ def why_not_ready(pod: Object | None) -> str:
     if not waiting:  # the scheduler or the kubelet may have refused the Pod
         scheduled = [each for each in status.get("conditions") or [] if each["type"] == "PodScheduled"]
         refusal: Object = next((each for each in (status, *scheduled) if each.get("message")), {})
-        return ": ".join(refusal[key] for key in ("reason", "message") if refusal.get(key))
-    reason = ": ".join(waiting[key] for key in ("reason", "message") if waiting.get(key))
-    if reason == "ContainerCreating":
+        return _reason_of(refusal)
+    if waiting.get("reason") == "ContainerCreating" and not waiting.get("message"):
         volumes = (pod or {})["spec"].get("volumes") or []
         secrets = [volume["secret"]["secretName"] for volume in volumes if "secret" in volume]
         among = f", among them Secret {', '.join(secrets)}" if secrets else ""
-        return f"{reason}: the Pod may be waiting for its volumes{among}"
-    return (
-        f"{reason}; {where_to_copy(statuses[0]['image'])}" if "Pull" in waiting.get("reason", "") else reason
-    )
+        return Failure(cause=f"ContainerCreating: the Pod may be waiting for its volumes{among}")
+    if "Pull" in waiting.get("reason", ""):
+        return _reason_of(waiting).with_remedies(WayOut.of(where_to_copy(statuses[0]["image"])))
+    return _reason_of(waiting)
+
+
+def _reason_of(state: Object) -> Failure:
+    reason = state.get("reason") or ""
+    message = state.get("message") or ""
+    return Failure(cause=reason, said=message) if reason else Failure(cause=message)
 
 
 def where_to_copy(image: str) -> str:

@@ -25,6 +25,7 @@ from replace_etcd.kubernetes.shapes.pod_template import (
     find_flag,
     read_pointer,
 )
+from replace_etcd.models.failure import as_line
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.settings import Settings
@@ -79,7 +80,7 @@ def find_flag_anywhere(spec: Object, container: str, config_maps: ConfigMaps, co
                 f"{files[0]} does not set initial-cluster-state", files[0].config_map
             ) from error
         reasons = [str(error), *config_maps.unread.values(), *_missing_keys(part, config_maps)]
-        raise type(error)("; ".join(reasons)) from error
+        raise type(error)(as_line(*reasons)) from error
     found = read_pointer({"spec": {"template": {"spec": started}}}, place.pointer.removesuffix("/value"))
     origin = found.get(ORIGIN) if isinstance(found, dict) else None
     if isinstance(found, dict) and ORIGIN in found and origin is None:
