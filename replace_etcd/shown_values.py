@@ -5,13 +5,17 @@ renderers know only values. The loaded models stay as they were stored, because 
 """
 
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 
-from replace_etcd.compat import stored_texts
+from pydantic import ValidationError
+
+from replace_etcd.compat import stored_failures, stored_texts
 from replace_etcd.models.commands import Command
 from replace_etcd.models.failure import Failure
-from replace_etcd.models.plan import Check
-from replace_etcd.models.result import Progress, Step
+from replace_etcd.models.janitor import Restored
+from replace_etcd.models.plan import Check, Plan
+from replace_etcd.models.result import Progress, ReplacementResult, Step
 from replace_etcd.models.situation import Situation
 from replace_etcd.models.step_words import doing
 from replace_etcd.models.way_out import WayOut
@@ -36,13 +40,20 @@ class Account:
 
 def account_of(told: Situation) -> Account:
     """Return the account of a run that waits or has ended."""
-    stays = [line for each in told.stays for line in stored_texts.lines(each)]
     if failure := told.typed_failure:
         what_happened = f"{doing(failure.step)} failed: {failure.cause}" if failure.step else failure.cause
-        return Account(what_happened, failure.said, failure.findings, stays, told.remedy, bool(failure.step))
-    lines = stored_texts.lines(told.what_happened)
-    first = lines[0] if lines and isinstance(lines[0], str) else ""
-    return Account(first, "", lines[1:] if first else lines, stays, told.remedy, bool(told.step))
+        return Account(
+            what_happened, failure.said, failure.findings, told.stays, told.remedy, bool(failure.step)
+        )
+    if not told.cause:
+        return Account(
+            stays=[line for each in told.stays for line in stored_texts.stays(each)], remedies=told.remedy
+        )
+    first, *others = stored_texts.lines(told.what_happened) or [""]
+    stays = [line for each in told.stays for line in stored_texts.lines(each)]
+    if isinstance(first, str):
+        return Account(first, "", others, stays, told.remedy, bool(told.step))
+    return Account("", "", [first, *others], stays, told.remedy)
 
 
 def account_of_progress(progress: Progress) -> Account:
@@ -62,26 +73,51 @@ def commands_of(way_out: WayOut) -> list[Command]:
 
 def remedy_of(check: Check) -> WayOut:
     """Return the remedy of a check; its sentence is empty if the check has none."""
-    if check.typed_remedy:
-        return check.typed_remedy
-    return stored_texts.remedy(check) if check.commands else WayOut.of(check.way_out)
+    return check.typed_remedy or stored_texts.remedy(check)
 
 
-def statements_of(check: Check) -> list[str]:
-    """Return the statements of a check's evidence."""
-    return check.typed_statements or [check.evidence]
+def left_by(run: ReplacementResult | Restored | None) -> list[Failure]:
+    """Return what a run has left in place, each with its remedies."""
+    return (run.typed_left or [*map(stored_failures.failure_in, run.left)]) if run else []
+
+
+def failure_of_record(record: Restored) -> Failure:
+    """Return why the janitor has dealt with a record as it has."""
+    return record.typed_failure or stored_failures.failure_in(record.reason)
+
+
+def failure_of_step(step: Step) -> Failure:
+    """Return why a step has failed."""
+    return step.typed_failure or stored_failures.failure_in(step.error)
+
+
+def failure_of_attempt(message: str, details: Sequence[object]) -> Failure:
+    """Return why an attempt has failed, from Temporal's form of its error."""
+    with suppress(IndexError, ValidationError):  # a newer release may have further kinds of command
+        return Failure.model_validate(details[0])
+    return stored_failures.failure_in(message)
+
+
+def failure_in_reason(reason: str, plan: Plan | None = None) -> Failure:
+    """Return why a run without a situation waits or has ended, apart from the refusals of this plan."""
+    failure = stored_failures.failure_in_reason(stored_texts.after_refusal(reason, plan))
+    # A command that is still in the cause has been truncated.
+    return failure.model_copy(update={"cause": stored_texts.without_commands(failure.cause)})
 
 
 def error_of(step: Step) -> str:
-    """Return why a step has failed, without any command, for a place that shortens or wraps the text."""
-    return stored_texts.without_commands(step.error)
+    """Return why a step has failed, without the remedies, for a place that shortens or wraps the text."""
+    return failure_of_step(step).description if step.error else ""
+
+
+# A heartbeat, a step's note, the reason of a replica among many and the `why` of a survey are only texts.
 
 
 def lines_of_text(text: str) -> list[Line]:
-    """Return the lines of a text that has no typed field."""
+    """Return the prose and the commands of a text that has no typed field."""
     return stored_texts.lines(text)
 
 
 def in_short(text: str) -> str:
-    """Return a text that has no typed field, without any command."""
+    """Return a text that has no typed field, up to its first command."""
     return stored_texts.without_commands(text)

@@ -18,11 +18,12 @@ from replace_etcd.api import (
     replacement_routes,
 )
 from replace_etcd.api.middleware import ApiMiddleware
-from replace_etcd.api.problems import Problem, ProblemBody, all_of
+from replace_etcd.api.problems import Problem, ProblemBody
 from replace_etcd.api.services import Services
 from replace_etcd.api.sessions import Sessions
 from replace_etcd.api.site import audit_pages, health, home, login, run_pages
 from replace_etcd.api.site.render import problem_response
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.internal import without_internal_fields
 from replace_etcd.models.invalid import requirement
 
@@ -104,7 +105,7 @@ def invalid_input(error: RequestValidationError) -> Problem:
     if any(each["type"] == "json_invalid" for each in errors):
         return Problem(400, "not-json", "the body is not JSON")
     fields = [{"field": ".".join(map(str, each["loc"])), "message": requirement(each)} for each in errors]
-    detail = all_of(f"{field['field']}: {field['message']}" for field in fields)
+    detail = Failure.of(*(f"{field['field']}: {field['message']}" for field in fields))
     return Problem(422, "invalid-input", detail, errors=fields)
 
 

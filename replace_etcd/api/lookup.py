@@ -13,11 +13,12 @@ from typing import TypeVar
 from temporalio.client import WorkflowExecutionDescription
 from temporalio.service import RPCError
 
-from replace_etcd.api.problems import Problem, all_of, not_found, unavailable
+from replace_etcd.api.problems import Problem, not_found, unavailable
 from replace_etcd.api.services import Services, temporal_errors
 from replace_etcd.audit.store import AuditStore, BadCursor
 from replace_etcd.audit.views import Filters, Page, ReplacementDetails
 from replace_etcd.models import kinds
+from replace_etcd.models.failure import Failure
 from replace_etcd.runs.view import FoundRun, RunView, read_run
 from replace_etcd.temporal import any_id, replacements
 
@@ -88,7 +89,7 @@ async def find(services: Services, name: str) -> FoundRun:
     if details is not None and not (errors and details.replacement.outcome is None):
         return _in_audit(details)
     if errors:
-        raise unavailable(all_of(errors))
+        raise unavailable(Failure.of(*dict.fromkeys(errors)))
     raise not_found(f"there is no replacement {name}; GET /v1/replacements lists all")
 
 

@@ -7,10 +7,11 @@ from collections.abc import Awaitable
 from fastapi import APIRouter, Request, Response
 from temporalio.service import RPCError
 
-from replace_etcd.api.problems import all_of, documented
+from replace_etcd.api.problems import documented
 from replace_etcd.api.services import InjectedServices, Services
 from replace_etcd.audit.store import AuditUnavailable
 from replace_etcd.models import Message
+from replace_etcd.models.failure import Failure
 from replace_etcd.temporal import replacements
 
 TIMEOUT_SECONDS = 3.0
@@ -58,7 +59,7 @@ class ReadinessCheck:
         return Readiness(
             ready=any(polled) and known is not None,
             temporal="Temporal does not answer" if None in polled else OK,
-            worker="unknown" if None in polled else str(all_of(without or [OK])),
+            worker="unknown" if None in polled else str(Failure.of(*without)) or OK,
             audit="the audit database does not answer" if known is None else OK,
             tokens=self._services.tokens.problem or OK,
         )

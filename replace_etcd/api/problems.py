@@ -1,7 +1,7 @@
 """Error responses in the format of RFC 9457, for errors of the API and of its framework."""
 
 import json
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from http import HTTPStatus
 from typing import Any
 
@@ -37,7 +37,7 @@ class Problem(Exception):
         super().__init__(str(detail))
         self.status = status
         self.kind = kind
-        self.failure = detail if isinstance(detail, Failure) else Failure(cause=detail)
+        self.failure = Failure.of(detail)
         self.detail = str(detail)
         self.headers = dict(headers or {})
         self.more = more
@@ -52,12 +52,6 @@ class Problem(Exception):
         }
         content = json.dumps(body | self.more)
         return Response(content, status_code=self.status, headers=self.headers, media_type=MEDIA_TYPE)
-
-
-def all_of(statements: Iterable[str]) -> Failure:
-    """The detail of a problem that has several statements of equal rank, each once."""
-    first, *others = dict.fromkeys(statements)
-    return Failure(cause=first, findings=others)
 
 
 def not_found(detail: str) -> Problem:

@@ -137,7 +137,6 @@ def environment() -> Environment:
         "account": shown_values.account_of,
         "account_of_failure": shown_values.account_of_failure,
         "remedy": shown_values.remedy_of,
-        "statements": shown_values.statements_of,
         "error": shown_values.error_of,
     }
     templates.filters |= filters

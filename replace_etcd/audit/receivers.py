@@ -129,8 +129,19 @@ def signed(body: bytes, delivery: str, secret: bytes | None, now: int | None = N
 
 def chat(notice: Notice) -> tuple[bytes, Headers]:
     """Format a notice for Slack's incoming webhooks, with Slack's three control characters escaped."""
-    text = paragraphs(notice).replace("&", "&amp;").replace("<", "&lt;").replace(">", "&gt;")
+    text = paragraphs(_with_statements_apart(notice))
+    text = text.replace("&", "&amp;").replace("<", "&lt;").replace(">", "&gt;")
     return _json({"text": text})
+
+
+def _with_statements_apart(notice: Notice) -> Notice:
+    """A chat has room for the tool's words as a quotation, and for a line for each finding."""
+    told = notice.situation
+    if told is None or (failure := told.typed_failure) is None:
+        return notice
+    quotation = [f"> {line}" for line in failure.said.splitlines()]
+    apart = {"cause": failure.cause, "stays": [*quotation, *failure.findings, *told.stays]}
+    return notice.model_copy(update={"situation": told.model_copy(update=apart)})
 
 
 def pagerduty(notice: Notice, routing_key: str, admin_cluster: str = "") -> dict[str, Any]:

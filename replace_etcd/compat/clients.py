@@ -49,6 +49,25 @@ def _kinds() -> Any:
     return import_module("replace_etcd.models.kinds")
 
 
+def _stored_texts() -> Any:
+    return import_module("replace_etcd.compat.stored_texts")
+
+
+def is_command(line: str) -> Any:
+    """Whether a line from `lines_of` is a command."""
+    return _stored_texts().is_command(line)
+
+
+def lines_of(text: str) -> Any:
+    """Split a text into one line for each clause and each command."""
+    return _stored_texts().clauses(text)
+
+
+def way_out_of(check: Any) -> Any:
+    """Return the remedy of a check."""
+    return check.typed_remedy or _stored_texts().remedy(check)
+
+
 def _newest_with_recoveries(newest_of: Function) -> Function:
     """Release 0.3.0 took whether recoveries count, instead of the kinds of run."""
 
@@ -197,6 +216,11 @@ NAMES = OldNames(
         "replace_etcd.cli.running": {"run": "run_command"},
         "replace_etcd.monitoring.etcd_clusters": {"EtcdClusters": "EtcdClusterMetrics"},
         "replace_etcd.monitoring.replacements": {"Replacements": "ReplacementMetrics"},
+        "replace_etcd.models.advice_text": {
+            "is_command": "replace_etcd.compat.clients.is_command",
+            "lines_of": "replace_etcd.compat.clients.lines_of",
+            "way_out_of": "replace_etcd.compat.clients.way_out_of",
+        },
         "replace_etcd.models.answers": {"Answer": "replace_etcd.compat.clients.AnswerCommand"},
         "replace_etcd.temporal.answer_commands": {
             "AnswerCommand": "replace_etcd.compat.clients.AnswerCommand"
@@ -215,6 +239,9 @@ NAMES = OldNames(
             "story": "details",
             "runs": "is_running",
             "is_recovery": property(lambda self: self.kind is _kinds().RECOVERY),
+        },
+        "replace_etcd.runs.view.RunView": {
+            "reason": property(lambda self: _stored_texts().after_refusal(self.progress.reason, self.plan))
         },
         "replace_etcd.cli.render.progress.ProgressView": {"is_of_fleet": "kind.has_children"},
         "replace_etcd.api.metrics.Metrics": {"answered": "count_request", "page": "response"},

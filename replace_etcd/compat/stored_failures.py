@@ -44,7 +44,7 @@ def failure_in_reason(reason: str) -> Failure:
 
 def remedy_in(check: Check) -> WayOut:
     """Rebuild the remedy of a check, with its words for a hold."""
-    remedy = stored_texts.remedy(check) if check.commands else WayOut.of(check.way_out)
+    remedy = stored_texts.remedy(check)
     held = HeldWords(sentence=_while_held(remedy.sentence), afterwards=_while_held(remedy.afterwards))
     is_same = (held.sentence, held.afterwards) == (remedy.sentence, remedy.afterwards)
     return remedy if is_same else remedy.model_copy(update={"typed_hold": held})

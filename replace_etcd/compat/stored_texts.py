@@ -1,14 +1,17 @@
 """Finds the commands in the texts that releases up to 0.4.0 have stored, or that a worker of such a release sends.
 
-Those releases wrote a remedy as a sentence, a colon, and commands separated by semicolons. Only `shown_values` calls
-this module, and only for a value that lacks its typed field.
+Those releases wrote a remedy as a sentence, a colon, and commands separated by semicolons. Only `shown_values` and
+`stored_failures` call this module, and only for a value that lacks its typed field.
 """
 
 import re
 import shlex
 
+from replace_etcd.models.advice_text import printable
 from replace_etcd.models.commands import Command, Kubectl, OurCommand, ShellLine
-from replace_etcd.models.plan import Check
+from replace_etcd.models.ending import Refusal
+from replace_etcd.models.plan import Check, Plan
+from replace_etcd.models.result import one_line
 from replace_etcd.models.way_out import WayOut
 
 _OF_A_CLUSTER = (
@@ -43,14 +46,40 @@ def lines(text: str) -> list[str | Command]:
     return [*found, *_prose(text[start:])]
 
 
+def stays(text: str) -> list[str | Command]:
+    """Split a statement of a run that has not failed; only a change that was left in place had commands."""
+    return lines(text) if text.startswith("left in place: ") else [text]
+
+
 def without_commands(text: str) -> str:
     """Return the text up to its first command."""
     found = _COMMAND.search(text)
     return f"{text[: found.start()]}…" if found else text
 
 
+def clauses(text: str) -> list[str]:
+    """Return each clause and each command of a text, as `lines_of` of release 0.3.0 did."""
+    parts = (line.split("; ") if isinstance(line, str) else [str(line)] for line in lines(text))
+    return [printable(clause) for each in parts for clause in each]
+
+
+def is_command(line: str) -> bool:
+    """Whether the whole line is a command."""
+    return _COMMAND.fullmatch(line) is not None
+
+
+def after_refusal(reason: str, plan: Plan | None) -> str:
+    """Return a run's reason without the refusals of its plan, with which the reason begins."""
+    if plan is None or not plan.refusals:
+        return reason
+    refusal = str(Refusal.by(plan.refusals))
+    return reason.removeprefix(refusal).removeprefix(one_line(refusal)).removeprefix("; ")
+
+
 def remedy(check: Check) -> WayOut:
     """Take the sentence, and the words that follow the commands, out of a check's remedy."""
+    if not check.commands:
+        return WayOut.of(check.way_out)
     sentence, _, afterwards = check.way_out.partition(f": {'; '.join(check.commands)}")
     return WayOut.of(sentence, *map(command, check.commands), afterwards=afterwards.removeprefix("; "))
 

@@ -10,20 +10,19 @@ from typing import Any
 
 from temporalio.client import Client, WorkflowExecutionDescription
 
+from replace_etcd import shown_values
 from replace_etcd.audit.views import ReplacementDetails, ReplacementView
 from replace_etcd.audit.year import state_of
-from replace_etcd.compat.stored_failures import failure_in_reason
 from replace_etcd.models import kinds
 from replace_etcd.models.audit import ANSWERS, AuditEvent, EventKind
 from replace_etcd.models.kinds import phases_of
 from replace_etcd.models.overview import changes_of
 from replace_etcd.models.phase import IRREVERSIBLE, Phase
-from replace_etcd.models.plan import Check, Plan
+from replace_etcd.models.plan import Check, Plan, Verdict
 from replace_etcd.models.result import Outcome, Overview, Progress, ReplacementResult
 from replace_etcd.models.situation import Situation
 from replace_etcd.runs import situations
 from replace_etcd.runs.answers import question_of
-from replace_etcd.runs.web_ui import refusal
 from replace_etcd.temporal import any_id, replacements, search_attributes
 from replace_etcd.temporal.replacements import AttemptStatus
 
@@ -123,17 +122,12 @@ class RunView:
         return [event for event in events if event.kind in ANSWERS]
 
     @property
-    def reason(self) -> str:
-        """Why the run waits or has ended, without the refusals, which the page lists separately."""
-        reason = self.progress.reason
-        return reason.removeprefix(f"{refusal(self.plan)}; ") if self.plan and self.plan.refusals else reason
-
-    @property
     def situation(self) -> Situation:
         """What the run tells people; for a run of release 0.3.0 or older, what its reason and its plan tell."""
         told = self.progress.situation
         if told is None:
-            told = situations.with_left(situations.after(failure_in_reason(self.reason)), self.left)
+            failure = shown_values.failure_in_reason(self.progress.reason, self.plan)
+            told = situations.with_left(situations.after(failure), shown_values.left_by(self.result))
             told = situations.with_plan(told, self.plan, is_current=self.is_proposal) if self.plan else told
         if self.position and not told.state:  # nobody asks etcd while the steps run
             standing = phases_of(self.view.action, self.phase).standing(self.phase, self.progress)
@@ -157,6 +151,26 @@ class RunView:
         if self.is_of_many or not self.is_live or self.progress.phase not in phases:
             return None
         return phases.index(self.progress.phase) + 1, len(phases)
+
+    @property
+    def other_findings(self) -> list[Check]:
+        """The warnings and refusals that the situation does not state. A run that has ended as refused lists all."""
+        account = shown_values.account_of(self.situation)
+        stated = () if self.ends_refused else (account.what_happened, *account.findings)
+        findings = [check for check in self.checks if check.verdict is not Verdict.OK]
+        return [check for check in findings if not all(each in stated for each in check.statements)]
+
+    @property
+    def ends_refused(self) -> bool:
+        """Whether the run has ended because checks of its plan refuse."""
+        return self.view.outcome is Outcome.REFUSED and bool(self.plan and self.plan.refusals)
+
+    @property
+    def can_taint_node(self) -> bool:
+        """Whether the out-of-service taint would move the member's volume sooner; it may, if the plan is not known."""
+        target = self.plan.target if self.plan else None
+        is_useful = target is None or (target.volume_can_move and not target.node_is_deleted)
+        return self.found.kind.moves_volume and not self.is_of_many and is_useful
 
     @property
     def is_irreversible(self) -> bool:

@@ -89,7 +89,7 @@ def rejection(text: str) -> list[str]:
 def _situation(told: Situation) -> list[str]:
     account = shown_values.account_of(told)
     lines = _paragraphs([told.state, account.what_happened + ":" * bool(account.said)])
-    lines += [*_block(account.said.splitlines()), ""] if account.said else []
+    lines += [f"> {as_markdown(account.said)}", ""] if account.said else []
     lines += _paragraphs([*account.findings, *account.stays])
     return [*lines, *(line for way_out in account.remedies for line in _remedy("Next", way_out))]
 

@@ -42,6 +42,7 @@ from temporalio.exceptions import (
 )
 from temporalio.service import RPCError, RPCStatusCode
 
+from replace_etcd import shown_values
 from replace_etcd.models import Input, kinds
 from replace_etcd.models.advice_text import as_markdown, printable
 from replace_etcd.models.commands import ours
@@ -94,6 +95,8 @@ class AttemptStatus:
     failure: str = ""
     words: str = ""
     heard_at: datetime | None = None
+    typed_failure: Failure | None = None
+    """What `failure` was rendered from."""
 
 
 class ReplacementAlreadyRunning(Exception):
@@ -356,7 +359,8 @@ async def current_step(run: WorkflowHandle[Any, Any]) -> str:
     described = await run.describe()
     for pending in described.raw_description.pending_activities:
         found = await _attempt_of(described, pending)
-        error = found.failure and f"attempt {found.number}, last error: {found.failure}"
+        failure = found.typed_failure
+        error = f"attempt {found.number}, last error: {failure.description}" if failure else ""
         parts = [doing(pending.activity_type.name), error, found.words]
         return printable(one_line("; ".join(filter(None, parts))))
     return f"no step runs; the next step waits in the task queue {described.task_queue}"
@@ -369,11 +373,13 @@ async def _attempt_of(described: WorkflowExecutionDescription, pending: PendingA
     text = await _heartbeat_text(described, pending.heartbeat_details) if has_begun else NOT_BEGUN
     if pending.HasField("next_attempt_schedule_time"):  # only during the pause before it
         text = NEXT_ATTEMPT
+    failure = await _last_failure(described, pending.last_failure)
     return AttemptStatus(
         max(1, pending.attempt),
-        await _failure_text(described, pending.last_failure),
+        str(failure or ""),
         "" if text == pending.activity_type.name else text,  # by default a heartbeat has the name of the step
         heard_at.ToDatetime(UTC) if has_heartbeat or has_begun else None,
+        failure,
     )
 
 
@@ -386,14 +392,19 @@ async def _heartbeat_text(described: WorkflowExecutionDescription, details: Payl
     return text if isinstance(text, str) else ""
 
 
-async def _failure_text(described: WorkflowExecutionDescription, failure: TemporalFailure) -> str:
+async def _last_failure(described: WorkflowExecutionDescription, failure: TemporalFailure) -> Failure | None:
     if failure.HasField("timeout_failure_info"):  # Temporal's own message does not explain what happened
         lost_worker = failure.timeout_failure_info.timeout_type == TimeoutType.TIMEOUT_TYPE_HEARTBEAT
-        return "the attempt stopped reporting" if lost_worker else "the attempt ran out of time"
-    if not failure.HasField("encoded_attributes"):
-        return failure.message
+        return Failure(
+            cause="the attempt stopped reporting" if lost_worker else "the attempt ran out of time"
+        )
+    if not failure.message:
+        return None
     error = await described.data_converter.decode_failure(failure)
-    return error.message if isinstance(error, FailureError) else str(error)
+    message = error.message if isinstance(error, FailureError) else str(error)
+    return shown_values.failure_of_attempt(
+        message, error.details if isinstance(error, ApplicationError) else ()
+    )
 
 
 async def answer(

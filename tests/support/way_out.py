@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from lab.binaries import control_plane_folder
-from replace_etcd.models.advice_text import is_command, lines_of
+from replace_etcd.compat.stored_texts import clauses, is_command
 from tests.support.lab.kubectl import KubectlError
 
 WITHIN = 240.0
@@ -31,7 +31,7 @@ def check_of(plan, name):
 
 def command_lines(text):
     """Return the commands in the reason of a hold, in `left`, or in the output of the CLI."""
-    lines = [line for row in text.splitlines() for line in lines_of(row.strip())]
+    lines = [line for row in text.splitlines() for line in clauses(row.strip())]
     return [line for line in lines if is_command(line)]
 
 

@@ -8,9 +8,10 @@ from fastapi import Depends, Request
 from pydantic import ValidationError
 
 from replace_etcd.api.authentication import Reader
-from replace_etcd.api.problems import Problem, all_of
+from replace_etcd.api.problems import Problem
 from replace_etcd.api.services import InjectedServices
 from replace_etcd.models import Input
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.invalid import problems
 
 MAX_FIELDS = 20
@@ -55,4 +56,4 @@ def validated(kind: type[InputT], **fields: object) -> InputT:
     try:
         return kind.model_validate(fields)
     except ValidationError as error:
-        raise Problem(422, "invalid-input", all_of(problems(error, kind))) from None
+        raise Problem(422, "invalid-input", Failure.of(*problems(error, kind))) from None

@@ -11,12 +11,14 @@ from replace_etcd.audit.timeline import lasted
 from replace_etcd.audit.views import NOT_RECORDED, Page, ReplacementDetails, ReplacementView
 from replace_etcd.audit.year import Year
 from replace_etcd.cli.render.text import (
+    lines_of_failure,
     new_console,
     print_lines,
     print_prose,
     print_situation,
 )
 from replace_etcd.models.audit import ANSWERS, AuditEvent
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import counted
 
 SHORT_ID = 13
@@ -101,7 +103,7 @@ def print_details(details: ReplacementDetails) -> None:
     if details.result and details.result.situation:
         print_situation(console, details.result.situation, Text(view.state))
     elif view.reason:
-        print_lines(console, shown_values.lines_of_text(view.reason))
+        print_lines(console, lines_of_failure(_why_ended(details)))
     if view.request_reason:
         print_prose(console, f"reason of the request: {view.request_reason}")
     for answer in (event for event in details.events if event.kind in ANSWERS):
@@ -117,6 +119,12 @@ def print_details(details: ReplacementDetails) -> None:
         )
     console.print(table)
     console.print("everything on one page: --html FILE; for programs: --json", markup=False)
+
+
+def _why_ended(details: ReplacementDetails) -> Failure:
+    """The failure of a run without a situation, such as one that the janitor has ended."""
+    failure = shown_values.failure_in_reason(details.replacement.reason)
+    return failure.prefixed(failure.step) if failure.step else failure
 
 
 def _answer(event: AuditEvent) -> str:

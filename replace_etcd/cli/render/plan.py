@@ -173,7 +173,7 @@ def _print_check(
     indent = Text(" " * len(label))
     way_out = spelled(shown_values.remedy_of(check))
     is_apart = console.is_terminal and check.verdict is Verdict.REFUSE  # warnings have to fit on one screen
-    statements = [*shown_values.statements_of(check)] if is_apart else [check.evidence]
+    statements = [*check.statements] if is_apart else [check.evidence]
     statements[0] = f"{name or f'{check.name}: '}{statements[0]}"
     if way_out.commands:
         statements[-1] = f"{statements[-1].removesuffix('.')}; {way_out.sentence}:"

@@ -22,6 +22,7 @@ from replace_etcd import shown_values
 from replace_etcd.cli.invocation import is_local
 from replace_etcd.cli.render.plan import print_plan_to_approve
 from replace_etcd.cli.render.text import (
+    lines_of_failure,
     print_line,
     print_lines,
     print_prose,
@@ -30,6 +31,7 @@ from replace_etcd.cli.render.text import (
 from replace_etcd.cli.wording import text_of
 from replace_etcd.models import kinds
 from replace_etcd.models.advice_text import printable
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.kinds import phases_of
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovered import news_of_step
@@ -189,8 +191,7 @@ class ProgressView:
 
     def _print_advice(self, attempt: AttemptStatus) -> None:
         """Print a report that has a command once, above the status line, which is wrapped and drawn again and again."""
-        for report in (attempt.failure, attempt.words):
-            lines = shown_values.lines_of_text(report)
+        for lines in (lines_of_failure(_failure_of(attempt)), shown_values.lines_of_text(attempt.words)):
             commands = tuple(str(line) for line in lines if not isinstance(line, str))
             if commands and commands not in self._printed_advice:
                 self._printed_advice.add(commands)
@@ -304,15 +305,19 @@ def attempt_note(
     """The number of a repeated attempt with the last error, and the last heartbeat, as markup."""
     if attempt is None:
         return ""
-    shown = _in_one_line if with_commands else shown_values.in_short
-    failure = _literal(shown(attempt.failure))
-    words = _literal(shown(attempt.words))
+    failed = _failure_of(attempt)
+    failure = _literal(text_of(failed) if with_commands else failed.description)
+    words = _literal(_in_one_line(attempt.words) if with_commands else shown_values.in_short(attempt.words))
     error = f"  [yellow]attempt {attempt.number}, last error: {failure}[/]" if failure else ""
     heartbeat = f"  {words}" if words else ""
     silence = (now - attempt.heard_at).total_seconds() if now and attempt.heard_at else 0.0
     if silence > OVERDUE_HEARTBEAT_SECONDS:
         heartbeat += f" [yellow](last heartbeat {silence:.0f} s ago)[/]"
     return f"{error}{heartbeat}"
+
+
+def _failure_of(attempt: AttemptStatus) -> Failure:
+    return attempt.typed_failure or Failure(cause=attempt.failure)
 
 
 def _in_one_line(text: str) -> str:

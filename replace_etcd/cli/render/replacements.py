@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from datetime import UTC, datetime
 
 from rich.console import Console
@@ -19,7 +20,14 @@ from replace_etcd.cli.render.plan import (
     print_plan_to_approve,
 )
 from replace_etcd.cli.render.progress import attempt_note, print_question, step_line
-from replace_etcd.cli.render.text import new_console, print_line, print_lines, print_prose, print_situation
+from replace_etcd.cli.render.text import (
+    lines_of_failure,
+    new_console,
+    print_account,
+    print_line,
+    print_lines,
+    print_prose,
+)
 from replace_etcd.models import kinds
 from replace_etcd.models.commands import ours
 from replace_etcd.models.failed_replicas import FailedReplica, Stage
@@ -28,13 +36,13 @@ from replace_etcd.models.notice import event_in_words
 from replace_etcd.models.overview import changes_of_replicas, findings_of_replicas
 from replace_etcd.models.recovered import needs_no_replacement, news_of_result, news_of_step
 from replace_etcd.models.recovery import Action
-from replace_etcd.models.result import Outcome, Step, one_line
+from replace_etcd.models.result import Outcome, Step
 from replace_etcd.models.situation import Situation
 from replace_etcd.models.step_words import doing
 from replace_etcd.runs.answers import about_run
-from replace_etcd.runs.situations import with_left
+from replace_etcd.runs.situations import after, with_left
 from replace_etcd.runs.view import RunView
-from replace_etcd.runs.web_ui import refusal
+from replace_etcd.shown_values import Account
 from replace_etcd.temporal.replacements import Ending, Handle, outcome_of
 from replace_etcd.temporal.search_attributes import FAILED_REPLICA, INCIDENT, PHASE, USER_CLUSTER
 
@@ -111,16 +119,24 @@ def print_ending(console: Console, ending: Ending, *, verbose: bool = False) -> 
     if ending.outcome is None:
         return
     result = ending.result
-    reason = one_line(ending.reason)
-    plan, told = (result.plan, result.situation) if result else (None, ending.situation)
+    plan = result.plan if result else None
+    told = result.situation if result else ending.situation
     if told is None:  # a run of release 0.3.0 or older, or one that was ended from outside
-        rest = reason.removeprefix(one_line(refusal(plan))).removeprefix("; ") if plan else reason
-        told = with_left(Situation(stays=[rest]), result.left if result else [])
+        told = with_left(
+            after(shown_values.failure_in_reason(ending.reason, plan)), shown_values.left_by(result)
+        )
+    account = shown_values.account_of(told)
+    state = told.state_at(datetime.now(UTC))
     if plan and (ending.outcome is Outcome.PLANNED or (ending.outcome is Outcome.REFUSED and plan.refusals)):
         print_plan(console, plan, verbose=verbose)
-        if needs_no_replacement(plan) or not reason:
+        if needs_no_replacement(plan) or not ending.reason:
             return
-        told = Situation(stays=told.stays)
+        state = ""
+        if result and result.situation:  # the plan has the refusals and their remedies
+            of_leftovers = [each for left in shown_values.left_by(result) for each in left.remedies]
+            account = Account(
+                stays=account.stays, remedies=[each for each in told.remedy if each in of_leftovers]
+            )
     action = kinds.action_of_plan(plan)
     colour = "green" if ending.outcome in GOOD else "red"
     label = Text(
@@ -128,15 +144,17 @@ def print_ending(console: Console, ending: Ending, *, verbose: bool = False) -> 
     )
     if result and (news := news_of_result(result)):
         label = Text(news, "bold green")
-        told = with_left(Situation(state=told.state if result.etcd else ""), result.left)
+        state = told.state if result.etcd else ""
+        account = shown_values.account_of(with_left(Situation(), shown_values.left_by(result)))
     if result and result.old_member_id and result.new_member_id and ending.outcome is Outcome.REPLACED:
         replaced = f"{result.replica}: member {result.old_member_id} was replaced by {result.new_member_id}"
-        told = told.model_copy(update={"stays": [replaced, *told.stays]})
+        account = replace(account, stays=[replaced, *account.stays])
     if result and result.snapshot:
         which = kinds.of_plan(plan).snapshot_origin
         kept = f"the snapshot {which} is {result.snapshot.path} on {result.snapshot.host}"
-        told = told.model_copy(update={"stays": [*told.stays, kept]})
-    print_situation(console, told, label)
+        account = replace(account, stays=[*account.stays, kept])
+    print_lines(console, [state], "bold")
+    print_account(console, account, label)
 
 
 def started(run: Handle) -> str:
@@ -170,9 +188,7 @@ def print_failed_replicas(console: Console, replicas: list[FailedReplica]) -> No
 def print_taken_over(record: Restored) -> None:
     """Print the result of `take-over`: the objects that were restored, and those that were left in place."""
     console = new_console()
-    print_lines(console, shown_values.lines_of_text(record.reason))
-    for words in (
-        *(f"done: {doing(name)}" for name in record.restored),
-        *(f"left: {each}" for each in record.left),
-    ):
-        print_lines(console, shown_values.lines_of_text(words))
+    print_lines(console, lines_of_failure(shown_values.failure_of_record(record)))
+    print_lines(console, [f"done: {doing(name)}" for name in record.restored])
+    for each in shown_values.left_by(record):
+        print_lines(console, lines_of_failure(each.prefixed("left")))

@@ -18,8 +18,10 @@ from replace_etcd import shown_values
 from replace_etcd.cli.invocation import current
 from replace_etcd.cli.wording import Words, text_of
 from replace_etcd.models.advice_text import printable
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.internal import without_internal_fields
 from replace_etcd.models.situation import Situation
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.shown_values import Account, Line
 
 _MENTIONED_COMMAND = re.compile(r"`(?:kubectl|replace-etcd|temporal|etcd[cu]tl) [^`]*`")
@@ -85,9 +87,20 @@ def print_account(console: Console, account: Account, label: Text) -> None:
     else:
         _print_labelled(console, label, [*account.findings, *account.stays])
     for way_out in account.remedies:
-        commands = shown_values.commands_of(way_out)
-        sentence = way_out.sentence + ":" * bool(commands)
-        _print_labelled(console, Text("next", "bold cyan"), [sentence, *commands, way_out.afterwards])
+        _print_labelled(console, Text("next", "bold cyan"), _lines_of_remedy(way_out))
+
+
+def lines_of_failure(failure: Failure) -> list[Line]:
+    """The statements of a failure, then each remedy with its commands."""
+    return [
+        *failure.statements,
+        *(line for way_out in failure.remedies for line in _lines_of_remedy(way_out)),
+    ]
+
+
+def _lines_of_remedy(way_out: WayOut) -> list[Line]:
+    commands = shown_values.commands_of(way_out)
+    return [way_out.sentence + ":" * bool(commands), *commands, way_out.afterwards]
 
 
 def _print_labelled(console: Console, label: Text, lines: Sequence[Line]) -> None:

@@ -10,7 +10,7 @@ from rich.console import Console
 from replace_etcd import shown_values
 from replace_etcd.cli.render.plan import print_plan, print_plan_to_approve
 from replace_etcd.cli.render.text import print_lines
-from replace_etcd.models.advice_text import lines_of, way_out_of
+from replace_etcd.compat.stored_texts import clauses
 from replace_etcd.models.ending import Refusal
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis
 from replace_etcd.models.failure import Failure
@@ -52,7 +52,7 @@ def printed(show, shown, *, terminal=False):
 
 
 def test_remedy_can_be_recovered_from_a_check():
-    assert way_out_of(CHECK) == WAY_OUT
+    assert shown_values.remedy_of(CHECK) == WAY_OUT
 
 
 @pytest.mark.parametrize("failure", [Failure(cause="it is wrong", remedies=[WAY_OUT]), Refusal.by([CHECK])])
@@ -63,7 +63,7 @@ def test_a_hold_has_each_command_on_a_line_of_its_own(failure):
 
 
 def test_joining_the_lines_of_a_remedy_gives_the_original_text():
-    assert one_line("\n".join(lines_of(str(WAY_OUT)))) == str(WAY_OUT)
+    assert one_line("\n".join(clauses(str(WAY_OUT)))) == str(WAY_OUT)
 
 
 @pytest.mark.parametrize("terminal", [False, True])

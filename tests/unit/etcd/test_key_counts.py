@@ -2,9 +2,9 @@
 
 import pytest
 
+from replace_etcd.compat.stored_texts import clauses, is_command
 from replace_etcd.etcd.histories import shown_key
 from replace_etcd.etcd.key_counts import KeyCounts
-from replace_etcd.models.advice_text import is_command, lines_of
 
 
 @pytest.mark.parametrize(
@@ -25,4 +25,4 @@ def test_keys_are_counted_by_their_directories(keys, expected):
 )
 def test_key_is_never_shown_as_a_command(key):
     for text in (shown_key(key), str(KeyCounts([key]))):
-        assert (lines_of(text), is_command(text)) == ([text], False)
+        assert (clauses(text), is_command(text)) == ([text], False)

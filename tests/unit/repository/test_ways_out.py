@@ -18,7 +18,6 @@ RELEASED = ("replace_etcd/compat/", "replace_etcd/models/advice_text.py")
 BUILDERS = (
     "replace_etcd/record/by_hand/",  # a script, which tests/e2e/test_by_hand.py runs
     "replace_etcd/cli/commands/lab.py",  # how to inspect a lab
-    "replace_etcd/models/advice_text.py",
     "replace_etcd/audit/history_import.py",  # about a file, and not about a cluster
 )
 
