@@ -200,11 +200,17 @@ def _without_majority(observed: Observation) -> EtcdDiagnosis:
         for each in observed.released_volumes
     ]
     summary = " ".join([lost, *_sentences(failed), *released])
+    failed = [_with_safe_remedy(each, observed) for each in failed]
     may_be_repaired = may_regain_quorum(observed, failed)
     way_out = (
         way_to_regain_quorum(observed, failed) if may_be_repaired else recover_instead(observed.stateful_set)
     )
     return EtcdDiagnosis(cure=Cure.RESTORE, summary=summary, failed=failed, way_out=way_out)
+
+
+def _with_safe_remedy(failed: MemberDiagnosis, observed: Observation) -> MemberDiagnosis:
+    remedy = failed.way_out and safe_without_quorum(failed.way_out, observed.member(failed.pod), observed)
+    return failed.model_copy(update={"way_out": remedy})
 
 
 def may_regain_quorum(observed: Observation, failed: list[MemberDiagnosis]) -> bool:
@@ -216,11 +222,7 @@ def may_regain_quorum(observed: Observation, failed: list[MemberDiagnosis]) -> b
 
 def way_to_regain_quorum(observed: Observation, failed: list[MemberDiagnosis]) -> WayOut:
     """Return the remedy of each failed member, and the recovery as the last resort."""
-    repairs = {
-        each.pod: safe_without_quorum(each.way_out, observed.member(each.pod), observed)
-        for each in failed
-        if each.way_out
-    }
+    repairs = {each.pod: each.way_out for each in failed if each.way_out}
     steps = ". ".join(f"{pod}: {repair.sentence}" for pod, repair in repairs.items()) or NO_LEADER
     commands = {str(command): command for repair in repairs.values() for command in repair.typed_commands}
     last_resort = f"{RECOVER} with the last command" if commands else RECOVER

@@ -81,8 +81,9 @@ def test_remedy_without_commands_leaves_only_the_recovery():
     ],
 )
 def test_pod_is_not_deleted_if_its_data_or_its_return_is_at_risk(shape, why):
-    advice = assess(without_quorum(["healthy", "out of memory", "damaged"], **shape)).next.way_out
-    assert deleted_pods(advice) == []
+    diagnosis = assess(without_quorum(["healthy", "out of memory", "damaged"], **shape))
+    advice = diagnosis.next.way_out
+    assert deleted_pods(advice) == deleted_pods(diagnosis.of("etcd-1").way_out) == []
     assert why in advice.sentence
     assert advice.commands == [*map(str, advice.typed_commands)]
     assert [each.kind for each in advice.typed_commands] == ["patch", "ours"]
