@@ -28,32 +28,35 @@ Line = str | Command
 class Account:
     """What has happened, what stays, and what is left to do; every medium keeps this order."""
 
-    what_happened: str = ""
-    """What has failed, and the cause in one sentence."""
+    step: str = ""
+    """What the step that has failed was doing; empty if no step has failed."""
+    cause: str = ""
     said: str = ""
     """The words of the tool that reported the failure."""
     findings: Sequence[Line] = ()
     stays: Sequence[Line] = ()
     remedies: Sequence[WayOut] = ()
-    has_failed: bool = False
+
+    @property
+    def what_happened(self) -> str:
+        """The cause, after the step that has failed."""
+        return f"{self.step} failed: {self.cause}" if self.step else self.cause
 
 
 def account_of(told: Situation) -> Account:
     """Return the account of a run that waits or has ended."""
     if failure := told.typed_failure:
-        what_happened = f"{doing(failure.step)} failed: {failure.cause}" if failure.step else failure.cause
-        return Account(
-            what_happened, failure.said, failure.findings, told.stays, told.remedy, bool(failure.step)
-        )
-    if not told.cause:
-        return Account(
-            stays=[line for each in told.stays for line in stored_texts.stays(each)], remedies=told.remedy
-        )
-    first, *others = stored_texts.lines(told.what_happened) or [""]
-    stays = [line for each in told.stays for line in stored_texts.lines(each)]
-    if isinstance(first, str):
-        return Account(first, "", others, stays, told.remedy, bool(told.step))
-    return Account("", "", [first, *others], stays, told.remedy)
+        step = failure.step and doing(failure.step)
+        return Account(step, failure.cause, failure.said, failure.findings, told.stays, told.remedy)
+    split = stored_texts.lines if told.cause else stored_texts.stays
+    findings = stored_texts.lines(told.cause)
+    return Account(
+        step=told.step and doing(told.step),
+        cause=str(findings.pop(0)) if findings and isinstance(findings[0], str) else "",
+        findings=findings,
+        stays=[line for each in told.stays for line in split(each)],
+        remedies=told.remedy,
+    )
 
 
 def account_of_progress(progress: Progress) -> Account:

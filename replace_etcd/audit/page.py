@@ -96,7 +96,17 @@ def _prose(text: str) -> Markup:
     """Escape a message, and show as code what the message has in backticks."""
     parts = re.split("`([^`]+)`", printable(text))
     return Markup().join(
-        Markup("<code>{}</code>").format(part) if number % 2 else part for number, part in enumerate(parts)
+        Markup("<code>{}</code>").format(part) if number % 2 else _with_whole_flags(part)
+        for number, part in enumerate(parts)
+    )
+
+
+def _with_whole_flags(text: str) -> Markup:
+    """A browser would break a line at each hyphen of a flag."""
+    parts = re.split(r"(?<!\S)(--\w[\w=-]*)", text)
+    return Markup().join(
+        Markup('<span class="flag">{}</span>').format(part) if number % 2 else part
+        for number, part in enumerate(parts)
     )
 
 
