@@ -1,13 +1,15 @@
 """Computes the summary and the details of a replacement from its audit events; no I/O."""
 
 from collections.abc import Sequence
+from contextlib import suppress
 from datetime import datetime, timedelta
 from typing import Any
 
-from pydantic import Field, field_serializer
+from pydantic import Field, ValidationError, field_serializer
 
 from replace_etcd.models import Input, Message, kinds
 from replace_etcd.models.audit import ANSWERS, AuditEvent, EventKind
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.notice import event_in_words, subject_in_words
 from replace_etcd.models.plan import Member, Plan
 from replace_etcd.models.request import FreeText
@@ -139,6 +141,15 @@ class ReplacementDetails(Message):
     members_before: list[Member] = []
     members_after: list[Member] = []
     events: list[AuditEvent] = []
+
+    @property
+    def janitors_failure(self) -> Failure | None:
+        """What the reason of a run that the janitor has ended was rendered from, if the audit has that value."""
+        end = _last(self.events, *ENDS)
+        stored = end and end.data.get("found", {}).get("typed_failure")
+        with suppress(ValidationError):  # a newer release may have further kinds of command
+            return Failure.model_validate(stored) if stored else None
+        return None
 
 
 def view_of(events: Sequence[AuditEvent]) -> ReplacementView:

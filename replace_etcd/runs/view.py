@@ -126,7 +126,8 @@ class RunView:
         """What the run tells people; for a run of release 0.3.0 or older, what its reason and its plan tell."""
         told = self.progress.situation
         if told is None:
-            failure = shown_values.failure_in_reason(self.progress.reason, self.plan)
+            failure = self.found.details and self.found.details.janitors_failure
+            failure = failure or shown_values.failure_in_reason(self.progress.reason, self.plan)
             told = situations.with_left(situations.after(failure), shown_values.left_by(self.result))
             told = situations.with_plan(told, self.plan, is_current=self.is_proposal) if self.plan else told
         if self.position and not told.state:  # nobody asks etcd while the steps run

@@ -123,7 +123,7 @@ def print_details(details: ReplacementDetails) -> None:
 
 def _why_ended(details: ReplacementDetails) -> Failure:
     """The failure of a run without a situation, such as one that the janitor has ended."""
-    failure = shown_values.failure_in_reason(details.replacement.reason)
+    failure = details.janitors_failure or shown_values.failure_in_reason(details.replacement.reason)
     return failure.prefixed(failure.step) if failure.step else failure
 
 

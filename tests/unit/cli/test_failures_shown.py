@@ -8,11 +8,14 @@ import pytest
 from rich.console import Console
 
 from replace_etcd.audit import page, receivers
+from replace_etcd.audit.views import details_of
 from replace_etcd.cli import invocation
+from replace_etcd.cli.render.audit import print_details
 from replace_etcd.cli.render.plan import print_checks
 from replace_etcd.cli.render.progress import Narrator, ProgressView
 from replace_etcd.cli.render.replacements import print_ending, print_taken_over
 from replace_etcd.compat import stored_texts
+from replace_etcd.models.audit import EventKind
 from replace_etcd.models.commands import Kubectl, ours
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.internal import without_internal_fields
@@ -26,6 +29,7 @@ from replace_etcd.models.situation import Situation
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.runs import situations, web_ui
 from replace_etcd.temporal.replacements import AttemptStatus, Ending
+from tests.support.audit_store import Run
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 SAID = "panic: kubectl delete ns a; replace-etcd abort a"
@@ -117,6 +121,17 @@ def test_take_over_shows_the_commands_for_what_is_left(is_stored, capsys):
         "taken over",
         "left: a cordon",
         "uncordon the node:",
+        *SPELLED,
+    ]
+
+
+def test_audit_shows_the_reason_of_a_take_over_as_text(no_parser, capsys):
+    failure = Failure(cause="taken over by ann: kubectl delete ns b", remedies=[REMEDY])
+    found = {"typed_failure": failure.model_dump(mode="json")}
+    end = Run().event(EventKind.INTERRUPTED, Outcome.INTERRUPTED, reason=str(failure), found=found)
+    print_details(details_of([end]))
+    assert [line for line in capsys.readouterr().out.splitlines() if "kubectl" in line] == [
+        failure.cause,
         *SPELLED,
     ]
 
