@@ -144,13 +144,14 @@ def _for_temporal(error: ReplacementError) -> ReplacementError:
     The error keeps its class, for a caller that runs the step without Temporal. It also becomes a `FailureError`, which
     Temporal records as it is; from then on, `error.failure` is Temporal's form of the error.
     """
-    from temporalio import activity, converter, exceptions  # noqa: PLC0415
+    from temporalio import activity, exceptions  # noqa: PLC0415
     from temporalio.api.failure.v1 import ApplicationFailureInfo, Failure  # noqa: PLC0415
+    from temporalio.contrib.pydantic import pydantic_data_converter  # noqa: PLC0415
 
     if isinstance(error, exceptions.FailureError):  # a step has called another step
         return error
-    detail = error.failure.model_dump(mode="json")
-    details = converter.PayloadConverter.default.to_payloads_wrapper([detail])
+    # The default converter would sort keys, and so reorder the options of a command.
+    details = pydantic_data_converter.payload_converter.to_payloads_wrapper([error.failure])
     info = ApplicationFailureInfo(type=error.type_name, details=details)
     recorded = Failure(message=str(error), application_failure_info=info)
     policy = activity.info().retry_policy

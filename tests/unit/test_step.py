@@ -9,7 +9,9 @@ from temporalio.converter import DataConverter
 from temporalio.testing import ActivityEnvironment
 
 from replace_etcd.errors import ALWAYS_FINAL, FINAL, Defect, EarlierChangesUnknown, Forbidden, NotYet
+from replace_etcd.models.commands import ours
 from replace_etcd.models.steps import RunReference, StepResult
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.runs.situations import way_to_diagnose
 from replace_etcd.step import options_of, step
 from replace_etcd.temporal.encryption import Encryption, data_converter
@@ -63,6 +65,13 @@ async def test_parts_reach_the_workflow_if_temporal_has_room_for_them(length, fi
     received = errors.failure_of(await DataConverter.default.decode_failure(recorded))
     assert (received == sent, str(received), received.remedies) == (has_parts, str(sent), sent.remedies)
     assert final or recorded.ByteSize() < 4096
+
+
+async def test_options_of_a_command_keep_their_order():
+    command = ours("recover", user_cluster="a", source="etcd-0")
+    recorded = await failure_of(NotYet("two histories", remedies=[WayOut.of("decide", command)]))
+    (remedy,) = errors.failure_of(await DataConverter.default.decode_failure(recorded)).remedies
+    assert [*map(str, remedy.typed_commands)] == ["replace-etcd recover --user-cluster a --source etcd-0"]
 
 
 async def test_largest_error_that_is_retried_is_encrypted_and_still_fits(tmp_path):
