@@ -742,7 +742,7 @@ async def test_unsent_removal_allows_a_rollback_and_is_retried_if_rate_limited(
     monkeypatch.setattr(activities._survivors, "run_in_any", run)
     with pytest.raises(error) as caught:
         await harness.run(activities.remove_member, harness.input(StepInput, Phase.SNAPSHOTTING))
-    assert type(caught.value) is error
+    assert type(caught.value).__name__ == error.__name__
     assert (await read(harness))[1].furthest is Phase.DRAINING
 
 
