@@ -106,6 +106,8 @@ async def cut_off_from_its_peers(product):
 
 async def corrupt_alarm(product):
     """The alarm CORRUPT is raised for one member: every member answers, and nobody can write."""
+    # A refused put is in the log, too. Beside survivors without any key, the run would ask whose data is right.
+    await product.backend.etcdctl("put", "before-the-alarm", "value")
     alarm = {
         "action": "ACTIVATE",
         "alarm": "CORRUPT",
