@@ -121,7 +121,7 @@ class DeadNodeActivities(Activities):
             while True:
                 waiting = Failure.of(f"waiting for the container of {target.replica}")
                 waiting = waiting.with_remedies(*await self._advise(attempt, target))
-                report_progress(str(waiting))
+                report_progress(waiting)
                 if pod := await self._started_pod(target):
                     break
                 if time.monotonic() > turn_ends:

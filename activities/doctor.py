@@ -12,9 +12,11 @@ from replace_etcd.errors import Forbidden, ReplacementError
 from replace_etcd.kubernetes.fleet_stop import stop_reason
 from replace_etcd.kubernetes.shapes.flag_in_config_map import is_in_config_map
 from replace_etcd.kubernetes.shapes.hosted_etcd import is_of_runbook
+from replace_etcd.models.commands import ours
 from replace_etcd.models.discovery import HostedEtcd
 from replace_etcd.models.doctor import DoctorRequest, DoctorResult
 from replace_etcd.models.plan import Check, Findings, Verdict
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.lookup import find_stateful_set
 from replace_etcd.observation.namespace import find_budget
 from replace_etcd.observation.observe import observe, read_objects
@@ -42,7 +44,7 @@ from replace_etcd.snapshot.on_worker import host
 from replace_etcd.step import FIRST, step
 from replace_etcd.toolbox import Toolbox
 
-SEE_PLAN = "`replace-etcd plan` has the remedy"
+SEE_PLAN = WayOut.of([ours("plan"), " has the remedy"])
 MEMBERS_SECONDS = 20.0
 """The time limit for the members. The other checks need the rest of the activity's timeout."""
 

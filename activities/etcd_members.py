@@ -212,7 +212,7 @@ class EtcdMemberActivities(Activities):
                 raise
             raise RemovalDidNotStart(error.failure) from error
         except (OutcomeUnknown, Unreachable) as error:
-            report_progress(f"member remove gave no answer: {error}")
+            report_progress(error.failure.prefixed("member remove gave no answer"))
 
     @step("disarm the alarm of the removed member", attempt=90, total=900)
     async def disarm_alarm_of_removed_member(self, input: StepInput) -> StepResult:

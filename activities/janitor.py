@@ -16,7 +16,7 @@ from replace_etcd.audit.completion import complete_audit
 from replace_etcd.cluster import CONFIG_MAP, NODE, PDB, Object
 from replace_etcd.errors import ClusterError, Conflict, Forbidden, LockLost, UnknownRecord, Unreachable
 from replace_etcd.kubernetes.edits.disruption_budget import backup_of, with_existing_owners
-from replace_etcd.models.ending import reason_from
+from replace_etcd.models.ending import Quotation, excerpt_of, reason_fields
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import counted
 from replace_etcd.models.janitor import (
@@ -120,6 +120,7 @@ class JanitorActivities(Activities):
             furthest=record.furthest,
             previous_run_ids=record.previous_run_ids,
             note=str(state or ""),
+            typed_excerpt=excerpt_of(state or ""),
             typed_failure=state,
         )
 
@@ -219,7 +220,7 @@ class JanitorActivities(Activities):
         if record.taken_by_hand:
             return _found(user_cluster, record, JanitorAction.BY_HAND, f"by {record.taken_by_hand}")
         if record.outcome is not None:
-            return _found(user_cluster, record, JanitorAction.CONCLUDED, record.reason)
+            return _found(user_cluster, record, JanitorAction.CONCLUDED, record.quoted_reason)
         chain = await self._run_state(record)
         held = f"held by {record.held_by} in local mode" if record.held_by else ""
         idle = datetime.now(UTC) - record.updated_at
@@ -229,7 +230,7 @@ class JanitorActivities(Activities):
                 f" for {idle.total_seconds() / 60:.0f} minutes; its run is {chain.value}{held and f', and {held}'}"
             )
             return _found(user_cluster, record, JanitorAction.STUCK, why)
-        return _found(user_cluster, record, VERDICTS[chain], held, record.reason)
+        return _found(user_cluster, record, VERDICTS[chain], held, record.quoted_reason)
 
     async def _run_state(self, record: Record) -> Chain:
         """Return the state of the record's run. A run with this janitor's own workflow id counts as closed.
@@ -274,6 +275,9 @@ class JanitorActivities(Activities):
         identity = self._tools.temporal
         fence = input.fence
         taken = f"taken over by hand: {input.by_hand}" if input.by_hand else ""
+        reason = record.quoted_reason
+        if taken:
+            reason = reason.after(f"{taken}; before that: ") if record.reason else Quotation.of(taken)
         return record.model_copy(
             update={
                 "temporal_cluster_id": identity.cluster_id,
@@ -290,7 +294,7 @@ class JanitorActivities(Activities):
                 "previous_run_ids": [*record.previous_run_ids, record.first_run_id],
                 "interrupted_workflow_id": record.interrupted_workflow_id or record.workflow_id,
                 "interrupted_run_id": record.interrupted_run_id or record.run_id,
-                "reason": "; before that: ".join(text for text in (taken, record.reason) if text),
+                **reason_fields(reason),
             }
         )
 
@@ -301,14 +305,14 @@ def _target_of(record: Record) -> ReplacementTarget:
     return record.target
 
 
-def _found(user_cluster: str, record: Record, verdict: JanitorAction, *reason: str) -> Restored:
+def _found(user_cluster: str, record: Record, verdict: JanitorAction, *reason: str | Quotation) -> Restored:
     fields = record.model_dump(include={"replica", "first_run_id", "phase", "furthest", "updated_at"})
     return Restored(
         user_cluster=user_cluster,
         verdict=verdict,
-        reason=reason_from(*reason),
         workflow_id=record.interrupted_workflow_id or record.workflow_id,
         run_id=record.interrupted_run_id or record.run_id,
         action=record.action,
+        **reason_fields(*reason),
         **fields,
     )

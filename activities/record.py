@@ -47,8 +47,8 @@ class RecordActivities(Activities):
         Idempotent: a retry writes the same values, and the fence rejects a stale attempt.
         """
         etcd = await self._survivors.health_now(input.target)
-        await _close(self._tools, input, input.outcome, input.reason)
-        return StepResult(note=input.reason, etcd=etcd)
+        await _close(self._tools, input, input.outcome)
+        return StepResult(note=input.reason, typed_excerpt=input.typed_excerpt, etcd=etcd)
 
     @step(
         "delete the record of {target.user_cluster}", attempt=90, total=900, gives_back=True, priority=FIRST
@@ -85,11 +85,15 @@ class RecoveryRecordActivities(RecoveryActivities):
     async def note_recovery_reason(self, input: ReasonInput) -> StepResult:
         """Write why the run holds; with an outcome, release the record for the next run. A retry writes the same."""
         if input.outcome:
-            await _close(self._tools, input, input.outcome, input.reason)
+            await _close(self._tools, input, input.outcome)
         else:
             async with fenced(self._tools, input) as attempt:
-                await attempt.write_down(reason=input.reason)
-        return StepResult(note=input.reason, etcd=await self._survivors.health_now(input.target))
+                await attempt.write_down(reason=input.reason, typed_excerpt=input.typed_excerpt)
+        return StepResult(
+            note=input.reason,
+            typed_excerpt=input.typed_excerpt,
+            etcd=await self._survivors.health_now(input.target),
+        )
 
     @step("delete the record of the recovery", attempt=90, total=900, gives_back=True, priority=FIRST)
     async def delete_recovery_record(self, input: RecoveryInput) -> StepResult:
@@ -116,12 +120,13 @@ async def _claim(tools: Toolbox, input: FencedInput) -> str:
     return f"ConfigMap {namespace}/{tools.settings.record} created"
 
 
-async def _close(tools: Toolbox, input: FencedInput, outcome: Outcome, reason: str) -> None:
+async def _close(tools: Toolbox, input: ClosingInput | ReasonInput, outcome: Outcome) -> None:
     """Write the outcome and its reason into the record, and release the record for a run that resumes it."""
     async with fenced(tools, input) as attempt:
         await attempt.check_before_change()
         config_map, record = await _read(tools, input)
-        closed = record.model_copy(update={"outcome": outcome, "reason": reason, "until": datetime.now(UTC)})
+        reason = {"reason": input.reason, "typed_excerpt": input.typed_excerpt}
+        closed = record.model_copy(update={"outcome": outcome, **reason, "until": datetime.now(UTC)})
         await tools.cluster.replace(CONFIG_MAP, config_map | {"data": record_data(tools, closed)})
         send_event(tools, closed, outcome)
 

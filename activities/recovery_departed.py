@@ -40,7 +40,7 @@ from replace_etcd.kubernetes.edits.stateful_set import pods_of
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.pods.utility_pod import DATA
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
-from replace_etcd.models.failure import Failure, as_line
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import counted
 from replace_etcd.models.plan import Findings, Member
 from replace_etcd.models.recovery import Candidate, RecoveryTarget
@@ -202,7 +202,7 @@ class RecoveryDepartedActivities(RecoveryActivities):
                     await _wait_for_other_voters(learner, target)
                 await learner.hand_over()
             await restore_headless_service(tools, attempt, target)
-        return LeftInPlace.of(*left, note=as_line(*left))
+        return LeftInPlace.of(*left, note=left)
 
     async def _with_access(self, target: RecoveryTarget, findings: Findings) -> RecoveryTarget:
         """Return the target with root's Secret only if the etcd pods may not administer etcd themselves."""

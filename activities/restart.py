@@ -257,7 +257,7 @@ class RestartActivities(Activities):
             found = await watch.failure(next(iter(health.not_healthy), target.replica))
             healthy = f"{len(voters)} of {target.voters} voters healthy{others}"
             waiting = found.prefixed(healthy) if found else Failure(cause=healthy)
-            report_progress(str(waiting))
+            report_progress(waiting)
             if time.monotonic() - began > ALL_VOTERS_SECONDS:
                 raise NotYet(waiting)
             await asyncio.sleep(pause_after(time.monotonic() - began))

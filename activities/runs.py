@@ -9,6 +9,7 @@ from temporalio.exceptions import ApplicationError, ApplicationErrorCategory
 from activities import Activities
 from replace_etcd.errors import NotYet
 from replace_etcd.models import kinds
+from replace_etcd.models.ending import reason_fields
 from replace_etcd.models.failed_replicas import ReplacementEnded, RunningQuery, RunningReplacements
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import RunReference, StepResult
@@ -89,4 +90,5 @@ class ReplacementRunActivities:
             ) from None
         outcome = ending.result.outcome_to_act_on if ending.result else ending.outcome
         left = ending.result.typed_left if ending.result else []
-        return ReplacementEnded(outcome=outcome or Outcome.REFUSED, reason=ending.reason, typed_left=left)
+        reason = ending.result.quoted_in(ending.reason) if ending.result else ending.reason
+        return ReplacementEnded(outcome=outcome or Outcome.REFUSED, typed_left=left, **reason_fields(reason))

@@ -26,7 +26,7 @@ from replace_etcd.kubernetes.edits.stateful_set import (
     way_to_roll_out,
     would_restart,
 )
-from replace_etcd.models.failure import Failure, as_line
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import in_words
 from replace_etcd.models.phase import PAST_THE_REMOVAL, REJOINED
 from replace_etcd.models.steps import HoldInput, LeftInPlace, StepInput, StepResult
@@ -141,7 +141,7 @@ class StatefulSetActivities(Activities):
                 # No pod differs from the template, so there is no need to wait for the controller.
                 await self._template.edit(attempt, target, decide, found=stateful_set, waits=False)
             left += await self._restore_service(attempt, target)
-        return LeftInPlace.of(*left, note=as_line(*left) or in_words(target.update_strategy))
+        return LeftInPlace.of(*left, note=left or in_words(target.update_strategy))
 
     @step(
         "restore {target.flag.original} and the update strategy", attempt=120, gives_back=True, priority=FIRST
@@ -161,7 +161,7 @@ class StatefulSetActivities(Activities):
                 note = "nothing to do: the StatefulSet was deleted"
                 left = []
             left += await self._restore_service(attempt, target)
-        return LeftInPlace.of(*left, note=as_line(*left) or note)
+        return LeftInPlace.of(*left, note=left or note)
 
     async def _restore_template(self, attempt: Attempt, target: ReplacementTarget) -> list[Failure]:
         """Restore the flag, then the update strategy; return each thing that was not restored."""
@@ -186,7 +186,9 @@ class StatefulSetActivities(Activities):
         except (ClusterError, Unreachable) as error:
             if not target.is_removed:
                 raise
-            report_progress(f"Service {target.service_to_widen} does not name the new member yet: {error}")
+            report_progress(
+                error.failure.prefixed(f"Service {target.service_to_widen} does not name the new member yet")
+            )
 
     async def _restore_service(self, attempt: Attempt, target: ReplacementTarget) -> list[Failure]:
         """Restore the headless Service. If that is impossible, return the remedy instead of failing."""
@@ -211,7 +213,7 @@ class GuardActivities(Activities):
     async def note_hold(self, input: HoldInput) -> StepResult:
         """Write the reason for the hold into the record. Idempotent: a retry writes the same text."""
         async with fenced(self._tools, input) as attempt:
-            await attempt.write_down(reason=input.reason)
+            await attempt.write_down(reason=input.reason, typed_excerpt=input.typed_excerpt)
         return StepResult(etcd=await self._survivors.health_now(input.target))
 
     @step("guard the survivors against a restart", attempt=600, limit="hold", waits=True)

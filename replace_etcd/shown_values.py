@@ -13,11 +13,13 @@ from pydantic import ValidationError
 from replace_etcd.compat import stored_failures, stored_texts
 from replace_etcd.models.commands import Command
 from replace_etcd.models.failure import Failure
+from replace_etcd.models.internal import Excerpt
 from replace_etcd.models.janitor import Restored
 from replace_etcd.models.plan import Check, Plan
 from replace_etcd.models.result import Progress, ReplacementResult, Step
 from replace_etcd.models.situation import Situation
 from replace_etcd.models.step_words import doing
+from replace_etcd.models.survey import SurveyedEtcd
 from replace_etcd.models.way_out import WayOut
 
 Line = str | Command
@@ -49,7 +51,7 @@ def account_of(told: Situation) -> Account:
         step = failure.step and doing(failure.step)
         return Account(step, failure.cause, failure.said, failure.findings, told.stays, told.remedy)
     split = stored_texts.lines if told.cause else stored_texts.stays
-    findings = stored_texts.lines(told.cause)
+    findings = stored_texts.lines(told.cause) if told.cause else []
     return Account(
         step=told.step and doing(told.step),
         cause=str(findings.pop(0)) if findings and isinstance(findings[0], str) else "",
@@ -76,7 +78,7 @@ def commands_of(way_out: WayOut) -> list[Command]:
 
 def remedy_of(check: Check) -> WayOut:
     """Return the remedy of a check; its sentence is empty if the check has none."""
-    return check.typed_remedy or stored_texts.remedy(check)
+    return check.typed_remedy or (stored_texts.remedy(check) if check.way_out else WayOut.of(""))
 
 
 def left_by(run: ReplacementResult | Restored | None) -> list[Failure]:
@@ -110,17 +112,36 @@ def failure_in_reason(reason: str, plan: Plan | None = None) -> Failure:
 
 def error_of(step: Step) -> str:
     """Return why a step has failed, without the remedies, for a place that shortens or wraps the text."""
+    if step.error and step.typed_excerpt:
+        return _up_to(step.error, step.typed_excerpt)
     return failure_of_step(step).description if step.error else ""
 
 
-# A heartbeat, a step's note, the reason of a replica among many and the `why` of a survey are only texts.
+def note_of(step: Step) -> str:
+    """Return a step's note up to its first command."""
+    return _up_to(step.note, step.typed_excerpt)
 
 
-def lines_of_text(text: str) -> list[Line]:
-    """Return the prose and the commands of a text that has no typed field."""
-    return stored_texts.lines(text)
+def reason_of_record(record: Restored) -> str:
+    """Return the janitor's reason, which may quote the record, up to its first command."""
+    return _up_to(record.reason, record.typed_excerpt)
 
 
-def in_short(text: str) -> str:
-    """Return a text that has no typed field, up to its first command."""
-    return stored_texts.without_commands(text)
+def reason_of_replicas(finding: Check) -> str:
+    """Return why replicas among many are refused or warned of, up to the first command."""
+    excerpt = finding.typed_excerpt
+    text = _up_to(finding.evidence, excerpt)
+    return text[excerpt[0] :] if excerpt else stored_texts.without_heading(text)
+
+
+def why_of(etcd: SurveyedEtcd) -> Failure:
+    """Return the reason for the forecast of a survey."""
+    return etcd.typed_failure or (stored_failures.advice_in(etcd.why) if etcd.why else Failure(cause=""))
+
+
+def _up_to(text: str, excerpt: Excerpt | None) -> str:
+    """The text up to the end of its excerpt."""
+    if excerpt is None:
+        return text and stored_texts.without_commands(text)
+    end = excerpt[1]
+    return f"{text[:end]}…" if end < len(text) else text

@@ -22,6 +22,9 @@ from typing import Any, ParamSpec, TypeVar
 from pydantic import BaseModel
 
 from replace_etcd.errors import Defect, ReplacementError
+from replace_etcd.models import heartbeat
+from replace_etcd.models.ending import excerpt_of
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.steps import StepResult
 
 HEARTBEAT_SECONDS = 2.0
@@ -38,7 +41,7 @@ ROOM_WHEN_FINAL = 200_000
 Summary = str | Callable[[Any], str]
 P = ParamSpec("P")
 R = TypeVar("R", bound=StepResult)
-Report = str | Callable[[], str]
+Report = Failure | str | Callable[[], str]
 _progress: ContextVar[list[Report]] = ContextVar("progress")
 """What the running step has reported, and what it waits for. Each heartbeat has the last entry."""
 
@@ -110,7 +113,8 @@ def step(
             info = activity.info()
             now = datetime.now(UTC)
             times = {"started_at": info.scheduled_time, "finished_at": now, "attempts": info.attempt}
-            return result.model_copy(update=times)
+            excerpt = result.typed_excerpt or excerpt_of(result.note)
+            return result.model_copy(update={**times, "typed_excerpt": excerpt if result.note else None})
 
         takes = [kind for name, kind in typing.get_type_hints(function).items() if name != "return"]
         input = takes[0] if takes else BaseModel
@@ -145,7 +149,8 @@ def _for_temporal(error: ReplacementError) -> ReplacementError:
     Temporal records as it is; from then on, `error.failure` is Temporal's form of the error.
     """
     from temporalio import activity, exceptions  # noqa: PLC0415
-    from temporalio.api.failure.v1 import ApplicationFailureInfo, Failure  # noqa: PLC0415
+    from temporalio.api.failure.v1 import ApplicationFailureInfo  # noqa: PLC0415
+    from temporalio.api.failure.v1 import Failure as TemporalFailure  # noqa: PLC0415
     from temporalio.contrib.pydantic import pydantic_data_converter  # noqa: PLC0415
 
     if isinstance(error, exceptions.FailureError):  # a step has called another step
@@ -153,7 +158,7 @@ def _for_temporal(error: ReplacementError) -> ReplacementError:
     # The default converter would sort keys, and so reorder the options of a command.
     details = pydantic_data_converter.payload_converter.to_payloads_wrapper([error.failure])
     info = ApplicationFailureInfo(type=error.type_name, details=details)
-    recorded = Failure(message=str(error), application_failure_info=info)
+    recorded = TemporalFailure(message=str(error), application_failure_info=info)
     policy = activity.info().retry_policy
     is_final = policy is not None and error.type_name in (policy.non_retryable_error_types or ())
     if recorded.ByteSize() > (ROOM_WHEN_FINAL if is_final else ROOM_WHILE_RETRIED):
@@ -177,7 +182,7 @@ async def _heartbeats(name: str) -> AsyncIterator[None]:
             await asyncio.sleep(HEARTBEAT_SECONDS)
         while True:
             report = progress[-1] if progress else name
-            activity.heartbeat(report if isinstance(report, str) else report())
+            activity.heartbeat(_detail_of(report() if callable(report) else report))
             await asyncio.sleep(HEARTBEAT_SECONDS)
 
     beating = asyncio.create_task(beat())
@@ -190,12 +195,27 @@ async def _heartbeats(name: str) -> AsyncIterator[None]:
         _progress.reset(token)
 
 
-def report_progress(text: str) -> None:
-    """Report the progress of the current step as a heartbeat, which `watch` and the Web UI show."""
+def _detail_of(report: Failure | str) -> object:
+    """The detail of a heartbeat, which every release reads as a string."""
+    from temporalio import common, converter  # noqa: PLC0415
+
+    text = str(report)
+    if isinstance(report, str) or not report.has_commands:
+        return text
+    payload = converter.PayloadConverter.default.to_payload(text)
+    payload.metadata.update(heartbeat.as_metadata(report))
+    return common.RawValue(payload)
+
+
+def report_progress(report: Failure | str) -> None:
+    """Report the progress of the current step as a heartbeat, which `watch` and the Web UI show.
+
+    A string is prose. Only the remedies of a `Failure` are offered as commands.
+    """
     from temporalio import activity  # noqa: PLC0415
 
-    _progress.get()[:] = [text]
-    activity.heartbeat(text)
+    _progress.get()[:] = [report]
+    activity.heartbeat(_detail_of(report))
 
 
 @contextmanager

@@ -29,7 +29,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.janitor import JanitorActivities as Janitor
     from activities.record import RecordActivities as Record
     from replace_etcd.models import kinds
-    from replace_etcd.models.ending import Statement, reason_from
+    from replace_etcd.models.ending import Statement, reason_fields
     from replace_etcd.models.janitor import (
         ID_PREFIX,
         WORKFLOW_TYPE,
@@ -115,8 +115,8 @@ class RestoreInterruptedReplacement:
                 static_summary=f"restore after the interruption of {found.workflow_id}",
             )
         except WorkflowAlreadyStartedError:
-            return found.model_copy(update={"reason": f"{workflow_id} is already running"})
-        return found.model_copy(update={"reason": f"{workflow_id} is started"})
+            return found.because(f"{workflow_id} is already running")
+        return found.because(f"{workflow_id} is started")
 
     async def _protect(self, found: Restored) -> Restored:
         """A stuck run's record must not be taken over, so only protect its survivors with a PodDisruptionBudget."""
@@ -193,7 +193,7 @@ class RestoreInterruptedReplacement:
         more = await compensations.leave_safe_state(removed=removed)
         statements: list[Statement] = [ended, before, *stays, "the next start continues from there", more]
         await steps.run_compensation(
-            Record.close_replacement_record, outcome=Outcome.INTERRUPTED, reason=reason_from(*statements)
+            Record.close_replacement_record, outcome=Outcome.INTERRUPTED, **reason_fields(*statements)
         )
         return statements
 

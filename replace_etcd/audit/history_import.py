@@ -160,6 +160,7 @@ class _HistoryReader:
             attempts=attempts,
             note=result.get("note", ""),
             error=error,
+            **({"typed_excerpt": result["typed_excerpt"]} if "typed_excerpt" in result else {}),
             evidence={
                 key: value for key, value in result.items() if key not in {*StepResult.model_fields, "plan"}
             },

@@ -45,8 +45,6 @@ ASLEEP_SECONDS = 20.0
 """A longer gap between two polls means that the machine has slept, or that the process was stopped."""
 SETTLE_SECONDS = 3.0
 """How long a parent gets to start its next replacement, before unanswered questions end the command."""
-TIMED_OUT = ("ran out of time", "stopped reporting")
-"""How `workflows.engine.errors` words a timeout."""
 NO_TERMINAL = "there is no terminal to ask in, and {} was not given"
 
 
@@ -196,7 +194,7 @@ class Attendant:
     def was_cut_short(self, steps: list[Step]) -> bool:
         """Whether a step has timed out that was under way when the worker went away."""
         self._note_sleep()
-        timed_out = [step for step in steps if any(words in step.error for words in TIMED_OUT)]
+        timed_out = [step for step in steps if step.typed_failure and step.typed_failure.is_timeout]
         return any(step.started_at < self._back_at <= step.finished_at for step in timed_out)
 
     async def stop(self, reason: SignedReason) -> None:

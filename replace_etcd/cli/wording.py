@@ -14,8 +14,13 @@ Words = Part | Sequence[Part]
 
 
 def spelled(way_out: WayOut) -> WayOut:
-    """Return the remedy with `commands` in the spelling of this invocation."""
+    """Return the remedy with all its commands, quoted ones too, in the spelling of this invocation."""
     return _in_spelling(way_out, invocation.spelling())
+
+
+def with_spelled_commands(way_out: WayOut) -> WayOut:
+    """Return the remedy for a program: `commands` in the spelling of this invocation, and the released sentences."""
+    return way_out.model_copy(update={"commands": spelled(way_out).commands})
 
 
 def line_of(command: Command) -> str:
@@ -38,4 +43,4 @@ def text_of(words: Words, spelling: Spelling | None = None) -> str:
 
 def _in_spelling(way_out: WayOut, spelling: Spelling) -> WayOut:
     lines = [command.line(spelling) for command in shown_values.commands_of(way_out)]
-    return way_out.model_copy(update={"commands": lines})
+    return way_out.with_quotations_in(spelling).model_copy(update={"commands": lines})

@@ -3,12 +3,12 @@
 Such a text is the message of a step's error, an entry of `left`, the `reason` of a run, or the `way_out` of a check.
 """
 
-from replace_etcd.compat import stored_texts
+from replace_etcd.compat import stored_news, stored_texts
 from replace_etcd.models.commands import Command
-from replace_etcd.models.failure import Failure
+from replace_etcd.models.failure import Failure, as_line
 from replace_etcd.models.plan import Check
 from replace_etcd.models.step_words import STEP_WORDS
-from replace_etcd.models.way_out import HeldWords, WayOut
+from replace_etcd.models.way_out import WayOut
 
 NEW_VOLUME = "start again with --new-volume"
 
@@ -28,7 +28,7 @@ def failure_in(message: str) -> Failure:
             statements[-1] = statements[-1].removesuffix(":")
             remedies.append((statements.pop() if statements[1:] else "run", [line]))
     if not remedies:
-        return Failure(cause=message)
+        return Failure(cause=message, recovered_member=stored_news.recovered_member(message))
     return Failure.of(*statements).with_remedies(
         *(WayOut.of(words, *commands) for words, commands in remedies)
     )
@@ -42,14 +42,29 @@ def failure_in_reason(reason: str) -> Failure:
     return failure_in(reason)
 
 
+def advice_in(why: str) -> Failure:
+    """Read the `why` of a survey, which may be a remedy alone."""
+    lines = stored_texts.lines(why)
+    commands = [line for line in lines if not isinstance(line, str)]
+    if not commands:
+        return Failure(cause=why)
+    sentence, *afterwards = [line for line in lines if isinstance(line, str)] or ["run"]
+    remedy = WayOut.of(sentence.removesuffix(":"), *commands, afterwards=as_line(*afterwards))
+    return Failure(cause="", remedies=[remedy])
+
+
 def remedy_in(check: Check) -> WayOut:
     """Rebuild the remedy of a check, with its words for a hold."""
     remedy = stored_texts.remedy(check)
-    held = HeldWords(sentence=_while_held(remedy.sentence), afterwards=_while_held(remedy.afterwards))
-    is_same = (held.sentence, held.afterwards) == (remedy.sentence, remedy.afterwards)
-    return remedy if is_same else remedy.model_copy(update={"typed_hold": held})
+    held = remedy.with_hold(
+        sentence=[*map(_while_held, remedy.sentence_parts)],
+        afterwards=[*map(_while_held, remedy.afterwards_parts)],
+    )
+    return remedy if str(held.while_held()) == str(remedy) else held
 
 
-def _while_held(words: str) -> str:
+def _while_held(words: Command | str) -> Command | str:
+    if not isinstance(words, str):
+        return words
     retried = words.replace("then start again", "then resolve retry")
     return retried.replace(NEW_VOLUME, f"resolve abandon and {NEW_VOLUME}")

@@ -16,9 +16,9 @@ def is_good_news(check: Check) -> bool:
     return check.way_out.startswith(_GOOD_NEWS)
 
 
-def recovered_member(step: Step) -> str:
-    """Return the member whose answer has ended the step; empty for any other step."""
-    found = _ANSWERS_AGAIN.fullmatch(step.error)
+def recovered_member(error: str) -> str:
+    """Return the member whose answer has ended a step with this error; empty for any other error."""
+    found = _ANSWERS_AGAIN.fullmatch(error)
     return found[1] if found else ""
 
 

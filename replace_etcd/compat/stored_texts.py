@@ -1,7 +1,7 @@
 """Finds the commands in the texts that releases up to 0.4.0 have stored, or that a worker of such a release sends.
 
 Those releases wrote a remedy as a sentence, a colon, and commands separated by semicolons. Only `shown_values` and
-`stored_failures` call this module, and only for a value that lacks its typed field.
+`stored_failures` call this module, and only for a value that lacks its typed field, which a current worker always sets.
 """
 
 import re
@@ -12,7 +12,7 @@ from replace_etcd.models.commands import Command, Kubectl, OurCommand, ShellLine
 from replace_etcd.models.ending import Refusal
 from replace_etcd.models.plan import Check, Plan
 from replace_etcd.models.result import one_line
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.way_out import Parts, WayOut
 
 _OF_A_CLUSTER = (
     "diagnose|plan|start|recover|take-over|approve|decline|resolve|abort|confirm-node-down"
@@ -29,6 +29,7 @@ _KUBECTL = re.compile(
     r"(?<![\w./-])kubectl(?= (?:-n|annotate|cordon|delete|describe|drain|get|label|patch|taint|uncordon) )"
 )
 _OURS = re.compile(rf"replace-etcd ({_OF_A_CLUSTER})(?![\w-])(.*)")
+_QUOTED = re.compile(rf"`(replace-etcd (?:{_OF_A_CLUSTER})(?![\w-])[^`]*)`")
 
 
 def lines(text: str) -> list[str | Command]:
@@ -57,6 +58,11 @@ def without_commands(text: str) -> str:
     return f"{text[: found.start()]}…" if found else text
 
 
+def without_heading(reason: str) -> str:
+    """Return the reason of a replica among many without the words that introduce its refusals."""
+    return reason.removeprefix("refused by the preflight: ")
+
+
 def clauses(text: str) -> list[str]:
     """Return each clause and each command of a text, as `lines_of` of release 0.3.0 did."""
     parts = (line.split("; ") if isinstance(line, str) else [str(line)] for line in lines(text))
@@ -79,9 +85,17 @@ def after_refusal(reason: str, plan: Plan | None) -> str:
 def remedy(check: Check) -> WayOut:
     """Take the sentence, and the words that follow the commands, out of a check's remedy."""
     if not check.commands:
-        return WayOut.of(check.way_out)
+        return WayOut.of(_with_quotations(check.way_out))
     sentence, _, afterwards = check.way_out.partition(f": {'; '.join(check.commands)}")
-    return WayOut.of(sentence, *map(command, check.commands), afterwards=afterwards.removeprefix("; "))
+    return WayOut.of(
+        _with_quotations(sentence),
+        *map(command, check.commands),
+        afterwards=_with_quotations(afterwards.removeprefix("; ")),
+    )
+
+
+def _with_quotations(sentence: str) -> Parts:
+    return [command(each) if number % 2 else each for number, each in enumerate(_QUOTED.split(sentence))]
 
 
 def command(line: str) -> Command:

@@ -223,11 +223,15 @@ def may_regain_quorum(observed: Observation, failed: list[MemberDiagnosis]) -> b
 def way_to_regain_quorum(observed: Observation, failed: list[MemberDiagnosis]) -> WayOut:
     """Return the remedy of each failed member, and the recovery as the last resort."""
     repairs = {each.pod: each.way_out for each in failed if each.way_out}
-    steps = ". ".join(f"{pod}: {repair.sentence}" for pod, repair in repairs.items()) or NO_LEADER
+    steps = [part for pod, repair in repairs.items() for part in (f"{pod}: ", *repair.sentence_parts, ". ")]
     commands = {str(command): command for repair in repairs.values() for command in repair.typed_commands}
     last_resort = f"{RECOVER} with the last command" if commands else RECOVER
     return WayOut.of(
-        f"the data may be intact, so try this before a restore. {steps}. {last_resort}",
+        [
+            "the data may be intact, so try this before a restore. ",
+            *(steps or [f"{NO_LEADER}. "]),
+            last_resort,
+        ],
         *commands.values(),
         *recover_instead(observed.stateful_set).typed_commands,
         afterwards=", ".join(dict.fromkeys(each.afterwards for each in repairs.values() if each.afterwards)),

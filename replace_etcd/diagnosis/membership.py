@@ -16,15 +16,15 @@ from replace_etcd.kubernetes.shapes.known_shapes import accepts_learners
 from replace_etcd.models.commands import ours
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis, Problem
 from replace_etcd.models.plan import Member
-from replace_etcd.models.way_out import RESOLVE_RETRY, START_AGAIN, WayOut
+from replace_etcd.models.way_out import RESOLVE_RETRY, START_AGAIN, Sentence, WayOut
 from replace_etcd.observation.value import Observation
 
 WHICH_DATA = (
     "restore nothing. If the remaining members were started anew or with --force-new-cluster, first make sure that"
     " they have the right data"
 )
-ADD_AGAIN = (
-    f"{WHICH_DATA}. Then add the members again as learners, one at a time; `replace-etcd plan` says how"
+ADD_AGAIN = WayOut.of(
+    [f"{WHICH_DATA}. Then add the members again as learners, one at a time; ", ours("plan"), " says how"]
 )
 
 
@@ -80,7 +80,7 @@ def after_members_left(observed: Observation, left: list[str]) -> EtcdDiagnosis:
         cure=Cure.REPAIR,
         summary=summary,
         failed=failed,
-        way_out=add_by_recovery(observed.stateful_set) if by_recovery else WayOut.of(ADD_AGAIN),
+        way_out=add_by_recovery(observed.stateful_set) if by_recovery else ADD_AGAIN,
         problem=Problem.MEMBERS_LEFT,
     )
 
@@ -114,7 +114,7 @@ def way_to_remove(
     observed: Observation,
     members: list[Member],
     sentence: str = "",
-    afterwards: str = "",
+    afterwards: Sentence = "",
 ) -> WayOut:
     """Return the remedy that removes members, with `etcdctl` in the pod of a voter that stays.
 

@@ -29,7 +29,7 @@ from replace_etcd.models.commands import Command, OurCommand, ours
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cause, Cure, EtcdDiagnosis, NextAction, Problem
 from replace_etcd.models.plan import NOTHING_TO_REPLACE, Member
 from replace_etcd.models.procedures import InPlace, ReplacementProcedure, Runbook
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.way_out import Sentence, WayOut
 from replace_etcd.observation.value import STATUS, Observation
 
 OUTLAST_A_RESTORE = (Cause.IMAGE, Cause.CONFIGURATION)
@@ -99,7 +99,7 @@ def next_action(  # noqa: PLR0911
         return _replacement(observed, diagnosis, which, obstacle, by_learner)
     if diagnosis.problem is Problem.MEMBERS_LEFT and way_out:
         return ActionKind.ADD_MEMBERS, advise(
-            way_out.sentence, *(way_out.typed_commands or [ours("plan", **which)])
+            way_out.sentence_parts, *(way_out.typed_commands or [ours("plan", **which)])
         )
     if way_out:
         return _remedy(observed, diagnosis, way_out)
@@ -112,7 +112,7 @@ def next_action(  # noqa: PLR0911
     if diagnosis.cure is Cure.NONE_NEEDED and is_confirmed:
         return ActionKind.NOTHING, advise(NOTHING_TO_REPLACE)
     said += [each.answer.words for each in observed.members if each.answer and each.could_not_be_asked]
-    return ActionKind.REPAIR, advise(f"{way_to_ask(said)}; then diagnose again", _diagnose_again(observed))
+    return ActionKind.REPAIR, _then_diagnose_again(way_to_ask(said), observed)
 
 
 def _after_lost_quorum(observed: Observation, diagnosis: EtcdDiagnosis, way_out: WayOut) -> Advice:
@@ -131,8 +131,10 @@ def _remedy(observed: Observation, diagnosis: EtcdDiagnosis, way_out: WayOut) ->
     if way_out.commands:
         return kind, way_out
     if members and kind is not ActionKind.WAIT:
-        return kind, advise(way_out.sentence, kubectl(observed.namespace, "describe", "pod", members[0].pod))
-    return kind, advise(f"{way_out.sentence}; then diagnose again", _diagnose_again(observed))
+        return kind, advise(
+            way_out.sentence_parts, kubectl(observed.namespace, "describe", "pod", members[0].pod)
+        )
+    return kind, _then_diagnose_again(way_out, observed)
 
 
 def _replacement(
@@ -192,7 +194,7 @@ def _several(
         if not leaving:
             return ActionKind.ADD_MEMBERS, add_by_recovery(observed.stateful_set)
         first = leaving
-        afterwards = "then `replace-etcd recover` adds them again, and restores nothing"
+        afterwards: Sentence = ["then ", ours("recover"), " adds them again, and restores nothing"]
     else:
         # A learner that answers is not the member to replace while another pod has no member.
         answering = {status.member_id for status in observed.following.values() if status.learner}
@@ -221,9 +223,13 @@ def _unsettled(observed: Observation, survivors: ClusterHealth, failed: list[str
     return None
 
 
-def advise(sentence: str, *commands: Command) -> WayOut:
+def advise(sentence: Sentence, *commands: Command) -> WayOut:
     """Return advice whose commands only read, or are commands of replace-etcd, which make their own checks."""
     return WayOut.of(sentence, *commands)
+
+
+def _then_diagnose_again(way_out: WayOut, observed: Observation) -> WayOut:
+    return advise([*way_out.sentence_parts, "; then diagnose again"], _diagnose_again(observed))
 
 
 def _diagnose_again(observed: Observation) -> OurCommand:

@@ -14,7 +14,7 @@ from replace_etcd.kubernetes import kubectl_commands as kubectl
 from replace_etcd.kubernetes.quantity import quantity
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
 from replace_etcd.kubernetes.shapes.pod_template import container_index, is_ready
-from replace_etcd.models.commands import Command, ShellLine
+from replace_etcd.models.commands import Command, ShellLine, ours
 from replace_etcd.models.etcd_diagnosis import Cause
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.access import NO_ENV, OF_VARIABLES
@@ -55,10 +55,14 @@ WRONG_PASSWORD = (
     "the password of the etcd user differs from the password in the etcd pods: change the user's password to"  # noqa: S105
     " match with `etcdctl user passwd`, because a corrected Secret reaches a pod only when the pod restarts"
 )
-NEEDS_ROOT = (
-    "the members run, and this says nothing about their quorum: authentication is on, and the etcd pods lack"
-    " credentials that etcd accepts. `replace-etcd start` asks as root from a client Pod, which must be able to reach"
-    " the members; REPLACE_ETCD_CLIENT_SECRET names root's Secret"
+NEEDS_ROOT = WayOut.of(
+    [
+        "the members run, and this says nothing about their quorum: authentication is on, and the etcd pods lack"
+        " credentials that etcd accepts. ",
+        ours("start"),
+        " asks as root from a client Pod, which must be able to reach the members; REPLACE_ETCD_CLIENT_SECRET names"
+        " root's Secret",
+    ]
 )
 FIXED_VARIABLES = (
     "this image has neither env nor sh to unset the ETCDCTL_* variables, so etcdctl has to use them. That is not"
@@ -96,12 +100,12 @@ FIX_ACCESS = (
 )
 
 
-def way_to_ask(said: Collection[str]) -> str:
+def way_to_ask(said: Collection[str]) -> WayOut:
     """Return the remedy for the first known error among these messages of etcdctl or the API server."""
     text = "\n".join(said)
     if denial_in(text):
-        return WRONG_PASSWORD if LOGIN_FAILED in text else NEEDS_ROOT
-    return next((each for sign, each in WAYS_OUT if sign in text), FIX_ACCESS)
+        return WayOut.of(WRONG_PASSWORD) if LOGIN_FAILED in text else NEEDS_ROOT
+    return WayOut.of(next((each for sign, each in WAYS_OUT if sign in text), FIX_ACCESS))
 
 
 def way_out_of(cause: Cause, member: MemberEvidence, stateful_set: Object) -> WayOut | None:
@@ -149,10 +153,9 @@ def safe_without_quorum(way_out: WayOut, member: MemberEvidence, observed: Obser
     if restart not in way_out.typed_commands or not (why := _why_not_deleted(member, observed)):
         return way_out
     kept = [command for command in way_out.typed_commands if command != restart]
-    sentence = f"{way_out.sentence}; but do not delete the pod without a quorum, because {why}"
-    return way_out.model_copy(
-        update={"sentence": sentence, "commands": [*map(str, kept)], "typed_commands": kept}
-    )
+    sentence = [*way_out.sentence_parts, f"; but do not delete the pod without a quorum, because {why}"]
+    words = WayOut.of(sentence, afterwards=way_out.afterwards_parts)
+    return words.model_copy(update={"commands": [*map(str, kept)], "typed_commands": kept})
 
 
 def _why_not_deleted(member: MemberEvidence, observed: Observation) -> str:

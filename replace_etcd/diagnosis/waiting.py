@@ -62,7 +62,7 @@ class PodWatch:
             try:
                 await self._refresh(pod)
             except TRANSIENT_ERRORS as error:  # keep the previous diagnosis
-                report_progress(f"{pod} could not be diagnosed: {error}")
+                report_progress(error.failure.prefixed(f"{pod} could not be diagnosed"))
             self._due = time.monotonic() + DIAGNOSIS_SECONDS
         return self._found
 

@@ -128,7 +128,7 @@ async def watch_new_pod(
             exists=True,
         )
     except TRANSIENT_ERRORS as error:
-        report_progress(f"waiting for pod {target.replica}: {error}")
+        report_progress(error.failure.prefixed(f"waiting for pod {target.replica}"))
         return None
 
 
@@ -158,7 +158,7 @@ async def promote_when_it_answers(
     except RecordGone:
         raise
     except TRANSIENT_ERRORS as error:  # the caller's polls will find the cause
-        report_progress(f"waiting for learner {member_id}: {error}")
+        report_progress(error.failure.prefixed(f"waiting for learner {member_id}"))
         return False
 
 

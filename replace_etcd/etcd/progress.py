@@ -16,7 +16,7 @@ from replace_etcd.errors import (
     RecordGone,
     Unreachable,
 )
-from replace_etcd.models.failure import Failure, as_line
+from replace_etcd.models.failure import Failure
 from replace_etcd.runtime.backoff import pause_after
 from replace_etcd.step import report_progress
 from replace_etcd.toolbox import Toolbox
@@ -49,7 +49,7 @@ class Progress:
     def report(self, text: Failure | str) -> None:
         """Report the current state. If the wait times out, the last report is given as the reason."""
         self.last_report = text
-        report_progress(as_line(text, self.last_refusal))
+        report_progress(Failure.of(text, self.last_refusal))
 
     def see(self, sign: object) -> None:
         """Note an observed value, such as a stage. A value that was not seen before counts as progress."""
@@ -88,6 +88,6 @@ async def wait_until(reached: Reached, what: str, *, tools: Toolbox, seconds: fl
             raise
         except TRANSIENT_ERRORS as error:
             why = error.failure
-            report_progress(as_line(why.prefixed(f"waiting for {what}"), progress.last_refusal))
+            report_progress(Failure.of(why.prefixed(f"waiting for {what}"), progress.last_refusal))
         progress.must_be_progressing(why)
         await asyncio.sleep(pause_after(time.monotonic() - began))

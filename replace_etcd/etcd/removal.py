@@ -79,7 +79,7 @@ async def is_still_listed(survivors: Survivors, target: ReplacementTarget) -> bo
     except NotSent:  # the worker could not send the request; the next attempt may
         raise
     except ReplacementError as error:
-        report_progress(f"the survivors cannot say whether the member is removed: {error}")
+        report_progress(error.failure.prefixed("the survivors cannot say whether the member is removed"))
         return None
 
 
@@ -104,7 +104,9 @@ async def is_lost(survivors: Survivors, target: ReplacementTarget) -> bool:
     except NotSent:
         raise
     except ReplacementError as error:
-        report_progress(f"the survivors cannot say whether a removal may still be applied: {error}")
+        report_progress(
+            error.failure.prefixed("the survivors cannot say whether a removal may still be applied")
+        )
         return False
 
 

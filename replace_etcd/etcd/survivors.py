@@ -137,7 +137,9 @@ class Survivors(EtcdClient):
             except NotSent:
                 raise
             except ReplacementError as error:
-                report_progress(f"{pod['metadata']['name']} cannot be asked whether it serves: {error}")
+                report_progress(
+                    error.failure.prefixed(f"{pod['metadata']['name']} cannot be asked whether it serves")
+                )
                 await asyncio.sleep(PROBE_PAUSE_SECONDS)
             else:
                 return True

@@ -2,10 +2,12 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Self
+from typing import Any, Self
 
 from replace_etcd.models.failure import Failure, as_line
+from replace_etcd.models.internal import Excerpt
 from replace_etcd.models.plan import Check
+from replace_etcd.models.way_out import WayOut
 
 
 class Refusal(Failure):
@@ -19,8 +21,25 @@ class Refusal(Failure):
         return cls(cause="refused by the preflight", checks=[*checks])
 
     def __str__(self) -> str:
-        refusals = [f"{check.name}: {check.evidence} ({check.way_out})" for check in self.checks]
-        return f"{self.cause}: {as_line(*refusals)}"
+        return f"{self.cause}: {as_line(*map(_Refused, self.checks))}"
+
+
+@dataclass(frozen=True)
+class _Refused:
+    """One check, as the released text of a refusal has it."""
+
+    check: Check
+
+    @property
+    def before_commands(self) -> str:
+        check = self.check
+        remedy = check.typed_remedy or WayOut(sentence="" if check.commands else check.way_out)
+        if len(remedy.before_commands) == len(check.way_out):
+            return str(self)
+        return f"{check.name}: {check.evidence} ({remedy.before_commands}"
+
+    def __str__(self) -> str:
+        return f"{self.check.name}: {self.check.evidence} ({self.check.way_out})"
 
 
 @dataclass(frozen=True)
@@ -53,8 +72,89 @@ def _with_left(restoration: Restoration) -> Failure | str:
     return Failure.of(*restoration.left).prefixed(f"{restoration.achieved}, but")
 
 
-def reason_from(*statements: Statement) -> str:
+@dataclass(frozen=True)
+class Quotation:
+    """A released text that was rendered elsewhere. The excerpt is None if a release up to 0.4.0 has written it."""
+
+    text: str
+    excerpt: Excerpt | None
+
+    @staticmethod
+    def of(*statements: "Statement | Quotation") -> "Quotation":
+        """Return the reason that has these statements."""
+        return Quotation(reason_from(*statements), excerpt_of(*statements))
+
+    def after(self, prose: str) -> "Quotation":
+        """Return the text with this prose before it."""
+        return Quotation(prose + self.text, self.excerpt and (0, len(prose) + self.excerpt[1]))
+
+    def __str__(self) -> str:
+        return self.text
+
+
+def reason_from(*statements: Statement | Quotation) -> str:
     """Render the `reason` of a result or a record. The failure of a step begins with the name of that step."""
-    return as_line(
-        *(f"{each.step}: {each}" if isinstance(each, Failure) and each.step else each for each in statements)
-    )
+    return as_line(*(f"{_step_of(each)}{each}" for each in statements))
+
+
+def reason_fields(*statements: Statement | Quotation) -> dict[str, Any]:
+    """Return the fields `reason` and `typed_excerpt` of a model."""
+    return {"reason": reason_from(*statements), "typed_excerpt": excerpt_of(*statements)}
+
+
+def excerpt_of(*statements: Statement | Quotation) -> Excerpt | None:
+    """Return the part of the reason before its first command; None if it quotes a text whose commands are unknown."""
+    stated = [each for each in statements if str(each)]
+    prose = []
+    for each in stated:
+        if isinstance(each, Quotation):
+            if each.excerpt is None:
+                return None
+            before = each.text[: each.excerpt[1]]
+        else:
+            before = before_commands(each)
+        prose.append(_step_of(each) + before)
+        if len(before) < len(str(each)):
+            break
+    return (_length_of_heading(stated[0]) if stated else 0), len(as_line(*prose))
+
+
+def before_commands(statement: Statement | WayOut) -> str:
+    """Return the released text of a statement up to its first command; the whole text if it has none."""
+    match statement:
+        case Refusal():
+            refusals = [_Refused(check) for check in statement.checks]
+            return f"{statement.cause}: {_line_before_commands(refusals)}"
+        case Failure():
+            return as_line(statement.description, _line_before_commands(statement.remedies))
+        case Restoration(left=left) if left:
+            return f"{statement.heading} {_line_before_commands(left)}"
+        case WayOut():
+            return statement.before_commands
+    return str(statement)
+
+
+def in_short(statement: Statement) -> str:
+    """Return a statement for a place that shortens or wraps it: an ellipsis stands for its commands."""
+    prose = before_commands(statement)
+    return f"{prose}…" if len(prose) < len(str(statement)) else prose
+
+
+def _line_before_commands(pieces: Sequence[Failure | WayOut | _Refused]) -> str:
+    prose = []
+    for each in pieces:
+        prose.append(each.before_commands if isinstance(each, _Refused) else before_commands(each))
+        if len(prose[-1]) < len(str(each)):
+            break
+    return as_line(*prose)
+
+
+def _step_of(statement: Statement | Quotation) -> str:
+    return f"{statement.step}: " if isinstance(statement, Failure) and statement.step else ""
+
+
+def _length_of_heading(statement: Statement | Quotation) -> int:
+    """A list of refusals needs no words that say that they are refusals."""
+    if isinstance(statement, Quotation):
+        return statement.excerpt[0] if statement.excerpt else 0
+    return len(f"{statement.cause}: ") if isinstance(statement, Refusal) and not statement.step else 0

@@ -11,11 +11,11 @@ from pydantic import ConfigDict, Field
 
 from replace_etcd.models import Message
 from replace_etcd.models.cluster_identity import ClusterIdentity
-from replace_etcd.models.ending import Restoration, Statement, reason_from
+from replace_etcd.models.ending import Quotation, Restoration, Statement, excerpt_of, in_short, reason_from
 from replace_etcd.models.failure import Failure, as_line
 from replace_etcd.models.free_volumes import VolumeDemand
 from replace_etcd.models.in_words import counted
-from replace_etcd.models.internal import Internal
+from replace_etcd.models.internal import Excerpt, Internal
 from replace_etcd.models.notice import WaitReason
 from replace_etcd.models.request import (
     Approval,
@@ -111,6 +111,8 @@ class FailedReplica(Message):
     stage: Stage = Stage.FOUND
     outcome: Outcome | None = None
     reason: str = ""
+    typed_excerpt: Internal[Excerpt | None] = None
+    """Of `reason`. A row has no room for the values."""
     typed_news: Internal[str] = ""
     """What people are told if the member has recovered."""
     workflow_id: str = ""
@@ -134,12 +136,12 @@ class FailedReplica(Message):
         """The outcome of the replacement, or its stage if it has no outcome."""
         return (self.outcome or self.stage).value
 
-    def end(self, outcome: Outcome, reason: Statement, at: datetime) -> None:
+    def end(self, outcome: Outcome, reason: Statement | Quotation, at: datetime) -> None:
         """Record the outcome of the replacement."""
         self.stage, self.outcome, self.ended_at = Stage.ENDED, outcome, at
         self.explain(reason)
 
-    def recover(self, reason: Statement, at: datetime, left: Sequence[Failure] = ()) -> None:
+    def recover(self, reason: Statement | Quotation, at: datetime, left: Sequence[Failure] = ()) -> None:
         """Record that the member serves again without a replacement, and the changes that a rollback has `left`."""
         self.stage = Stage.RECOVERED
         self.outcome = None
@@ -147,24 +149,30 @@ class FailedReplica(Message):
         self.explain(reason)
         news = f"{self.replica or 'the member'} has recovered, and needs no replacement"
         self.typed_news = _truncated(
-            reason_from(news, Restoration("everything is restored", left) if left else "")
+            as_line(news, in_short(Restoration("everything is restored", left)) if left else "")
         )
 
-    def explain(self, reason: Statement = "", *more: Statement) -> None:
-        """Store the reason, truncated to `LONGEST_REASON` characters. A row has no room for the values."""
+    def explain(self, reason: Statement | Quotation = "", *more: Statement) -> None:
+        """Store the reason, truncated to `LONGEST_REASON` characters."""
         self.reason = _truncated(reason_from(reason, *more))
+        self.typed_excerpt = excerpt_of(reason, *more) if self.reason else None
 
     def as_step(self) -> Step:
         """Return this replica as a step of the `progress` query, so that `watch` prints a line when it has ended."""
         ended = self.ended_at or LONG_AGO
+        reason = Quotation(self.reason, self.typed_excerpt)
+        error = reason.after(f"{self.state}: ") if self.outcome and self.outcome not in GOOD else None
+        note = reason if self.stage is Stage.RECOVERED else None
+        shown = error or note
         return Step(
             name=self.user_cluster,
             summary=f"{self.replica}: {self.state}",
             started_at=self.started_at or ended,
             finished_at=ended,
             attempts=1,
-            note=self.reason if self.stage is Stage.RECOVERED else "",
-            error=f"{self.state}: {self.reason}" if self.outcome and self.outcome not in GOOD else "",
+            note=str(note or ""),
+            error=str(error or ""),
+            typed_excerpt=shown.excerpt if shown else None,
             typed_news=self.typed_news,
         )
 
@@ -229,6 +237,7 @@ class ReplacementEnded(StepResult):
 
     outcome: Outcome
     reason: str = ""
+    typed_excerpt: Internal[Excerpt | None] = None
     typed_left: Internal[list[Failure]] = []
 
 

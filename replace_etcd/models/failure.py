@@ -20,6 +20,8 @@ class Failure(Message):
     remedies: list[WayOut] = []
     recovered_member: str = ""
     """The name of the member, if the step has failed only because that member answers again."""
+    is_timeout: bool = False
+    """Whether Temporal has ended the step, because its time was up or its heartbeats had stopped."""
 
     @staticmethod
     def of(*parts: Failure | str) -> Failure:
@@ -42,6 +44,11 @@ class Failure(Message):
     def statements(self) -> list[str]:
         """The cause with the tool's words, and each finding."""
         return [f"{self.cause}: {self.said}" if self.said else self.cause, *self.findings]
+
+    @property
+    def has_commands(self) -> bool:
+        """Whether a remedy has a command."""
+        return any(each.has_commands for each in self.remedies)
 
     @property
     def description(self) -> str:

@@ -12,15 +12,23 @@ from pydantic.json_schema import SkipJsonSchema
 T = TypeVar("T")
 Internal = Annotated[T, Field(exclude_if=lambda value: not value), SkipJsonSchema()]
 """The name of such a field has to be in `NAMES`."""
+Excerpt = tuple[int, int]
+"""Where the prose of a released text begins, and where its first command begins or the text ends.
+
+A place that shortens or wraps the text shows only this part. The two numbers stand in for the values where those have
+no room, as in the rows of thousands of replicas, or must not be, as in the record, which every release has to read."""
 NAMES = frozenset(
     {
+        "typed_afterwards",
         "typed_commands",
+        "typed_excerpt",
         "typed_failure",
         "typed_good_news",
         "typed_news",
         "typed_hold",
         "typed_left",
         "typed_remedy",
+        "typed_sentence",
         "typed_statements",
     }
 )

@@ -11,9 +11,9 @@ from typing import Self
 from pydantic import Field, model_validator
 
 from replace_etcd.models import Input, Message, Successor
-from replace_etcd.models.ending import Statement, as_failure, reason_from
+from replace_etcd.models.ending import Statement, as_failure, reason_fields
 from replace_etcd.models.failure import Failure
-from replace_etcd.models.internal import Internal
+from replace_etcd.models.internal import Excerpt, Internal
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Backup
 from replace_etcd.models.recovery import Action, RecoveryTarget
@@ -81,13 +81,15 @@ class Restored(Message):
     reason: str = ""
     typed_failure: Internal[Failure | None] = None
     """The statements and the remedies of `reason`; None if the reason is only quoted from the record."""
+    typed_excerpt: Internal[Excerpt | None] = None
+    """Of `reason`."""
     action: IfSet[Action | None] = None
     """Set only for the record of a recovery, whose `replica` is the name of the StatefulSet."""
 
     def because(self, *statements: Statement) -> Self:
         """Return the record with these statements as its reason."""
         return self.model_copy(
-            update={"reason": reason_from(*statements), "typed_failure": as_failure(*statements)}
+            update={**reason_fields(*statements), "typed_failure": as_failure(*statements)}
         )
 
 

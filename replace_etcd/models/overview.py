@@ -7,12 +7,14 @@ from collections import defaultdict
 from collections.abc import Sequence
 
 from replace_etcd.models import kinds
+from replace_etcd.models.ending import Quotation
 from replace_etcd.models.failed_replicas import FailedReplica, Stage
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import SNAPSHOT, Check, Plan, Verdict, has_passed
 from replace_etcd.models.target import ReplacementTarget
 
 MOST_NAMES = 4
+LEFT_ALONE = "left alone, because its replacement is running"
 
 
 def changes_of(plan: Plan) -> list[str]:
@@ -75,15 +77,19 @@ def changes_of_replicas(replicas: Sequence[FailedReplica]) -> list[str]:
 
 def findings_of_replicas(replicas: Sequence[FailedReplica]) -> list[Check]:
     """Return the warnings and refusals of the replicas' plans; user clusters with the same text share one check."""
-    found: dict[tuple[Verdict, str], list[str]] = defaultdict(list)
+    found: dict[tuple[Verdict, Quotation], list[str]] = defaultdict(list)
     for each in replicas:
+        reason = Quotation(each.reason, each.typed_excerpt)
         if each.stage is Stage.ENDED:
-            found[Verdict.REFUSE, each.reason].append(each.user_cluster)
+            found[Verdict.REFUSE, reason].append(each.user_cluster)
         elif each.stage is Stage.ALREADY_RUNNING:
-            found[Verdict.WARN, "left alone, because its replacement is running"].append(each.user_cluster)
+            found[Verdict.WARN, Quotation.of(LEFT_ALONE)].append(each.user_cluster)
         elif each.stage is Stage.PLANNED and each.reason:
-            found[Verdict.WARN, each.reason].append(each.user_cluster)
-    return [Check.of(", ".join(names), verdict, text) for (verdict, text), names in found.items()]
+            found[Verdict.WARN, reason].append(each.user_cluster)
+    return [
+        Check(name=", ".join(names), verdict=verdict, evidence=reason.text, typed_excerpt=reason.excerpt)
+        for (verdict, reason), names in found.items()
+    ]
 
 
 def _some_of(names: Sequence[str]) -> str:

@@ -10,7 +10,7 @@ from pydantic import Field
 from replace_etcd.models import Message, Successor
 from replace_etcd.models.cluster_identity import ClusterIdentity
 from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
-from replace_etcd.models.internal import Internal
+from replace_etcd.models.internal import Excerpt, Internal
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.target import IfSet, ReplacementTarget
@@ -51,7 +51,9 @@ class Check(Message):
     typed_statements: Internal[list[str]] = []
     """What `evidence` was rendered from, if that is more than one statement."""
     typed_remedy: Internal[WayOut | None] = None
-    """What `way_out` and `commands` were rendered from, if that is more than a sentence."""
+    """What `way_out` and `commands` were rendered from. None in a check of a release up to 0.4.0."""
+    typed_excerpt: Internal[Excerpt | None] = None
+    """Of `evidence`, if that is the reason of replicas among many."""
     typed_good_news: Internal[bool] = False
     """Whether the check refuses only because the member answers."""
 
@@ -72,7 +74,7 @@ class Check(Message):
             way_out=str(remedy),
             commands=remedy.commands,
             typed_statements=statements if len(statements) > 1 else [],
-            typed_remedy=None if remedy == WayOut.of(remedy.sentence) else remedy,
+            typed_remedy=remedy if str(remedy) else None,
         )
 
     @classmethod

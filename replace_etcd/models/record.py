@@ -12,6 +12,8 @@ from pydantic import Field, ValidationError
 
 from replace_etcd.errors import UnknownRecord
 from replace_etcd.models import Successor, kinds
+from replace_etcd.models.ending import Quotation
+from replace_etcd.models.internal import Excerpt, Internal
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Backup
 from replace_etcd.models.recovery import Action, RecoveryTarget, Target
@@ -76,6 +78,8 @@ class Record(Successor):
     outcome: Outcome | None = None
     """Set if the run has ended without deleting the record."""
     reason: str = ""
+    typed_excerpt: Internal[Excerpt | None] = None
+    """Of `reason`."""
     by_hand: str = ""
     """The instructions for continuing by hand. Stored under the ConfigMap key `BY_HAND`, not in the JSON."""
     taken_by_hand: str = ""
@@ -90,6 +94,11 @@ class Record(Successor):
     def any_target(self) -> Target | None:
         """The target of the replacement or of the recovery; None in a record of the first release."""
         return self.target or self.recovery
+
+    @property
+    def quoted_reason(self) -> Quotation:
+        """The reason, for a text that repeats it."""
+        return Quotation(self.reason, self.typed_excerpt)
 
     @property
     def action(self) -> Action | None:

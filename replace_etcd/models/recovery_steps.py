@@ -1,6 +1,7 @@
 """The inputs and results of the steps of `RecoverEtcd`."""
 
 from replace_etcd.models import Message
+from replace_etcd.models.internal import Excerpt, Internal
 from replace_etcd.models.plan import Check, Member
 from replace_etcd.models.recovery import RecoveryMember, RecoveryRequest, RecoveryTarget
 from replace_etcd.models.result import Outcome, Snapshot
@@ -42,6 +43,7 @@ class ReasonInput(RecoveryInput):
     """The input of the step that writes into the record why the run holds, or why it has ended."""
 
     reason: str
+    typed_excerpt: Internal[Excerpt | None] = None
     outcome: Outcome | None = None
 
 

@@ -5,9 +5,10 @@ from enum import StrEnum
 
 from replace_etcd.models import Message
 from replace_etcd.models.cluster_identity import ClusterIdentity
+from replace_etcd.models.ending import Quotation
 from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
 from replace_etcd.models.failure import Failure
-from replace_etcd.models.internal import Internal
+from replace_etcd.models.internal import Excerpt, Internal
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Check, DrainedPod, Member, Plan
 from replace_etcd.models.shown import Shown, is_known
@@ -53,6 +54,8 @@ class Step(Message):
     error: str = ""
     typed_failure: Internal[Failure | None] = None
     """What `error` was rendered from."""
+    typed_excerpt: Internal[Excerpt | None] = None
+    """Of `note`; of `error` if this step stands for a replica among many that has failed."""
     typed_news: Internal[str] = ""
     """The good news, if this step stands for a replica among many whose member has recovered."""
 
@@ -101,6 +104,8 @@ class ReplacementResult(Shown):
     old_member_id: str | None = None
     new_member_id: str | None = None
     reason: str = ""
+    typed_excerpt: Internal[Excerpt | None] = None
+    """Of `reason`."""
     restored: list[str] = []
     """The changes that the run has undone."""
     left: list[str] = []
@@ -123,6 +128,14 @@ class ReplacementResult(Shown):
     def outcome_to_act_on(self) -> Outcome:
         """The outcome for a worker that decides by it: a newer release's outcome counts as the worst one."""
         return self.outcome if is_known(self.outcome) else Outcome.LEFT_INCOMPLETE
+
+    def quoted_in(self, message: str) -> Quotation:
+        """Return a message that ends with the reason, as the message of the run's error does."""
+        if self.typed_excerpt is None:
+            return Quotation(message, None)
+        start, end = self.typed_excerpt
+        before = len(message) - len(self.reason)
+        return Quotation(message, (0 if before else start, before + end))
 
 
 def one_line(reason: str) -> str:

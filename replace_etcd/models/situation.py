@@ -40,7 +40,7 @@ class Situation(Message):
             cause=failure.description,
             stays=[*stays],
             remedy=[*failure.remedies, *remedy],
-            typed_failure=shown if failure.description else None,
+            typed_failure=shown,
         )
 
     @property

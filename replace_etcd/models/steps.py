@@ -1,5 +1,6 @@
 """The inputs and results of the activities."""
 
+from collections.abc import Sequence
 from datetime import UTC, datetime
 from typing import Any, Self
 
@@ -7,8 +8,9 @@ from pydantic import Field
 
 from replace_etcd.models import Message, Successor
 from replace_etcd.models.audit import AuditEvent
+from replace_etcd.models.ending import excerpt_of, reason_from
 from replace_etcd.models.failure import Failure
-from replace_etcd.models.internal import Internal
+from replace_etcd.models.internal import Excerpt, Internal
 from replace_etcd.models.notice import Notice
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Backup, Check, Member, Plan
@@ -162,6 +164,7 @@ class HoldInput(StepInput):
     """The input of the step that writes the reason for a hold into the record."""
 
     reason: str
+    typed_excerpt: Internal[Excerpt | None] = None
 
 
 class RunReference(Message):
@@ -178,6 +181,8 @@ class StepResult(Message):
     finished_at: datetime = LONG_AGO
     attempts: int = 1
     note: str = ""
+    typed_excerpt: Internal[Excerpt | None] = None
+    """Of `note`. Only a note with a command sets this; `@step` marks any other note as prose."""
     etcd: IfSet[EtcdNow | None] = None
     """etcd's health, from a step after which a run holds or ends."""
 
@@ -260,10 +265,19 @@ class LeftInPlace(StepResult):
     """What `left` was rendered from. Empty in the result of a release up to 0.4.0."""
 
     @classmethod
-    def of(cls, *left: Failure | str, note: Failure | str = "", **fields: Any) -> Self:
+    def of(
+        cls, *left: Failure | str, note: Sequence[Failure | str] | Failure | str = "", **fields: Any
+    ) -> Self:
         """Return the result of a step that leaves these things in place."""
         typed = [Failure.of(each) for each in left]
-        return cls(left=[*map(str, typed)], typed_left=typed, note=str(note), **fields)
+        noted = [note] if isinstance(note, Failure | str) else note
+        return cls(
+            left=[*map(str, typed)],
+            typed_left=typed,
+            note=reason_from(*noted),
+            typed_excerpt=excerpt_of(*noted),
+            **fields,
+        )
 
 
 class ClosingInput(StepInput):
@@ -271,6 +285,7 @@ class ClosingInput(StepInput):
 
     outcome: Outcome
     reason: str
+    typed_excerpt: Internal[Excerpt | None] = None
 
 
 class PreflightResult(StepResult):

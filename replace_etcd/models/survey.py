@@ -9,6 +9,8 @@ from pydantic import Field
 from replace_etcd.models import Input, Message
 from replace_etcd.models.cluster_identity import ClusterIdentity
 from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
+from replace_etcd.models.failure import Failure
+from replace_etcd.models.internal import Internal
 from replace_etcd.models.request import Namespace, NodeName
 from replace_etcd.models.shown import Shown
 from replace_etcd.models.steps import StepResult
@@ -82,6 +84,8 @@ class SurveyedEtcd(Message):
     members: list[SurveyedMember] = []
     replacement: Replacement
     why: str = ""
+    typed_failure: Internal[Failure | None] = None
+    """What `why` was rendered from."""
     diagnosis: IfSet[EtcdDiagnosis | None] = Field(
         default=None, description="why members have failed, and what cures that; absent if none has"
     )

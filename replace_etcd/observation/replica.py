@@ -62,7 +62,7 @@ async def recent_log(cluster: AdminCluster, namespace: str, member: MemberEviden
     """Return the log of a member that serves: only the log shows a slow disk."""
     read = partial(cluster.read_log, namespace, member.name, member.container, lines=TAIL_LINES)
     log = await _log(partial(read, since_seconds=int(RECENTLY.total_seconds())))
-    return Logs(log.value or "", unread=log.words)
+    return Logs(log.value or "", unread=log.words, is_forbidden=isinstance(log.error, Forbidden))
 
 
 async def with_storage(
@@ -183,8 +183,9 @@ async def _logs(cluster: AdminCluster, namespace: str, member: MemberEvidence) -
         _log(partial(read, since_seconds=RECENT_SECONDS), wanted="running" in state),
     )
     unread = "" if previous.value and "running" not in state else current.words
+    is_forbidden = bool(unread) and isinstance(current.error, Forbidden)
     unread = unread or ("" if member.unfinished_init_container else _written_elsewhere(member))
-    return Logs(current.value or "", previous.value or "", recent.value or "", unread)
+    return Logs(current.value or "", previous.value or "", recent.value or "", unread, is_forbidden)
 
 
 def _written_elsewhere(member: MemberEvidence) -> str:

@@ -73,11 +73,8 @@ class Logs:
     """The log of the last seconds: a hung process logs nothing, but a member without peers keeps logging warnings."""
     unread: str = ""
     """The error that kept the log from being read; empty if the log was read."""
-
-    @property
-    def is_forbidden(self) -> bool:
-        """Whether the worker lacks the permission to read the log."""
-        return self.unread.startswith("403 ")
+    is_forbidden: bool = False
+    """Whether the worker lacks the permission to read the log."""
 
 
 @dataclass(frozen=True)

@@ -1,21 +1,33 @@
 """The lines of a plan that both procedures have: what will be done to which object."""
 
 from collections.abc import Iterable
+from dataclasses import dataclass
 
 from replace_etcd.kubernetes.pods.wipe import HISTORY, old_data_on_volume
 from replace_etcd.models.plan import TAKE_SNAPSHOT
 from replace_etcd.models.target import ReplacementTarget
 
 
-def actions_of(changes: list[str], target: ReplacementTarget, *, takes_snapshot: bool) -> list[str]:
+@dataclass(frozen=True)
+class Removal:
+    """The line of the member's removal. The snapshot is taken right before that step."""
+
+    words: str
+
+
+Line = str | Removal
+
+
+def actions_of(changes: list[Line], target: ReplacementTarget, *, takes_snapshot: bool) -> list[str]:
     """Return the actions of the replacement: the procedure's `changes` that are not skipped, and the snapshot."""
-    actions = [action for action in changes if action]
-    if takes_snapshot and not target.is_removed:
-        actions.insert(actions.index(removal(target)), TAKE_SNAPSHOT)
-    return actions
+    snapshot = TAKE_SNAPSHOT if takes_snapshot and not target.is_removed else ""
+    actions = list[str]()
+    for change in changes:
+        actions += [snapshot, change.words] if isinstance(change, Removal) else [change]
+    return [action for action in actions if action]
 
 
-def with_new_volume(target: ReplacementTarget, edits: Iterable[str] = (), cordon: str = "") -> list[str]:
+def with_new_volume(target: ReplacementTarget, edits: Iterable[str] = (), cordon: str = "") -> list[Line]:
     """Return the actions if the volume is left on a dead node. Once the pod is on another node, a new plan is made."""
     return [
         f"wait until somebody confirms that {target.node} is off",
@@ -49,9 +61,11 @@ def widening(target: ReplacementTarget) -> str:
     return service and f"let Service {service} name pods that are not Ready, until the end"
 
 
-def removal(target: ReplacementTarget) -> str:
+def removal(target: ReplacementTarget) -> Removal:
     """Describe the removal of the member."""
-    return f"remove member {target.member_id} ({target.member_name}); from here on nothing can be rolled back"
+    return Removal(
+        f"remove member {target.member_id} ({target.member_name}); from here on nothing can be rolled back"
+    )
 
 
 def deletion_of_old_data(target: ReplacementTarget) -> str:

@@ -21,6 +21,7 @@ from replace_etcd.observation.permissions import Right
 from replace_etcd.observation.planned import Fact
 from replace_etcd.observation.surroundings import Surroundings
 from replace_etcd.observation.value import Observation
+from replace_etcd.preflight.actions import Line
 from replace_etcd.preflight.facts import (
     Budget,
     Entrypoint,
@@ -239,7 +240,7 @@ class PlannedProcedure(ABC):
     @abstractmethod
     def actions(
         self, request: ReplacementRequest, target: ReplacementTarget, *, has_backup: bool
-    ) -> list[str]:
+    ) -> list[Line]:
         """Return the lines of the plan, in the order of the steps. An empty line stands for a skipped step."""
 
     @abstractmethod

@@ -151,7 +151,7 @@ async def _restore_periodically(
         except LockLost:
             return
         except (ClusterError, Unreachable, PreconditionFailed) as error:
-            report_progress(f"{error_prefix}: {error}")
+            report_progress(error.failure.prefixed(error_prefix))
         await asyncio.sleep(seconds or NEIGHBOURS_SECONDS)
 
 
@@ -177,7 +177,7 @@ async def _guard_stateful_set(
         except (LockLost, PreconditionFailed):
             return
         except (ClusterError, Unreachable) as error:
-            report_progress(f"the edit of the StatefulSet cannot be watched: {error}")
+            report_progress(error.failure.prefixed("the edit of the StatefulSet cannot be watched"))
             await asyncio.sleep(RETRY_SECONDS)
 
 

@@ -15,6 +15,7 @@ from replace_etcd.kubernetes.ordinals import ordinal_of
 from replace_etcd.kubernetes.placement.scheduling import CORDON, untolerated_taints
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.shapes.known_shapes import has_start_scripts
+from replace_etcd.models.commands import ours
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.plan import Findings, introduced
 from replace_etcd.models.recovery import Action, Addition, Candidate, Reading, RecoveryRequest, RecoveryTarget
@@ -155,7 +156,9 @@ async def check_taints(tools: Toolbox, findings: Findings, pod: Object, name: st
 
 def _check_voters(findings: Findings, health: ClusterHealth) -> None:
     problems = [*map(str, health.alarms or []), *filter(None, [health.difference])]
-    way_out = "a new member would copy this: fix it first; `replace-etcd diagnose` has the details"
+    way_out = WayOut.of(
+        ["a new member would copy this: fix it first; ", ours("diagnose"), " has the details"]
+    )
     findings.judge("the voters", not problems, problems or "no alarm, and equal hashkv", way_out)
     version = health.versions[0]
     if version_tuple(version)[:2] < LEARNERS_SINCE:

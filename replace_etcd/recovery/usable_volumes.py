@@ -13,7 +13,7 @@ from replace_etcd.recovery.answers import read_stateful_set
 from replace_etcd.recovery.members import WITHOUT_VOLUME, must_have_new_volumes
 from replace_etcd.recovery.pods import CannotMount, mount
 from replace_etcd.recovery.target import check_rights
-from replace_etcd.recovery.volume import READ_ONLY, MemberVolume
+from replace_etcd.recovery.volume import MemberVolume
 from replace_etcd.runtime.gather import gather
 from replace_etcd.toolbox import Toolbox
 
@@ -49,14 +49,14 @@ async def with_usable_volumes(
     problems = {each.pod: each.volume_problem for each in target.members if not each.needs_volume}
     problems.update(unreadable)
     mounted = [each for each in volumes if each.has_data and not problems[each.member.pod]]
-    for volume, why in zip(
+    for volume, obstacle in zip(
         mounted, await gather(*(each.why_not_writable() for each in mounted)), strict=True
     ):
-        if why == READ_ONLY:
-            problems[volume.member.pod] = why
-        elif why:
+        if obstacle and obstacle.is_read_only:
+            problems[volume.member.pod] = str(obstacle)
+        elif obstacle:
             way_out = "give the volume to etcd's user, or set fsGroup in the pod template"
-            findings.refuse("volumes", f"{volume.member.volume}: {why}", way_out)
+            findings.refuse("volumes", f"{volume.member.volume}: {obstacle}", way_out)
     for member, why in ((target.member(pod), why) for pod, why in problems.items() if why):
         evidence, claim = f"{member.volume} of {member.pod} is unusable: {why}", None
         if isinstance(member.volume, Claim):

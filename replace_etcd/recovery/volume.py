@@ -9,6 +9,7 @@ import copy
 import posixpath
 import secrets
 from collections.abc import AsyncIterator, Awaitable, Callable
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import Self
@@ -40,7 +41,6 @@ WAL_BYTES = 2 * 64 * 2**20
 """A restored member allocates one WAL segment, and a second when it starts."""
 IN_USE = 22
 KILLED = 137
-READ_ONLY = "its file system is read-only"
 CHUNK_BYTES = 2**18
 BREAKS = 3
 """How often in a row a transfer may break off without progress."""
@@ -136,9 +136,9 @@ WRITABLE = r"""
 place=${work%/*}
 while [ ! -d "$place" ]; do place=${place%/*}; done
 [ ! -w "$place" ] || exit 0
-mode=
+mode=rw
 while read -r _ at _ options _; do case $place/ in "$at"/*) mode=$options ;; esac; done </proc/mounts
-case $mode in ro | ro,*) echo "its file system is read-only" ;; *) echo "user $(id -u) may not write to $place" ;; esac
+echo "${mode%%,*} $(id -u) $place"
 """
 KEPT = r"""
 for kept in "${work%/*}"/*; do
@@ -157,6 +157,21 @@ for kept in {OLD_DATA}* "$2"/*/old "$2"/*/undone; do
   echo "$kept $place"
 done
 """
+
+
+@dataclass(frozen=True)
+class NotWritable:
+    """A directory of a volume to which etcd's user cannot write."""
+
+    directory: str
+    user: str
+    is_read_only: bool
+    """Whether the file system is mounted read-only, so that no change of the permissions would help."""
+
+    def __str__(self) -> str:
+        if self.is_read_only:
+            return "its file system is read-only"
+        return f"user {self.user} may not write to {self.directory}"
 
 
 class MemberVolume:
@@ -359,9 +374,13 @@ class MemberVolume:
             )
         return f"{tool} snapshot status: {error_in(answer.stderr)}" if answer.exit_code else ""
 
-    async def why_not_writable(self) -> str:
-        """Return why the restored data could not be put beside the old data; empty if it can."""
-        return (await self.shell("test", WRITABLE)).strip()
+    async def why_not_writable(self) -> NotWritable | None:
+        """Return why the restored data could not be put beside the old data; None if it can."""
+        printed = (await self.shell("test", WRITABLE)).strip()
+        if not printed:
+            return None
+        mode, user, directory = printed.split(" ", 2)
+        return NotWritable(directory, user, is_read_only=mode == "ro")
 
     async def is_prepared(self) -> bool:
         """Whether the restored data lies beside the old data, or is in use already."""

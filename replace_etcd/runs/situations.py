@@ -7,7 +7,7 @@ from replace_etcd.compat.stored_failures import remedy_in
 from replace_etcd.models import kinds
 from replace_etcd.models.advice_text import printable
 from replace_etcd.models.commands import ours
-from replace_etcd.models.ending import Refusal, Restoration, Statement
+from replace_etcd.models.ending import Quotation, Refusal, Restoration, Statement
 from replace_etcd.models.etcd_diagnosis import Cure
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.plan import Check, Plan
@@ -114,15 +114,27 @@ def pods_of(plan: Plan | None) -> list[str]:
 
 def as_reason(question: Situation) -> str:
     """The field `reason` of a question, which has each statement and each command on a line of its own."""
+    return quoted_reason(question).text
+
+
+def quoted_reason(question: Situation) -> Quotation:
+    """The same text with its excerpt, for the record."""
     statements = [*question.typed_failure.statements] if question.typed_failure else [question.cause]
+    prose = None
     for each in question.remedy:
+        if prose is None and each.has_commands:
+            prose = [*statements, each.before_commands if each.typed_sentence else each.sentence]
         statements += [
             f"{each.sentence}:" if each.commands else each.sentence,
             *each.commands,
             each.afterwards,
         ]
-    lines = [line for text in (*statements, *question.stays) for line in text.split("\n") if line]
-    return "\n".join(map(printable, lines))
+    reason = _as_lines([*statements, *question.stays])
+    return Quotation(reason, (0, len(reason if prose is None else _as_lines(prose))))
+
+
+def _as_lines(texts: Sequence[str]) -> str:
+    return "\n".join(printable(line) for text in texts for line in text.split("\n") if line)
 
 
 def held(failure: Failure, stays: Sequence[Statement], otherwise: Sequence[WayOut] = ()) -> Situation:

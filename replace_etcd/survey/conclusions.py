@@ -14,6 +14,7 @@ from replace_etcd.kubernetes.ordinals import is_below_partition
 from replace_etcd.kubernetes.pods.member_pods import LONGEST_REASON, MemberPod
 from replace_etcd.models.discovery import HostedEtcd
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cause, Cure, EtcdDiagnosis
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.survey import Health, Replacement, SurveyedEtcd, SurveyedMember, SurveyRequest
 from replace_etcd.observation.value import MemberEvidence
 
@@ -64,26 +65,30 @@ def _node_problem(pod: MemberPod, nodes: dict[str, bool] | None) -> str:
 
 def forecast_replacement(
     members: Collection[SurveyedMember], etcd: HostedEtcd, rollout: str, diagnosis: EtcdDiagnosis | None
-) -> tuple[Replacement, str]:
+) -> tuple[Replacement, Failure]:
     """Return whether a replacement is needed and possible, and the reason. Without a diagnosis, no pod was read."""
     count = Counter(member.health for member in members)
     failed, unknown, voters = count[Health.FAILED], count[Health.UNKNOWN], len(members)
     cure, action = (diagnosis.cure, diagnosis.next) if diagnosis else (None, None)
-    kind, advice = (action.kind, str(action.way_out)) if action else (None, "")
-    answers = [
+    kind = action.kind if action else None
+
+    def with_advice(cause: str = "") -> Failure:
+        return Failure(cause=cause, remedies=[action.way_out] if action else [])
+
+    answers: list[tuple[object, Replacement, Failure | str]] = [
         (not members, Replacement.NOT_NEEDED, "its StatefulSet is scaled to 0"),
-        (cure is Cure.RESTORE, Replacement.RESTORE, f"{failed} of {voters} members have failed; {advice}"),
-        (cure is Cure.REPAIR, Replacement.REFUSED, f"a replacement would not cure this; {advice}"),
+        (cure is Cure.RESTORE, Replacement.RESTORE, with_advice(f"{failed} of {voters} members have failed")),
+        (cure is Cure.REPAIR, Replacement.REFUSED, with_advice("a replacement would not cure this")),
         (not failed and not unknown, Replacement.NOT_NEEDED, ""),
         (etcd.why_not, Replacement.REFUSED, etcd.why_not),
         (unknown, Replacement.UNCLEAR, f"the health of {unknown} of {voters} members is not known"),
         (cure is Cure.UNKNOWN, Replacement.UNCLEAR, "it is not known whether the quorum holds"),
-        (kind is ActionKind.WAIT, Replacement.UNCLEAR, advice),
+        (kind is ActionKind.WAIT, Replacement.UNCLEAR, with_advice()),
         (rollout, Replacement.UNCLEAR, rollout),
-        (kind is not ActionKind.REPLACE, Replacement.REFUSED, advice),
+        (kind is not ActionKind.REPLACE, Replacement.REFUSED, with_advice()),
         (True, Replacement.POSSIBLE, etcd.provided_that and f"if {etcd.provided_that}"),
     ]
-    return next((replacement, why) for holds, replacement, why in answers if holds)
+    return next((replacement, Failure.of(why)) for holds, replacement, why in answers if holds)
 
 
 def unfinished_rollout(stateful_set: Object, pods: dict[str, MemberPod]) -> str:

@@ -155,15 +155,15 @@ def next_step(found: ExaminedEtcd) -> WayOut:
     if diagnosis is None or diagnosis.next is None or diagnosis.next.kind is ActionKind.NOTHING:
         return WayOut.of(f"{FIX_ACCESS}; then diagnose again", again)
     step = diagnosis.next.way_out
-    sentence = without_passwords(step.sentence)
+    sentence = [without_passwords(each) if isinstance(each, str) else each for each in step.sentence_parts]
     commands = step.typed_commands or [again]
     if diagnosis.cure is Cure.RESTORE:
-        sentence += ". Save the evidence before anything is restarted"
+        sentence.append(". Save the evidence before anything is restarted")
         commands = [
             ours("diagnose", user_cluster=found.etcd.namespace, report="etcd-report.json"),
             *step.typed_commands,
         ]
-    return WayOut.of(sentence, *commands, afterwards=step.afterwards)
+    return WayOut.of(sentence, *commands, afterwards=step.afterwards_parts)
 
 
 def _summary(found: ExaminedEtcd, state: State) -> str:

@@ -16,7 +16,7 @@ from replace_etcd.diagnosis.expiry import says_expired
 from replace_etcd.diagnosis.judge import diagnose
 from replace_etcd.diagnosis.never_formed import has_no_history
 from replace_etcd.diagnosis.next_action import assess
-from replace_etcd.errors import ClusterError, NotSent, Unreachable
+from replace_etcd.errors import ClusterError, Forbidden, NotSent, Unreachable
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.etcdctl import alarms_in
 from replace_etcd.kubernetes.edits.scale import is_stopped_by_recovery, size_of
@@ -25,6 +25,7 @@ from replace_etcd.kubernetes.shapes.hosted_etcd import FEWEST
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.discovery import HostedEtcd
 from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.survey import Health, Replacement, SurveyedEtcd, SurveyedMember
 from replace_etcd.observation.observe import observe, read_objects
 from replace_etcd.observation.replica import now_of
@@ -117,7 +118,8 @@ class EtcdSurvey:
         if recovery:
             has_quorum = members and replacement is not Replacement.RESTORE
             replacement = Replacement.REFUSED if has_quorum else Replacement.RESTORE
-            why, spec = f"{recovery.evidence}; {recovery.way_out}", stateful_set["spec"]
+            why = Failure(cause=recovery.evidence, remedies=[recovery.way_out])
+            spec = stateful_set["spec"]
             stopped = pod_names(stateful_set | {"spec": spec | {"replicas": size_of(stateful_set)}})
             members = members or [conclusions.member_of(name, None, None) for name in stopped]
         in_detail = thoroughly or not trusts_ready
@@ -132,7 +134,8 @@ class EtcdSurvey:
             name=etcd.name,
             members=members,
             replacement=replacement,
-            why=why,
+            why=str(why),
+            typed_failure=why if str(why) else None,
             diagnosis=diagnosis if diagnosis and not (diagnosis.is_healthy or recovery) else None,
         )
         refusals = [fact.why for fact in observed.unread if fact.what == STATUS] if observed else []
@@ -182,7 +185,7 @@ class EtcdSurvey:
                 objects = await read_objects(self._tools, listed.stateful_set, pods=[])
                 return await observe(self._tools, replace(objects, members=listed.members), only=only)
         except (TimeoutError, NotSent, ClusterError, Unreachable) as error:
-            unread = Logs(unread=str(error) or TOO_LATE)
+            unread = Logs(unread=str(error) or TOO_LATE, is_forbidden=isinstance(error, Forbidden))
             return replace(listed, members=[replace(each, logs=unread) for each in listed.members])
 
     async def _in_full(self, stateful_set: Object) -> Observation | None:

@@ -31,7 +31,7 @@ from temporalio.client import (
     WorkflowUpdateFailedError,
     WorkflowUpdateRPCTimeoutOrCancelledError,
 )
-from temporalio.common import WorkflowIDConflictPolicy
+from temporalio.common import RawValue, WorkflowIDConflictPolicy
 from temporalio.exceptions import (
     ApplicationError,
     CancelledError,
@@ -43,9 +43,10 @@ from temporalio.exceptions import (
 from temporalio.service import RPCError, RPCStatusCode
 
 from replace_etcd import shown_values
-from replace_etcd.models import Input, kinds
+from replace_etcd.models import Input, heartbeat, kinds
 from replace_etcd.models.advice_text import as_markdown, printable
 from replace_etcd.models.commands import ours
+from replace_etcd.models.ending import in_short
 from replace_etcd.models.failed_replicas import FailedReplicasRequest
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.kinds import RunKind
@@ -97,6 +98,13 @@ class AttemptStatus:
     heard_at: datetime | None = None
     typed_failure: Failure | None = None
     """What `failure` was rendered from."""
+    typed_report: Failure | None = None
+    """What `words` was rendered from, if they have a command."""
+
+    @property
+    def words_before_commands(self) -> str:
+        """The heartbeat's text, for a place that shortens or wraps it."""
+        return in_short(self.typed_report or self.words)
 
 
 class ReplacementAlreadyRunning(Exception):
@@ -361,7 +369,7 @@ async def current_step(run: WorkflowHandle[Any, Any]) -> str:
         found = await _attempt_of(described, pending)
         failure = found.typed_failure
         error = f"attempt {found.number}, last error: {failure.description}" if failure else ""
-        parts = [doing(pending.activity_type.name), error, found.words]
+        parts = [doing(pending.activity_type.name), error, found.words_before_commands]
         return printable(one_line("; ".join(filter(None, parts))))
     return f"no step runs; the next step waits in the task queue {described.task_queue}"
 
@@ -370,9 +378,10 @@ async def _attempt_of(described: WorkflowExecutionDescription, pending: PendingA
     has_begun = pending.HasField("last_started_time")
     has_heartbeat = pending.HasField("last_heartbeat_time")
     heard_at = pending.last_heartbeat_time if has_heartbeat else pending.last_started_time
-    text = await _heartbeat_text(described, pending.heartbeat_details) if has_begun else NOT_BEGUN
+    text, report = await _heartbeat(described, pending.heartbeat_details) if has_begun else (NOT_BEGUN, None)
     if pending.HasField("next_attempt_schedule_time"):  # only during the pause before it
         text = NEXT_ATTEMPT
+        report = None
     failure = await _last_failure(described, pending.last_failure)
     return AttemptStatus(
         max(1, pending.attempt),
@@ -380,16 +389,23 @@ async def _attempt_of(described: WorkflowExecutionDescription, pending: PendingA
         "" if text == pending.activity_type.name else text,  # by default a heartbeat has the name of the step
         heard_at.ToDatetime(UTC) if has_heartbeat or has_begun else None,
         failure,
+        report,
     )
 
 
-async def _heartbeat_text(described: WorkflowExecutionDescription, details: Payloads) -> str:
-    """The text of a heartbeat; empty if its details are not text."""
+async def _heartbeat(
+    described: WorkflowExecutionDescription, details: Payloads
+) -> tuple[str, Failure | None]:
+    """The text of a heartbeat, and what it was rendered from. The text is empty if the details are not text."""
+    if len(details.payloads) != 1:
+        return "", None
+    converter = described.data_converter
     try:
-        (text,) = await described.data_converter.decode(details.payloads)
+        (detail,) = await converter.decode(details.payloads, [RawValue])
+        text = converter.payload_converter.from_payload(detail.payload)
     except (ValueError, RuntimeError):
-        return ""
-    return text if isinstance(text, str) else ""
+        return "", None
+    return (text, heartbeat.report_in(detail.payload.metadata)) if isinstance(text, str) else ("", None)
 
 
 async def _last_failure(described: WorkflowExecutionDescription, failure: TemporalFailure) -> Failure | None:

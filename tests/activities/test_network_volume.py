@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from temporalio.converter import PayloadConverter
 from temporalio.testing import ActivityEnvironment
 
 from activities.dead_node import DeadNodeActivities
@@ -120,7 +121,10 @@ async def test_volume_leaves_a_dead_node_with_the_taint(
     await deleting
 
     environment, said = ActivityEnvironment(), asyncio.Queue[str]()
-    environment.on_heartbeat = said.put_nowait
+    converter = PayloadConverter.default
+    environment.on_heartbeat = lambda detail: said.put_nowait(
+        converter.from_payload(converter.to_payload(detail))
+    )
     waiting = asyncio.ensure_future(environment.run(steps.wait_for_moved_pod, harness.input(StepInput)))
     if who_taints == "a person":
         assert "Multi-Attach" in (await scratch.until_event("FailedAttachVolume", target.replica))["message"]

@@ -9,6 +9,7 @@ with workflow.unsafe.imports_passed_through():
     from pydantic import ValidationError
 
     from replace_etcd.compat.stored_failures import failure_in
+    from replace_etcd.models import heartbeat
     from replace_etcd.models.ending import reason_from
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.way_out import WayOut
@@ -69,9 +70,15 @@ def _time_out(error: TimeoutError) -> Failure:
         cause = "the step ran out of time"
     else:
         remedy = WayOut.of("check that replace-etcd is running")
-        return Failure(cause="the step ran out of time before it began", remedies=[remedy])
+        return Failure(cause="the step ran out of time before it began", remedies=[remedy], is_timeout=True)
     has_news = " " in report and report != str(earlier)  # at first, a step reports only its name
-    failure = Failure(cause=cause, findings=[f"its last report: {report}"] if has_news else [])
+    last_report = (_typed_report(error) or Failure(cause=report)).prefixed("its last report")
+    failure = Failure.of(Failure(cause=cause, is_timeout=True), last_report if has_news else "")
     if earlier is None or earlier == failure:
         return failure
     return Failure.of(failure, earlier.prefixed("the attempt before"))
+
+
+def _typed_report(error: TimeoutError) -> Failure | None:
+    details = error.failure.timeout_failure_info.last_heartbeat_details.payloads if error.failure else []
+    return heartbeat.report_in(details[-1].metadata) if details else None

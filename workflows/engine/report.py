@@ -18,8 +18,9 @@ with workflow.unsafe.imports_passed_through():
     from activities.runs import RunActivities
     from replace_etcd.errors import ALWAYS_FINAL
     from replace_etcd.models import kinds
-    from replace_etcd.models.ending import Refusal, Statement, reason_from
+    from replace_etcd.models.ending import Refusal, Statement, excerpt_of, reason_from
     from replace_etcd.models.failure import Failure, as_line
+    from replace_etcd.models.internal import Excerpt
     from replace_etcd.models.overview import changes_of
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.plan import Member, Plan
@@ -62,6 +63,7 @@ class RunReport(Generic[RequestT]):
         self.members: list[Member] = []
         self.outcome: Outcome | None = None
         self._reason = ""
+        self._excerpt: Excerpt | None = None
         self._ending = Situation()
         audit.situation = self.situation
 
@@ -163,6 +165,7 @@ class RunReport(Generic[RequestT]):
         """
         self.outcome = outcome
         self._reason = reason_from(reason, *stays)
+        self._excerpt = excerpt_of(reason, *stays)
         self._ending = self._explain(outcome, reason, stays)
         if outcome is self.kind.success:
             self._steps.enter(Phase.DONE)
@@ -179,6 +182,7 @@ class RunReport(Generic[RequestT]):
             outcome=outcome,
             user_cluster=self.request.user_cluster,
             reason=self._reason,
+            typed_excerpt=self._excerpt,
             restored=steps.restored,
             left=[*map(str, steps.leftovers)],
             typed_left=steps.leftovers,

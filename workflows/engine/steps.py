@@ -242,6 +242,7 @@ class StepRunner:
             finished_at=result.finished_at,
             attempts=result.attempts,
             note=result.note,
+            typed_excerpt=result.typed_excerpt,
         )
         self._note(step, result)
         self.etcd = result.etcd or (self.etcd if self.phase in (Phase.VERIFYING, Phase.RESTORING) else None)

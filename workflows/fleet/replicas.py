@@ -23,7 +23,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.preflight import PreflightActivities
     from activities.runs import ReplacementRunActivities as Runs
     from replace_etcd.models import kinds
-    from replace_etcd.models.ending import Refusal, reason_from
+    from replace_etcd.models.ending import Quotation, Refusal
     from replace_etcd.models.failed_replicas import (
         ApprovedPlan,
         Continued,
@@ -124,7 +124,9 @@ class FailedReplicas:
             row.run_id = run_id
             row.workflow_id = running.workflow_ids.get(etcd.namespace) or self._workflow_id_of(row)
         elif etcd.replacement in (Replacement.REFUSED, Replacement.RESTORE):
-            row.end(Outcome.REFUSED, etcd.why, workflow.now())
+            row.end(Outcome.REFUSED, etcd.typed_failure or Quotation(etcd.why, None), workflow.now())
+            if advice := etcd.typed_failure:
+                self._explain(row, after(advice.model_copy(update={"cause": advice.cause or "refused"})))
         return row
 
     def _workflow_id_of(self, row: FailedReplica) -> str:
@@ -238,7 +240,12 @@ class FailedReplicas:
         return None
 
     def _explain(self, row: FailedReplica, situation: Situation | None) -> None:
-        if situation and situation.typed_failure and size_of(situation) <= LARGEST_EXPLANATION:
+        if (
+            situation
+            and situation.typed_failure
+            and situation.cause
+            and size_of(situation) <= LARGEST_EXPLANATION
+        ):
             self._explained[row.user_cluster, row.stateful_set] = situation
 
     def first_failure(self, outcome: Outcome) -> Failure | str:
@@ -254,22 +261,23 @@ class FailedReplicas:
     async def replace(self, row: FailedReplica) -> None:
         """Start the replica's replacement, which refuses any plan but the approved one, and wait until it ends."""
         row.started_at = workflow.now()
-        row.reason = ""
+        row.explain("")
         if child := await self._start(row):
             try:
                 result = await child
-                await self._end(row, result.outcome_to_act_on, result.reason)
+                await self._end(row, result.outcome_to_act_on, result.quoted_in(result.reason))
             except ChildWorkflowError as error:
                 outcome, reason, failed = _ending(error.cause)
                 self._explain(row, failed.situation if failed else None)
-                await self._end(row, outcome, reason, failed.typed_left if failed else [])
+                quoted = failed.quoted_in(reason) if failed else reason
+                await self._end(row, outcome, quoted, failed.typed_left if failed else [])
             self._count(row)
 
     async def follow(self, row: FailedReplica) -> None:
         """Wait for the end of a replacement that an earlier run of this workflow has started."""
         child = RunReference(workflow_id=row.workflow_id, run_id=row.run_id)
         ended = await start(Runs.wait_for_replacement, child, f"the end of {row.workflow_id}")
-        await self._end(row, ended.outcome, ended.reason, ended.typed_left)
+        await self._end(row, ended.outcome, Quotation(ended.reason, ended.typed_excerpt), ended.typed_left)
         self._count(row)
 
     def note_event(self, told: ReplicaEvent) -> None:
@@ -277,15 +285,19 @@ class FailedReplicas:
         for row in self.at(Stage.RUNNING):
             if row.run_id == told.run_id and told.event is WaitReason.HELD:
                 row.is_held = True
-                row.explain(f"held: {told.reason}")
+                row.explain(Quotation(f"held: {told.reason}", None))
 
     async def _end(
-        self, row: FailedReplica, outcome: Outcome, reason: Failure | str, left: Sequence[Failure] = ()
+        self,
+        row: FailedReplica,
+        outcome: Outcome,
+        reason: Failure | Quotation | str,
+        left: Sequence[Failure] = (),
     ) -> None:
         """Note the outcome. A member that is healthy again, for example on another node, counts as recovered."""
         nothing_done = outcome in (Outcome.REFUSED, Outcome.ROLLED_BACK)
         if nothing_done and await self._serves_again(row):
-            row.recover(reason_from("it serves again", reason), workflow.now(), left)
+            row.recover(Quotation.of("it serves again", reason), workflow.now(), left)
         else:
             row.end(outcome, reason, workflow.now())
         self._ended(row)

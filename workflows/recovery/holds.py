@@ -15,7 +15,7 @@ from workflows.recovery.run import Ended, Run
 with workflow.unsafe.imports_passed_through():
     from activities.record import RecoveryRecordActivities as Record
     from activities.recovery_cluster import RecoveryMemberActivities as Members
-    from replace_etcd.models.ending import Statement, reason_from
+    from replace_etcd.models.ending import Quotation, Statement, reason_fields
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.recovery import Action
@@ -23,7 +23,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.result import Outcome
     from replace_etcd.models.situation import Situation
     from replace_etcd.models.way_out import WayOut
-    from replace_etcd.runs.situations import as_reason, held
+    from replace_etcd.runs.situations import held, quoted_reason
 
 STAYS = ("the clients stay stopped, and the old data is kept on each volume", "do not scale etcd yourself")
 OR_NEW_VOLUME = (WayOut.of("a member that has lost its node or its claim gets a new volume after retry"),)
@@ -113,7 +113,7 @@ class _Holds(Holds):
 
     async def _record_hold(self, question: Situation) -> None:
         await self._write_into_record(
-            as_reason(question),
+            quoted_reason(question),
             Failure.of(question.typed_failure or "").with_remedies(*question.remedy),
             question.stays,
         )
@@ -122,7 +122,7 @@ class _Holds(Holds):
         self, cause: Failure, stays: Sequence[Statement], _why_not_retried: str = ""
     ) -> NoReturn:
         stays = [*stays, "the next recovery continues here"]
-        await self._write_into_record(reason_from(cause, *stays), cause, stays, Outcome.LEFT_INCOMPLETE)
+        await self._write_into_record(Quotation.of(cause, *stays), cause, stays, Outcome.LEFT_INCOMPLETE)
         self._report.fail(Outcome.LEFT_INCOMPLETE, cause, *stays)
 
     @asynccontextmanager
@@ -139,10 +139,10 @@ class _Holds(Holds):
         raise Ended(Outcome.DECLINED, f"nobody confirmed that {_lost_nodes(self._run)} is off")
 
     async def _write_into_record(
-        self, reason: str, cause: Failure, stays: Sequence[Statement], outcome: Outcome | None = None
+        self, reason: Quotation, cause: Failure, stays: Sequence[Statement], outcome: Outcome | None = None
     ) -> None:
         """Write the reason. If the record is lost, end the run with the cause and with what stays."""
         try:
-            await self._run.compensate(Record.note_recovery_reason, reason=reason, outcome=outcome)
+            await self._run.compensate(Record.note_recovery_reason, outcome=outcome, **reason_fields(reason))
         except StepFailed as lost:
             self._report.fail(Outcome.LEFT_INCOMPLETE, cause, *stays, lost.failure)

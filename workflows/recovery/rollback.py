@@ -13,7 +13,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.recovery_departed import RecoveryLearnerActivities as Learners
     from activities.recovery_workloads import RecoveryWorkloadActivities as Workloads
     from replace_etcd.compat.stored_failures import failure_in
-    from replace_etcd.models.ending import Statement, reason_from
+    from replace_etcd.models.ending import Statement, reason_fields
     from replace_etcd.models.janitor import RecoveryTakenOver
     from replace_etcd.models.phase import IRREVERSIBLE, Phase
     from replace_etcd.models.recovery import Action, RecoveryRequest
@@ -94,8 +94,8 @@ async def roll_back_or_close(steps: Steps, taken: RecoveryTakenOver, ended: str)
     if taken.furthest in IRREVERSIBLE:
         run.pass_point_of_no_return()
         state = taken.typed_failure or failure_in(taken.note)
-        reason = reason_from(ended, state)
-        await run.compensate(Record.note_recovery_reason, reason=reason, outcome=Outcome.INTERRUPTED)
+        reason = reason_fields(ended, state)
+        await run.compensate(Record.note_recovery_reason, outcome=Outcome.INTERRUPTED, **reason)
         return [ended, state]
     await roll_back(run, after=taken.furthest)
     if taken.target.action is Action.DELETE_OLD_DATA and taken.furthest is Phase.PREPARING:

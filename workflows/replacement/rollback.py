@@ -25,7 +25,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.etcd_members import EtcdMemberActivities as Members
     from activities.record import RecordActivities as Record
     from activities.stateful_set import GuardActivities as Guard
-    from replace_etcd.models.ending import Statement, reason_from
+    from replace_etcd.models.ending import Statement, reason_fields
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.notice import WaitReason
     from replace_etcd.models.request import Limits, NodeDown, Resolution
@@ -33,7 +33,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.situation import Situation
     from replace_etcd.models.steps import EarlierChanges
     from replace_etcd.models.target import ReplacementTarget
-    from replace_etcd.runs.situations import as_reason, dead_node, held
+    from replace_etcd.runs.situations import as_reason, dead_node, held, quoted_reason
 
 
 class Rollback(Holds):
@@ -95,7 +95,7 @@ class Rollback(Holds):
         return held(failure, stays)
 
     async def _record_hold(self, question: Situation) -> None:
-        await self._steps.run_compensation(Guard.note_hold, reason=as_reason(question))
+        await self._steps.run_compensation(Guard.note_hold, **reason_fields(quoted_reason(question)))
 
     async def _ask(self, limits: Limits, question: Situation) -> tuple[Resolution | None, bool]:
         if self._abandoned:
@@ -134,7 +134,7 @@ class Rollback(Holds):
     @asynccontextmanager
     async def _waiting_for_nodes(self, why: Situation) -> AsyncIterator[None]:
         steps = self._steps
-        await steps.run(Guard.note_hold, reason=as_reason(why))
+        await steps.run(Guard.note_hold, **reason_fields(quoted_reason(why)))
         if not steps.can_roll_back:
             versions.mark_guard_during_node_hold()
         async with nullcontext() if steps.can_roll_back else steps.survivors_guarded():
@@ -195,10 +195,9 @@ class Rollback(Holds):
         """Write the reason into the record and end the workflow; the next start resumes the replacement."""
         outcome = Outcome.LEFT_INCOMPLETE
         stays = [*stays, why_not_retried]
-        reason = reason_from(cause, *stays)
         try:
             await self._steps.run_compensation(
-                Record.close_replacement_record, outcome=outcome, reason=reason
+                Record.close_replacement_record, outcome=outcome, **reason_fields(cause, *stays)
             )
         except StepFailed as lost:
             stays = [*stays, lost.failure, GIVES_UP]

@@ -7,6 +7,7 @@ from temporalio.client import Client, WorkflowFailureError, WorkflowHandle
 from temporalio.common import WorkflowIDConflictPolicy
 from temporalio.exceptions import WorkflowAlreadyStartedError
 
+from replace_etcd import shown_values
 from replace_etcd.cli import connection, invocation, options, requests
 from replace_etcd.cli.exits import CliError, Exit, async_command, print_message
 from replace_etcd.cli.render.replacements import print_taken_over
@@ -110,4 +111,4 @@ def _print_result(user_cluster: str, result: RestoreResult, *, as_json: bool) ->
 def _refusal(record: Restored) -> str:
     name = record.workflow_id or f"the replacement of {record.user_cluster}"
     why = REFUSALS.get(record.verdict, f"its state is {record.verdict.value}")
-    return f"{name}: {why}" + (f" ({record.reason})" if record.reason else "")
+    return f"{name}: {why}" + (f" ({shown_values.reason_of_record(record)})" if record.reason else "")

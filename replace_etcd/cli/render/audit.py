@@ -115,7 +115,7 @@ def print_details(details: ReplacementDetails) -> None:
             lasted((step.finished_at - step.started_at).total_seconds()),
             str(step.attempts or "-"),
             Text(step.summary or step.name),
-            Text(shown_values.error_of(step) or shown_values.in_short(step.note)),
+            Text(shown_values.error_of(step) or shown_values.note_of(step)),
         )
     console.print(table)
     console.print("everything on one page: --html FILE; for programs: --json", markup=False)

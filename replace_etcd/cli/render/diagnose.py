@@ -11,7 +11,7 @@ from collections.abc import Sequence
 
 import typer
 
-from replace_etcd.cli.wording import line_of, spelled
+from replace_etcd.cli.wording import line_of, spelled, with_spelled_commands
 from replace_etcd.models.advice_text import printable
 from replace_etcd.models.commands import ours
 from replace_etcd.models.diagnosed import Diagnosed, DiagnosedEtcd, DiagnosedMember, State
@@ -39,14 +39,12 @@ HEALTH = {
 
 def as_json_text(found: Diagnosed) -> str:
     """Return the result as JSON, with the commands as this invocation needs them."""
-    return found.model_copy(update={"etcds": [*map(_with_spelled_commands, found.etcds)]}).model_dump_json(
-        indent=2
-    )
+    return found.model_copy(update={"etcds": [*map(_for_programs, found.etcds)]}).model_dump_json(indent=2)
 
 
-def _with_spelled_commands(etcd: DiagnosedEtcd) -> DiagnosedEtcd:
-    kept = [each.model_copy(update={"way_back": spelled(each.way_back)}) for each in etcd.kept]
-    return etcd.model_copy(update={"next": etcd.next and spelled(etcd.next), "kept": kept})
+def _for_programs(etcd: DiagnosedEtcd) -> DiagnosedEtcd:
+    kept = [each.model_copy(update={"way_back": with_spelled_commands(each.way_back)}) for each in etcd.kept]
+    return etcd.model_copy(update={"next": etcd.next and with_spelled_commands(etcd.next), "kept": kept})
 
 
 def print_diagnosed(found: Diagnosed) -> None:

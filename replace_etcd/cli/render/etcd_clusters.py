@@ -6,8 +6,10 @@ from rich.text import Text
 from replace_etcd import shown_values
 from replace_etcd.cli.exits import print_message
 from replace_etcd.cli.render.replacements import NOT_WRAPPED
-from replace_etcd.cli.render.text import new_console, print_line, print_lines
+from replace_etcd.cli.render.text import lines_of_remedy, new_console, print_line, print_lines
 from replace_etcd.models.discovery import Discovery, HostedEtcd, JoinMethod
+from replace_etcd.models.ending import in_short
+from replace_etcd.models.failure import as_line
 from replace_etcd.models.survey import Survey, SurveyedEtcd, SurveyedMember
 from replace_etcd.shown_values import Line
 
@@ -44,7 +46,7 @@ def print_survey(found: Survey, *, wide: bool) -> None:
     headings = ["NAMESPACE", "STATEFULSET", "HEALTHY", "NOT HEALTHY", "REPLACEMENT", *["MEMBERS"] * wide]
     _print_table(
         headings,
-        [(_survey_row(etcd, wide=wide), shown_values.lines_of_text(etcd.why)) for etcd in found.etcds],
+        [(_survey_row(etcd, wide=wide), _advice(etcd)) for etcd in found.etcds],
         wide=wide,
     )
     print_message(found.summary)
@@ -61,13 +63,22 @@ def _print_table(
         console.width = NOT_WRAPPED * (2 if wide else 1)
     console.print(table, soft_wrap=False)
     for (namespace, name, *_), why in rows:
-        if not all(isinstance(line, str) for line in why):
+        if why:
             print_lines(console, [f"{namespace}/{name}: {why[0]}", *why[1:]])
+
+
+def _advice(etcd: SurveyedEtcd) -> list[Line]:
+    """The whole reason of a row, if the table has only its part before the first command."""
+    why = shown_values.why_of(etcd)
+    if not why.has_commands:
+        return []
+    sentence, *others = (line for way_out in why.remedies for line in lines_of_remedy(way_out))
+    return [as_line(why.description, sentence), *others]
 
 
 def _survey_row(etcd: SurveyedEtcd, *, wide: bool) -> list[str]:
     others = "; ".join(member.in_words for member in etcd.not_healthy)
-    answer = etcd.replacement.in_words + (f": {shown_values.in_short(etcd.why)}" if etcd.why else "")
+    answer = etcd.replacement.in_words + (f": {in_short(shown_values.why_of(etcd))}" if etcd.why else "")
     row = [etcd.namespace, etcd.name, etcd.healthy, others, answer]
     return [*row, ", ".join(map(_describe_member, etcd.members))] if wide else row
 

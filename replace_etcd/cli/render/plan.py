@@ -121,10 +121,9 @@ def print_findings_of_replicas(console: Console, findings: Sequence[Check]) -> N
     """Print the warnings and refusals of many replicas, which are stored shortened, and how to see them in full."""
     if not findings:
         return
-    shortened = []
-    for each in findings:
-        text = shown_values.in_short(each.evidence.removeprefix("refused by the preflight: "))
-        shortened.append(Check.of(each.name, each.verdict, text))
+    shortened = [
+        Check.of(each.name, each.verdict, shown_values.reason_of_replicas(each)) for each in findings
+    ]
     print_findings(console, shortened)
     worst = _worst_last(findings)[-1].name.partition(",")[0]
     plan = ours("plan", user_cluster=worst, new_volume="--new-volume" in invocation.current.words)

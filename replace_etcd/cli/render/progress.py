@@ -191,7 +191,8 @@ class ProgressView:
 
     def _print_advice(self, attempt: AttemptStatus) -> None:
         """Print a report that has a command once, above the status line, which is wrapped and drawn again and again."""
-        for lines in (lines_of_failure(_failure_of(attempt)), shown_values.lines_of_text(attempt.words)):
+        for report in filter(None, [attempt.typed_failure, attempt.typed_report]):
+            lines = lines_of_failure(report)
             commands = tuple(str(line) for line in lines if not isinstance(line, str))
             if commands and commands not in self._printed_advice:
                 self._printed_advice.add(commands)
@@ -290,7 +291,7 @@ def step_line(step: Step, *, compact: bool = False, verbose: bool = False) -> st
     error = shorten(shown_values.error_of(step), LONGEST_ERROR, placeholder=" …")
     summary = step.summary if verbose or step.name not in STEP_WORDS else ""
     words = step.name if verbose else step.words
-    note = _literal(news or error or shown_values.in_short(step.note) or summary)
+    note = _literal(news or error or shown_values.note_of(step) or summary)
     name = words if compact else f"{words:<{32 if verbose else 46}}{seconds:6.2f} s"
     return f"{state} {name}{attempts}  [{'green' if news else 'dim'}]{note}[/]"
 
@@ -307,7 +308,11 @@ def attempt_note(
         return ""
     failed = _failure_of(attempt)
     failure = _literal(text_of(failed) if with_commands else failed.description)
-    words = _literal(_in_one_line(attempt.words) if with_commands else shown_values.in_short(attempt.words))
+    words = _literal(
+        one_line(text_of(attempt.typed_report or attempt.words))
+        if with_commands
+        else attempt.words_before_commands
+    )
     error = f"  [yellow]attempt {attempt.number}, last error: {failure}[/]" if failure else ""
     heartbeat = f"  {words}" if words else ""
     silence = (now - attempt.heard_at).total_seconds() if now and attempt.heard_at else 0.0
@@ -318,10 +323,6 @@ def attempt_note(
 
 def _failure_of(attempt: AttemptStatus) -> Failure:
     return attempt.typed_failure or Failure(cause=attempt.failure)
-
-
-def _in_one_line(text: str) -> str:
-    return one_line("\n".join(map(text_of, shown_values.lines_of_text(text))))
 
 
 def print_question(

@@ -121,7 +121,9 @@ def print_ending(console: Console, ending: Ending, *, verbose: bool = False) -> 
     result = ending.result
     plan = result.plan if result else None
     told = result.situation if result else ending.situation
-    if told is None:  # a run of release 0.3.0 or older, or one that was ended from outside
+    if told is None and result is None:  # the run was cancelled, or ended from outside
+        told = Situation.of(ending.reason)
+    elif told is None:  # a run of release 0.3.0 or older
         told = with_left(
             after(shown_values.failure_in_reason(ending.reason, plan)), shown_values.left_by(result)
         )
@@ -145,7 +147,7 @@ def print_ending(console: Console, ending: Ending, *, verbose: bool = False) -> 
     if result and (news := news_of_result(result)):
         label = Text(news, "bold green")
         state = told.state if result.etcd else ""
-        account = shown_values.account_of(with_left(Situation(), shown_values.left_by(result)))
+        account = shown_values.account_of(with_left(Situation.of(""), shown_values.left_by(result)))
     if result and result.old_member_id and result.new_member_id and ending.outcome is Outcome.REPLACED:
         replaced = f"{result.replica}: member {result.old_member_id} was replaced by {result.new_member_id}"
         account = replace(account, stays=[replaced, *account.stays])

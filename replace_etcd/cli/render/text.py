@@ -16,7 +16,7 @@ from rich.text import Text
 
 from replace_etcd import shown_values
 from replace_etcd.cli.invocation import current
-from replace_etcd.cli.wording import Words, text_of
+from replace_etcd.cli.wording import Words, spelled, text_of
 from replace_etcd.models.advice_text import printable
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.internal import without_internal_fields
@@ -87,20 +87,22 @@ def print_account(console: Console, account: Account, label: Text) -> None:
     else:
         _print_labelled(console, label, [*account.findings, *account.stays])
     for way_out in account.remedies:
-        _print_labelled(console, Text("next", "bold cyan"), _lines_of_remedy(way_out))
+        _print_labelled(console, Text("next", "bold cyan"), lines_of_remedy(way_out))
 
 
 def lines_of_failure(failure: Failure) -> list[Line]:
     """The statements of a failure, then each remedy with its commands."""
     return [
         *failure.statements,
-        *(line for way_out in failure.remedies for line in _lines_of_remedy(way_out)),
+        *(line for way_out in failure.remedies for line in lines_of_remedy(way_out)),
     ]
 
 
-def _lines_of_remedy(way_out: WayOut) -> list[Line]:
+def lines_of_remedy(way_out: WayOut) -> list[Line]:
+    """The sentence of a remedy, its commands, and what remains to be done."""
     commands = shown_values.commands_of(way_out)
-    return [way_out.sentence + ":" * bool(commands), *commands, way_out.afterwards]
+    words = spelled(way_out)
+    return [words.sentence + ":" * bool(commands), *commands, words.afterwards]
 
 
 def _print_labelled(console: Console, label: Text, lines: Sequence[Line]) -> None:

@@ -13,6 +13,7 @@ from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.placement.scheduling import matches_labels
 from replace_etcd.kubernetes.quantity import QUANTITY, quantity
 from replace_etcd.kubernetes.shapes.known_shapes import KUBECEPTION, recognise
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.settings import PUBLIC_UTILITY_IMAGE, Settings
 
 ROOT = 0
@@ -25,10 +26,10 @@ SMALL = {"cpu": "200m", "memory": "256Mi"}
 _MINIMUM = re.compile(rf"minimum (cpu|memory) usage per (?:Container|Pod) is ({QUANTITY})")
 _MAXIMUM = re.compile(rf"maximum (cpu|memory) usage per (?:Container|Pod) is ({QUANTITY})")
 MOST_DRY_RUNS = 6
-NOT_ADMITTED = (
+NOT_ADMITTED = WayOut.of(
     "give the Pod what the policy wants with REPLACE_ETCD_POD_LABELS, REPLACE_ETCD_POD_ANNOTATIONS or"
-    " REPLACE_ETCD_UTILITY_IMAGE, or raise the quota, then start again"
-)
+    " REPLACE_ETCD_UTILITY_IMAGE, or raise the quota"
+).then_start_again()
 
 
 def pod_fields(template: Object) -> Object:

@@ -11,6 +11,7 @@ from replace_etcd.diagnosis.remedies import ASK_FOR_SECRET, LOGIN_FAILED, SECRET
 from replace_etcd.etcd.command_results import denial_in, error_message
 from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.kubernetes.shapes.etcdctl_access import POD
+from replace_etcd.models.commands import ours
 from replace_etcd.models.plan import Check, introduced
 from replace_etcd.models.target import Survivor
 from replace_etcd.models.way_out import WayOut
@@ -23,9 +24,13 @@ AUTHENTICATION = "authentication"
 NO_ANSWER = WayOut.of(
     "find out why these members report their status but fail this command"
 ).then_start_again()
-START_INSTEAD = (
-    "run `replace-etcd start --require-approval` with the same options: it asks etcd from that Pod, shows the plan, and"
-    " changes nothing until the plan is approved"
+START_INSTEAD = WayOut.of(
+    [
+        "run ",
+        ours("start", require_approval=True),
+        " with the same options: it asks etcd from that Pod, shows the plan, and changes nothing until the plan is"
+        " approved",
+    ]
 )
 REPAIR_POD = WayOut.of(
     "check that the Secret exists and has root's credentials, and that Pods of this namespace may start and may reach"

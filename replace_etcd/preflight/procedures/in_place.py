@@ -28,6 +28,7 @@ from replace_etcd.observation.planned import Fact
 from replace_etcd.observation.surroundings import Surroundings
 from replace_etcd.observation.value import known
 from replace_etcd.preflight import actions, objects
+from replace_etcd.preflight.actions import Line
 from replace_etcd.preflight.credentials.rights import in_place_rights
 from replace_etcd.preflight.facts import (
     Budget,
@@ -167,7 +168,7 @@ class PlannedInPlace(PlannedProcedure):
 
     def actions(
         self, request: ReplacementRequest, target: ReplacementTarget, *, has_backup: bool
-    ) -> list[str]:
+    ) -> list[Line]:
         return actions.with_new_volume(target) if target.volume_to_leave else _actions_on_same_volume(target)
 
     def start_options(self, target: ReplacementTarget) -> dict[str, str]:
@@ -191,7 +192,7 @@ class PlannedInPlace(PlannedProcedure):
             raise PreconditionFailed(f"somebody has let pod {target.replica} start again")
 
 
-def _actions_on_same_volume(target: ReplacementTarget) -> list[str]:
+def _actions_on_same_volume(target: ReplacementTarget) -> list[Line]:
     replica = target.replica
     learner = learner_pod_name(replica)
     others = target.each_replica[1:]

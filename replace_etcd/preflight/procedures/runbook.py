@@ -20,6 +20,7 @@ from replace_etcd.observation.planned import Fact
 from replace_etcd.observation.surroundings import Surroundings
 from replace_etcd.observation.value import known
 from replace_etcd.preflight import objects
+from replace_etcd.preflight.actions import Line
 from replace_etcd.preflight.credentials.rights import lock_rights, rights
 from replace_etcd.preflight.facts import (
     Budget,
@@ -190,7 +191,7 @@ class PlannedRunbook(PlannedProcedure):
 
     def actions(
         self, request: ReplacementRequest, target: ReplacementTarget, *, has_backup: bool
-    ) -> list[str]:
+    ) -> list[Line]:
         return runbook_actions(request, target, has_backup=has_backup)
 
     def start_options(self, target: ReplacementTarget) -> dict[str, str]:

@@ -18,7 +18,9 @@ class _ObjectActions:
     restore: list[str]
 
 
-def runbook_actions(request: ReplacementRequest, target: ReplacementTarget, *, has_backup: bool) -> list[str]:
+def runbook_actions(
+    request: ReplacementRequest, target: ReplacementTarget, *, has_backup: bool
+) -> list[actions.Line]:
     """Return the lines in the order of the steps. An empty line stands for a skipped step."""
     may_edit = target.edit_policy.allows_edits
     objects = _with_edits(request, target, has_backup=has_backup) if may_edit else _without_edits(target)
@@ -42,7 +44,7 @@ def runbook_actions(request: ReplacementRequest, target: ReplacementTarget, *, h
     ]
 
 
-def _without_claim(target: ReplacementTarget) -> list[str]:
+def _without_claim(target: ReplacementTarget) -> list[actions.Line]:
     """Return the actions for data on a hostPath or in an emptyDir: the pod is deleted only after the removal."""
     volume = target.data_volume
     flag = target.flag

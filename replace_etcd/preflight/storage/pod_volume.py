@@ -13,6 +13,7 @@ from replace_etcd.kubernetes.shapes.config_maps import as_started
 from replace_etcd.kubernetes.shapes.data_directory import locate_data, reaches_data
 from replace_etcd.kubernetes.shapes.flag_in_config_map import is_in_config_map
 from replace_etcd.kubernetes.shapes.pod_template import NotFound
+from replace_etcd.models.commands import ours
 from replace_etcd.models.data_volume import EmptyDir, HostPath, PodVolume
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.plan import Check
@@ -175,9 +176,12 @@ def check_only_copy(manifest: Manifest, failure: Failure, volume: EmptyDir) -> l
         f"the other pods are younger than {failure.replica}, and its member has never run in their cluster; so"
         f" {volume} may have the only copy of earlier data, which a replacement would delete"
     )
-    way_out = (
-        f"compare the data with `replace-etcd recover --user-cluster {manifest.namespace} --dry-run`; if the data of"
-        f" {failure.replica} is not needed, delete that pod, and its successor joins"
+    way_out = WayOut.of(
+        [
+            "compare the data with ",
+            ours("recover", user_cluster=manifest.namespace, dry_run=True),
+            f"; if the data of {failure.replica} is not needed, delete that pod, and its successor joins",
+        ]
     )
     return [Check.refuse("old history", evidence, way_out)]
 

@@ -9,7 +9,7 @@ from rich.console import Console
 
 from replace_etcd import shown_values
 from replace_etcd.cli.render.plan import print_plan, print_plan_to_approve
-from replace_etcd.cli.render.text import print_lines
+from replace_etcd.cli.render.text import lines_of_remedy, print_lines
 from replace_etcd.compat.stored_texts import clauses
 from replace_etcd.models.ending import Refusal
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis
@@ -97,7 +97,7 @@ def test_plan_without_a_diagnosis_or_a_refusal_leads_with_its_checks():
 
 
 def test_advice_has_each_command_on_its_own_line():
-    assert printed(print_lines, shown_values.lines_of_text(str(WAY_OUT)))[1:3] == COMMANDS
+    assert printed(print_lines, lines_of_remedy(WAY_OUT))[1:3] == COMMANDS
 
 
 def test_the_page_leads_with_the_present_and_renders_no_log_as_markup():

@@ -13,8 +13,10 @@ from replace_etcd.cli.render.plan import print_next_start, print_plan
 from replace_etcd.cli.render.progress import Narrator, ProgressView
 from replace_etcd.cli.render.replacements import print_ending, print_failed_replicas, print_steps
 from replace_etcd.models.data_volume import EmptyDir, HostPath
+from replace_etcd.models.ending import Quotation
 from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis
 from replace_etcd.models.failed_replicas import NONE_FOUND, FailedReplica, FailedReplicasResult, Stage
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import in_words
 from replace_etcd.models.overview import changes_of
 from replace_etcd.models.phase import Phase
@@ -28,6 +30,7 @@ from tests.support.script import PLAN, TARGET
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 COMMAND = """kubectl -n a patch statefulset kube-etcd -p '{"a":"b; c [d] :smile:"}' --to=$(echo $(date) x)"""
 WAY_OUT = WayOut(sentence="repair the template", commands=[COMMAND], afterwards="then start again")
+REPORT = Failure(cause="the flag is missing", remedies=[WAY_OUT])
 REFUSAL = Check.of("template", Verdict.REFUSE, "the flag is missing", WAY_OUT)
 REFUSED = PLAN.model_copy(update={"target": None, "checks": [REFUSAL]})
 PASSED = [Check.of(f"check {number}", Verdict.OK, "fine") for number in range(55)]
@@ -127,7 +130,9 @@ RUNNING = Progress(phase=Phase.REJOINING, current="wait_for_voter", current_sinc
         lambda console: print_ending(console, ending(Outcome.ROLLED_BACK, f"{refusal(REFUSED)}; restored")),
         lambda console: print_ending(console, ending(Outcome.REPLACED, left=[str(WAY_OUT)])),
         lambda console: watch(console, HELD.model_copy(update={"steps": [step(error=str(WAY_OUT))]})),
-        lambda console: watch(console, RUNNING, RUNNING, attempt=AttemptStatus(1, words=str(WAY_OUT))),
+        lambda console: watch(
+            console, RUNNING, RUNNING, attempt=AttemptStatus(1, words=str(REPORT), typed_report=REPORT)
+        ),
     ],
 )
 def test_command_is_copied_whole_from_a_narrow_terminal(show):
@@ -141,9 +146,11 @@ def test_command_in_a_sentence_is_not_wrapped():
     assert "`replace-etcd plan --user-cluster a`" in lines
 
 
-def test_truncated_command_is_not_printed():
+@pytest.mark.parametrize("is_stored", [False, True])
+def test_truncated_command_is_not_printed(is_stored):
     row = FailedReplica(user_cluster="a", stateful_set="etcd")
-    row.end(Outcome.REFUSED, f"{'x' * 250}: {COMMAND}", NOW)
+    why = Failure(cause="x" * 240, remedies=[WAY_OUT])
+    row.end(Outcome.REFUSED, Quotation(str(why), None) if is_stored else why, NOW)
     lines = [*shown(print_failed_replicas, [row]), *shown(print_ending, ending(Outcome.REFUSED, row.reason))]
     assert "kubectl" not in "".join(lines)
     assert "  replace-etcd plan --user-cluster a" in lines
@@ -175,8 +182,11 @@ def test_objects_are_described_without_the_notation_of_python():
 
 
 @pytest.mark.parametrize("way_out", [NOTHING_TO_REPLACE, "the member has recovered: nothing to replace"])
-def test_plan_for_a_recovered_member_is_good_news(way_out):
-    plan = REFUSED.model_copy(update={"checks": [Check.of("silent", Verdict.REFUSE, "it answers", way_out)]})
+@pytest.mark.parametrize("is_stored", [False, True])
+def test_plan_for_a_recovered_member_is_good_news(way_out, is_stored):
+    stored = Check(name="silent", verdict=Verdict.REFUSE, evidence="it answers", way_out=way_out)
+    check = stored if is_stored else Check.needless("silent", "it answers", way_out)
+    plan = REFUSED.model_copy(update={"checks": [check]})
     assert shown(print_ending, ending(Outcome.REFUSED, refusal(plan), plan=plan)) == [way_out]
     both = plan.model_copy(update={"checks": [*plan.checks, REFUSAL]})
     assert shown(print_ending, ending(Outcome.REFUSED, refusal(both), plan=both))[-1].startswith("refused")
@@ -195,7 +205,7 @@ def test_rollback_for_a_recovered_member_is_good_news():
 )
 def test_node_whose_members_have_recovered_is_good_news(outcome, reason):
     row = FailedReplica(user_cluster="a", stateful_set="etcd", replica="etcd-1", stage=Stage.RECOVERED)
-    row.explain("it serves again; refused by the preflight")
+    row.reason = "it serves again; refused by the preflight"  # as release 0.4.0 has stored it
     result = FailedReplicasResult(outcome=outcome, reason=reason)
     lines = shown(print_failed_replicas, [row]) + shown(print_steps, [row.as_step()])
     assert ["etcd-1 has recovered" in line and "refused" not in line for line in lines] == [True, True]

@@ -117,7 +117,11 @@ OOM = {"exitCode": 137, "reason": "OOMKilled"}
             "prepare fails (exit code 3: `no`)",
         ),
         (silent(pod(BACK_OFF, OOM), logs=Logs(OPENING)), Cause.OUT_OF_MEMORY, "OOMKilled"),
-        (silent(pod(BACK_OFF, OOM), logs=Logs(unread="403 Forbidden")), Cause.OUT_OF_MEMORY, "OOMKilled"),
+        (
+            silent(pod(BACK_OFF, OOM), logs=Logs(unread="403 Forbidden", is_forbidden=True)),
+            Cause.OUT_OF_MEMORY,
+            "OOMKilled",
+        ),
         (silent(pod(running(40), OOM), logs=Logs(OPENING, OPENING)), Cause.OUT_OF_MEMORY, "OOMKilled"),
         (silent(pod(running(), OOM), logs=Logs(OPENING, OPENING)), Cause.HANGS, "hangs"),
         (

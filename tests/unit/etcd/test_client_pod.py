@@ -134,11 +134,11 @@ async def test_outcome_of_a_removal_stays_unknown_if_the_client_pod_cannot_start
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """`NotSent` would be retried forever, so the outcome is left to a person."""
-    said: list[str] = []
+    said = []
     monkeypatch.setattr(removal, "report_progress", said.append)
     target = OF_ROOT.model_copy(update={"survivors": TARGET.survivors})
     assert not await removal.is_lost(Survivors(Cluster(record=False).tools), target)
-    assert "there is no record" in said[0]
+    assert "there is no record" in str(said[0])
 
 
 def survivors(*urls: str) -> list[Survivor]:

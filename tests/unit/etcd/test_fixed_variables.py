@@ -136,7 +136,7 @@ async def test_a_variable_that_names_other_members_is_not_used(members: Members,
     *_, health = await searched(members, {"ETCDCTL_ENDPOINTS": endpoints, "ETCDCTL_COMMAND_TIMEOUT": "1s"})
     assert health.statuses == {}
     assert "not only the member of db-0" in health.why_silent
-    assert "must not be restarted" in way_to_ask([health.why_silent])
+    assert "must not be restarted" in way_to_ask([health.why_silent]).sentence
 
 
 async def test_one_member_cannot_answer_for_another_pod(members: Members) -> None:
@@ -159,7 +159,7 @@ async def test_a_variable_that_changes_the_answers_is_not_used(members: Members,
     name, _, value = f"ETCDCTL_{variable}".partition("=")
     *_, health = await searched(members, OWN | {name: value})
     assert health.statuses == {}
-    assert "must not be restarted" in way_to_ask([health.why_silent])
+    assert "must not be restarted" in way_to_ask([health.why_silent]).sentence
 
 
 async def test_a_survivor_still_probes_other_members(members: Members) -> None:

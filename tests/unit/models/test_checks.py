@@ -11,8 +11,8 @@ def test_statements_are_kept_beside_the_evidence():
     assert check.statements == ["would evict a; b", "blocked now: a", "b"]
 
 
-def test_one_statement_and_a_plain_sentence_add_no_internal_field():
-    assert Check.refuse("node", ["it is down"], "repair it").model_dump().keys() == {
+def test_one_statement_without_a_remedy_adds_no_internal_field():
+    assert Check.warn("node", ["it is down"]).model_dump().keys() == {
         *("name", "verdict", "evidence", "way_out")
     }
 

@@ -121,7 +121,7 @@ def test_without_env_a_flag_is_omitted_if_a_variable_has_the_same_value() -> Non
 
 def test_without_env_a_variable_for_the_output_format_must_be_unset() -> None:
     assert bare(**SAME, ETCDCTL_WRITE_OUT="table").clear == ["ETCDCTL_WRITE_OUT"]
-    assert "must not be restarted" in way_to_ask(['exec: "env": executable file not found in $PATH'])
+    assert "must not be restarted" in way_to_ask(['exec: "env": executable file not found in $PATH']).sentence
 
 
 def test_without_env_a_shell_unsets_conflicting_variables() -> None:

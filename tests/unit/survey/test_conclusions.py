@@ -102,7 +102,7 @@ def test_replacement_forecast_follows_the_next_action(fates, why_not, rollout, a
         for each in observed.members
     ]
     said, why = forecast_replacement(members, HostedEtcd.model_construct(why_not=why_not), rollout, diagnosis)
-    assert (said, words in why) == (answer, True), why
+    assert (said, words in str(why)) == (answer, True), why
 
 
 def test_rollout_is_detected_from_ready_pods_with_another_revision() -> None:

@@ -1,9 +1,12 @@
 """The reason of a failed step, in place of Temporal's messages for timeouts."""
 
 import pytest
+from temporalio.api.failure.v1 import Failure as TemporalFailure
 from temporalio.exceptions import ApplicationError, TimeoutError, TimeoutType
 
+from replace_etcd.models.commands import ours
 from replace_etcd.models.failure import Failure
+from replace_etcd.models.heartbeat import as_metadata
 from replace_etcd.models.way_out import WayOut
 from workflows.engine.errors import failure_of
 
@@ -63,6 +66,7 @@ def test_remedy_of_an_earlier_attempt_stays_a_remedy():
         cause="the step ran out of time",
         findings=["the attempt before: no pod: quota", "no node"],
         remedies=earlier.remedies,
+        is_timeout=True,
     )
 
 
@@ -74,3 +78,17 @@ def test_message_is_read_if_another_release_has_sent_no_details_or_unknown_ones(
     failure = failure_of(ApplicationError(message, *details))
     assert (failure.statements, str(failure)) == (["it is full", "it has 0 bytes"], message)
     assert [each.commands for each in failure.remedies] == [["kubectl -n a edit pvc data"], []]
+
+
+def test_recovered_member_is_recognised_in_the_message_of_an_earlier_release():
+    assert failure_of(ApplicationError("member etcd-1 (b1) answers again")).recovered_member == "etcd-1"
+
+
+def test_remedy_of_the_last_heartbeat_stays_a_remedy():
+    report = Failure(cause="waiting for the pod", remedies=[WayOut.of("see why", ours("diagnose"))])
+    error = time_out(TimeoutType.HEARTBEAT, str(report))
+    error._failure = TemporalFailure()
+    error.failure.timeout_failure_info.last_heartbeat_details.payloads.add(metadata=as_metadata(report))
+    failure = failure_of(error)
+    assert (failure.findings, failure.remedies) == (["its last report: waiting for the pod"], report.remedies)
+    assert failure.is_timeout

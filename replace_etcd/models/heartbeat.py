@@ -1,0 +1,27 @@
+"""The value behind a heartbeat that has a remedy with a command. No I/O.
+
+Released clients and workflows read a heartbeat only if it has exactly one detail, a string. So the value travels in the
+metadata of that detail's payload, which they ignore, and which is encrypted with the payload.
+"""
+
+from collections.abc import Mapping
+from contextlib import suppress
+
+from pydantic import ValidationError
+
+from replace_etcd.models.failure import Failure
+
+KEY = "typed_failure"
+
+
+def as_metadata(report: Failure) -> dict[str, bytes]:
+    """Return the metadata that carries the report."""
+    return {KEY: report.model_dump_json().encode()}
+
+
+def report_in(metadata: Mapping[str, bytes]) -> Failure | None:
+    """Return what a heartbeat's text was rendered from; None if the text is only prose."""
+    if KEY in metadata:
+        with suppress(ValidationError):  # a newer release may have further kinds of command
+            return Failure.model_validate_json(metadata[KEY])
+    return None
