@@ -568,7 +568,7 @@ async def test_the_edits_of_an_addition_of_release_0_3_are_undone(tmp_path):
             ON_DELETE,
             ["etcd"],
         )
-        await paste(command_lines(left), harness.lab.kubeconfig, tmp_path)
+        await paste([line for remedy in left.remedies for line in remedy.commands], harness.lab.kubeconfig, tmp_path)
         assert (await harness.kube.get(*place, NAMESPACE))["spec"]["updateStrategy"][
             "type"
         ] == "RollingUpdate"
