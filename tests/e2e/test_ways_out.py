@@ -26,7 +26,7 @@ from tests.support.product import NAMESPACE, nothing_lost, product_in_lab, repla
 from tests.support.records import record
 from tests.support.script import TARGET
 from tests.support.waiting import until
-from tests.support.way_out import carries_out, carry_out, check_of, command_lines, paste
+from tests.support.way_out import carries_out, carry_out, check_of, paste
 from tests.support.way_out_table import HELD_BACK, ON_DELETE, Row, RowContext, judged_context, run_rows
 
 pytestmark = [pytest.mark.tier("ci"), pytest.mark.needs("kubectl", "namespaces"), pytest.mark.timeout(600)]
@@ -568,7 +568,9 @@ async def test_the_edits_of_an_addition_of_release_0_3_are_undone(tmp_path):
             ON_DELETE,
             ["etcd"],
         )
-        await paste([line for remedy in left.remedies for line in remedy.commands], harness.lab.kubeconfig, tmp_path)
+        await paste(
+            [line for remedy in left.remedies for line in remedy.commands], harness.lab.kubeconfig, tmp_path
+        )
         assert (await harness.kube.get(*place, NAMESPACE))["spec"]["updateStrategy"][
             "type"
         ] == "RollingUpdate"
