@@ -77,10 +77,11 @@ async def try_admission(cluster: AdminCluster, pod: Object, leaving: list[Object
     """Create the pod in a dry run; the quota that the `leaving` pods use counts as free.
 
     A name conflict means that the pod is admitted: the API server checks the name only after all admission plugins. The
-    quota is the last of those plugins.
+    quota is the last of those plugins. With `generateName`, Kubernetes 1.22 would report that conflict as a timeout.
     """
+    metadata = {key: value for key, value in pod["metadata"].items() if key != "generateName"}
     try:
-        await cluster.create(POD, pod, pod["metadata"]["namespace"], dry_run=True)
+        await cluster.create(POD, {**pod, "metadata": metadata}, metadata["namespace"], dry_run=True)
     except Conflict:
         return Admission()
     except (Forbidden, Invalid) as error:
