@@ -55,10 +55,16 @@ BRIEFLY = WaitLimits(answer=3.0, slow_answer=6.0, election=2.0, pause=2.0)
 """An election takes one to two election timeouts, 1 s each by default."""
 
 
-def during_election(observed: Observation, limits: WaitLimits) -> float:
-    """An election is not a lost quorum, and a member follows its dead leader until the election timeout."""
-    may_elect = not observed.has_majority and len(observed.statuses) >= observed.quorum
-    return limits.election if may_elect or observed.is_led_from_outside else 0.0
+def while_quorum_is_uncertain(observed: Observation, limits: WaitLimits) -> float:
+    """An election is not a lost quorum, and a member follows its dead leader until the election timeout.
+
+    A member in a crash loop may seem to run just when it is asked. It counts as possibly healthy until a later query
+    shows that its container has ended.
+    """
+    may_elect = len(observed.statuses) >= observed.quorum
+    may_crash = any(each.may_have_just_crashed for each in observed.members)
+    may_change = not observed.has_majority and (may_elect or may_crash)
+    return limits.election if may_change or observed.is_led_from_outside else 0.0
 
 
 async def read_objects(
@@ -77,7 +83,7 @@ async def observe(
     objects: Observation,
     limits: WaitLimits = BRIEFLY,
     *,
-    patience: Callable[[Observation, WaitLimits], float] = during_election,
+    patience: Callable[[Observation, WaitLimits], float] = while_quorum_is_uncertain,
     as_root: Callable[[Observation], Awaitable[TrialClient | Check]] | None = None,
     only: Collection[str] | None = None,
 ) -> Observation:

@@ -148,6 +148,14 @@ class MemberEvidence:
         return self.denies_status or (may_run and (self.is_database_locked or not was_asked))
 
     @property
+    def may_have_just_crashed(self) -> bool:
+        """Whether the exec may have failed because the container has ended again, which the kubelet reports late."""
+        has_kubelet = self.node is None or self.node.is_ready
+        has_answered = self.denies_status or self.is_database_locked
+        has_restarted = bool(self.container_status.get("restartCount"))
+        return self.could_not_be_asked and has_kubelet and has_restarted and not has_answered
+
+    @property
     def unfinished_init_container(self) -> Object:
         """The status of the init container that keeps the etcd container from starting; empty if none does."""
         waiting = (self.container_status.get("state") or {}).get("waiting") or {}

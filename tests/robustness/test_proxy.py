@@ -200,7 +200,7 @@ async def test_exec_passes_through_the_proxy(proxy: Proxy, scratch: ScratchNames
         command = ["sh", "-c", "echo a b; echo c >&2; exit 3"]
         answer = await cluster.execute(scratch.namespace, pod, "main", command, seconds=WITHIN)
         assert (answer.stdout, answer.stderr, answer.exit_code) == ("a b\n", "c\n", 3)
-        with pytest.raises(NotStarted):
+        with pytest.raises(NotStarted, match='pods "nobody" not found'):
             await cluster.execute(scratch.namespace, "nobody", "main", command, seconds=WITHIN)
 
 

@@ -13,6 +13,7 @@ import re
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
+from http import HTTPStatus
 from types import TracebackType
 from typing import Any, Self
 from urllib.parse import unquote_plus
@@ -34,11 +35,12 @@ REASONS = {403: "Forbidden", 409: "Conflict", 429: "TooManyRequests", 500: "Inte
 
 
 class NotRunning(Exception):
-    """A command cannot be started; the exec's handshake is refused with this status."""
+    """A command cannot be started; the exec's handshake is refused with this status and this body."""
 
-    def __init__(self, status: int) -> None:
+    def __init__(self, status: int, body: bytes = b"") -> None:
         super().__init__(status)
         self.status = status
+        self.body = body
 
 
 @dataclass(frozen=True)
@@ -158,7 +160,7 @@ class Passage:
         except aiohttp.WSServerHandshakeError as error:
             return web.Response(status=error.status)
         except NotRunning as error:
-            return web.Response(status=error.status)
+            return web.Response(status=error.status, body=error.body)
 
 
 Commands = Callable[[str, str, list[str]], Awaitable[dict[int, bytes]]]
@@ -282,7 +284,9 @@ class Proxy:
 
     async def __aenter__(self) -> Self:
         connector = aiohttp.TCPConnector(ssl=self._access.context, limit=0)
-        self._session = aiohttp.ClientSession(connector=connector, timeout=NO_LIMIT, auto_decompress=False)
+        self._session = aiohttp.ClientSession(
+            connector=connector, timeout=NO_LIMIT, auto_decompress=False, middlewares=[_keep_refusal]
+        )
         server = web.Server(self._handle, access_log=None)
         self._runner = web.ServerRunner(server, shutdown_timeout=0.1)
         await self._runner.setup()
@@ -375,6 +379,16 @@ def namespace_of(path: str, body: bytes = b"") -> str:
         asked = json.loads(body)["spec"]["resourceAttributes"]
         return str(asked.get("namespace", ""))
     return ""
+
+
+async def _keep_refusal(
+    request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType
+) -> aiohttp.ClientResponse:
+    """aiohttp discards the body of a refused handshake, which tells a stopped container from an unreachable node."""
+    response = await send(request)
+    if "Upgrade" in request.headers and response.status != HTTPStatus.SWITCHING_PROTOCOLS:
+        raise NotRunning(response.status, await response.read())
+    return response
 
 
 def _verbatim(url: str) -> URL:
