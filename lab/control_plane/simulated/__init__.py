@@ -8,6 +8,7 @@ It leaves out:
 - field ownership, so an apply conflicts with nobody;
 - DaemonSet, Deployment, ReplicaSet, Job, endpoints and service accounts, whose objects are only stored;
 - resources, priority, preemption, topology spread, preferred affinity, provisioning of volumes, zones;
+- the release of a pod whose labels no longer match its StatefulSet;
 - `limit` and `continue`; watches further back than 10,000 changes;
 - priority and fairness, webhooks, quotas, tokens; SPDY, attach, port-forward, proxy; most of protobuf;
   `kubectl explain`;

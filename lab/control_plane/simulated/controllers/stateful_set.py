@@ -13,7 +13,7 @@ from typing import Any
 
 from lab.control_plane.simulated.controllers.base import Controller
 from lab.control_plane.simulated.controllers.recorder import record
-from lab.control_plane.simulated.controllers.revisions import current_and_update, truncate
+from lab.control_plane.simulated.controllers.revisions import current_and_update, owner_reference, truncate
 from lab.control_plane.simulated.controllers.stateful_pods import (
     create_missing_claims,
     new_pod,
@@ -73,6 +73,8 @@ class StatefulSetController(Controller):
             owner = controller_of(change.object)
             if owner and owner["kind"] == "StatefulSet":
                 yield change.namespace, owner["name"]
+            elif owner is None:  # an orphan, or a pod that has taken the name of a replica
+                yield change.namespace, change.name.rpartition("-")[0]
 
     def sync(self, key: tuple[str, str]) -> float | None:
         """Take the next step towards the StatefulSet's spec, then write its status."""
@@ -80,6 +82,8 @@ class StatefulSetController(Controller):
         sts = self.store.get(resource, *key)
         if sts is None:
             return None
+        if not is_terminating(sts):
+            self._adopt_orphans(sts)
         pods = self._owned_pods(sts)
         current, update = current_and_update(self.cluster, sts)
         work = _Round(sts, current, update, pods)
@@ -89,6 +93,26 @@ class StatefulSetController(Controller):
         self._write_status(work)
         truncate(self.cluster, sts, pods, current, update)
         return work.again_after or float(work.spec.get("minReadySeconds", 0)) or None
+
+    def _adopt_orphans(self, sts: Json) -> None:
+        """Adopt the revisions and the pods without a controller that match, unless they are terminating."""
+        name = sts["metadata"]["name"]
+        labels = (sts["spec"]["selector"].get("matchLabels") or {}).items()
+
+        def adopt(draft: Json) -> None:
+            draft["metadata"]["ownerReferences"] = [
+                *(draft["metadata"].get("ownerReferences") or ()),
+                owner_reference(sts),
+            ]
+
+        for resource in (self.cluster.resource("controllerrevisions", "apps"), self.cluster.resource("pods")):
+            for found in self.store.list(resource, sts["metadata"]["namespace"]):
+                metadata = found["metadata"]
+                is_named = metadata["name"].rpartition("-")[0] == name
+                is_member = found["kind"] != "Pod" or ordinal_of(metadata["name"]) >= 0
+                matches = is_named and is_member and labels <= (metadata.get("labels") or {}).items()
+                if matches and controller_of(found) is None and not is_terminating(found):
+                    self.cluster.change(resource, found, adopt)
 
     def _owned_pods(self, sts: Json) -> list[Json]:
         found = self.store.list(self.cluster.resource("pods"), sts["metadata"]["namespace"])
@@ -175,6 +199,11 @@ class StatefulSetController(Controller):
             )
             record(self.cluster, work.sts, "FailedCreate", message, SOURCE)
             work.again_after = RETRY_SECONDS
+            return
+        if self.store.get(
+            self.cluster.resource("pods"), pod["metadata"]["namespace"], pod["metadata"]["name"]
+        ):
+            work.again_after = RETRY_SECONDS  # a pod that cannot be adopted has the name
             return
         body = {key: value for key, value in pod.items() if key != "status"}
         self.cluster.create(self.cluster.resource("pods"), work.sts["metadata"]["namespace"], body)
