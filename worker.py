@@ -46,6 +46,7 @@ from activities.snapshot import SnapshotActivities
 from activities.stateful_set import GuardActivities, StatefulSetActivities
 from activities.utility_pod import UtilityPodActivities
 from activities.verification import VerificationActivities
+from activities.whole_etcd import WholeEtcdActivities
 from replace_etcd.audit.keeper import AuditKeeper
 from replace_etcd.audit.receivers import Receivers
 from replace_etcd.cluster import AdminCluster
@@ -83,6 +84,7 @@ STEPS = (
     VolumeClaimActivities,
     ReplicaPodActivities,
     InPlaceActivities,
+    WholeEtcdActivities,
     RestartActivities,
     VerificationActivities,
     SnapshotActivities,

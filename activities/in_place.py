@@ -1,11 +1,14 @@
 """The steps of the procedure in place, which change only the failed member's pod and Pods of our own."""
 
 import time
+from datetime import UTC, datetime, timedelta
+
+from temporalio import activity
 
 from activities import Activities
 from replace_etcd.cluster import POD
 from replace_etcd.diagnosis.waiting import with_diagnosis
-from replace_etcd.errors import NoProgress, NotYet, PreconditionFailed, VolumeTaken
+from replace_etcd.errors import CannotStart, NoProgress, NotYet, PreconditionFailed, VolumeTaken
 from replace_etcd.etcd import removal
 from replace_etcd.etcd.failure_watch import seconds_to_watch
 from replace_etcd.etcd.joining import promote
@@ -16,13 +19,21 @@ from replace_etcd.kubernetes.edits import held_pod
 from replace_etcd.kubernetes.edits.flag_copy import ensure_flag_copy
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods, restore_headless_service
 from replace_etcd.kubernetes.edits.stateful_set import read_stateful_set
-from replace_etcd.kubernetes.pods.learner_pod import with_flag_copy
+from replace_etcd.kubernetes.held_back_pods import Creation, create_held_back_pods
+from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name, with_flag_copy
+from replace_etcd.models.commands import ours
 from replace_etcd.models.steps import HandOverInput, NewMemberInput, StepInput, StepResult, WatchInput
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.preflight.recheck import Moment, recheck_before_change
+from replace_etcd.preflight.stages.hand_over import why_own_pod_cannot_start
+from replace_etcd.record.events import send_hold_event
 from replace_etcd.record.fence import Attempt, fenced
+from replace_etcd.runs.situations import way_to_let_go
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import FIRST, MONTH, step
+
+OBSTACLE_MAY_PASS = timedelta(seconds=10)
+"""For this long a hand-over waits for an obstacle to go away, such as a webhook that restarts. Then the run holds."""
 
 
 class InPlaceActivities(Activities):
@@ -114,7 +125,7 @@ class InPlaceActivities(Activities):
     async def hand_over_member(self, input: HandOverInput) -> StepResult:
         """Delete the learner Pod, and release the member's own pod. Done if neither exists.
 
-        That stops a voter for some seconds, so every survivor has to be healthy.
+        That stops a voter for some seconds, so every survivor has to be healthy, and the own pod able to start.
         """
         target = input.target
         async with fenced(self._tools, input, defer=True) as attempt:
@@ -123,9 +134,11 @@ class InPlaceActivities(Activities):
             if input.only_if_begun and (runs or not await self._has_new_voter(target)):
                 return StepResult(note="no hand-over has begun, so nothing changes")
             if runs:
+                await self._own_pod_must_be_able_to_start(target)
                 await self._survivors.must_be_healthy(target)
             await learner.hand_over()
-        return StepResult()
+            creation = await self._create_held_back(attempt, target, [target.replica])
+        return StepResult(note=str(creation))
 
     @step("restore Service {target.service_to_widen}", attempt=90, total=900, gives_back=True)
     async def restore_service(self, input: StepInput) -> StepResult:
@@ -142,7 +155,24 @@ class InPlaceActivities(Activities):
             for replica in target.replicas:
                 await held_pod.release(self._tools, attempt, replica, target.user_cluster)
             await restore_headless_service(self._tools, attempt, target)
-        return StepResult()
+            creation = await self._create_held_back(attempt, target, target.member_pods)
+        return StepResult(note=str(creation))
+
+    async def _create_held_back(
+        self, attempt: Attempt, target: ReplacementTarget, pods: list[str]
+    ) -> Creation:
+        namespace = target.user_cluster
+        return await create_held_back_pods(
+            self._tools, attempt, namespace, target.stateful_set, among=pods, revisions=target.revisions
+        )
+
+    async def _own_pod_must_be_able_to_start(self, target: ReplacementTarget) -> None:
+        """Raise `NotYet` while a working member would be left without a pod, and `CannotStart` if that lasts."""
+        if failure := await why_own_pod_cannot_start(self._tools, target):
+            stays = f"the new member stays a voter in Pod {learner_pod_name(target.replica)}"
+            is_lasting = datetime.now(UTC) - activity.info().scheduled_time > OBSTACLE_MAY_PASS
+            error = CannotStart if is_lasting else NotYet
+            raise error(failure.prefixed(f"{stays}, because pod {target.replica} could not start"))
 
     def _learner(self, attempt: Attempt, target: ReplacementTarget) -> Learner:
         return Learner(self._tools, attempt, target, target.replica, target.member_name)
@@ -165,4 +195,17 @@ class InPlaceActivities(Activities):
             raise PreconditionFailed(f"pod {target.replica} was deleted or re-created since the plan")
         if pod is None:
             raise NotYet(f"the StatefulSet has not created pod {target.replica} yet")
-        await held_pod.hold(self._tools, attempt, pod)
+        why = _why_held(target)
+        await held_pod.hold(self._tools, attempt, pod, why)
+        send_hold_event(self._tools, pod, why)
+
+
+def _why_held(target: ReplacementTarget) -> str:
+    """The text for `kubectl describe`. The pod looks stuck, and the usual advice for such a pod is harmful here."""
+    namespace = target.user_cluster
+    return (
+        f"replace-etcd replaces this etcd member, and holds the pod until the new member is a voter."
+        f" Do not remove the finalizer. See where the replacement stands: {ours('status', namespace)}."
+        f" Continue it: {ours('start', user_cluster=namespace, stateful_set=target.stateful_set)}."
+        f" If etcd is being deleted: {way_to_let_go(namespace).commands[0]}"
+    )

@@ -17,7 +17,7 @@ from replace_etcd.cluster import CONFIG_MAP, NODE, PDB, Object
 from replace_etcd.errors import ClusterError, Conflict, Forbidden, LockLost, UnknownRecord, Unreachable
 from replace_etcd.kubernetes.edits.disruption_budget import backup_of, with_existing_owners
 from replace_etcd.models.ending import Quotation, excerpt_of, reason_fields
-from replace_etcd.models.failure import Failure
+from replace_etcd.models.failure import Failure, as_line
 from replace_etcd.models.in_words import counted
 from replace_etcd.models.janitor import (
     JanitorAction,
@@ -35,11 +35,14 @@ from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import StepResult
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.models.way_out import WayOut
+from replace_etcd.observation.reading import if_permitted
 from replace_etcd.preflight.credentials.rights import GRANT_LIST
 from replace_etcd.record.config_map import record_data
+from replace_etcd.record.letting_go import find_deleted
 from replace_etcd.record.node_holders import read_record, release_from_gone_holders
 from replace_etcd.record.ownership import must_not_be_taken_by_hand, wait_for_lease_end
 from replace_etcd.record.unfinished_recovery import STATES, how_to_continue
+from replace_etcd.record.unfinished_replacement import bring_back_survivors
 from replace_etcd.recovery import for_recovery
 from replace_etcd.step import FIRST, step
 from replace_etcd.temporal.runs import Chain
@@ -79,7 +82,12 @@ class JanitorActivities(Activities):
             await complete_audit(self._tools.audit, self._tools.runs, recorded, admin_cluster)
             await self._release_nodes()
         return RecordsFound(
-            records=records, note=f"{counted(len(records), 'record')}", admin_cluster=admin_cluster
+            records=records,
+            note=f"{counted(len(records), 'record')}",
+            admin_cluster=admin_cluster,
+            is_deleted=bool(
+                search.user_cluster and await if_permitted(find_deleted(self._tools, search.user_cluster))
+            ),
         )
 
     @step(attempt=150, total=900, priority=FIRST)
@@ -93,15 +101,17 @@ class JanitorActivities(Activities):
         """
         record = await self._take(input)
         target = _target_of(record)
+        creation = await bring_back_survivors(self._tools, target)  # the next steps need their quorum
         backup = record.backup
         if backup is None:  # a re-created record has none, but the temporary PodDisruptionBudget stores it
             backup = backup_of(await self._tools.cluster.get(PDB, target.pdb, target.user_cluster), None)
+        taken = f"from run {record.previous_run_ids[-1]}, which had reached the phase {record.furthest.value}"
         return TakenOver(
             target=target,
             backup=backup,
             furthest=record.furthest,
             previous_run_ids=record.previous_run_ids,
-            note=f"from run {record.previous_run_ids[-1]}, which had reached the phase {record.furthest.value}",
+            note=as_line(taken, creation),
         )
 
     @step(attempt=150, total=900, priority=FIRST)

@@ -45,7 +45,7 @@ from replace_etcd.observation.observe import BRIEFLY, observe, read_objects
 from replace_etcd.observation.replica import visible_nodes, with_unused_volumes
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.record.node_holders import read_record
-from replace_etcd.record.unfinished_recovery import with_unfinished_replacement
+from replace_etcd.record.unfinished_replacement import with_unfinished_replacement
 from replace_etcd.recovery import for_recovery, identity
 from replace_etcd.recovery.addition import plan_addition
 from replace_etcd.recovery.answers import ANSWER_SECONDS, ask_running_members, read_stateful_set, with_quorum
@@ -102,10 +102,12 @@ class RecoveryPlanActivities:
         at_full_size = found.stateful_set | {"spec": found.stateful_set["spec"] | {"replicas": size}}
         observed = await observe(tools, await read_objects(tools, at_full_size), LIMITS)
         diagnosis = assess(await with_unfinished_replacement(tools, observed))
+        with_learner_pods = observed
+        observed = observed.without_learner_pods()  # a recovery works on the members' own pods
         # An unfinished replacement adds its own member, unless too few voters are left for it.
         may_add = not is_replacing or diagnosis.problem is Problem.MEMBERS_LEFT
         addition = await plan_addition(tools, observed, request) if may_add else None
-        check_next_action(findings, request, observed, diagnosis)
+        check_next_action(findings, request, with_learner_pods, diagnosis)
         await self._check_settings(findings, restores=request.action is Action.RESTORE and not addition)
         run_id = activity.info().workflow_run_id or ""
         target = None if findings.refused else await plan_target(tools, observed, findings, request, run_id)

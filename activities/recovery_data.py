@@ -43,7 +43,7 @@ from replace_etcd.models.steps import LeftInPlace, StepResult
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.observe import observe, read_objects
 from replace_etcd.record.fence import Attempt, fenced
-from replace_etcd.record.unfinished_recovery import with_unfinished_replacement
+from replace_etcd.record.unfinished_replacement import with_unfinished_replacement
 from replace_etcd.recovery import choice, identity, in_place
 from replace_etcd.recovery.answers import ask_running_members, read_stateful_set, with_quorum
 from replace_etcd.recovery.examination import Examination

@@ -12,12 +12,13 @@ from temporalio import workflow
 from workflows.engine import versions
 from workflows.engine.activities import start
 from workflows.engine.answers import accept
-from workflows.engine.errors import StepFailed, Stopped
+from workflows.engine.errors import Halted, StepFailed, Stopped
 from workflows.engine.run import RunWorkflow
 from workflows.replacement import planning
 from workflows.replacement.parent import Parent
 from workflows.replacement.procedures import PROCEDURES
 from workflows.replacement.run import Run
+from workflows.replacement.whole_etcd import let_go, looking_after_etcd
 
 with workflow.unsafe.imports_passed_through():
     from activities.node import NodeActivities as Node
@@ -74,17 +75,24 @@ class ReplaceEtcdReplica(RunWorkflow):
         if run.steps.stop_requested and not run.steps.can_roll_back:  # an earlier run has removed a member
             await run.report.end_as_cancelled(planning.nothing_changed())
 
+        try:
+            with _letting_survivors_start(run), looking_after_etcd(run):
+                return await self._replace_members()
+        except Halted as deletion:
+            await let_go(run, str(deletion))
+
+    async def _replace_members(self) -> ReplacementResult:
+        run = self._run
         replicas = run.target.replicas
-        with _letting_survivors_start(run):
-            while True:
-                try:
-                    await PROCEDURES[run.target.procedure.name].replace_member(run)
-                    if not run.target.other_members:
-                        several = f"replaced {' and '.join(replicas)}" if len(replicas) > 1 else ""
-                        return run.report.finish(Outcome.REPLACED, several)
-                except (Stopped, StepFailed) as error:
-                    await self._recover(error)
-                await self._plan_again_or_hold()
+        while True:
+            try:
+                await PROCEDURES[run.target.procedure.name].replace_member(run)
+                if not run.target.other_members:
+                    several = f"replaced {' and '.join(replicas)}" if len(replicas) > 1 else ""
+                    return run.report.finish(Outcome.REPLACED, several)
+            except (Stopped, StepFailed) as error:
+                await self._recover(error)
+            await self._plan_again_or_hold()
 
     async def _recover(self, error: Stopped | StepFailed) -> None:
         """Roll back, or hold until somebody answers `retry`. Returns at once if a new plan is enough to continue."""

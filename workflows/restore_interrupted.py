@@ -28,8 +28,10 @@ with workflow.unsafe.imports_passed_through():
     from activities.etcd_members import EtcdMemberActivities as Members
     from activities.janitor import JanitorActivities as Janitor
     from activities.record import RecordActivities as Record
+    from activities.whole_etcd import WholeEtcdActivities as WholeEtcd
     from replace_etcd.models import kinds
     from replace_etcd.models.ending import Statement, reason_fields
+    from replace_etcd.models.failure import as_line
     from replace_etcd.models.janitor import (
         ID_PREFIX,
         WORKFLOW_TYPE,
@@ -86,8 +88,11 @@ class RestoreInterruptedReplacement:
         search = Search(user_cluster=name, with_recoveries=request.take_over is None)
         found = await start(Janitor.find_interrupted_replacements, search, name or "every record")
         self._records = found.records
+        let_go = ""
         if name is None:
             self._records = [await self._dispatch(record, found.admin_cluster) for record in found.records]
+        elif found.is_deleted:
+            let_go = await self._let_go(name)
         elif found.records:
             self._set_search_attributes(found.records[0], request)
             self._records = [await self._restore(record, request) for record in found.records]
@@ -97,7 +102,19 @@ class RestoreInterruptedReplacement:
                 # The steps know etcd only as the last record has left it.
                 is_last = record is self._records[-1]
                 await hand_over(*of_interrupted(record, self._steps.etcd if is_last else None))
-        return RestoreResult(records=self._records)
+        return RestoreResult(records=self._records, let_go=let_go)
+
+    async def _let_go(self, namespace: str) -> str:
+        """Release the held pods of an etcd that is being deleted. A run that is still open then ends by itself."""
+        search = Search(user_cluster=namespace)
+        done = await start(WholeEtcd.let_go_of_deleted_etcd, search, f"let go of the etcd in {namespace}")
+        self._records = [
+            self._with_result(each.because(done.why, done.note), each.verdict, Outcome.INTERRUPTED)
+            if each.verdict is JanitorAction.INTERRUPTED and not each.action
+            else each
+            for each in self._records
+        ]
+        return as_line(done.why, done.note)
 
     async def _dispatch(self, found: Restored, admin_cluster: str) -> Restored:
         """Start a child workflow for one interrupted replacement; its workflow ID prevents a second restoration."""

@@ -46,6 +46,10 @@ TAKEN_SECONDS = 20.0
 NAMES_TO_COMPARE = 200
 
 
+class NoSuchRun(CliError):
+    """This Temporal has no run of that name."""
+
+
 def settings() -> Settings:
     """The settings from the environment, the same that a worker reads."""
     try:
@@ -140,7 +144,7 @@ async def describe(client: Client, name: str) -> WorkflowExecutionDescription:
 
 
 async def find_run(client: Client, name: str) -> WorkflowExecutionDescription:
-    """Describe the run that a user cluster, a workflow id or a run id names; raise `CliError` if there is none."""
+    """Describe the run that a user cluster, a workflow id or a run id names; raise `NoSuchRun` if there is none."""
     if found := await replacements.find(client, name, settings().admin_cluster, task_queue()):
         return found
     is_id = any_id.UUID.fullmatch(name) or not replacements.is_user_cluster(name)
@@ -152,7 +156,7 @@ async def find_run(client: Client, name: str) -> WorkflowExecutionDescription:
         missing = f"this machine has no run {workflow_id} for this cluster; the audit keeps older runs"
     else:
         missing = f"Temporal has no workflow {workflow_id} in the namespace {client.namespace}"
-    raise CliError([f"{missing}{near or ';'} list all replacements with: ", ours("list")])
+    raise NoSuchRun([f"{missing}{near or ';'} list all replacements with: ", ours("list")])
 
 
 async def warn_without_worker(client: Client, task_queue: str) -> bool:

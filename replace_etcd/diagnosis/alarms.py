@@ -106,5 +106,8 @@ def in_pod(
     assert access is not None  # noqa: S101 - the callers give no commands otherwise
     command = etcdctl(arguments, access, endpoint=access.endpoint_in(pod), seconds=seconds)
     return EtcdctlInPod(
-        namespace=observed.namespace, pod=pod, container=observed.container["name"], words=command
+        namespace=observed.namespace,
+        pod=observed.learner_pods.get(pod, pod),
+        container=observed.container["name"],
+        words=command,
     )

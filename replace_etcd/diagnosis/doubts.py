@@ -25,7 +25,7 @@ def doubts_about(observed: Observation) -> list[Doubt]:
     doubts = []
     for member in observed.members:
         found = (
-            _not_ready(member, observed.now),
+            _awaits_hand_over(member) or _not_ready(member, observed.now),
             _lags(member, newest),
             _has_slow_disk(member),
             _restarts(member, observed.now),
@@ -33,6 +33,10 @@ def doubts_about(observed: Observation) -> list[Doubt]:
         if member.status and any(found):
             doubts.append(Doubt(pod=member.name, finding=", and ".join(filter(None, found))))
     return doubts
+
+
+def _awaits_hand_over(member: MemberEvidence) -> str:
+    return f"runs in Pod {member.runs_in} until its replacement is finished" if member.learner_pod else ""
 
 
 def _not_ready(member: MemberEvidence, now: datetime) -> str:

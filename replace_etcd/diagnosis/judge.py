@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Hashable, Mapping
 
 from replace_etcd.cluster import Object
-from replace_etcd.diagnosis import membership
+from replace_etcd.diagnosis import membership, unfinished
 from replace_etcd.diagnosis.alarms import Statuses, way_to_end_corrupt_alarm, way_to_free_space
 from replace_etcd.diagnosis.doubts import doubts_about
 from replace_etcd.diagnosis.expiry import expired_certificates
@@ -77,7 +77,7 @@ def _by_members(observed: Observation) -> EtcdDiagnosis:
         return _without_majority(observed)
     wrong = _members_with_wrong_data(observed)
     failed = [
-        diagnose_member(finding, member, observed.stateful_set)
+        _diagnose_in(observed, finding, member)
         for member in observed.members
         if (finding := wrong.get(member.name) or _why_failed(member, observed))
     ]
@@ -95,7 +95,12 @@ def _why_failed(member: MemberEvidence, observed: Observation) -> Finding | None
     if status := member.status:
         if member.name not in observed.following:
             return _why_outside(member, status, observed)
-        return Finding(Cause.NOT_PROMOTED, "is a learner that was not promoted") if status.learner else None
+        where = f" in Pod {member.runs_in}" if member.learner_pod else ""
+        return (
+            Finding(Cause.NOT_PROMOTED, f"is a learner{where} that was not promoted")
+            if status.learner
+            else None
+        )
     if member.is_only_ready:
         return None
     # Its log may warn of the failed member, which is not its problem.
@@ -106,11 +111,16 @@ def _why_failed(member: MemberEvidence, observed: Observation) -> Finding | None
 
 
 def _why_without_answer(member: MemberEvidence, observed: Observation) -> Finding:
-    finding = why_not_started(member) or _why_started_member_is_silent(member, observed)
+    finding = (
+        unfinished.why_stopped(member, observed)
+        or why_not_started(member)
+        or _why_started_member_is_silent(member, observed)
+    )
     # A pod whose member was removed fails in many ways. Network and probe failures need not affect a new member.
     could_start = finding.cause.cure is not Cure.REPAIR or finding.cause in (Cause.NETWORK, Cause.PROBE)
     if _is_removed(member, observed) and could_start and finding.cause is not Cause.NODE_DOWN:
-        return Finding(Cause.REMOVED, "has no member: it was removed from the cluster")
+        held = f", and {finding.text}" if member.is_held else ""
+        return Finding(Cause.REMOVED, f"has no member: it was removed from the cluster{held}")
     listed = observed.majority.members or []
     if finding.cause is Cause.REMOVED and any(
         each.started and belongs_to(each, member.name) for each in listed
@@ -151,6 +161,18 @@ def diagnose_member(finding: Finding, member: MemberEvidence, stateful_set: Obje
     )
 
 
+def _diagnose_in(observed: Observation, finding: Finding, member: MemberEvidence) -> MemberDiagnosis:
+    """The usual remedy does not apply to a pod that a replacement has stopped, holds back, or has just started."""
+    found = diagnose_member(finding, member, observed.stateful_set)
+    record = observed.unfinished_replacement
+    way_out = found.way_out
+    if way_out and unfinished.why_stopped(member, observed):
+        way_out = unfinished.continuation(observed)
+    elif member.is_held or (record and record.replica == member.name and record.new_member_id):
+        way_out = unfinished.way_past_stale_dns(finding.cause) or way_out
+    return found.model_copy(update={"way_out": way_out})
+
+
 def _with_majority(observed: Observation, failed: list[MemberDiagnosis]) -> EtcdDiagnosis:
     healthy = len(observed.members) - len(failed)
     doubts = [each for each in doubts_about(observed) if each.pod not in {member.pod for member in failed}]
@@ -159,7 +181,8 @@ def _with_majority(observed: Observation, failed: list[MemberDiagnosis]) -> Etcd
         unknown = observed.majority.why_no_hashes
         caveat = f" Their data could not be compared ({quoted(unknown)})." if unknown else ""
         if doubts:
-            summary = f"{' '.join(named)} Every member answers, and a replacement does not cure this.{caveat}"
+            no_cure = "" if observed.learner_pods else ", and a replacement does not cure this"
+            summary = f"{' '.join(named)} Every member answers{no_cure}.{caveat}"
             return EtcdDiagnosis(cure=Cure.NONE_NEEDED, summary=summary, doubts=doubts)
         who = "The only member is" if healthy == 1 else f"All {_number(healthy)} members are"
         return EtcdDiagnosis(cure=Cure.NONE_NEEDED, summary=f"{who} healthy.{caveat}")
@@ -183,7 +206,7 @@ def _without_majority(observed: Observation) -> EtcdDiagnosis:
     The quorum counts as lost only if the members that could not be queried are too few to complete a majority.
     """
     failed = [
-        diagnose_member(finding, member, observed.stateful_set)
+        _diagnose_in(observed, finding, member)
         for member in observed.members
         # Without a majority there is no reference, so a member that answers is not counted as failed.
         if not member.status and (finding := _why_failed(member, observed))

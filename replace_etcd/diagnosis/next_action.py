@@ -15,6 +15,7 @@ from replace_etcd.diagnosis.membership import (
     way_to_scale_back,
 )
 from replace_etcd.diagnosis.remedies import way_to_ask, way_to_create
+from replace_etcd.diagnosis.unfinished import continuation, held_back_by_replacement
 from replace_etcd.etcd.etcdctl import belongs_to
 from replace_etcd.etcd.health import CLOSE_RAFT_INDEXES, ClusterHealth
 from replace_etcd.kubernetes.kubectl_commands import kubectl
@@ -31,6 +32,7 @@ from replace_etcd.models.plan import NOTHING_TO_REPLACE, Member
 from replace_etcd.models.procedures import InPlace, ReplacementProcedure, Runbook
 from replace_etcd.models.way_out import Sentence, WayOut
 from replace_etcd.observation.value import STATUS, Observation
+from replace_etcd.runs.situations import way_to_let_go
 
 OUTLAST_A_RESTORE = (Cause.IMAGE, Cause.CONFIGURATION)
 """The causes for which a member would not start on restored data either."""
@@ -81,6 +83,9 @@ def next_action(  # noqa: PLR0911
     way_out = diagnosis.way_out
     if observed.unfinished_recovery:  # any other advice could disturb the recovery
         return ActionKind.RESTORE, observed.unfinished_recovery
+    if observed.deletion:
+        release = way_to_let_go(observed.namespace)
+        return ActionKind.REPAIR, advise(f"{observed.deletion}; {release.sentence}", *release.typed_commands)
     if not observed.members:
         stopped = ActionKind.NOTHING, advise("the StatefulSet is scaled to 0")
         return (
@@ -88,12 +93,13 @@ def next_action(  # noqa: PLR0911
             if observed.claims_without_replica
             else stopped
         )
+    go_on = continuation(observed)
+    if go_on and held_back_by_replacement(observed):  # these pods may be all that the quorum lacks
+        return ActionKind.REPAIR, go_on
     if diagnosis.cure is Cure.RESTORE and way_out:  # no replacement can continue
         return _after_lost_quorum(observed, diagnosis, way_out)
-    if observed.unfinished_replacement:  # by its ID, since the newest run may be a refused recovery
-        replica, run = observed.unfinished_replacement
-        sentence = f"the replacement of {replica} has not finished; see where it stands"
-        return ActionKind.WAIT, advise(sentence, ours("status", run))
+    if go_on:
+        return ActionKind.WAIT, go_on
     if diagnosis.cure is Cure.REPLACE:
         by_learner = procedure.runs_learner_pod and runs_learners(observed)
         return _replacement(observed, diagnosis, which, obstacle, by_learner)

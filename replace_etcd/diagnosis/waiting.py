@@ -11,6 +11,7 @@ from replace_etcd.cluster import NODE, POD, Object
 from replace_etcd.diagnosis.judge import diagnose_member
 from replace_etcd.diagnosis.pod import Finding, why_not_started
 from replace_etcd.diagnosis.process import why_silent
+from replace_etcd.diagnosis.unfinished import way_past_stale_dns
 from replace_etcd.errors import CannotStart, NotYet, RecordGone
 from replace_etcd.etcd.progress import TRANSIENT_ERRORS, Progress, Reached
 from replace_etcd.kubernetes.edits.stateful_set import read_stateful_set
@@ -86,7 +87,11 @@ class PodWatch:
             return
         if self._found is None or self._found.cause is not finding.cause:
             self._since = time.monotonic()
-        self._found = diagnose_member(finding, member, await read_stateful_set(self._tools, target))
+        found = diagnose_member(finding, member, await read_stateful_set(self._tools, target))
+        has_started = member.is_running or member.container_status.get("restartCount")
+        if has_started and (way_out := way_past_stale_dns(finding.cause)):
+            found = found.model_copy(update={"way_out": way_out})
+        self._found = found
         self._failure = failure_of_member(finding, self._found)
         self.waiting_cannot_help = needs_a_person(finding, member, time.monotonic() - self._since)
 

@@ -91,9 +91,19 @@ class PlaceInPreflight(Place, Protocol):
 class EtcdClient:
     """Runs `etcdctl` against single members. The methods that parse a result raise `CommandFailed` if it fails."""
 
-    def __init__(self, tools: Toolbox, known: Mapping[str, Known] | None = None) -> None:
-        """`known` has prefetched results by pod. Each result is used once; a repeated query runs `etcdctl` again."""
+    def __init__(
+        self,
+        tools: Toolbox,
+        known: Mapping[str, Known] | None = None,
+        *,
+        learner_pods: Mapping[str, str] | None = None,
+    ) -> None:
+        """`known` has prefetched results by pod. Each result is used once; a repeated query runs `etcdctl` again.
+
+        `learner_pods` has, by the name of a held pod, the Pod in which its member runs, and so `etcdctl` has to.
+        """
         self.tools = tools
+        self._learner_pods = learner_pods or {}
         self._known = known or {}
         self._client_pod = ClientPod(tools)
         self._turns: WeakValueDictionary[tuple[str, str], asyncio.Lock] = WeakValueDictionary()
@@ -120,7 +130,11 @@ class EtcdClient:
         access = self._access(place)
         command = etcdctl(arguments, access, endpoint=endpoint or access.endpoint_in(pod), seconds=limit)
         answer = await self.tools.cluster.execute(
-            place.user_cluster, pod, place.container, command, seconds=limit + EXEC_MARGIN_SECONDS
+            place.user_cluster,
+            self._runs_in(pod),
+            place.container,
+            command,
+            seconds=limit + EXEC_MARGIN_SECONDS,
         )
         if not _needs_root(place, answer):
             return answer
@@ -157,7 +171,7 @@ class EtcdClient:
     def command_by_hand(self, place: Place, pod: str, arguments: list[str]) -> EtcdctlInPod:
         """Return the command with which a person does the same as `run`."""
         access = self._access(place)
-        runs_in = pod
+        runs_in = self._runs_in(pod)
         container = place.container
         if isinstance(place, Target) and needs_client_pod(place, arguments):
             access = access_in_client_pod(place, self.tools.settings)
@@ -165,6 +179,9 @@ class EtcdClient:
             container = CONTAINER
         words = etcdctl(arguments, access, endpoint=access.endpoint_in(pod), seconds=BY_HAND_SECONDS)
         return EtcdctlInPod(namespace=place.user_cluster, pod=runs_in, container=container, words=words)
+
+    def _runs_in(self, pod: str) -> str:
+        return self._learner_pods.get(pod, pod)
 
     def _access(self, place: Place) -> EtcdctlAccess:
         return place.etcdctl or documented_access(self.tools.settings)
@@ -211,7 +228,8 @@ class EtcdClient:
         client runs such queries on demand.
         """
         answers = await gather(*(self._prefetch_pod(place, pod, asked) for pod, asked in questions.items()))
-        return EtcdClient(self.tools, {**self._known, **dict(zip(questions, answers, strict=True))})
+        known = {**self._known, **dict(zip(questions, answers, strict=True))}
+        return EtcdClient(self.tools, known, learner_pods=self._learner_pods)
 
     async def prefetch_through(
         self, target: ReplacementTarget, pod: str, question: list[str], *, own: list[str] | None = None
@@ -245,7 +263,7 @@ class EtcdClient:
         }
         if pod in known and len(known) < len(endpoints):
             tools.asked_apart.add(target.user_cluster)
-        return EtcdClient(tools, known)
+        return EtcdClient(tools, known, learner_pods=self._learner_pods)
 
     def prefetched_result(self, pod: str, question: list[str]) -> CommandResult | None:
         """Return a successful prefetched result without consuming it; None if there is no such result."""
@@ -275,7 +293,7 @@ class EtcdClient:
             async with self._turn(place, pod):
                 result = await self.tools.cluster.execute(
                     place.user_cluster,
-                    pod,
+                    self._runs_in(pod),
                     place.container,
                     in_one_command(commands),
                     seconds=seconds + EXEC_MARGIN_SECONDS,
@@ -313,7 +331,9 @@ class EtcdClient:
         else:
             answer = await self.ask(place, pod, ENDPOINT_STATUS, seconds=seconds)
             if place.etcdctl and place.etcdctl.has_fixed_endpoint:
-                answer = await only_of_own_member(self.tools.cluster, place.user_cluster, pod, answer)
+                answer = await only_of_own_member(
+                    self.tools.cluster, place.user_cluster, self._runs_in(pod), answer
+                )
         return parse_status(output_of("etcdctl endpoint status", answer))
 
     async def probe(self, place: Place, pod: str, url: str, *, seconds: float | None = None) -> CommandResult:

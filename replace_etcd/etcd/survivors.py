@@ -33,6 +33,7 @@ from replace_etcd.etcd.etcdctl import (
     parse_members,
 )
 from replace_etcd.etcd.health import largest_group_with_leader, read_statuses, unplanned_members
+from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import Target
@@ -40,6 +41,7 @@ from replace_etcd.models.result import EtcdNow
 from replace_etcd.models.target import ReplacementTarget, Survivor
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import report_progress
+from replace_etcd.toolbox import Toolbox
 
 __all__ = ["Place", "Survivors", "output_of"]
 
@@ -97,11 +99,12 @@ class Survivors(EtcdClient):
         pods = target.member_pods
         size = target.voters
         down = target.pods_known_down
-        health = await read_statuses(self, target, pods, seconds=PROBE_SECONDS)
+        etcd = EtcdClient(self.tools, learner_pods=await self._learner_pods_of(target))
+        health = await read_statuses(etcd, target, pods, seconds=PROBE_SECONDS)
         following = {pod: each for pod, each in health.statuses.items() if each.leader_id != NOBODY}
         majority = largest_group_with_leader(following)
         asked = max((pod for pod, each in majority.items() if not each.learner), default=None)
-        listed = await answer_of(partial(self.members_by, target, asked)) if asked else None
+        listed = await answer_of(partial(etcd.members_by, target, asked)) if asked else None
         members = listed.value if listed else None
         voters = {each.id for each in members or [] if not each.learner}
         failed = dict.fromkeys(pods, "does not answer") | dict.fromkeys(health.statuses, "has no leader")
@@ -121,6 +124,14 @@ class Survivors(EtcdClient):
         return EtcdNow(
             voters=len(voters) or size, healthy=len(pods) - len(failed), unasked=unasked, failed=failed
         )
+
+    async def _learner_pods_of(self, target: Target) -> dict[str, str]:
+        """Return the learner Pods in which new members run. A Pod that cannot be read counts as not running."""
+        if not isinstance(target, ReplacementTarget) or not target.procedure.runs_learner_pod:
+            return {}
+        read = partial(learner_pod_of, self.tools, target.user_cluster, target.replica, target.container)
+        found = (await answer_of(read)).value
+        return {target.replica: found["metadata"]["name"]} if found else {}
 
     async def may_serve(self, place: Place, pod: Object) -> bool:
         """Whether the pod's member may be serving: it answers or denies, or it runs and cannot be queried.
@@ -213,6 +224,12 @@ class Survivors(EtcdClient):
         for pod, status in health.statuses.items():
             if status.leader_id == NOBODY:
                 raise NotYet(f"survivor {pod} has no leader right now")
+
+
+async def learner_pod_of(tools: Toolbox, namespace: str, replica: str, container: str) -> Object | None:
+    """Return the replica's learner Pod, if etcd runs in that Pod."""
+    found = await tools.cluster.get(POD, learner_pod_name(replica), namespace)
+    return found if found and container_runs(found, container) else None
 
 
 def pods_of_survivors(target: ReplacementTarget) -> list[str]:

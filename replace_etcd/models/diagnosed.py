@@ -67,6 +67,8 @@ class Diagnosed(Message):
     """Why a cluster may be missing from `etcds`."""
     not_read: list[str] = []
     """Evidence that could not be read."""
+    held: IfSet[WayOut | None] = None
+    """If the namespace has no etcd any more: the pod that a replacement still holds there, and what to do."""
     made_at: datetime
 
     def having(self, state: State) -> list[DiagnosedEtcd]:

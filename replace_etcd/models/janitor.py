@@ -97,6 +97,8 @@ class RestoreResult(Shown):
     """The result: every record that was checked."""
 
     records: list[Restored] = []
+    let_go: IfSet[str] = ""
+    """If the etcd is being deleted: what is deleted, and which pods were released."""
 
 
 class Search(Message):
@@ -112,6 +114,8 @@ class RecordsFound(StepResult):
 
     records: list[Restored] = []
     admin_cluster: str = ""
+    is_deleted: IfSet[bool] = False
+    """Whether an etcd of the one user cluster is being deleted, while a run holds its pods or has its record."""
 
 
 class TakeOverInput(Message):

@@ -187,6 +187,12 @@ class StepResult(Message):
     """etcd's health, from a step after which a run holds or ends."""
 
 
+class Deletion(StepResult):
+    """What is being deleted of an etcd: its namespace or its StatefulSet. Empty if the etcd stays."""
+
+    why: str = ""
+
+
 class EarlierChanges(StepResult):
     """After a workflow reset: the earlier run's target, how far that run came, and whether it can be rolled back."""
 

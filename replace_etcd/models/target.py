@@ -284,6 +284,8 @@ class ProcedurePart(Message):
     """Whether the image has start scripts that change members, which the learner Pod skips."""
     member_labels: IfSet[dict[str, str]] = {}
     """The labels of etcd's pods, for a utility Pod that takes the place of the held pod. In `Plan.for_steps`."""
+    revisions: IfSet[dict[str, str]] = {}
+    """By pod, the StatefulSet's revision that each survivor runs. In `Plan.for_steps`."""
     shares_node: IfSet[bool] = False
     """Whether a survivor is on the node that the runbook cordons. In `Plan.for_steps`."""
 

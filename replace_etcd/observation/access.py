@@ -66,7 +66,9 @@ async def try_other_accesses(
 
     async def ask(access: EtcdctlAccess, pods: Collection[str]) -> ClusterHealth:
         place = replace(ReachedBy.of(asked), etcdctl=access)
-        return await read_statuses(EtcdClient(tools), place, pods, seconds=seconds)
+        return await read_statuses(
+            EtcdClient(tools, learner_pods=asked.learner_pods), place, pods, seconds=seconds
+        )
 
     if not asked.health.denied:
         said = [answer.words for answer in asked.health.silent.values()]

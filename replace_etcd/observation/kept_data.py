@@ -55,7 +55,7 @@ async def find_kept_data(tools: Toolbox, observed: Observation, member: MemberEv
     async def execute(*command: str) -> CommandResult | None:
         try:
             return await tools.cluster.execute(
-                observed.namespace, member.name, member.container, list(command), seconds=READ_SECONDS
+                observed.namespace, member.runs_in, member.container, list(command), seconds=READ_SECONDS
             )
         except OutcomeUnknown as error:
             if NO_PROGRAM not in str(error):

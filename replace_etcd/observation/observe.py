@@ -26,6 +26,7 @@ from replace_etcd.models.plan import Check
 from replace_etcd.observation import replica
 from replace_etcd.observation.access import ReachedBy, try_other_accesses
 from replace_etcd.observation.files import read_certificates
+from replace_etcd.observation.learner_pods import with_learner_pods
 from replace_etcd.observation.namespace import read_options
 from replace_etcd.observation.outsiders import with_comparisons
 from replace_etcd.observation.value import MajorityView, MemberEvidence, Observation, of_objects
@@ -95,7 +96,6 @@ async def observe(
     database.
     """
     cluster = tools.cluster
-    etcd = EtcdClient(tools)
     access = objects.etcdctl or accesses(objects.container, tools.settings, objects.namespace)[0]
     objects = replace(objects, etcdctl=access)
     if only is not None:
@@ -115,7 +115,8 @@ async def observe(
             if isinstance(client, Check):
                 asked = replace(asked, why_no_trial_client=client)
             else:
-                asked = await _ask(etcd, replace(asked, trial_client=client), limits.answer)
+                asked = await _ask(tools, replace(asked, trial_client=client), limits.answer)
+        etcd = EtcdClient(tools, learner_pods=asked.learner_pods)
         observed = await _with_causes(cluster, await _ask_silent_again(etcd, asked, limits))
         if observed.health.leader is None:
             # Raises if the API server is unreachable, so that its outage is not reported as a lost quorum.
@@ -125,7 +126,7 @@ async def observe(
             break
         await asyncio.sleep(limits.pause)
         members = [MemberEvidence(each.name, each.container, each.pod) for each in observed.members]
-        asked = await _ask(etcd, replace(asked, members=members), limits.answer)
+        asked = await _ask(tools, replace(asked, members=members), limits.answer)
         is_first = False
     majority, observed = await gather(_ask_majority(etcd, observed), _with_the_rest(cluster, observed))
     observed = await with_comparisons(etcd, replace(observed, majority=majority))
@@ -135,15 +136,21 @@ async def observe(
 async def _ask_first(
     tools: Toolbox, objects: Observation, only: Collection[str] | None, limits: WaitLimits
 ) -> Observation:
-    asked = await _ask(EtcdClient(tools), objects, limits.answer, only)
+    asked = await _ask(tools, objects, limits.answer, only)
     return await try_other_accesses(tools, asked, limits.answer, after_silence=only is None)
 
 
 async def _ask(
-    etcd: EtcdClient, observed: Observation, seconds: float, only: Collection[str] | None = None
+    tools: Toolbox, observed: Observation, seconds: float, only: Collection[str] | None = None
 ) -> Observation:
+    observed = await with_learner_pods(tools, observed)
+    etcd = EtcdClient(tools, learner_pods=observed.learner_pods)
     asked_at = time.monotonic()
-    pods = [each.name for each in observed.members if each.pod] if only is None else only
+    pods = (
+        [each.name for each in observed.members if each.pod]
+        if only is None
+        else [*only, *observed.learner_pods]
+    )
     health = await read_statuses(
         etcd, ReachedBy.of(observed), pods, seconds=seconds, tries=TRIES if only is None else 1
     )

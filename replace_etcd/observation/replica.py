@@ -60,7 +60,7 @@ async def collect_member(
 
 async def recent_log(cluster: AdminCluster, namespace: str, member: MemberEvidence) -> Logs:
     """Return the log of a member that serves: only the log shows a slow disk."""
-    read = partial(cluster.read_log, namespace, member.name, member.container, lines=TAIL_LINES)
+    read = partial(cluster.read_log, namespace, member.runs_in, member.container, lines=TAIL_LINES)
     log = await _log(partial(read, since_seconds=int(RECENTLY.total_seconds())))
     return Logs(log.value or "", unread=log.words, is_forbidden=isinstance(log.error, Forbidden))
 
@@ -176,7 +176,7 @@ async def _logs(cluster: AdminCluster, namespace: str, member: MemberEvidence) -
     has_ended = bool(status.get("lastState")) or (state.get("waiting") or {}).get("reason") == BACK_OFF
     if not has_ended and "running" not in state and "terminated" not in state:
         return Logs()
-    read = partial(cluster.read_log, namespace, member.name, status["name"], lines=TAIL_LINES)
+    read = partial(cluster.read_log, namespace, member.runs_in, status["name"], lines=TAIL_LINES)
     current, previous, recent = await gather(
         _log(read),
         _log(partial(read, previous=True), wanted=has_ended),

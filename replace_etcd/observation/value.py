@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 from typing import Self, TypeVar
 
 from replace_etcd.cluster import Object
-from replace_etcd.errors import ReplacementError
+from replace_etcd.errors import NotStarted, ReplacementError
 from replace_etcd.etcd.client_pod import TrialClient
 from replace_etcd.etcd.command_results import CommandOutcome, OutcomeKind
 from replace_etcd.etcd.etcdctl import NOBODY, Alarm, HashKv, MemberStatus, belongs_to
@@ -22,6 +22,7 @@ from replace_etcd.kubernetes.pods.member_pods import pod_names
 from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps, spec_as_started
 from replace_etcd.kubernetes.shapes.pod_template import container_index, expand, is_ready, option
 from replace_etcd.models.plan import Check, Member
+from replace_etcd.models.record import Record
 from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.runtime.certificates import Certificate
@@ -113,6 +114,15 @@ class MemberEvidence:
     unread: tuple[Unread, ...] = ()
     compared: Compared | None = None
     """Only of a member that answers outside the majority, and only in a full observation."""
+    is_held: bool = False
+    """Whether a replacement holds the pod."""
+    learner_pod: Object | None = None
+    """The Pod of ours in which the member runs while its own pod is held."""
+
+    @property
+    def runs_in(self) -> str:
+        """The name of the pod that has the member's process and log."""
+        return str(self.learner_pod["metadata"]["name"]) if self.learner_pod else self.name
 
     @property
     def status(self) -> MemberStatus | None:
@@ -166,7 +176,7 @@ class MemberEvidence:
 
     @property
     def _pod_status(self) -> Object:
-        return (self.pod or {}).get("status") or {}
+        return (self.learner_pod or self.pod or {}).get("status") or {}
 
 
 @dataclass(frozen=True)
@@ -228,8 +238,9 @@ class Observation:
     unread: tuple[Unread, ...] = ()
     unfinished_recovery: WayOut | None = None
     """How to continue the recovery that holds this etcd."""
-    unfinished_replacement: tuple[str, str] | None = None
-    """The replica and the workflow ID in the record of a replacement."""
+    unfinished_replacement: Record | None = None
+    deletion: str = ""
+    """What is being deleted of this etcd. Known only together with `unfinished_replacement`, and if a pod is held."""
     trial_client: TrialClient | None = None
     """The Pod that has repeated as root the commands that etcd denied."""
     why_no_trial_client: Check | None = None
@@ -253,6 +264,16 @@ class Observation:
     def pods(self) -> dict[str, Object]:
         """The pods that exist, by name."""
         return {each.name: each.pod for each in (*self.members, *self.former) if each.pod}
+
+    @property
+    def held(self) -> list[str]:
+        """The pods that a replacement holds."""
+        return [each.name for each in self.members if each.is_held]
+
+    @property
+    def learner_pods(self) -> dict[str, str]:
+        """By the name of a held pod, the Pod in which its member runs."""
+        return {each.name: each.runs_in for each in self.members if each.learner_pod}
 
     @property
     def managers(self) -> list[str]:
@@ -347,6 +368,12 @@ class Observation:
     def option_of(self, pod: str, name: str) -> str:
         """Return an etcd option as the pod template sets it for a pod; empty if the option is not set."""
         return expand(option(self.container, name) or "", self.container, pod, self.namespace)
+
+    def without_learner_pods(self) -> Self:
+        """Return the observation of the members' own pods, in which a member in a learner Pod is silent."""
+        silence = CommandOutcome[MemberStatus](error=NotStarted("the pod is held"))
+        members = [replace(m, learner_pod=None, answer=silence) if m.learner_pod else m for m in self.members]
+        return replace(self, members=members)
 
     def with_answers(self, health: ClusterHealth) -> Self:
         """Return the observation with newer answers of some members."""

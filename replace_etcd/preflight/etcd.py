@@ -11,6 +11,7 @@ from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis
 from replace_etcd.models.plan import Check, introduced
 from replace_etcd.models.target import EtcdctlAccess
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.observe import WaitLimits
 from replace_etcd.observation.value import MemberEvidence, Observation
 from replace_etcd.preflight.facts import Members, Unfinished
@@ -69,6 +70,17 @@ def check_defragmentation(observed: Observation) -> Check:
         " as during a defragmentation"
     )
     return Check.refuse("defragmentation", evidence, REMEDIES[Cause.BUSY])
+
+
+def refuse_needed_learner_pod(observed: Observation) -> Check | None:
+    """Refuse if the quorum needs a voter in a learner Pod, because the hand-over stops that voter for some seconds."""
+    if not observed.has_majority or observed.without_learner_pods().has_majority:
+        return None
+    failed = diagnose(observed).failed
+    pods = ", ".join(observed.learner_pods.values())
+    evidence = f"etcd has a quorum only with the new voter in Pod {pods}, which the hand-over would stop"
+    way_out = WayOut.of(f"keep that Pod, and bring {' and '.join(each.pod for each in failed)} back")
+    return Check.refuse("hand-over", [evidence, *map(str, failed)], way_out.then_start_again())
 
 
 def refuse_without_majority(members: Members, diagnosis: EtcdDiagnosis) -> Check:

@@ -127,6 +127,7 @@ def _for_steps(target: ReplacementTarget) -> dict[str, Any]:
         "database_bytes",
         "pod_labels",
         "member_labels",
+        "revisions",
         "shares_node",
     }
     # With an image other than the vendor's, the approvals of release 0.2.0 include the security contexts.

@@ -1,4 +1,4 @@
-"""Kubernetes Events on the StatefulSet, so that `kubectl describe statefulset kube-etcd` shows the replacement.
+"""Kubernetes Events on the StatefulSet and on a held pod, so that `kubectl describe` shows the replacement.
 
 An Event is sent in the background for each phase that the record enters. Events are only informational, so a failure to
 create one is ignored.
@@ -10,12 +10,11 @@ from uuid import uuid4
 
 from temporalio import activity
 
-from replace_etcd.cluster import EVENT, Object
+from replace_etcd.cluster import EVENT, POD, STATEFUL_SET, Kind, Object
 from replace_etcd.models.kinds import phases_of
 from replace_etcd.models.notice import event_in_words
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.record import Record
-from replace_etcd.models.recovery import Target
 from replace_etcd.models.result import Outcome, one_line
 from replace_etcd.toolbox import Toolbox
 
@@ -59,7 +58,16 @@ def send_event(tools: Toolbox, record: Record, ended: Outcome | None = None) -> 
     message = f"{noun} of {record.replica} {text}{because} ({record.workflow_id}, run {record.run_id})"
     kind = "Warning" if stage in WARNINGS else "Normal"
     reason = noun.capitalize() + "".join(word.capitalize() for word in stage.value.split("_"))
-    event = _event(target, kind, reason, message[:LONGEST_MESSAGE])
+    metadata = {"name": target.stateful_set, "namespace": target.user_cluster, "uid": target.stateful_set_uid}
+    _send_later(tools, _event(STATEFUL_SET, metadata, kind, reason, message))
+
+
+def send_hold_event(tools: Toolbox, pod: Object, why: str) -> None:
+    """Send an Event that says why this pod is held; return at once."""
+    _send_later(tools, _event(POD, pod["metadata"], "Warning", "HeldForReplacement", why))
+
+
+def _send_later(tools: Toolbox, event: Object) -> None:
     task = asyncio.create_task(_send(tools, event))
     _sending.add(task)
     task.add_done_callback(_sending.discard)
@@ -73,23 +81,24 @@ async def _send(tools: Toolbox, event: Object) -> None:
         activity.logger.debug(f"no Event was written: {error}")
 
 
-def _event(target: Target, kind: str, reason: str, message: str) -> Object:
+def _event(about: Kind, metadata: Object, kind: str, reason: str, message: str) -> Object:
     stamp = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
-    name = target.stateful_set
+    name = metadata["name"]
+    namespace = metadata["namespace"]
     return {
         "apiVersion": EVENT.api_version,
         "kind": EVENT.kind,
-        "metadata": {"name": f"{name}.{uuid4().hex[:16]}", "namespace": target.user_cluster},
+        "metadata": {"name": f"{name}.{uuid4().hex[:16]}", "namespace": namespace},
         "involvedObject": {
-            "apiVersion": "apps/v1",
-            "kind": "StatefulSet",
+            "apiVersion": about.api_version,
+            "kind": about.kind,
             "name": name,
-            "namespace": target.user_cluster,
-            "uid": target.stateful_set_uid,
+            "namespace": namespace,
+            "uid": metadata["uid"],
         },
         "type": kind,
         "reason": reason,
-        "message": message,
+        "message": message[:LONGEST_MESSAGE],
         "source": {"component": COMPONENT},
         "firstTimestamp": stamp,
         "lastTimestamp": stamp,

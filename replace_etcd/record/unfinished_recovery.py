@@ -3,20 +3,17 @@
 Its etcd may look merely scaled to 0. Scaled up with only some volumes switched, it would run as two clusters.
 """
 
-from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
-from replace_etcd.cluster import CONFIG_MAP, Object
+from replace_etcd.cluster import Object
 from replace_etcd.errors import Forbidden, UnknownRecord
 from replace_etcd.kubernetes.edits.scale import is_stopped_by_recovery
-from replace_etcd.kubernetes.pods.member_pods import pod_names
 from replace_etcd.models.commands import ours
 from replace_etcd.models.phase import IRREVERSIBLE
 from replace_etcd.models.phase_tables import ADDITION, RESTORE
 from replace_etcd.models.record import Record
 from replace_etcd.models.recovery import RECORD_SUFFIX, Action
 from replace_etcd.models.way_out import WayOut
-from replace_etcd.observation.value import Observation
 from replace_etcd.record.node_holders import read_record
 from replace_etcd.toolbox import Toolbox
 
@@ -75,13 +72,3 @@ def how_to_continue(namespace: str, name: str, record: Record | None) -> WayOut:
     does = "finish it" if record is None or record.furthest in IRREVERSIBLE else "roll back and plan again"
     sentence = f"do not scale {name} yourself; {start} to {does}"
     return WayOut.of(sentence, command)
-
-
-async def with_unfinished_replacement(tools: Toolbox, observed: Observation) -> Observation:
-    """Return the observation with the replica that a replacement's record names; a plan reports a bad record."""
-    with suppress(Forbidden, KeyError, ValueError):
-        name = tools.settings.record.removesuffix(RECORD_SUFFIX)
-        found = await tools.cluster.get(CONFIG_MAP, name, observed.namespace)
-        if found and (record := Record.to_show(found["data"])).replica in pod_names(observed.stateful_set):
-            return replace(observed, unfinished_replacement=(record.replica, record.workflow_id))
-    return observed

@@ -75,6 +75,13 @@ def way_to_diagnose(namespace: str) -> WayOut:
     return WayOut.of("see what etcd needs now", ours("diagnose", user_cluster=namespace))
 
 
+def way_to_let_go(namespace: str) -> WayOut:
+    """Return the remedy for a held pod that keeps the deletion of its etcd from ending."""
+    return WayOut.of(
+        "release the held pod, so that the deletion can end", ours("take-over", namespace, reason="deleted")
+    )
+
+
 def with_diagnose(situation: Situation, namespace: str) -> Situation:
     """Add the remedy that leads to `diagnose`, unless another remedy has that command."""
     advice = way_to_diagnose(namespace)

@@ -1,5 +1,7 @@
-"""Runs the survey for `replace-etcd diagnose`: in the command's process, with the person's kubeconfig. Only reads."""
+"""Runs the survey for `diagnose` and `status`: in the command's process, with the person's kubeconfig. Only reads."""
 
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import cast
@@ -17,10 +19,12 @@ from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
 from replace_etcd.models.commands import ours
 from replace_etcd.models.diagnosed import Diagnosed, DiagnosedEtcd, DiagnosedMember, KeptData, State
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cure
+from replace_etcd.models.failure import as_line
 from replace_etcd.models.invalid import did_you_mean
 from replace_etcd.models.survey import SurveyedMember
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.kept_data import Kept, find_kept_data
+from replace_etcd.observation.reading import if_permitted
 from replace_etcd.observation.value import Observation
 from replace_etcd.runtime.gather import gather
 from replace_etcd.runtime.token_bucket import TokenBucket
@@ -30,6 +34,7 @@ from replace_etcd.survey.conclusions import urgency_key
 from replace_etcd.survey.hosted_etcds import Describe, some_of
 from replace_etcd.survey.many_etcds import ExaminedEtcd
 from replace_etcd.survey.ticket import evidence_for_ticket
+from replace_etcd.survey.unfinished import Unfinished, find_unfinished
 from replace_etcd.temporal.runs import ReplacementRuns
 from replace_etcd.toolbox import TemporalIdentity, Toolbox
 
@@ -62,6 +67,26 @@ async def survey_directly(
     overrides: Overrides | None = None,
 ) -> DirectSurvey:
     """Diagnose the etcd clusters of a namespace, or of all. An error of the API server ends up in `not_seen`."""
+    async with _tools_of_person(kubeconfig, settings, overrides) as tools:
+        try:
+            return await _survey(tools, namespace, describe)
+        except ReplacementError as error:
+            not_seen = [without_passwords(f"the cluster could not be read: {error}")]
+            return DirectSurvey(Diagnosed(etcds=[], not_seen=not_seen, made_at=datetime.now(UTC)), [])
+
+
+async def unfinished_directly(
+    kubeconfig: str | None, settings: Settings, namespace: str, overrides: Overrides | None = None
+) -> Unfinished | None:
+    """Return the unfinished replacement that the cluster shows in a namespace, whichever Temporal has its run."""
+    async with _tools_of_person(kubeconfig, settings, overrides) as tools:
+        return await find_unfinished(tools, namespace)
+
+
+@asynccontextmanager
+async def _tools_of_person(
+    kubeconfig: str | None, settings: Settings, overrides: Overrides | None
+) -> AsyncIterator[Toolbox]:
     try:
         bucket = TokenBucket(settings.api_qps, settings.api_burst)
         cluster = await connect(kubeconfig or default_kubeconfig(), settings.context, bucket, overrides)
@@ -69,11 +94,7 @@ async def survey_directly(
         raise NoKubeconfig(without_passwords(str(error))) from None
     no_runs = cast(ReplacementRuns, None)  # a survey asks Temporal nothing
     try:
-        tools = Toolbox(cluster, settings, TemporalIdentity("", ""), no_runs)
-        return await _survey(tools, namespace, describe)
-    except ReplacementError as error:
-        not_seen = [without_passwords(f"the cluster could not be read: {error}")]
-        return DirectSurvey(Diagnosed(etcds=[], not_seen=not_seen, made_at=datetime.now(UTC)), [])
+        yield Toolbox(cluster, settings, TemporalIdentity("", ""), no_runs)
     finally:
         await cluster.close()
 
@@ -91,8 +112,18 @@ async def _survey(tools: Toolbox, namespace: str | None, describe: Describe) -> 
         not_seen=[without_passwords(each) for each in not_seen],
         not_read=[without_passwords(each) for each in found.not_read],
         made_at=datetime.now(UTC),
+        held=await _held_without_etcd(tools, namespace) if namespace and not etcds else None,
     )
     return DirectSurvey(result, [each.evidence for each in etcds])
+
+
+async def _held_without_etcd(tools: Toolbox, namespace: str) -> WayOut | None:
+    """A held pod outlives its StatefulSet."""
+    found = await if_permitted(find_unfinished(tools, namespace))
+    if found is None:
+        return None
+    (remedy,) = found.account.remedies
+    return remedy.model_copy(update={"sentence": as_line(found.account.description, remedy.sentence)})
 
 
 async def _kept_data(tools: Toolbox, found: ExaminedEtcd, *, in_detail: bool) -> dict[str, Kept]:

@@ -33,8 +33,8 @@ from replace_etcd.observation.value import STATUS, Logs, MemberEvidence, NodeEvi
 from replace_etcd.record.unfinished_recovery import (
     UnfinishedRecovery,
     unfinished_recovery,
-    with_unfinished_replacement,
 )
+from replace_etcd.record.unfinished_replacement import with_unfinished_replacement
 from replace_etcd.settings import Settings
 from replace_etcd.survey import conclusions
 from replace_etcd.toolbox import Toolbox

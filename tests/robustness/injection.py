@@ -240,7 +240,7 @@ class FaultyRun(ABC):
             if call.activity == cell.row.activity:
                 begun = begun or is_effect(call)
                 return False
-            return begun and bool(call.namespace) and call.activity != "stand_guard"
+            return begun and bool(call.namespace) and call.activity not in ("stand_guard", "look_after_etcd")
 
         return matches
 

@@ -27,6 +27,7 @@ WITHIN = 1800.0
 ELSEWHERE = {
     "request_cancellation": "asks Temporal, and nothing on the wire",
     "protect_stuck_replacement": "the janitor has tests of its own",
+    "let_go_of_deleted_etcd": "leaves no etcd to judge; tests/e2e/test_whole_etcd.py gives it faults",
     "delete_old_data": "needs a log, which the model lacks; comes after the verification, and may be left undone",
     **dict.fromkeys(
         ("stop_rollouts", "recreate_failed_pod", "adopt_replaced_pod"),

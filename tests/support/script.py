@@ -91,6 +91,8 @@ VOTERS = [
     for n, i in enumerate("abc")
 ]
 BACKUP = Backup(manifest={"metadata": {"name": "kube-etcd-pdb"}, "spec": {"minAvailable": 2}})
+BESIDE_THE_STEPS = "look_after_etcd"
+"""It has no fixed place among the calls."""
 
 
 class Script:
@@ -147,8 +149,9 @@ class Script:
         name = activity.info().activity_type
         input = activity.payload_converter().from_payload(arguments[0].payload, dict)
         is_step = name not in REPORTING
-        if is_step:
+        if is_step and name != BESIDE_THE_STEPS:
             self.calls.append(name)
+        if is_step:
             self.inputs[name] = input
         if name in self.waits:
             self.begun[name].set()

@@ -1,4 +1,4 @@
-"""The two exceptions that interrupt a run: a requested stop, and a step that has failed after all retries."""
+"""The exceptions that interrupt a run: a requested stop, a step that has failed after all retries, and a halt."""
 
 from contextlib import suppress
 
@@ -21,6 +21,10 @@ class Stopped(Exception):
     """Somebody has stopped the run while it could still be rolled back."""
 
     failure = Failure(cause="")
+
+
+class Halted(Exception):
+    """The run has nothing left to act on, so it neither rolls back nor holds. The message says why."""
 
 
 class StepFailed(Exception):

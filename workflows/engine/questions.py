@@ -164,6 +164,6 @@ class Questions(Asker):
         return answers
 
     def _or_stopped(self, answered: Callable[[], bool]) -> Callable[[], bool]:
-        """A request to stop also ends a wait, unless that request is older than the question."""
+        """A halt also ends a wait, and so does a request to stop, unless that request is older than the question."""
         before = self._steps.stops
-        return lambda: answered() or self._steps.stops > before
+        return lambda: answered() or self._steps.stops > before or self._steps.halted is not None

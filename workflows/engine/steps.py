@@ -13,7 +13,7 @@ from temporalio.workflow import ActivityCancellationType
 
 from workflows.engine import versions
 from workflows.engine.activities import Activity, InputT, ResultT, Timeouts, config_of, timeouts_of
-from workflows.engine.errors import StepFailed, Stopped, failure_of
+from workflows.engine.errors import Halted, StepFailed, Stopped, failure_of
 
 with workflow.unsafe.imports_passed_through():
     from replace_etcd.compat.stored_failures import failure_in
@@ -66,6 +66,8 @@ class StepRunner:
         self.final_errors = FINAL
         """The errors that are not retried before the point of no return."""
         self.final_errors_afterwards = ALWAYS_FINAL
+        self.halted: Halted | None = None
+        """What every step raises from now on."""
         self._point_of_no_return = point_of_no_return
         self._changed = changed
         self._noted = noted
@@ -120,6 +122,13 @@ class StepRunner:
         """Stop after the running step, or interrupt that step if it waits; only while a rollback is possible."""
         self.stops += 1
         if self._running is not None and self._running_is_interruptible and self.can_roll_back:
+            self._running.cancel()
+
+    def halt(self, why: str) -> None:
+        """Interrupt the running step or the open question, and run no further step, not even a compensation."""
+        self.halted = Halted(why)
+        self.etcd = None
+        if self._running is not None:
             self._running.cancel()
 
     async def run_read_only(
@@ -192,6 +201,8 @@ class StepRunner:
         timeouts: Timeouts,
         final: Sequence[str],
     ) -> ResultT:
+        if self.halted:
+            raise self.halted
         name = activity.__name__
         options = options_of(activity)
         summary = summary or options.summary_of(input)
@@ -207,10 +218,11 @@ class StepRunner:
         try:
             result: ResultT = await self._running
         except ActivityError as error:
-            raise self._note_failure(name, summary, error) from error
+            failure = self._note_failure(name, summary, error)
+            raise self.halted or failure from error
         except asyncio.CancelledError:  # the activity was cancelled before Temporal had scheduled it
-            if self.stop_requested:
-                raise Stopped from None
+            if self.halted or self.stop_requested:
+                raise self.halted or Stopped from None
             raise
         finally:
             self._running = None

@@ -100,6 +100,11 @@ def members_are_handed_over() -> bool:
     return workflow.patched("members-are-handed-over")
 
 
+def etcd_is_looked_after() -> bool:
+    """Whether a run in place creates the survivors' pods that are held back, and notices a deletion of the etcd."""
+    return workflow.patched("the-etcd-is-looked-after")
+
+
 def mark_earlier_changes_inherited() -> None:
     """Mark that the run takes responsibility for what earlier runs have changed or sent."""
     workflow.deprecate_patch("nothing-begun-is-forgotten")

@@ -50,6 +50,9 @@ rules:
   - apiGroups: [""]
     resources: [services, configmaps]
     verbs: [get]
+  - apiGroups: [apps]
+    resources: [controllerrevisions]  # a survivor's pod that OrderedReady holds back gets its former template
+    verbs: [get]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

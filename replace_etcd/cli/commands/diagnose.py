@@ -11,7 +11,7 @@ from replace_etcd import __version__
 from replace_etcd.cli import invocation, options, requests
 from replace_etcd.cli.exits import CliError, Exit, async_command, print_message
 from replace_etcd.cli.render.diagnose import as_json_text, print_diagnosed
-from replace_etcd.cli.render.text import print_json
+from replace_etcd.cli.render.text import lines_of_remedy, new_console, print_json, print_lines
 from replace_etcd.models.diagnosed import Diagnosed, State
 from replace_etcd.models.internal import without_internal_fields
 from replace_etcd.models.invalid import invalid_setting
@@ -51,6 +51,8 @@ async def diagnose(
         print_json(json.loads(as_json_text(found.result)))
     else:
         print_diagnosed(found.result)
+        if held := found.result.held:
+            print_lines(new_console(), lines_of_remedy(held))
     for note in (*found.result.not_read, *found.result.not_seen):
         print_message(note)
     if report is not None:

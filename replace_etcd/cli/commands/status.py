@@ -1,23 +1,27 @@
 """`replace-etcd watch` and `status`: the progress of a running replacement, or the outcome of an ended one."""
 
+import os
 from contextlib import closing
 from dataclasses import replace
 from typing import Annotated
 
 import typer
-from temporalio.client import WorkflowExecutionStatus
+from temporalio.client import Client, WorkflowExecutionStatus
 
 from replace_etcd.audit.views import ReplacementDetails
-from replace_etcd.cli import attend, completion, connection, options
+from replace_etcd.cli import attend, completion, connection, invocation, options
 from replace_etcd.cli.exits import CliError, Exit, async_command, print_message
 from replace_etcd.cli.follow import follow, report_ending
 from replace_etcd.cli.render import json_output
 from replace_etcd.cli.render.progress import Narrator, ProgressView
 from replace_etcd.cli.render.replacements import print_ending, print_status
-from replace_etcd.cli.render.text import new_console
+from replace_etcd.cli.render.text import lines_of_failure, new_console, print_lines
+from replace_etcd.errors import ReplacementError
 from replace_etcd.models.phase import Phase
+from replace_etcd.models.record import Record, may_be_same_temporal
+from replace_etcd.runs.answers import user_cluster_of
 from replace_etcd.runs.view import FoundRun, read_run
-from replace_etcd.temporal import replacements
+from replace_etcd.temporal import any_id, replacements, service
 from replace_etcd.temporal.search_attributes import PHASE
 
 Name = Annotated[str, options.run_name(completion.user_clusters)]
@@ -58,9 +62,20 @@ async def watch(*, name: Name, verbose: Verbose = False, as_json: options.AsJson
 @options.with_temporal_options
 @async_command()
 async def status(*, name: Name, verbose: Verbose = False, as_json: options.AsJson = False) -> int:
-    """Show the state of a replacement or a recovery, or its outcome if it has ended; exit code 0 in both cases."""
+    """Show the state of a replacement or a recovery, or its outcome if it has ended; exit code 0 in both cases.
+
+    An unfinished replacement whose run is on another machine is shown from its record in the cluster.
+    """
     async with connection.connect_without_worker() as (client, session):
-        described = await connection.describe(client, name)
+        try:
+            described = await connection.describe(client, name)
+        except connection.NoSuchRun:
+            if await _show_run_elsewhere(name, as_json=as_json):
+                return Exit.OK
+            raise
+        is_history = described.status is not WorkflowExecutionStatus.RUNNING
+        if session and is_history and await _show_run_elsewhere(name, as_json=as_json, besides=client):
+            return Exit.OK
         found = FoundRun(described.id, described.run_id, described, None)
         # A worker that answered a query of a suspended run would also advance that run.
         suspension, has_worker = "", False
@@ -80,6 +95,36 @@ async def status(*, name: Name, verbose: Verbose = False, as_json: options.AsJso
         if run.ending:
             report_ending(run.ending)
     return Exit.OK
+
+
+async def _show_run_elsewhere(name: str, *, as_json: bool, besides: Client | None = None) -> bool:
+    """Show the unfinished replacement of the namespace, unless the Temporal `besides` has its run; False if none."""
+    namespace = user_cluster_of(name)
+    has_kubeconfig = invocation.is_local() or invocation.is_kubectl()
+    if not has_kubeconfig or any_id.UUID.fullmatch(namespace) or not replacements.is_user_cluster(namespace):
+        return False
+    from replace_etcd.survey.direct import NoKubeconfig, unfinished_directly  # noqa: PLC0415 - slow to import
+
+    try:
+        kubeconfig = os.environ.get("KUBECONFIG")
+        found = await unfinished_directly(
+            kubeconfig, connection.settings(), namespace, invocation.current.overrides
+        )
+    except (NoKubeconfig, ReplacementError) as error:
+        print_message(f"the cluster cannot be asked for an unfinished replacement: {error}")
+        return False
+    record = found.record if found else None
+    if found is None or (besides and (record is None or await _has_run(besides, record))):
+        return False
+    if as_json:
+        json_output.print_json(json_output.run_elsewhere(record, found.account))
+    else:
+        print_lines(new_console(), lines_of_failure(found.account))
+    return True
+
+
+async def _has_run(client: Client, record: Record) -> bool:
+    return may_be_same_temporal(await service.cluster_id(client), record.temporal_cluster_id)
 
 
 def _audited(url: str, run_id: str) -> ReplacementDetails | None:

@@ -50,7 +50,8 @@ async def take_over(
 ) -> int:
     """Restore the objects that a replacement changed, if its Temporal is lost or it will not be finished.
 
-    A replacement that Temporal reports as running is refused. Exit codes:
+    If the namespace or the StatefulSet is being deleted, the held pod is released.
+    Otherwise a replacement that Temporal reports as running is refused. Exit codes:
     0 everything is restored, or left in a safe state; 2 bad input; 3 refused.
     """
     by = requested_by or options.login_name()
@@ -96,6 +97,9 @@ async def _start(client: Client, request: RestoreRequest, task_queue: str) -> Ha
 def _print_result(user_cluster: str, result: RestoreResult, *, as_json: bool) -> int:
     if as_json:
         print_json(result.model_dump(mode="json"))
+    if result.let_go:
+        print_message(result.let_go)
+        return Exit.OK
     if not result.records:
         print_message(f"nothing to take over: {user_cluster} has no record of a replacement")
         return Exit.REFUSED

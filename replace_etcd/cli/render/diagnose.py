@@ -39,7 +39,11 @@ HEALTH = {
 
 def as_json_text(found: Diagnosed) -> str:
     """Return the result as JSON, with the commands as this invocation needs them."""
-    return found.model_copy(update={"etcds": [*map(_for_programs, found.etcds)]}).model_dump_json(indent=2)
+    update = {
+        "etcds": [*map(_for_programs, found.etcds)],
+        "held": found.held and with_spelled_commands(found.held),
+    }
+    return found.model_copy(update=update).model_dump_json(indent=2)
 
 
 def _for_programs(etcd: DiagnosedEtcd) -> DiagnosedEtcd:

@@ -8,16 +8,26 @@ from contextlib import suppress
 
 from replace_etcd.cluster import POD, Object, Patch, gone
 from replace_etcd.errors import Conflict, NotYet
-from replace_etcd.kubernetes.edits.patches import ChangePermit, added, guarded_delete, guarded_patch
+from replace_etcd.kubernetes.edits.patches import (
+    ChangePermit,
+    added,
+    annotations_of,
+    guarded_delete,
+    guarded_patch,
+)
 from replace_etcd.kubernetes.waits import wait_for
 from replace_etcd.toolbox import Toolbox
 
 FINALIZER = "replace-etcd/keep-stopped"
+WHY_HELD = "replace-etcd/why-held"
 STOP_SECONDS = 60.0
 
 
-async def hold(tools: Toolbox, permit: ChangePermit, pod: Object) -> None:
-    """Stop this pod, and never its successor; `NotYet` if the pod has gone before it could be held."""
+async def hold(tools: Toolbox, permit: ChangePermit, pod: Object, why: str = "") -> None:
+    """Stop this pod, and never its successor; `NotYet` if the pod has gone before it could be held.
+
+    `why` becomes an annotation, for whoever finds the pod terminating.
+    """
     name, namespace, uid = (pod["metadata"][key] for key in ("name", "namespace", "uid"))
     is_gone = gone(uid)
 
@@ -25,7 +35,8 @@ async def hold(tools: Toolbox, permit: ChangePermit, pod: Object) -> None:
         # Kubernetes refuses a new finalizer once the pod terminates.
         if not found or is_gone(found) or has_finalizer(found) or "deletionTimestamp" in found["metadata"]:
             return []
-        return [added("/metadata/finalizers", [*_finalizers(found), FINALIZER])]
+        explained = [added("/metadata/annotations", annotations_of(found) | {WHY_HELD: why})] if why else []
+        return [added("/metadata/finalizers", [*_finalizers(found), FINALIZER]), *explained]
 
     now = await guarded_patch(tools, permit, POD, name, namespace, change=with_finalizer, found=pod)
     if not (is_gone(now) or is_held(now)):
@@ -45,7 +56,10 @@ async def release(tools: Toolbox, permit: ChangePermit, name: str, namespace: st
     def without_finalizer(found: Object | None) -> Patch:
         if found is None or not has_finalizer(found):
             return []
-        return [added("/metadata/finalizers", [each for each in _finalizers(found) if each != FINALIZER])]
+        patch = [added("/metadata/finalizers", [each for each in _finalizers(found) if each != FINALIZER])]
+        if WHY_HELD in annotations_of(found):  # the pod stays if the hold was interrupted before the deletion
+            patch.append({"op": "remove", "path": "/metadata/annotations/" + WHY_HELD.replace("/", "~1")})
+        return patch
 
     await guarded_patch(tools, permit, POD, name, namespace, change=without_finalizer)
 

@@ -31,6 +31,22 @@ class ChangePermit(Protocol):
         """Whether no change is in flight, so that none can still take effect."""
 
 
+class _Unfenced:
+    async def check_before_change(self) -> None:
+        pass
+
+    def settled(self) -> None:
+        pass
+
+    @property
+    def nothing_under_way(self) -> bool:
+        return False
+
+
+UNFENCED: ChangePermit = _Unfenced()
+"""The permit for a change that is safe whoever makes it, and however late."""
+
+
 def tested(path: str, value: object) -> dict[str, object]:
     """Return the JSON patch operation that fails the patch unless the path has this value."""
     return {"op": "test", "path": path, "value": value}

@@ -10,6 +10,7 @@ replacement at that moment. A pod runs the hook of its own spec, so the pod that
 from replace_etcd.cluster import POD, STATEFUL_SET, Object, Patch
 from replace_etcd.errors import PreconditionFailed
 from replace_etcd.kubernetes import kubectl_commands
+from replace_etcd.kubernetes.edits.held_pod import has_finalizer
 from replace_etcd.kubernetes.edits.patches import added, replaced
 from replace_etcd.kubernetes.ordinals import is_below_partition
 from replace_etcd.kubernetes.shapes.flag_in_config_map import flag_in_config_map_of, is_in_config_map
@@ -113,10 +114,18 @@ async def pods_of(tools: Toolbox, stateful_set: Object) -> list[Object]:
 
 
 def owned_pods(pods: list[Object], stateful_set: Object) -> list[Object]:
-    """Return those of the pods that the StatefulSet owns, sorted by name."""
-    uid = stateful_set["metadata"]["uid"]
-    owned = [p for p in pods if any(o["uid"] == uid for o in p["metadata"].get("ownerReferences") or [])]
-    return sorted(owned, key=lambda pod: str(pod["metadata"]["name"]))
+    """Return those of the pods that the StatefulSet owns, sorted by name.
+
+    A held pod counts by its name: a StatefulSet that was created again adopts no pod that is terminating.
+    """
+    metadata = stateful_set["metadata"]
+
+    def is_owned(pod: Object) -> bool:
+        if has_finalizer(pod):
+            return bool(pod["metadata"]["name"].rpartition("-")[0] == metadata["name"])
+        return any(owner["uid"] == metadata["uid"] for owner in pod["metadata"].get("ownerReferences") or [])
+
+    return sorted(filter(is_owned, pods), key=lambda pod: str(pod["metadata"]["name"]))
 
 
 def revision_of(pod: Object) -> str | None:

@@ -10,6 +10,8 @@ from replace_etcd.cluster import Object
 from replace_etcd.errors import Forbidden, NotYet, PreconditionFailed
 from replace_etcd.kubernetes.edits.cordon import must_be_unscheduled
 from replace_etcd.kubernetes.edits.held_pod import FINALIZER, is_held
+from replace_etcd.kubernetes.edits.stateful_set import revision_of
+from replace_etcd.kubernetes.ordinals import partition_of
 from replace_etcd.kubernetes.placement.resources import fits_quota_without
 from replace_etcd.kubernetes.placement.scheduling import labels_of
 from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
@@ -78,6 +80,7 @@ class PlannedInPlace(PlannedProcedure):
 
     def check_managers(self, manifest: Manifest) -> list[Check]:
         checks = [Check.ok(controllers.MANAGER, "in place nothing is edited")]
+        checks.append(_check_rollouts(manifest))
         if owners := controllers.unknown_owners(manifest):
             evidence = f"{owners} owns {manifest.name}, and may restart pods or change etcd's members"
             way_out = "if its controller does either, pause it until the replacement has ended"
@@ -164,7 +167,12 @@ class PlannedInPlace(PlannedProcedure):
         return []
 
     def target_fields(self, manifest: Manifest, failure: Failure, node: ReplicaNode) -> dict[str, Any]:
-        return {"in_place": True, "member_labels": labels_of(manifest.stateful_set["spec"]["template"])}
+        survivors = manifest.pods_of(failure.survivors)
+        return {
+            "in_place": True,
+            "member_labels": labels_of(manifest.stateful_set["spec"]["template"]),
+            "revisions": {name: revision_of(pod) or "" for name, pod in survivors.items()},
+        }
 
     def actions(
         self, request: ReplacementRequest, target: ReplacementTarget, *, has_backup: bool
@@ -190,6 +198,25 @@ class PlannedInPlace(PlannedProcedure):
             must_be_unscheduled(pod, target)
         elif not is_held(pod):
             raise PreconditionFailed(f"somebody has let pod {target.replica} start again")
+
+
+def _check_rollouts(manifest: Manifest) -> Check:
+    """Nothing is edited in place, so nothing keeps a rollout that somebody starts from the survivors."""
+    name = "change of the pod template"
+    spec = manifest.stateful_set["spec"]
+    strategy = spec.get("updateStrategy") or {}
+    if strategy.get("type") == "OnDelete" or partition_of(strategy) >= manifest.replicas:
+        return Check.ok(name, "the update strategy restarts no pod")
+    if spec.get("podManagementPolicy") != "Parallel":
+        return Check.ok(
+            name, "with OrderedReady, a rollout would restart the survivors only after the hand-over"
+        )
+    evidence = (
+        "a change of the pod template during the run would restart a survivor while a member is missing"
+    )
+    return Check.warn(
+        name, evidence, f"do not upgrade, restart or sync {manifest.name} until the run has ended"
+    )
 
 
 def _actions_on_same_volume(target: ReplacementTarget) -> list[Line]:

@@ -1,7 +1,7 @@
 """The second stage: observes the etcd, and checks that a majority serves and that exactly one member has failed."""
 
 from contextlib import AsyncExitStack
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 
 from replace_etcd.diagnosis.judge import diagnose
@@ -41,6 +41,7 @@ from replace_etcd.preflight.procedure import PlannedProcedure
 from replace_etcd.preflight.stages.certificates import find_certificates
 from replace_etcd.preflight.stages.objects import ExaminedObjects
 from replace_etcd.preflight.trials import client_pod
+from replace_etcd.preflight.trials.held_back import bring_back_held_back
 from replace_etcd.preflight.trials.pods import await_missing_pods
 from replace_etcd.step import report_progress
 
@@ -99,11 +100,17 @@ async def examine_members(
     patience = partial(_patience, is_resumed=objects.unfinished.record is not None)
     as_root = partial(_start_client_pod, attempt, objects, until_the_end)
     try:
+        of_survivors = await bring_back_held_back(attempt, objects.manifest, objects.unfinished)
         manifest = objects.manifest.with_pods(await await_missing_pods(attempt.tools, objects.manifest))
         observed = await observe(attempt.tools, manifest.objects, LIMITS, patience=patience, as_root=as_root)
     except ReplacementError as error:
         return Unidentified([attempt.refusal_for(NAME, error)])
-    return await judge_members(attempt, manifest, objects.procedure, objects.unfinished, observed)
+    if refusal := etcd.refuse_needed_learner_pod(observed):
+        return Unidentified([*of_survivors, refusal], objects.procedure.members_of(observed))
+    # The member of a held pod is the one whose replacement continues, wherever that member runs.
+    observed = observed.without_learner_pods()
+    found = await judge_members(attempt, manifest, objects.procedure, objects.unfinished, observed)
+    return replace(found, checks=[*of_survivors, *found.checks])
 
 
 def _patience(observed: Observation, limits: WaitLimits, *, is_resumed: bool) -> float:

@@ -8,7 +8,7 @@ import activities
 from replace_etcd.models.step_words import STEP_WORDS
 
 WITHOUT_A_RUN = {"audit_log", "discovery", "doctor", "etcd_health", "janitor", "notifications", "runs"}
-IN_THE_BACKGROUND = {"stand_guard", "let_survivors_start"}
+IN_THE_BACKGROUND = {"stand_guard", "let_survivors_start", "look_after_etcd", "let_go_of_deleted_etcd"}
 
 
 def test_every_step_of_a_replacement_or_a_recovery_has_words():

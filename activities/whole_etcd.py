@@ -1,0 +1,105 @@
+"""Looks after the etcd around a replacement in place: the survivors' pods, and the deletion of the whole etcd."""
+
+import asyncio
+from datetime import timedelta
+from functools import partial
+
+from temporalio import activity
+from temporalio.exceptions import ApplicationError, ApplicationErrorCategory
+
+from activities import Activities
+from replace_etcd.cluster import POD, Object
+from replace_etcd.errors import ClusterError, NotYet, Unreachable
+from replace_etcd.kubernetes.deletion import why_deleted
+from replace_etcd.kubernetes.edits.held_pod import has_finalizer
+from replace_etcd.kubernetes.edits.stateful_set import revision_of
+from replace_etcd.kubernetes.placement.resources import has_ended
+from replace_etcd.models.janitor import Search
+from replace_etcd.models.steps import Deletion, NodeGuardInput
+from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.record.letting_go import find_deleted, let_go
+from replace_etcd.record.unfinished_replacement import bring_back_survivors, readable_record
+from replace_etcd.runtime.gather import first_of
+from replace_etcd.step import FIRST, HOUR, MONTH, report_progress, step
+
+TURN_SECONDS = 300.0
+"""After this long the guard gives up its slot of the worker for a moment: a step of the same run may need a slot."""
+PAUSE_SECONDS = 0.5
+NEXT_TURN = timedelta(milliseconds=100)
+
+
+class WholeEtcdActivities(Activities):
+    """The guard that runs beside the steps in place, and the step that follows if that guard ends."""
+
+    @step("look after the survivors of {target.stateful_set}", attempt=HOUR, total=12 * MONTH, waits=True)
+    async def look_after_etcd(self, input: NodeGuardInput) -> Deletion:
+        """Create each survivor's pod that the StatefulSet holds back. Returns only if the etcd is being deleted.
+
+        Each turn is an attempt, and so adds no event to the history.
+        """
+        turn = asyncio.sleep(TURN_SECONDS)
+        if why := await first_of(
+            self._until_deleted(input.target), turn, activity.wait_for_worker_shutdown()
+        ):
+            return Deletion(why=why)
+        raise ApplicationError(
+            "the guard continues in its next attempt",
+            type=NotYet.__name__,
+            category=ApplicationErrorCategory.BENIGN,
+            next_retry_delay=NEXT_TURN,
+        )
+
+    @step("let go of the etcd in {user_cluster}", attempt=60, total=300, priority=FIRST)
+    async def let_go_of_deleted_etcd(self, search: Search) -> Deletion:
+        """Release the pods that keep a deletion from ending. Idempotent, and changes nothing of an etcd that stays."""
+        namespace = search.user_cluster or ""
+        found = await find_deleted(self._tools, namespace)
+        for each in found:
+            await let_go(self._tools, namespace, each)
+        held = ", ".join(pod for each in found for pod in each.held)
+        note = f"released {held}, so the deletion can end" if held else "no pod is held"
+        return Deletion(why=found[0].why if found else "", note=note)
+
+    async def _until_deleted(self, target: ReplacementTarget) -> str:
+        """Only the pods are watched: every deletion of the etcd begins with them."""
+        namespace = target.user_cluster
+        watch = partial(self._tools.cluster.wait_for, POD, seconds=HOUR)
+        revisions: dict[str, str] = {}
+        is_lost = partial(_is_lost, revisions=revisions)
+        while True:
+            try:
+                await first_of(*(watch(pod, namespace, is_lost) for pod in target.member_pods))
+                record = await readable_record(self._tools, namespace)
+                # Once a member is replaced, the record names it among the survivors of the next member.
+                target = (record and record.target) or target
+                if why := await why_deleted(
+                    self._tools, namespace, target.stateful_set, target.stateful_set_uid
+                ):
+                    return why
+                if not (record and record.taken_by_hand):
+                    await self._bring_back(target, revisions)
+            except (ClusterError, Unreachable) as error:
+                report_progress(error.failure.prefixed("the survivors' pods cannot be watched"))
+            await asyncio.sleep(PAUSE_SECONDS)
+
+    async def _bring_back(self, target: ReplacementTarget, revisions: dict[str, str]) -> None:
+        creation = await bring_back_survivors(self._tools, target, revisions)
+        if creation.created:
+            activity.logger.info(str(creation))
+        if creation.created or creation.failures:
+            report_progress(str(creation))
+
+
+def _is_lost(pod: Object | None, revisions: dict[str, str]) -> bool:
+    """Whether a member's pod is gone or going, and not by the hold. Notes the revision of a pod that stays.
+
+    The revision of a pod that crashes is forgotten: whoever deletes such a pod wants it to get a corrected template.
+    """
+    if has_finalizer(pod):
+        return False
+    if pod is None or has_ended(pod) or "deletionTimestamp" in pod["metadata"]:
+        return True
+    statuses = (pod.get("status") or {}).get("containerStatuses") or []
+    crashes = any(each.get("restartCount") and not each.get("ready") for each in statuses)
+    revisions[pod["metadata"]["name"]] = "" if crashes else revision_of(pod) or ""
+    return False

@@ -1,0 +1,83 @@
+"""Explains what an unfinished replacement does to the pods, and how anybody continues it on any machine. No I/O."""
+
+from replace_etcd.diagnosis.pod import Finding
+from replace_etcd.kubernetes.edits.held_pod import FINALIZER
+from replace_etcd.kubernetes.held_back_pods import held_back
+from replace_etcd.kubernetes.pods.member_pods import claim_names
+from replace_etcd.models.commands import ours
+from replace_etcd.models.etcd_diagnosis import Cause
+from replace_etcd.models.record import Record
+from replace_etcd.models.way_out import WayOut
+from replace_etcd.observation.replica import STORAGE
+from replace_etcd.observation.value import MemberEvidence, Observation
+
+DNS_CACHES = "its peers may have its former address until their DNS cache expires, so do not delete the pod"
+OF_STALE_DNS = (Cause.NETWORK, Cause.CERTIFICATE)
+"""How a stale address shows: the peers do not reach the member, and reject its certificate for the new address."""
+
+
+def way_to_continue(
+    namespace: str, replica: str, record: Record | None, *, may_ask_temporal: bool = True
+) -> WayOut:
+    """Return how a replacement is finished. `start` itself names `take-over` if another machine has the run."""
+    unfinished = f"the replacement of {replica} has not finished"
+    if record and record.outcome is None and not record.held_by and may_ask_temporal:
+        # By its ID, since the newest run may be a refused recovery.
+        return WayOut.of(f"{unfinished}; see where it stands", ours("status", record.workflow_id))
+    sentence = f"{unfinished}; continue it"
+    if record and record.outcome is None:
+        driver = f"the command of {record.held_by}" if record.held_by else "its worker"
+        sentence = f"{unfinished}; unless {driver} still runs, continue it"
+    return WayOut.of(sentence, ours("start", user_cluster=namespace, stateful_set=replica.rpartition("-")[0]))
+
+
+def continuation(observed: Observation) -> WayOut | None:
+    """Return how the replacement of this etcd is finished; None if neither a record nor a held pod shows one."""
+    record = observed.unfinished_replacement
+    replica = record.replica if record else next(iter(observed.held), "")
+    return way_to_continue(observed.namespace, replica, record) if replica else None
+
+
+def held_back_by_replacement(observed: Observation) -> dict[str, str]:
+    """Return the members' pods that a continued replacement would create, each with the pod that holds it back."""
+    record = observed.unfinished_replacement
+    target = record.target if record else None
+    if not observed.held and not (target and target.procedure.holds_pod):
+        return {}
+    return {
+        pod: awaited
+        for pod, awaited in held_back(observed.stateful_set, observed.pods).items()
+        if not (target and pod in target.replicas) and _has_claims(observed, observed.member(pod))
+    }
+
+
+def why_stopped(member: MemberEvidence, observed: Observation) -> Finding | None:
+    """Return the finding if the replacement itself is why a member does not answer."""
+    if member.is_held and member.learner_pod:
+        return Finding(
+            Cause.STARTING, f"runs in Pod {member.runs_in} of its replacement, and does not answer yet"
+        )
+    if member.is_held:
+        text = f"is stopped for its replacement: the finalizer {FINALIZER} keeps the pod, and has to stay"
+        return Finding(Cause.TERMINATING, text)
+    if awaited := held_back_by_replacement(observed).get(member.name):
+        text = f"has no pod: with OrderedReady the StatefulSet waits for {awaited}, so the replacement creates the pod"
+        return Finding(Cause.NO_POD, text)
+    return None
+
+
+def way_past_stale_dns(cause: Cause) -> WayOut | None:
+    """Return the remedy for a new member that its peers do not accept. A new pod would get yet another address."""
+    if cause not in OF_STALE_DNS:
+        return None
+    lasting = "the network between the members" if cause is Cause.NETWORK else "the member's certificate"
+    return WayOut.of(f"{DNS_CACHES}; if this lasts for minutes, check {lasting}")
+
+
+def _has_claims(observed: Observation, member: MemberEvidence) -> bool:
+    if any(fact.what == STORAGE for fact in member.unread):
+        return True
+    lasting = {
+        each["metadata"]["name"] for each in member.claims if "deletionTimestamp" not in each["metadata"]
+    }
+    return lasting >= set(claim_names(observed.stateful_set, member.name))

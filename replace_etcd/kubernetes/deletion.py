@@ -1,0 +1,68 @@
+"""Recognises that somebody deletes an etcd: its namespace, or its StatefulSet together with the pods.
+
+`kubectl delete statefulset --cascade=orphan` is no such deletion. It is the usual way to change an immutable field, and
+the members keep running until the next StatefulSet adopts them.
+"""
+
+import re
+
+from replace_etcd.cluster import CONFIG_MAP, NAMESPACE, POD, STATEFUL_SET, Object
+from replace_etcd.errors import ClusterError, Conflict, Forbidden, Invalid
+from replace_etcd.kubernetes.edits.held_pod import has_finalizer
+from replace_etcd.toolbox import Toolbox
+
+
+async def why_deleted(tools: Toolbox, namespace: str, stateful_set: str, uid: str = "") -> str:
+    """Say what is being deleted; empty if the etcd stays. `uid` is that of the StatefulSet as a run has planned it."""
+    if await _is_terminating(tools, namespace):
+        return f"namespace {namespace} is being deleted"
+    # The StatefulSet is read first: an orphaned pod has lost its owner before that owner is gone.
+    found = await tools.cluster.get(STATEFUL_SET, stateful_set, namespace)
+    if found and "deletionTimestamp" in found["metadata"]:
+        is_deleted = "orphan" not in (found["metadata"].get("finalizers") or [])
+    elif found and found["metadata"]["uid"] == uid:
+        is_deleted = False
+    else:
+        is_deleted = _are_deleted(
+            pods_named_after(stateful_set, await tools.cluster.find(POD, namespace)), found
+        )
+    return f"StatefulSet {namespace}/{stateful_set} is being deleted" if is_deleted else ""
+
+
+def pods_named_after(stateful_set: str, pods: list[Object]) -> list[Object]:
+    """Return the pods with the names of a StatefulSet's replicas, whoever owns them."""
+    return [pod for pod in pods if re.fullmatch(rf"{re.escape(stateful_set)}-\d+", pod["metadata"]["name"])]
+
+
+def _are_deleted(pods: list[Object], successor: Object | None) -> bool:
+    """Whether the pods went with their StatefulSet. A held pod then keeps the reference to its former owner."""
+    if successor is None:
+        return all(_owners_of(pod) or "deletionTimestamp" in pod["metadata"] for pod in pods)
+    return any(_owners_of(pod) - {successor["metadata"]["uid"]} for pod in filter(has_finalizer, pods))
+
+
+def _owners_of(pod: Object) -> set[str]:
+    owners = pod["metadata"].get("ownerReferences") or []
+    return {owner["uid"] for owner in owners if owner["kind"] == STATEFUL_SET.kind}
+
+
+async def _is_terminating(tools: Toolbox, namespace: str) -> bool:
+    """Read the namespace. Without that permission try a dry run, since a terminating namespace admits no new object."""
+    try:
+        found = await tools.cluster.get(NAMESPACE, namespace)
+    except Forbidden:
+        return await _admits_nothing(tools, namespace)
+    return found is None or "deletionTimestamp" in found["metadata"]
+
+
+async def _admits_nothing(tools: Toolbox, namespace: str) -> bool:
+    manifest = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": tools.settings.record}}
+    try:
+        await tools.cluster.create(CONFIG_MAP, manifest, namespace, dry_run=True)
+    except (Conflict, Forbidden, Invalid) as error:
+        return any(cause.get("reason") == "NamespaceTerminating" for cause in error.causes)
+    except ClusterError as error:
+        if error.status != 404:
+            raise
+        return True
+    return False

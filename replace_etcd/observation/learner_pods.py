@@ -1,0 +1,32 @@
+"""Finds the pods that a replacement holds, and the learner Pods in which their members run meanwhile."""
+
+from dataclasses import replace
+
+from replace_etcd.cluster import CONFIG_MAP
+from replace_etcd.etcd.survivors import learner_pod_of
+from replace_etcd.kubernetes.edits.held_pod import is_held
+from replace_etcd.models.recovery import RECORD_SUFFIX
+from replace_etcd.observation.reading import if_permitted
+from replace_etcd.observation.value import MemberEvidence, Observation
+from replace_etcd.runtime.gather import gather
+from replace_etcd.toolbox import Toolbox
+
+
+async def with_learner_pods(tools: Toolbox, observed: Observation) -> Observation:
+    """Mark each held member, and add its learner Pod. An etcd without a held pod costs no request."""
+
+    async def completed(member: MemberEvidence) -> MemberEvidence:
+        if not is_held(member.pod):
+            return member
+        found = await if_permitted(learner_pod_of(tools, observed.namespace, member.name, member.container))
+        return replace(member, is_held=True, learner_pod=found)
+
+    if not any(is_held(each.pod) for each in observed.members) or await _has_recovery(tools, observed):
+        return observed
+    return replace(observed, members=list(await gather(*map(completed, observed.members))))
+
+
+async def _has_recovery(tools: Toolbox, observed: Observation) -> bool:
+    """A recovery holds pods, too, and keeps track of their members itself."""
+    name = tools.settings.record.removesuffix(RECORD_SUFFIX) + RECORD_SUFFIX
+    return await if_permitted(tools.cluster.get(CONFIG_MAP, name, observed.namespace)) is not None

@@ -1,0 +1,44 @@
+"""Before the members are asked: a run that continues a replacement in place creates the pods that are held back.
+
+Without these survivors there may be no quorum, and the preflight would refuse to continue.
+"""
+
+from contextlib import suppress
+
+from replace_etcd.cluster import POD
+from replace_etcd.errors import NotYet
+from replace_etcd.kubernetes.edits.held_pod import has_finalizer
+from replace_etcd.kubernetes.edits.patches import UNFENCED
+from replace_etcd.kubernetes.held_back_pods import create_held_back_pods, held_back
+from replace_etcd.kubernetes.shapes.pod_template import is_ready
+from replace_etcd.models.plan import Check
+from replace_etcd.preflight.attempt import Attempt
+from replace_etcd.preflight.facts import Manifest, Unfinished
+from replace_etcd.record.unfinished_replacement import bring_back_survivors, readable_record
+from replace_etcd.step import report_progress
+
+NAME = "pods that are held back"
+READY_SECONDS = 30.0
+
+
+async def bring_back_held_back(attempt: Attempt, manifest: Manifest, unfinished: Unfinished) -> list[Check]:
+    """Create the pods, and wait for them. A plan changes nothing, and neither does a run beside another run."""
+    tools = attempt.tools
+    waiting = held_back(manifest.stateful_set, manifest.pods)
+    if attempt.request.dry_run or not waiting:
+        return []
+    if unfinished.target:
+        creation = await bring_back_survivors(tools, unfinished.target)
+    elif any(map(has_finalizer, manifest.pods.values())) and not await readable_record(
+        tools, attempt.namespace
+    ):
+        creation = await create_held_back_pods(
+            tools, UNFENCED, attempt.namespace, manifest.name, among=waiting, revisions={}
+        )
+    else:
+        return []
+    for name in creation.created:
+        report_progress(f"waiting until pod {name} is Ready")
+        with suppress(NotYet):  # the diagnosis says why it is not
+            await tools.cluster.wait_for(POD, name, attempt.namespace, is_ready, seconds=READY_SECONDS)
+    return [Check.warn(NAME, str(creation))] if str(creation) else []

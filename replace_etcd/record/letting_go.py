@@ -1,0 +1,62 @@
+"""Lets go of an etcd that is being deleted: a held pod would keep its claim, its StatefulSet and its namespace.
+
+This needs no fence, because there is no etcd left to protect, and no record: a deleted namespace may have lost that.
+"""
+
+from dataclasses import dataclass
+
+from replace_etcd.cluster import CONFIG_MAP, POD, Object
+from replace_etcd.kubernetes.deletion import pods_named_after, why_deleted
+from replace_etcd.kubernetes.edits import held_pod
+from replace_etcd.kubernetes.edits.headless_service import restore_headless_service
+from replace_etcd.kubernetes.edits.patches import UNFENCED
+from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
+from replace_etcd.kubernetes.pods.utility_pod import utility_pod_name
+from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.record.unfinished_replacement import readable_record
+from replace_etcd.toolbox import Toolbox
+
+
+@dataclass(frozen=True)
+class DeletedEtcd:
+    """An etcd that is being deleted, and what a run has left of its own."""
+
+    why: str
+    held: list[str]
+    target: ReplacementTarget | None
+    """From the record of a replacement in place, if that record exists."""
+
+
+async def find_deleted(tools: Toolbox, namespace: str) -> list[DeletedEtcd]:
+    """Return each etcd of the namespace that is being deleted, and has a held pod or a replacement in place."""
+    record = await readable_record(tools, namespace)
+    target = record.target if record and record.target and record.target.procedure.holds_pod else None
+    held = [pod for pod in await tools.cluster.find(POD, namespace) if held_pod.has_finalizer(pod)]
+    names = {_name_of(pod).rpartition("-")[0] for pod in held} | ({target.stateful_set} if target else set())
+    found = []
+    for name in sorted(names):
+        own = target if target and target.stateful_set == name else None
+        if why := await why_deleted(tools, namespace, name, own.stateful_set_uid if own else ""):
+            found.append(DeletedEtcd(why, [*map(_name_of, pods_named_after(name, held))], own))
+    return found
+
+
+async def let_go(tools: Toolbox, namespace: str, deleted: DeletedEtcd) -> None:
+    """Delete the run's Pods, release the held pods, and delete the record last. Idempotent."""
+    cluster = tools.cluster
+    target = deleted.target
+    own_pods = [*map(learner_pod_name, deleted.held)]
+    if target:
+        own_pods.append(utility_pod_name(target, tools.settings))
+        await restore_headless_service(tools, UNFENCED, target)
+    for name in own_pods:
+        if pod := await cluster.get(POD, name, namespace):
+            await cluster.delete(POD, name, namespace, uid=pod["metadata"]["uid"])
+    for name in deleted.held:
+        await held_pod.release(tools, UNFENCED, name, namespace)
+    if target and (record := await cluster.get(CONFIG_MAP, tools.settings.record, namespace)):
+        await cluster.delete(CONFIG_MAP, tools.settings.record, namespace, uid=record["metadata"]["uid"])
+
+
+def _name_of(pod: Object) -> str:
+    return str(pod["metadata"]["name"])

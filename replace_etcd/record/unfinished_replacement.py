@@ -1,0 +1,59 @@
+"""Reads the record of an unfinished replacement for those who have not begun it, and looks after its survivors."""
+
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import replace
+
+from replace_etcd.cluster import CONFIG_MAP
+from replace_etcd.errors import Forbidden
+from replace_etcd.kubernetes.deletion import why_deleted
+from replace_etcd.kubernetes.edits.patches import UNFENCED
+from replace_etcd.kubernetes.held_back_pods import Creation, create_held_back_pods
+from replace_etcd.kubernetes.pods.member_pods import pod_names
+from replace_etcd.models.record import Record
+from replace_etcd.models.recovery import RECORD_SUFFIX
+from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.observation.value import Observation
+from replace_etcd.toolbox import Toolbox
+
+
+async def readable_record(tools: Toolbox, namespace: str) -> Record | None:
+    """Return the record of a replacement; None also if it cannot be read, which a plan reports."""
+    with suppress(Forbidden, KeyError, ValueError):
+        name = tools.settings.record.removesuffix(RECORD_SUFFIX)
+        found = await tools.cluster.get(CONFIG_MAP, name, namespace)
+        return Record.to_show(found["data"]) if found else None
+    return None
+
+
+async def with_unfinished_replacement(tools: Toolbox, observed: Observation) -> Observation:
+    """Return the observation with the record of a replacement of one of its replicas."""
+    record = await readable_record(tools, observed.namespace)
+    if record and record.replica in pod_names(observed.stateful_set):
+        observed = replace(observed, unfinished_replacement=record)
+    if observed.held:
+        uid = observed.stateful_set["metadata"]["uid"]
+        observed = replace(
+            observed, deletion=await why_deleted(tools, observed.namespace, observed.name, uid)
+        )
+    return observed
+
+
+async def bring_back_survivors(
+    tools: Toolbox, target: ReplacementTarget, revisions: Mapping[str, str] | None = None
+) -> Creation:
+    """Create the survivors' pods that the StatefulSet holds back during a replacement in place.
+
+    That needs no fence: the StatefulSet wants these pods, whichever attempt creates them. `revisions` are newer than
+    those of the target.
+    """
+    if not target.procedure.holds_pod:
+        return Creation()
+    return await create_held_back_pods(
+        tools,
+        UNFENCED,
+        target.user_cluster,
+        target.stateful_set,
+        among=[each.pod for each in target.survivors],
+        revisions={**target.revisions, **(revisions or {})},
+    )

@@ -1,0 +1,64 @@
+"""What a replacement in place does beside its steps: it looks after the survivors, and lets go of a deleted etcd."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import NoReturn
+
+from temporalio import workflow
+from temporalio.exceptions import ActivityError
+
+from workflows.engine import versions
+from workflows.engine.activities import start
+from workflows.engine.errors import failure_of
+from workflows.replacement.run import Run
+
+with workflow.unsafe.imports_passed_through():
+    from activities.whole_etcd import WholeEtcdActivities as WholeEtcd
+    from replace_etcd.errors import ALWAYS_FINAL
+    from replace_etcd.models.janitor import Search
+    from replace_etcd.models.result import Outcome
+    from replace_etcd.models.steps import NodeGuardInput
+    from replace_etcd.runs.situations import way_to_let_go
+
+
+@contextmanager
+def looking_after_etcd(run: Run) -> Iterator[None]:
+    """Guard the survivors' pods during the block. If the etcd is deleted, the block's step or hold raises `Halted`."""
+    target = run.steps.target
+    if not (target.procedure.holds_pod and versions.etcd_is_looked_after()):
+        yield
+        return
+    summary = f"look after the survivors of {target.stateful_set}"
+    guard = start(WholeEtcd.look_after_etcd, NodeGuardInput(target=target), summary, final=ALWAYS_FINAL)
+    is_needed = True
+
+    def halt_if_deleted(_: object) -> None:
+        has_failed = guard.cancelled() or guard.exception() is not None
+        if not is_needed:
+            return
+        if has_failed:
+            workflow.logger.error("the survivors' pods are no longer looked after")
+        elif why := guard.result().why:
+            run.steps.halt(why)
+        run.publish()
+
+    guard.add_done_callback(halt_if_deleted)
+    try:
+        yield
+    finally:
+        is_needed = False
+        guard.cancel()
+
+
+async def let_go(run: Run, why: str) -> NoReturn:
+    """Release the held pods of an etcd that is being deleted, and end the run."""
+    namespace = run.target.user_cluster
+    search = Search(user_cluster=namespace)
+    try:
+        done = await start(WholeEtcd.let_go_of_deleted_etcd, search, why, final=ALWAYS_FINAL)
+    except ActivityError as error:
+        failure = failure_of(error.cause or error).prefixed("a held pod may keep the deletion from ending")
+        run.report.fail(Outcome.LEFT_INCOMPLETE, why, failure.with_remedies(way_to_let_go(namespace)))
+    run.report.fail(
+        Outcome.ROLLED_BACK if run.steps.can_roll_back else Outcome.LEFT_INCOMPLETE, why, done.note
+    )
