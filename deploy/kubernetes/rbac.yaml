@@ -250,9 +250,6 @@ rules:
   - apiGroups: [""]
     resources: [services, configmaps]
     verbs: [get]
-  - apiGroups: [apps]
-    resources: [controllerrevisions]
-    verbs: [get]  # optional: in place, a survivor's pod that OrderedReady holds back gets its former template
   # Not needed for GKE on-prem: you can delete these three rules. They let the worker find a StatefulSet and a PDB whose
   # names are not configured, and make a headless Service publish the new member before it is Ready. You can restrict
   # the rule for the Service with resourceNames.

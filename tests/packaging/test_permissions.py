@@ -43,7 +43,10 @@ def switches(namespace: str) -> dict[str, set[Right]]:
         "newVolumes": set(needed.new_volume_rights(namespace)),
         "readLogs": set(needed.log_rights(namespace)),
         "events": set(needed.event_rights(namespace)),
-        "readTemplate": set(needed.template_rights(namespace)),
+        "readTemplate": {
+            *needed.template_rights(namespace),
+            Right("get", "apps", "controllerrevisions", namespace=namespace),
+        },
         "findNames": {*lists, Right("list", "networking.k8s.io", "networkpolicies", namespace=namespace)},
         "patchServices": {patch},
         "copyConfigMaps": set(needed.copy_rights(Settings(), namespace)),
@@ -149,9 +152,11 @@ def test_the_switches_apply_to_gke_on_prem(off: list[str]) -> None:
     values = {"userClusters": ["123"]} | dict.fromkeys(SINCE_0_2_0, True) | dict.fromkeys(off, False)
     unused = {Right("list", "networking.k8s.io", "networkpolicies", namespace="123")}
     kept = [rights - unused for name, rights in switches("123").items() if name not in off]
-    assert granted(objects_of(helm(values))) == set(needed.rights(Settings(), "123", whole_node=False)).union(
-        *kept
-    )
+    wanted = set(needed.rights(Settings(), "123", whole_node=False)).union(*kept)
+    # Only the procedure in place reads revisions, and GKE on-prem has the runbook by default.
+    assert granted(objects_of(helm(values))) == {
+        each for each in wanted if each.resource != "controllerrevisions"
+    }
 
 
 @HELM

@@ -142,10 +142,8 @@ def template_rights(user_cluster: str) -> list[Right]:
     """Return the optional permissions to read any Service and ConfigMap that the pod template may refer to.
 
     Without these permissions the replacement continues, and the preflight warns about each object that it cannot read.
-    The revisions have the earlier templates, from which a survivor's pod that is held back is created.
     """
-    named = [Right("get", "", resource, namespace=user_cluster) for resource in ("services", "configmaps")]
-    return [*named, Right("get", "apps", "controllerrevisions", namespace=user_cluster)]
+    return [Right("get", "", resource, namespace=user_cluster) for resource in ("services", "configmaps")]
 
 
 def name_rights(user_cluster: str) -> list[Right]:
