@@ -26,6 +26,7 @@ from activities.etcd_health import SurveyActivities
 from activities.etcd_members import EtcdMemberActivities
 from activities.in_place import InPlaceActivities
 from activities.janitor import JanitorActivities
+from activities.learner_pod import LearnerPodActivities
 from activities.node import NodeActivities
 from activities.notifications import NotificationActivities
 from activities.pod_disruption_budget import PodDisruptionBudgetActivities
@@ -84,6 +85,7 @@ STEPS = (
     VolumeClaimActivities,
     ReplicaPodActivities,
     InPlaceActivities,
+    LearnerPodActivities,
     WholeEtcdActivities,
     RestartActivities,
     VerificationActivities,

@@ -25,12 +25,12 @@ from replace_etcd.kubernetes.edits.drain import pods_on
 from replace_etcd.kubernetes.edits.held_pod import is_held
 from replace_etcd.kubernetes.edits.stateful_set import stateful_set_name
 from replace_etcd.kubernetes.pods import trial_pod
+from replace_etcd.kubernetes.pods.gated_pod import pod_with_utility_container
 from replace_etcd.kubernetes.pods.utility_pod import (
     CONTAINER,
     data_directory,
     log_directory,
     uses_data,
-    utility_pod_name,
 )
 from replace_etcd.kubernetes.pods.wipe import (
     DELETE_OLD_DATA,
@@ -110,7 +110,7 @@ class DataDirectoryActivities(Activities):
                 token=attempt.token,
                 keeps_history=input.keeps_history,
             )
-            pod = utility_pod_name(target, self._tools.settings)
+            pod = pod_with_utility_container(target, self._tools.settings)
             with reporting(f"waiting for the wipe of {target.data_volume}"):
                 answer = await self._tools.cluster.execute(
                     target.user_cluster, pod, CONTAINER, command, seconds=WIPE_SECONDS
@@ -145,7 +145,7 @@ class DataDirectoryActivities(Activities):
 
         directories = [data_directory(target), *filter(None, [log_directory(target)])]
         command = ["/bin/sh", "-c", BEGINNING_OF_LOG, "sh", *directories]
-        pod = utility_pod_name(target, self._tools.settings)
+        pod = pod_with_utility_container(target, self._tools.settings)
         answer = await self._tools.cluster.stream(
             target.user_cluster, pod, CONTAINER, command, keep, seconds=READ_SECONDS, silence=READ_SECONDS
         )
@@ -174,7 +174,7 @@ class DataDirectoryActivities(Activities):
         if target.procedure.holds_pod and not any(is_held(pod) and uses_data(pod, target) for pod in pods):
             raise VolumeTaken(f"somebody has let pod {target.replica} go, so nothing was deleted")
         if all(pod["metadata"]["uid"] != input.utility_uid for pod in pods):
-            name = utility_pod_name(target, self._tools.settings)
+            name = pod_with_utility_container(target, self._tools.settings)
             raise UtilityPodGone(f"pod {name}, uid {input.utility_uid}, was deleted")
 
 

@@ -56,7 +56,8 @@ class InPlaceActivities(Activities):
             await publish_all_pods(self._tools, attempt, target)
             if target.is_removed:
                 await self._must_have_no_member(target)
-                await self._learner(attempt, target).delete()
+                if not target.has_one_pod:  # otherwise the Pod keeps its room on the node, if it is unused
+                    await self._learner(attempt, target).delete()
             else:
                 seconds = await seconds_to_watch(self._tools, input, began=began)
                 await gather(

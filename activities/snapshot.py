@@ -24,7 +24,8 @@ from replace_etcd.errors import (
     SnapshotDamaged,
     SnapshotRefused,
 )
-from replace_etcd.kubernetes.pods.utility_pod import SCRATCH, utility_pod_name
+from replace_etcd.kubernetes.pods.gated_pod import pod_with_utility_container
+from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import counted
 from replace_etcd.models.result import Snapshot
@@ -108,7 +109,7 @@ class SnapshotActivities(Activities):
         return self._transfers.turn(directory, show_progress)
 
     async def _utility_pod_must_exist(self, input: SnapshotInput) -> None:
-        name = utility_pod_name(input.target, self._tools.settings)
+        name = pod_with_utility_container(input.target, self._tools.settings)
         pod = await self._tools.cluster.get(POD, name, input.target.user_cluster)
         if pod is None or pod["metadata"]["uid"] != input.utility_uid:
             raise PreconditionFailed("somebody deleted the utility Pod, or replaced it by another one")

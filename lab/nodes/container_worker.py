@@ -21,7 +21,7 @@ from lab.nodes.records import Json, PodRecord
 from lab.nodes.references import NotThere, References
 from lab.nodes.runtime import Runtime
 from lab.nodes.tasks import cancelled, uninterrupted
-from lab.nodes.volumes import mounts
+from lab.nodes.volumes import mounts, must_expand_sub_paths
 
 FIRST_BACK_OFF, LONGEST_BACK_OFF = 1.0, 10.0
 MISSING_IMAGE = ":missing"
@@ -92,15 +92,17 @@ class ContainerWorker:
             await asyncio.sleep(self._runtime.pace.restart)
 
     async def _variables(self) -> dict[str, str]:
-        """Read the environment variables before each start, waiting until the ConfigMaps and Secrets exist."""
+        """Read the environment variables before each start, waiting until all that they and the mounts need exists."""
         while True:
             try:
                 entries = await self._references.variables(self._spec, self._record.namespace)
+                variables = environment(self._record.pod, entries, self._record)
+                must_expand_sub_paths(self._spec, variables)
             except (NotThere, ApiError, aiohttp.ClientError) as error:
                 self._wait("CreateContainerConfigError", str(error))
                 await asyncio.sleep(RETRY_CONFIG)
             else:
-                return environment(self._record.pod, entries, self._record)
+                return variables
 
     async def _until_end(self) -> None:
         assert self._container.process is not None  # noqa: S101 - the caller saw it

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import re
 from collections.abc import Mapping
 
 from lab.kube_client import KubeClient
@@ -102,6 +103,8 @@ def selected(data: Mapping[str, bytes], reference: Json) -> Files:
 
 def field(pod: Json, record: PodRecord, path: str) -> str:
     """Return a field of the pod, as the downward API exposes it."""
+    if annotation := re.fullmatch(r"metadata\.annotations\['(.+)'\]", path):
+        return str(pod["metadata"].get("annotations", {}).get(annotation[1], ""))
     fields = {
         "metadata.name": record.name,
         "metadata.namespace": record.namespace,

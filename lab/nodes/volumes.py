@@ -7,6 +7,7 @@ on the same node, just as on a real node.
 
 from __future__ import annotations
 
+import re
 import shutil
 from pathlib import Path
 
@@ -81,6 +82,14 @@ def mounts(container: Json, directories: dict[str, Path], variables: dict[str, s
     """The container's mounts, outer directories before those inside them; `subPathExpr` names its variables."""
     wanted = sorted(container.get("volumeMounts", []), key=lambda item: len(item["mountPath"]))
     return [_mount(item, directories[item["name"]], variables) for item in wanted]
+
+
+def must_expand_sub_paths(container: Json, variables: dict[str, str]) -> None:
+    """Refuse, as a kubelet does, a `subPathExpr` with a variable that is unset or empty."""
+    for item in container.get("volumeMounts", []):
+        names = re.findall(r"\$\((\w+)\)", item.get("subPathExpr", ""))
+        if missing := sorted(name for name in names if not variables.get(name)):
+            raise NotThere(f"missing value for {', '.join(missing)}")
 
 
 def _mount(item: Json, directory: Path, variables: dict[str, str]) -> Mount:

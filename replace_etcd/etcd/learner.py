@@ -3,23 +3,27 @@
 from contextlib import suppress
 from dataclasses import dataclass
 
-from replace_etcd.cluster import POD, Object
-from replace_etcd.errors import Conflict, NotYet, VolumeTaken
-from replace_etcd.etcd.client import EtcdClient
+from replace_etcd.cluster import POD, CommandResult, Object, Patch, gone
+from replace_etcd.errors import Conflict, NotYet, OutcomeUnknown, VolumeTaken
+from replace_etcd.etcd.client import EtcdClient, output_of
 from replace_etcd.etcd.command_results import denial_in
 from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS
 from replace_etcd.etcd.survivors import container_runs
 from replace_etcd.kubernetes.edits import held_pod
-from replace_etcd.kubernetes.edits.patches import ChangePermit, guarded_delete
+from replace_etcd.kubernetes.edits.patches import ChangePermit, guarded_delete, guarded_patch
 from replace_etcd.kubernetes.placement.resources import has_ended
+from replace_etcd.kubernetes.pods import gate, gated_pod
 from replace_etcd.kubernetes.pods.learner_pod import learner_pod, learner_pod_name
+from replace_etcd.kubernetes.pods.utility_pod import CONTAINER, statuses_of
 from replace_etcd.kubernetes.shapes.etcdctl_access import documented_access
 from replace_etcd.kubernetes.waits import until_gone, wait_for
 from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import Target
 from replace_etcd.toolbox import Toolbox
 
-ANSWER_SECONDS, GONE_SECONDS = 5.0, 60.0
+ANSWER_SECONDS = 5.0
+STOP_SECONDS = 20.0
+GONE_SECONDS = 60.0
 GRACE_SECONDS = 10
 """Enough for a leader to transfer its leadership."""
 NO_LOGIN = "rpc not supported for learner"
@@ -45,7 +49,7 @@ class Learner:
         return await self.tools.cluster.get(POD, self.name, self.target.user_cluster)
 
     async def start(self, own: Object, new: Member, members: list[Member], *, has_scripts: bool) -> str:
-        """Create the learner Pod unless it exists, and return the name of the pod in which the `new` member runs.
+        """Open the gate of the learner Pod, or create the Pod; return the name of the pod that runs the `new` member.
 
         That is the member's own pod if somebody has released that pod, and the member has started. If it has not, the
         own pod may have written to the volume, so `VolumeTaken` is raised.
@@ -61,8 +65,8 @@ class Learner:
             raise NotYet(
                 f"pod {self.name} has ended", said=found["status"].get("message") or "no reason given"
             )
+        named = [each.model_copy(update={"name": each.name or self.member_name}) for each in members]
         if found is None:
-            named = [each.model_copy(update={"name": each.name or self.member_name}) for each in members]
             manifest = learner_pod(
                 own,
                 held,
@@ -74,7 +78,43 @@ class Learner:
             await self.permit.check_before_change()
             await cluster.create(POD, manifest, namespace)
             self.permit.settled()
+        elif gate.is_closed(found):
+            await self._end_utility_container(found)
+            await self._open_gate(found, new, named)
         return self.name
+
+    async def _end_utility_container(self, pod: Object) -> None:
+        """Make sure that no stale attempt wipes the new member's data: none can begin, and a running wipe is killed."""
+        before = statuses_of(pod).get(CONTAINER, {})
+        is_init_container = all(each["name"] != CONTAINER for each in pod["spec"]["containers"])
+        if is_init_container and before.get("state", {}).get("terminated", {}).get("exitCode") == 0:
+            return
+        await self.permit.check_before_change()
+        self.permit.settled()  # a late command of these two does no harm
+        output_of("ending the utility container's work", await self._in_utility(gated_pod.FORBID_WIPES))
+        with suppress(OutcomeUnknown):  # the command ends with the container
+            await self._in_utility(gated_pod.END_UTILITY_CONTAINER)
+
+        def has_stopped(found: Object | None) -> bool:
+            if found is None or gone(pod["metadata"]["uid"])(found):
+                return True
+            now = statuses_of(found)[CONTAINER]
+            return "running" not in now["state"] or now["restartCount"] > before.get("restartCount", 0)
+
+        place = (POD, self.name, self.target.user_cluster)
+        await wait_for(self.tools, place, has_stopped, "the utility container has ended", STOP_SECONDS)
+
+    async def _in_utility(self, script: str) -> CommandResult:
+        return await self.tools.cluster.execute(
+            self.target.user_cluster, self.name, CONTAINER, ["/bin/sh", "-c", script], seconds=STOP_SECONDS
+        )
+
+    async def _open_gate(self, pod: Object, new: Member, members: list[Member]) -> None:
+        def opening(found: Object | None) -> Patch:
+            is_same = found is not None and found["metadata"]["uid"] == pod["metadata"]["uid"]
+            return gate.opening(found, new, members) if found and is_same else []
+
+        await guarded_patch(self.tools, self.permit, POD, self.name, self.target.user_cluster, change=opening)
 
     async def serves(self, pod: str) -> bool:
         """Wait briefly for the member in this pod to answer, or to refuse a login, which it does only when in sync.

@@ -283,7 +283,9 @@ class ProcedurePart(Message):
     has_start_scripts: IfSet[bool] = False
     """Whether the image has start scripts that change members, which the learner Pod skips."""
     member_labels: IfSet[dict[str, str]] = {}
-    """The labels of etcd's pods, for a utility Pod that takes the place of the held pod. In `Plan.for_steps`."""
+    """The labels of etcd's pods, for the utility Pod of a run that release 0.4.0 began. In `Plan.for_steps`."""
+    learner_pod_comes_first: IfSet[bool] = False
+    """Whether the learner Pod may start before the removal. Code uses `has_one_pod` instead. In `Plan.for_steps`."""
     revisions: IfSet[dict[str, str]] = {}
     """By pod, the StatefulSet's revision that each survivor runs. In `Plan.for_steps`."""
     shares_node: IfSet[bool] = False
@@ -320,6 +322,11 @@ class ReplacementTarget(
     def edit_policy(self) -> EditPolicy:
         """Whether the StatefulSet and the PodDisruptionBudget may be edited, and what follows from that."""
         return self.procedure.edit_policy(is_reconciled=self.is_reconciled)
+
+    @property
+    def has_one_pod(self) -> bool:
+        """Whether the learner Pod does the utility Pod's work. It cannot start on a volume that the member leaves."""
+        return self.learner_pod_comes_first and not self.volume_to_leave
 
     def what_stays(self, phase: Phase, *, removed: bool, steps: Sequence[str] = ()) -> list[str]:
         """Describe the state that an unfinished replacement leaves in this phase, after the steps with these names."""

@@ -128,6 +128,7 @@ def _for_steps(target: ReplacementTarget) -> dict[str, Any]:
         "pod_labels",
         "member_labels",
         "revisions",
+        "learner_pod_comes_first",
         "shares_node",
     }
     # With an image other than the vendor's, the approvals of release 0.2.0 include the security contexts.

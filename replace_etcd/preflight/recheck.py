@@ -12,8 +12,8 @@ from replace_etcd.etcd.survivors import Survivors, pods_of_survivors
 from replace_etcd.kubernetes.edits.headless_service import must_publish_all_pods
 from replace_etcd.kubernetes.edits.stateful_set import must_be_edited, read_stateful_set
 from replace_etcd.kubernetes.placement.storage import claim_problem
+from replace_etcd.kubernetes.pods.gated_pod import pod_with_utility_container
 from replace_etcd.kubernetes.pods.new_pod import lasting_finalizers, new_pod, try_admission
-from replace_etcd.kubernetes.pods.utility_pod import utility_pod_name
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.observation.planned import PlannedObjects, observe_planned, read_kept_budget
@@ -89,7 +89,9 @@ async def _recheck_objects(tools: Toolbox, target: ReplacementTarget, moment: Mo
         or_unread("our edit of the Service", must_publish_all_pods(tools, target)),
     )
     errors = [each.error for each in edits if isinstance(each, FailedRead)]
-    errors += deviations_of_objects(target, procedure, seen, utility_pod_name(target, tools.settings), moment)
+    errors += deviations_of_objects(
+        target, procedure, seen, pod_with_utility_container(target, tools.settings), moment
+    )
     # After the removal, continuing is always better than stopping. With `--new-volume`, the replacement is planned
     # again on the next node.
     if errors or target.is_removed or target.volume_to_leave:
@@ -104,7 +106,7 @@ async def _try_new_pod(
     """A trial: a dry run of the new pod. After an eviction, that pod is Pending, and is checked instead."""
     pods = {pod["metadata"]["name"]: pod for pod in known(seen.pods)}
     pod = pods.pop(target.replica, None)
-    utility = pods.pop(utility_pod_name(target, tools.settings), None)
+    utility = pods.pop(pod_with_utility_container(target, tools.settings), None)
     has_stopped = is_stopped(target, moment)
     claim = known(seen.claim)
     problems = [claim_problem(claim)] if claim else []

@@ -1,4 +1,4 @@
-"""Reads the expiry times of PEM certificates; no I/O.
+"""Reads the expiry times and the names of PEM certificates; no I/O.
 
 A certificate that expires during a replacement looks like another failed member.
 """
@@ -23,6 +23,22 @@ def parse_certificates(pem: str) -> list[Certificate]:
     """Read every certificate of a PEM file; `ValueError` if there is none."""
     found = x509.load_pem_x509_certificates(pem.encode())
     return [Certificate(subject=_subject(each), not_after=each.not_valid_after_utc) for each in found]
+
+
+def names_in(pem: str) -> list[str]:
+    """Return the DNS names and addresses of a PEM file's first certificate; empty if there is no such certificate."""
+    try:
+        extensions = x509.load_pem_x509_certificates(pem.encode())[0].extensions
+        names = extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    except (ValueError, x509.ExtensionNotFound):
+        return []
+    return [*names.get_values_for_type(x509.DNSName), *map(str, names.get_values_for_type(x509.IPAddress))]
+
+
+def is_valid_for(names: list[str], host: str) -> bool:
+    """Whether a certificate with these names is valid for the host. A wildcard stands for the first label only."""
+    host = host.lower().rstrip(".")
+    return not {host, f"*.{host.partition('.')[2]}"}.isdisjoint(name.lower().rstrip(".") for name in names)
 
 
 def time_left(certificate: Certificate, now: datetime) -> str:

@@ -9,11 +9,11 @@ from replace_etcd.cluster import CommandResult, Sink
 from replace_etcd.errors import CommandFailed, PreconditionFailed, SnapshotDamaged
 from replace_etcd.etcd.client import EXEC_MARGIN_SECONDS, output_of
 from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, etcdctl, parse_status
+from replace_etcd.kubernetes.pods.gated_pod import pod_with_utility_container
 from replace_etcd.kubernetes.pods.utility_pod import (
     CONTAINER,
     SCRATCH,
     access_in_utility_pod,
-    utility_pod_name,
 )
 from replace_etcd.models.failure import as_line
 from replace_etcd.models.steps import SnapshotInput
@@ -138,7 +138,7 @@ class SnapshotInPod:
 
     def _container(self) -> tuple[str, str, str]:
         target = self._input.target
-        return target.user_cluster, utility_pod_name(target, self._tools.settings), CONTAINER
+        return target.user_cluster, pod_with_utility_container(target, self._tools.settings), CONTAINER
 
     async def _execute(self, command: list[str], seconds: int) -> CommandResult:
         limit = seconds + EXEC_MARGIN_SECONDS

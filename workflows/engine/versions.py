@@ -105,6 +105,11 @@ def etcd_is_looked_after() -> bool:
     return workflow.patched("the-etcd-is-looked-after")
 
 
+def learner_pod_comes_first() -> bool:
+    """Whether the learner Pod starts before the removal, and does the utility Pod's work."""
+    return workflow.patched("the-learner-pod-comes-first")
+
+
 def mark_earlier_changes_inherited() -> None:
     """Mark that the run takes responsibility for what earlier runs have changed or sent."""
     workflow.deprecate_patch("nothing-begun-is-forgotten")

@@ -21,6 +21,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.data_directory import OldDataActivities as OldData
     from activities.etcd_members import EtcdMemberActivities as Members
     from activities.in_place import InPlaceActivities as InPlace
+    from activities.learner_pod import LearnerPodActivities as LearnerPod
     from activities.node import NodeActivities as Node
     from activities.record import RecordActivities as Record
     from activities.utility_pod import UtilityPodActivities as Utility
@@ -42,7 +43,7 @@ async def replace_member(run: Run) -> None:
     if run.todo.wipe:
         run.enter(Phase.DRAINING)
         await run.step(InPlace.hold_failed_pod)                   # a finalizer keeps the pod's name
-        await run.step(Utility.create_utility_pod)
+        await _start_pod(run)                                     # the new member's Pod; its etcd waits
         if run.todo.remove:
             await remove_member(run)                              # snapshot; the point of no return
         run.enter(Phase.CLEANING)
@@ -51,7 +52,7 @@ async def replace_member(run: Run) -> None:
         await run.step(Data.clean_data_directory)
 
     if run.todo.add:
-        await run.step(Utility.delete_utility_pod)
+        await _delete_separate_utility_pod(run)
         run.enter(Phase.ADDING)
         if not run.target.joining.workflow_adds_member:           # the image adds the member, in its own pod
             await run.step(InPlace.hand_over_member)
@@ -73,8 +74,22 @@ async def replace_member(run: Run) -> None:
 # fmt: on
 
 
+async def _start_pod(run: Run) -> None:
+    """A run that release 0.4.0 began starts a separate utility Pod, and the learner Pod only after the removal."""
+    await run.step(
+        LearnerPod.create_learner_pod if run.steps.target.has_one_pod else Utility.create_utility_pod
+    )
+
+
+async def _delete_separate_utility_pod(run: Run) -> None:
+    target = run.steps.target
+    if not target.has_one_pod or (target.stray_utility_uid and not run.todo.wipe):
+        await run.step(Utility.delete_utility_pod)
+
+
 COMPENSATIONS: Sequence[Activity[Any, Any]] = (
     Utility.delete_utility_pod,
+    LearnerPod.delete_learner_pod,
     InPlace.release_failed_pod,
     Node.uncordon_node,  # removes the out-of-service taint, if somebody has asked for one
     Record.delete_replacement_record,
@@ -83,10 +98,13 @@ COMPENSATIONS: Sequence[Activity[Any, Any]] = (
 
 
 def compensations_of(target: ReplacementTarget) -> Sequence[Activity[Any, Any]]:
-    """Return the compensations without that of the node, if nodes may not be read: no taint was set then."""
+    """Return the compensations that can have something to undo. No taint was set if nodes may not be read."""
+    needless: list[Activity[Any, Any]] = []
     if target.node_uid == UNSEEN:
-        return [activity for activity in COMPENSATIONS if activity is not Node.uncordon_node]
-    return COMPENSATIONS
+        needless.append(Node.uncordon_node)
+    if not target.has_one_pod:
+        needless.append(LearnerPod.delete_learner_pod)
+    return [activity for activity in COMPENSATIONS if activity not in needless]
 
 
 def describe_stuck_utility_pod() -> str:

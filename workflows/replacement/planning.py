@@ -95,6 +95,8 @@ async def _preflight(run: Run) -> Plan:
     if plan.target and plan.target.follows_earlier_removal and not versions.second_removal_is_known():
         target = plan.target.model_copy(update={"follows_earlier_removal": False})
         plan = plan.model_copy(update={"target": target})
+    if plan.for_steps.get("learner_pod_comes_first") and not versions.learner_pod_comes_first():
+        plan = plan.model_copy(update={"for_steps": plan.for_steps | {"learner_pod_comes_first": False}})
     run.report.plan = plan
     run.silent_since = (
         workflow.now() - timedelta(seconds=plan.silent_seconds) if plan.silent_seconds else None

@@ -1,8 +1,8 @@
 """The manifest of the learner Pod, in which a new member runs until it is a voter; no I/O.
 
 The Pod is the member's own pod under another name. Its hostname, subdomain and labels give it the member's DNS name.
-It is never Ready: a learner passes `/health`, and a PodDisruptionBudget would then let a survivor go. It has no probes
-and no hooks, which could kill or remove the member.
+It is never Ready: a learner passes `/health`, and a PodDisruptionBudget would then let a survivor go. docs/contract.md
+lists every difference from the member's own pod, with its reason.
 """
 
 import copy
@@ -10,8 +10,9 @@ import json
 import re
 
 from replace_etcd.cluster import POD, Object
+from replace_etcd.kubernetes.placement.resources import has_ended
 from replace_etcd.kubernetes.pods.new_pod import all_containers, new_pod
-from replace_etcd.kubernetes.pods.utility_pod import pod_manifest
+from replace_etcd.kubernetes.pods.utility_pod import NEVER, node_affinity, pod_manifest
 from replace_etcd.kubernetes.shapes.known_shapes import MEMBER_ID_FILE, RUN_ETCD
 from replace_etcd.kubernetes.shapes.pod_template import container_in, option, owner_reference, write_pointer
 from replace_etcd.models.plan import Member
@@ -22,12 +23,18 @@ from replace_etcd.settings import Settings
 LABEL = "replace-etcd/learner"
 OWN_NAME = '"fieldPath": "metadata.name"'
 MEMBERS_NAME = '''"fieldPath": "metadata.labels['statefulset.kubernetes.io/pod-name']"'''
+REVISION = "controller-revision-hash"
+GIVEN_SCC = "openshift.io/scc"
+REQUIRED_SCC = "openshift.io/required-scc"
+ON_CORDONED_NODE = {"key": "node.kubernetes.io/unschedulable", "operator": "Exists", "effect": "NoSchedule"}
 WITHOUT_SCRIPTS = (
     f'mkdir -p -m 700 "$ETCD_DATA_DIR"; echo "$1" >"$ETCD_DATA_DIR{MEMBER_ID_FILE}";'
     ' echo "ETCD_INITIAL_CLUSTER=$ETCD_INITIAL_CLUSTER" >"$ETCD_DATA_DIR/new_member_envs";'  # else run.sh guesses
     f" [ ! -x {RUN_ETCD} ] || exec {RUN_ETCD}; unset ETCD_ROOT_PASSWORD; exec etcd"
 )
 """Replaces an image's start scripts, which would add, update or restart the member. They need its ID later."""
+_POD_NAME = re.compile(r"\$\{POD_NAME\}|\$POD_NAME\b")
+"""What cert-manager's CSI driver expands in a volume's attributes."""
 _COMPUTED = r"\$\((?:[^()]|\([^()]*\))*\)|`[^`]*`"
 _VALUE = rf"""(?:"(?:{_COMPUTED}|[^"\n])*"|'[^'\n]*'|(?:{_COMPUTED}|[^\s"';&|])+)"""
 
@@ -48,6 +55,11 @@ def with_flag_copy(stateful_set: Object, target: ReplacementTarget) -> Object:
     return new_pod(edited, target.replica)
 
 
+def initial_cluster(members: list[Member]) -> str:
+    """Return the value of `--initial-cluster` for these members, each of which has its name."""
+    return ",".join(f"{member.name}={url}" for member in members for url in member.peer_urls)
+
+
 def learner_pod(
     own: Object,
     held: Object,
@@ -57,37 +69,98 @@ def learner_pod(
     members: list[Member],
     script_id: str = "",
 ) -> Object:
+    """Return the Pod for a member that is added already. A drain that has evicted its earlier Pod does not stop it."""
+    pod = copy_of_member(own, held, target, settings, members=initial_cluster(members), script_id=script_id)
+    pod["spec"]["tolerations"] = [*(pod["spec"].get("tolerations") or []), ON_CORDONED_NODE]
+    return pod
+
+
+def copy_of_member(
+    own: Object, held: Object, target: Target, settings: Settings, *, members: str, script_id: str
+) -> Object:
     """Return the Pod for the pod `own` that the StatefulSet would create, which no webhook has changed yet.
 
-    The `held` pod is the owner, so the Pod cannot outlive the hold. `members` are all members, each with its name. A
+    The `held` pod is the owner, so the Pod cannot outlive the hold. `members` is the value of `--initial-cluster`. A
     `script_id` is the new member's ID, if the image has start scripts.
     """
-    spec: Object = json.loads(json.dumps(own["spec"]).replace(OWN_NAME, MEMBERS_NAME))
-    for container in all_containers(spec):
-        for field in ("livenessProbe", "readinessProbe", "lifecycle"):
-            container.pop(field, None)
+    name = held["metadata"]["name"]
+    spec = _with_name_of_member(own["spec"], name)
     etcd = container_in(spec, target.container)
-    etcd.pop("startupProbe", None)  # that of a sidecar orders the start of the containers
+    _disarm_probes_and_hooks(spec, etcd)
     if script_id:
         etcd |= {"command": ["bash", "-c", WITHOUT_SCRIPTS, "bash", script_id], "args": []}
     _set_option(etcd, "initial-cluster-state", "existing")
     if not option(etcd, "discovery-srv"):
-        listed = ",".join(f"{member.name}={url}" for member in members for url in member.peer_urls)
-        _set_option(etcd, "initial-cluster", listed)
-    if node := held["spec"].get("nodeName"):
-        spec["nodeName"] = node
-    spec.pop("schedulingGates", None)
-    name, metadata = held["metadata"]["name"], own["metadata"]
-    labels = {key: value for key, value in metadata["labels"].items() if key != "controller-revision-hash"}
+        _set_option(etcd, "initial-cluster", members)
+    _place_on_node(spec, held)
+
+    annotations = dict(own["metadata"]["annotations"])
+    if has_same_template(own, held):
+        _copy_security_contexts(spec, held["spec"])
+    if constraint := (held["metadata"].get("annotations") or {}).get(GIVEN_SCC):
+        annotations.setdefault(REQUIRED_SCC, constraint)
+    labels = {key: value for key, value in own["metadata"]["labels"].items() if key != REVISION}
     return pod_manifest(
         learner_pod_name(name),
         target,
         settings,
         spec,
         labels=labels | {LABEL: name},
-        annotations=metadata["annotations"],
+        annotations=annotations,
         ownerReferences=[owner_reference(POD, name, held["metadata"]["uid"])],
     )
+
+
+def has_same_template(own: Object, held: Object) -> bool:
+    """Whether the held pod was made from the template of the member's next pod."""
+    return bool((held["metadata"].get("labels") or {}).get(REVISION) == own["metadata"]["labels"][REVISION])
+
+
+def _with_name_of_member(own: Object, name: str) -> Object:
+    """Return a copy of the spec in which whatever derives from the pod's name derives from the member's name."""
+    spec: Object = json.loads(json.dumps(own).replace(OWN_NAME, MEMBERS_NAME))
+    for volume in spec.get("volumes") or []:
+        attributes = (volume.get("csi") or {}).get("volumeAttributes") or {}
+        attributes.update({key: _POD_NAME.sub(name, value) for key, value in attributes.items()})
+    return spec
+
+
+def _disarm_probes_and_hooks(spec: Object, etcd: Object) -> None:
+    """A hook may remove the member, and a probe may kill a learner that is still receiving its snapshot."""
+    for container in all_containers(spec):
+        container.pop("lifecycle", None)
+        if "livenessProbe" in container:
+            container["livenessProbe"]["initialDelaySeconds"] = NEVER
+    if "startupProbe" in etcd:  # that of a sidecar orders the start of the containers
+        etcd["startupProbe"]["initialDelaySeconds"] = NEVER
+
+
+def _place_on_node(spec: Object, held: Object) -> None:
+    """Let the scheduler place the Pod on the held pod's node, so that the scheduler also preempts for the Pod.
+
+    Before Kubernetes 1.27 a held pod does not end. The scheduler then keeps its room for it, and lets it repel the Pod.
+    """
+    spec.pop("schedulingGates", None)
+    node = held["spec"].get("nodeName")
+    if not node:
+        return
+    if not has_ended(held):
+        spec["nodeName"] = node
+        return
+    ((field, by_name),) = node_affinity(node)["nodeAffinity"].items()
+    (wanted,) = by_name["nodeSelectorTerms"]
+    of_nodes = spec.setdefault("affinity", {}).setdefault("nodeAffinity", {})
+    for term in of_nodes.setdefault(field, {"nodeSelectorTerms": [{}]})["nodeSelectorTerms"]:
+        term["matchFields"] = [*(term.get("matchFields") or []), *wanted["matchFields"]]
+
+
+def _copy_security_contexts(spec: Object, admitted: Object) -> None:
+    """Admission may choose the user by who creates a pod, and the member's own pod has to read the learner's files."""
+    containers = {each["name"]: each for each in all_containers(admitted)}
+    pairs = [(spec, admitted), *((each, containers.get(each["name"], {})) for each in all_containers(spec))]
+    for ours, theirs in pairs:
+        if theirs.get("securityContext"):
+            ours["securityContext"] = copy.deepcopy(theirs["securityContext"])
 
 
 def _set_option(container: Object, name: str, value: str) -> None:

@@ -111,6 +111,11 @@ def all_containers(spec: Object) -> list[Object]:
     return [*(spec.get("initContainers") or []), *spec["containers"]]
 
 
+def names_of(entries: list[Object]) -> set[str]:
+    """Return the names of containers, variables or volumes."""
+    return {each["name"] for each in entries}
+
+
 def required_keys(pod: Object) -> dict[tuple[str, str], set[str]]:
     """Return the Secrets and ConfigMaps that the pod needs to start: the required keys, by kind and name."""
     found: dict[tuple[str, str], set[str]] = {}

@@ -21,6 +21,8 @@ from replace_etcd.kubernetes.pods.utility_pod import (
     mounts_data,
     obstacle_of,
     pod_manifest,
+    statuses_of,
+    unused_probes,
     utility_pod,
 )
 from replace_etcd.kubernetes.shapes.pod_template import owner_reference
@@ -37,7 +39,7 @@ START_SECONDS = 40.0
 NO_PROGRAM = "/replace-etcd-runs-nothing"
 """A nonexistent command for unknown images: it fails only after the image is pulled and the container is created."""
 NOT_RUN = ("StartError", "ContainerCannotRun", "ContainerStatusUnknown")
-_START_FAILURES = (
+START_FAILURES = (
     *NOT_PULLED,
     *NOT_CREATED,
     "RunContainerError",
@@ -163,7 +165,7 @@ async def started(
 def unproved_images(pod: Object, old: Object, node: str) -> dict[str, str]:
     """Return the containers that need a trial, each with the reason why the old pod does not prove that it starts."""
     had = {each["name"]: each.get("image") for each in all_containers(old["spec"])}
-    statuses, found = _statuses(old), {}
+    statuses, found = statuses_of(old), {}
     for container in all_containers(pod["spec"]):
         name, image = container["name"], container["image"]
         if old["spec"].get("nodeName") != node or had.get(name) != image or not _has_run(statuses.get(name)):
@@ -175,16 +177,10 @@ def unproved_images(pod: Object, old: Object, node: str) -> dict[str, str]:
 
 def _has_run(status: Object | None) -> bool:
     state, last = (status or {}).get("state") or {}, (status or {}).get("lastState") or {}
-    if (state.get("waiting") or {}).get("reason") in _START_FAILURES:
+    if (state.get("waiting") or {}).get("reason") in START_FAILURES:
         return False
     ended = state.get("terminated") or last.get("terminated")
     return "running" in state or (ended is not None and ended.get("reason") not in NOT_RUN)
-
-
-def _statuses(pod: Object) -> dict[str, Object]:
-    status = pod.get("status") or {}
-    both = [*(status.get("initContainerStatuses") or []), *(status.get("containerStatuses") or [])]
-    return {each["name"]: each for each in both}
 
 
 def image_trial(
@@ -197,9 +193,10 @@ def image_trial(
     containers = [
         {
             **{field: each[field] for field in _COPIED_CONTAINER_FIELDS if field in each},
-            "command": _version_command(each) if each["name"] == etcd else [NO_PROGRAM],
+            "command": version_command(each) if each["name"] == etcd else [NO_PROGRAM],
             "volumeMounts": [mount for mount in each.get("volumeMounts") or [] if mount["name"] in kept],
             "terminationMessagePolicy": "FallbackToLogsOnError",
+            **unused_probes(),
         }
         for each in all_containers(spec)
     ]
@@ -216,7 +213,7 @@ def image_trial(
     return pod_manifest(name, target, settings, trial, labels={LABEL: "template"}, ownerReferences=[owner])
 
 
-def _version_command(container: Object) -> list[str]:
+def version_command(container: Object) -> list[str]:
     """Return `etcd --version` if the container runs etcd directly, and otherwise `etcdctl version`."""
     program = (container.get("command") or [""])[0]
     return [program, "--version"] if posixpath.basename(program) == "etcd" else ["etcdctl", "version"]
@@ -264,6 +261,6 @@ def _own_containers(trial: Object) -> list[Object]:
 
 
 def _result(trial: Object, container: str) -> Object:
-    state = _statuses(trial).get(container, {}).get("state") or {}
+    state = statuses_of(trial).get(container, {}).get("state") or {}
     waiting: Object = state.get("waiting") or {}
-    return waiting if waiting.get("reason") in _START_FAILURES else state.get("terminated") or {}
+    return waiting if waiting.get("reason") in START_FAILURES else state.get("terminated") or {}

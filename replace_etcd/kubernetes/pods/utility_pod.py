@@ -20,6 +20,8 @@ from replace_etcd.settings import Settings
 CONTAINER = "etcd-utility"
 DATA = "/var/lib/etcd"
 SCRATCH = "/snapshot"
+STOPPED = f"{SCRATCH}/.utility/stopped"
+"""The file that ends the work of the learner Pod's utility container: no wipe begins once it exists."""
 CLIENT_VOLUME, CLIENT_DIRECTORY = "client", "/etc/replace-etcd/client"
 RUN_LABEL = "replace-etcd/run"
 LEFT_ALONE = {
@@ -31,6 +33,8 @@ LEFT_ALONE = {
 """The annotations that keep autoscalers from evicting a Pod, and Argo CD from pruning a Pod with etcd's labels."""
 # PID 1 of a container ignores SIGTERM unless it handles it: the vendor's Pod takes 32 s to end.
 SLEEP_UNTIL_TERM = "trap 'exit 0' TERM; while :; do sleep 5 & wait $!; done"
+NEVER = 2**31 - 1
+"""The initial delay of a probe that only satisfies admission policies."""
 
 
 def utility_pod_name(target: ReplacementTarget, settings: Settings) -> str:
@@ -86,11 +90,10 @@ def utility_pod(
     If that volume is abandoned on a dead node, the Pod runs on a survivor's node and serves only for the snapshot.
     `credentials` are the environment variables with which `etcdctl` logs in.
     """
-    uid = {"name": "POD_UID", "valueFrom": {"fieldRef": {"fieldPath": "metadata.uid"}}}
     container = {
         "name": CONTAINER,
         **common_container_fields(target, settings),
-        "env": [uid, {"name": "RUN_TOKEN", "value": run}, *credentials],
+        "env": [*variables_of_guards(run), *credentials],
         "volumeMounts": [
             {"name": "data", "mountPath": DATA},
             *certificate_mounts(target, settings),
@@ -112,10 +115,30 @@ def utility_pod(
         "tolerations": tolerations_of(target),
         **common_pod_fields(target),
     }
-    labels = {RUN_LABEL: run, "replace-etcd/generation": str(generation)}
+    labels = labels_of_run(run, generation)
     if takes_place_of_member(target):  # past the scheduler, because the held pod may repel these labels
         spec["nodeName"], labels = target.node, target.member_labels | labels
     return pod_manifest(utility_pod_name(target, settings), target, settings, spec, labels=labels)
+
+
+def variables_of_guards(run: str) -> list[Object]:
+    """Return the variables by which a script recognises the Pod and the run that the script was meant for."""
+    uid = {"name": "POD_UID", "valueFrom": {"fieldRef": {"fieldPath": "metadata.uid"}}}
+    return [uid, {"name": "RUN_TOKEN", "value": run}]
+
+
+def labels_of_run(run: str, generation: int) -> dict[str, str]:
+    """Return the labels by which a retry recognises its own Pod."""
+    return {RUN_LABEL: run, "replace-etcd/generation": str(generation)}
+
+
+def has_source(volume: Object, source: Object) -> bool:
+    """Whether a Pod's volume has this source, apart from fields that are empty or that the API server has added."""
+    return all(
+        volume.get(kind, {}).get(key, "") == value
+        for kind, fields in source.items()
+        for key, value in fields.items()
+    )
 
 
 def takes_place_of_member(target: ReplacementTarget) -> bool:
@@ -137,10 +160,30 @@ def pod_manifest(name: str, target: Target, settings: Settings, spec: Object, **
 
 def has_started(pod: Object | None) -> bool:
     """Whether all containers of a Pod of ours run, and its node reports that."""
-    status = (pod or {}).get("status", {})
-    conditions = {each["type"]: each["status"] for each in status.get("conditions") or []}
-    is_ready = "True" in (conditions.get("ContainersReady"), conditions.get("Ready"))
-    return pod is not None and not pod["metadata"].get("deletionTimestamp") and is_ready
+    if pod is None or pod["metadata"].get("deletionTimestamp"):
+        return False
+    statuses = statuses_of(pod)
+    return all(_has_started(each, statuses.get(each["name"], {})) for each in pod["spec"]["containers"])
+
+
+def _has_started(container: Object, status: Object) -> bool:
+    is_never_probed = (container.get("readinessProbe") or {}).get("initialDelaySeconds") == NEVER
+    return "running" in (status.get("state") or {}) if is_never_probed else bool(status.get("ready"))
+
+
+def statuses_of(pod: Object) -> dict[str, Object]:
+    """Return the statuses of a pod's containers and init containers, by name."""
+    status = pod.get("status") or {}
+    both = [*(status.get("initContainerStatuses") or []), *(status.get("containerStatuses") or [])]
+    return {each["name"]: each for each in both}
+
+
+def unused_probes() -> Object:
+    """Return probes that never run, for policies that want probes in every container, and no two alike."""
+    return {
+        "livenessProbe": {"exec": {"command": ["/bin/sh", "-c", "true"]}, "initialDelaySeconds": NEVER},
+        "readinessProbe": {"exec": {"command": ["/bin/sh", "-c", ":"]}, "initialDelaySeconds": NEVER},
+    }
 
 
 def common_pod_fields(target: Target) -> Object:
@@ -163,6 +206,7 @@ def common_container_fields(target: Target, settings: Settings) -> Object:
     return {
         "image": target.utility_image or settings.utility_image,
         "command": ["/bin/sh", "-c", SLEEP_UNTIL_TERM],
+        **unused_probes(),
         **({"securityContext": context} if context else {}),
         **({"resources": target.resources} if target.resources else {}),
     }
@@ -173,10 +217,12 @@ def why_not_ready(pod: Object | None) -> str:
     return str(obstacle_of(pod))
 
 
-def obstacle_of(pod: Object | None) -> Failure:
-    """Return Kubernetes' reason why the Pod's container has not started, with a remedy if one is known."""
+def obstacle_of(pod: Object | None, container: str = "") -> Failure:
+    """Return Kubernetes' reason why this or the first container has not started, with a remedy if one is known."""
     status = (pod or {}).get("status") or {}
     statuses = status.get("containerStatuses") or []
+    if pod and container in statuses_of(pod):
+        statuses = [statuses_of(pod)[container]]
     waiting = (statuses[0].get("state") or {}).get("waiting") if statuses else None
     if not waiting:  # the scheduler or the kubelet may have refused the Pod
         scheduled = [each for each in status.get("conditions") or [] if each["type"] == "PodScheduled"]
@@ -187,7 +233,7 @@ def obstacle_of(pod: Object | None) -> Failure:
         secrets = [volume["secret"]["secretName"] for volume in volumes if "secret" in volume]
         among = f", among them Secret {', '.join(secrets)}" if secrets else ""
         return Failure(cause=f"ContainerCreating: the Pod may be waiting for its volumes{among}")
-    if "Pull" in waiting.get("reason", ""):
+    if "Pull" in waiting.get("reason", "") and container in ("", CONTAINER):
         return _reason_of(waiting).with_remedies(WayOut.of(where_to_copy(statuses[0]["image"])))
     return _reason_of(waiting)
 

@@ -10,7 +10,7 @@ import posixpath
 from enum import StrEnum
 
 from replace_etcd.cluster import CommandResult
-from replace_etcd.kubernetes.pods.utility_pod import DATA, data_directory, log_directory
+from replace_etcd.kubernetes.pods.utility_pod import DATA, STOPPED, data_directory, log_directory
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.target import ReplacementTarget
 
@@ -53,7 +53,7 @@ WIPE = compact(
 set -eu
 export LC_ALL=C
 dir=$1 inode=$4 aside=.replaced-$5 log=${{6:-}} mode=${{7:-wipe}} old=${{8:-}} marker=${{9:-}}
-[ "${{POD_UID:-}}" = "$2" ] && [ "${{RUN_TOKEN:-}}" = "$3" ] || exit 21
+[ "${{POD_UID:-}}" = "$2" ] && [ "${{RUN_TOKEN:-}}" = "$3" ] && [ ! -e {STOPPED} ] || exit 21
 for path in "$dir" "${{log:-$dir}}" "${{old:-$dir}}" ${{marker:+"${{marker%/*}}"}}; do
   case $path in *..*) exit 24 ;; {DATA}|{DATA}/*) ;; *) exit 24 ;; esac
   # A path below a directory that this user cannot search would look as if it did not exist.

@@ -248,6 +248,12 @@ def doubts_about_start(
     return [*dict.fromkeys(doubts)]
 
 
+def report_start_in_learner_pod(replica: str) -> Check:
+    """Say that no trial Pod is needed."""
+    learner = learner_pod_name(replica)
+    return Check.ok(START, f"pod {learner} tries the template before the member is removed")
+
+
 def check_start_without_trial(
     doubts: list[str], replica: str, node: Object, *, may_try: bool
 ) -> Check | None:

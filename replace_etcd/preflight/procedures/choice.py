@@ -5,6 +5,7 @@ from contextlib import suppress
 from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.edits.held_pod import has_finalizer
 from replace_etcd.kubernetes.placement.node_fit import obstacles_in_cluster, obstacles_on
+from replace_etcd.kubernetes.placement.scheduling import labels_of
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.shapes.data_directory import locate_data
 from replace_etcd.kubernetes.shapes.hosted_etcd import why_not_in_place
@@ -20,6 +21,7 @@ from replace_etcd.preflight.procedure import PlannedProcedure
 from replace_etcd.preflight.procedures.in_place import PlannedInPlace
 from replace_etcd.preflight.procedures.runbook import PlannedRunbook
 
+FARGATE = "eks.amazonaws.com/fargate-profile"
 BY_NAME: dict[Procedure, type[PlannedProcedure]] = {
     Procedure.IN_PLACE: PlannedInPlace,
     Procedure.RUNBOOK: PlannedRunbook,
@@ -69,6 +71,8 @@ def choose_by_limits(
         obstacle = (
             f"Service {limits.closed_service} publishes only Ready pods, and this identity may not patch it"
         )
+    elif any(FARGATE in labels_of(pod) for pod in manifest.pods.values()):
+        obstacle = "on Fargate a node ends with its pod, so no Pod of ours can take the member's place"
     elif (volume := host_path_of(manifest)) and not _pods_return(manifest, limits.nodes):
         obstacle = f"the data is in {volume}, and the next pod may start on another node"
     return _in_place_unless(obstacle, manifest, product, wanted)

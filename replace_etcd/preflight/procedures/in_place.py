@@ -171,6 +171,7 @@ class PlannedInPlace(PlannedProcedure):
         return {
             "in_place": True,
             "member_labels": labels_of(manifest.stateful_set["spec"]["template"]),
+            "learner_pod_comes_first": True,
             "revisions": {name: revision_of(pod) or "" for name, pod in survivors.items()},
         }
 
@@ -223,7 +224,9 @@ def _actions_on_same_volume(target: ReplacementTarget) -> list[Line]:
     replica = target.replica
     learner = learner_pod_name(replica)
     others = target.each_replica[1:]
-    joining = [f"release {replica}, and wait until its image has added it as a new member"]
+    joining = [
+        f"delete pod {learner}, release {replica}, and wait until its image has added it as a new member"
+    ]
     if target.joining.workflow_adds_member:
         joining = [
             f"add {target.member_name} as a {'learner' if target.join_as_learner else 'voter'}, and run it in pod"
@@ -234,11 +237,11 @@ def _actions_on_same_volume(target: ReplacementTarget) -> list[Line]:
         actions.widening(target),
         f"check that {replica} still fails, then stop its pod ({target.pod_uid}), held by the finalizer {FINALIZER}",
         *(f"stop and hold pod {each.replica} ({each.pod_uid})" for each in others),
-        f"create the utility Pod on {target.node}, with {target.data_volume}",
+        f"copy ConfigMap {target.flag.original}, with the flag existing" if needs_copy(target) else "",
+        f"start pod {learner} from the pod template on {target.node}, with {target.data_volume}; its etcd waits",
         actions.removal(target),
         *(f"remove member {each.member_id} ({each.member_name})" for each in others if each.member_id),
-        f"{actions.emptying(target)}, then delete the utility Pod",
-        f"copy ConfigMap {target.flag.original}, with the flag existing" if needs_copy(target) else "",
+        actions.emptying(target),
         *joining,
         "verify the result",
         actions.deletion_of_old_data(target) if target.keeps_old_data else "",

@@ -50,7 +50,6 @@ async def _contents(
         manifest,
         objects.procedure,
         target,
-        listed=etcd.members.listed,
         joins_only=etcd.resumption.joins_only,
     )
     if can_mount_volume(target):

@@ -150,6 +150,9 @@ async def examine_new_pod(
         if resumption.is_removed or not site.volume.exists:
             return checks
 
+        if procedure.model.runs_learner_pod and not placement.volume_to_leave:
+            return [*checks, new_pod.report_start_in_learner_pod(replica)]
+
         node = _next_node(manifest, replica, site, placement)
         doubts = new_pod.doubts_about_start(planned, admitted, old_pod, node["metadata"]["name"], unread)
         verdict = new_pod.check_start_without_trial(

@@ -1,7 +1,8 @@
 """The last stage: tries the Pods that the run creates, and lists the files on the failed member's volume.
 
 A dry run creates no Pod, so it lists the volume only if the failed container is running. A real run creates the trial
-Pod if a person has to approve the plan, if the image is neither the vendor's nor etcd's, or if nodes may not be read.
+Pod if a person has to approve the plan, or if nodes may not be read. Without a learner Pod that starts before the
+removal, it also does so if the image is neither the vendor's nor etcd's.
 """
 
 from replace_etcd.models.plan import any_refusal
@@ -23,15 +24,13 @@ async def try_own_pods(
 ) -> Judged[ReplacementTarget]:
     """Return the target with the resources that our Pods need to be admitted."""
     joins_only = etcd.resumption.joins_only
-    target, checks = await admit_own_pods(
-        attempt, etcd.manifest, procedure, target, listed=etcd.members.listed, joins_only=joins_only
-    )
+    target, checks = await admit_own_pods(attempt, etcd.manifest, procedure, target, joins_only=joins_only)
     if joins_only or any_refusal(checks):
         return Judged(target, checks)
     checks += volume.check_place_of_old_data(target, etcd.manifest.etcd_container)
     if _needs_trial_pod(attempt.request, etcd, site, target):
         checks += await try_utility_pod(attempt.tools, target, sees_nodes=site.around.sees_nodes)
-    else:
+    elif not target.has_one_pod:
         checks += check_image_on_node(target.utility_image, site.node, is_dry_run=attempt.request.dry_run)
     if not target.data_volume.outlives_pod:
         return Judged(target, checks)
@@ -52,8 +51,7 @@ def _needs_trial_pod(
 ) -> bool:
     if request.dry_run or not (target.node_ready or target.utility_node):
         return False
-    is_unproved = (
-        target.utility_image not in ("", etcd.manifest.etcd_container["image"]) or not site.around.sees_nodes
-    )
+    is_other_image = target.utility_image not in ("", etcd.manifest.etcd_container["image"])
+    is_unproved = (is_other_image and not target.has_one_pod) or not site.around.sees_nodes
     is_resumed = etcd.resumption.unfinished.record is not None or target.is_removed
     return request.require_approval or (is_unproved and not is_resumed)

@@ -67,7 +67,10 @@ async def examine_site(
         )
 
     try:
-        certificates, verdicts = await find_certificates(attempt.tools, etcd.manifest, etcd.members, replica)
+        has_same_mounts = procedure.model.runs_learner_pod and not attempt.request.new_volume
+        certificates, verdicts = await find_certificates(
+            attempt.tools, etcd.manifest, etcd.members, replica, has_same_mounts=has_same_mounts
+        )
     except ReplacementError as error:
         certificates = CertificateMounts()
         verdicts = [attempt.refusal_for("find certificates", error)]

@@ -6,12 +6,12 @@ from functools import partial
 from replace_etcd.cluster import POD, Object
 from replace_etcd.errors import Conflict, ReplacementError
 from replace_etcd.kubernetes.pods.client_pod import client_pod
-from replace_etcd.kubernetes.pods.learner_pod import learner_pod
-from replace_etcd.kubernetes.pods.new_pod import new_pod, try_admission
+from replace_etcd.kubernetes.pods.gated_pod import GatedPod
+from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.pods.trial_pod import can_mount_volume, trial_pod
 from replace_etcd.kubernetes.pods.utility_image import NOT_ADMITTED, smallest_admitted
 from replace_etcd.kubernetes.pods.utility_pod import utility_pod
-from replace_etcd.models.plan import Check, Member, Verdict
+from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.preflight.attempt import Attempt
 from replace_etcd.preflight.facts import Judged, Manifest
@@ -19,6 +19,9 @@ from replace_etcd.preflight.procedure import PlannedProcedure
 from replace_etcd.settings import Settings
 
 ADMISSION = "admission of the utility Pod"
+PREFERRED = 0
+LAST = -1
+"""Positions among the arrangements of the learner Pod."""
 
 
 async def admit_own_pods(
@@ -27,26 +30,23 @@ async def admit_own_pods(
     procedure: PlannedProcedure,
     target: ReplacementTarget,
     *,
-    listed: list[Member],
     joins_only: bool,
 ) -> Judged[ReplacementTarget]:
     """Return the target with the smallest resources for which the API server admits every Pod that the run creates."""
     failed_pod = manifest.pods[target.replica]
-    pods = partial(_pods_of_run, attempt.settings, joins_only=joins_only)
-    admitted, refusal = await with_smallest_resources(
-        attempt, manifest, target, pods, lambda refusal: procedure.excuses_refusal(refusal, failed_pod)
-    )
-    if not refusal and procedure.runs_learner:
-        next_pod = new_pod(manifest.stateful_set, target.replica)
-        learner = learner_pod(next_pod, failed_pod, target, attempt.settings, members=listed)
-        refusal = (await try_admission(attempt.tools.cluster, learner, [failed_pod])).refused
-    if refusal:  # after the wipe, these Pods may already exist and use up the quota that the dry run needs
-        verdict = Verdict.WARN if joins_only else Verdict.REFUSE
-        return Judged(
-            admitted, [Check.of(ADMISSION, verdict, f"refused in a dry run: {refusal}", NOT_ADMITTED)]
-        )
-    names = ", ".join(pod["metadata"]["name"] for pod in pods(admitted))
-    return Judged(admitted, [Check.ok(ADMISSION, f"admitted in a dry run: {names}")] if names else [])
+
+    def is_excused(refusal: str) -> bool:
+        return procedure.excuses_refusal(refusal, failed_pod)
+
+    for arrangement in (PREFERRED, LAST) if target.has_one_pod else (PREFERRED,):
+        pods = partial(_pods_of_run, attempt.settings, manifest, arrangement, joins_only=joins_only)
+        admitted, refusal = await with_smallest_resources(attempt, manifest, target, pods, is_excused)
+        if not refusal:
+            names = ", ".join(pod["metadata"]["name"] for pod in pods(admitted))
+            return Judged(admitted, [Check.ok(ADMISSION, f"admitted in a dry run: {names}")] if names else [])
+    # After the wipe, these Pods may already exist and use up the quota that the dry run needs.
+    verdict = Verdict.WARN if joins_only else Verdict.REFUSE
+    return Judged(admitted, [Check.of(ADMISSION, verdict, f"refused in a dry run: {refusal}", NOT_ADMITTED)])
 
 
 async def with_smallest_resources(
@@ -74,9 +74,17 @@ async def with_smallest_resources(
     return target.model_copy(update={"resources": resources}), refusal
 
 
-def _pods_of_run(settings: Settings, target: ReplacementTarget, *, joins_only: bool) -> list[Object]:
+def _pods_of_run(
+    settings: Settings, manifest: Manifest, arrangement: int, target: ReplacementTarget, *, joins_only: bool
+) -> list[Object]:
     """Return the manifests of the Pods that the steps create. The preflight's optional trial Pod is not included."""
-    pods = [] if joins_only else [utility_pod(target, settings, "dry-run", 0)]
+    pods = []
+    if target.has_one_pod:
+        own = new_pod(manifest.stateful_set, target.replica)
+        held = manifest.pods[target.replica] | {"status": {"phase": "Failed"}}
+        pods.append(GatedPod(own, held, target, settings, "dry-run", 0).manifests()[arrangement])
+    elif not joins_only:
+        pods.append(utility_pod(target, settings, "dry-run", 0))
     if target.client_secret:
         pods.append(client_pod(target, settings, {"metadata": {"name": settings.record, "uid": "dry-run"}}))
     if target.keeps_old_data and can_mount_volume(target):

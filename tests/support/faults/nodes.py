@@ -27,6 +27,9 @@ from lab.history import restart_count
 from lab.judge import Sighting
 from lab.kube_client import ApiError, Json, KubeClient
 from replace_etcd.etcd.client import END, in_one_command
+from replace_etcd.kubernetes.pods import gate
+from replace_etcd.kubernetes.pods.gated_pod import END_UTILITY_CONTAINER
+from replace_etcd.kubernetes.pods.utility_pod import CONTAINER as UTILITY_CONTAINER
 from replace_etcd.kubernetes.pods.volume_contents import CONTENTS
 from replace_etcd.kubernetes.pods.wipe import DELETE_OLD_DATA
 from tests.support.faults import etcdctl
@@ -120,7 +123,7 @@ class Running:
 
     @property
     def name(self) -> str:
-        """The name of the pod; for a learner Pod, the name of the member that it runs."""
+        """The name of the pod; for a learner Pod whose gate is open, the name of the member that it runs."""
         return _member_of(self.pod)
 
     @property
@@ -376,6 +379,8 @@ class Nodes(Generic[C]):
 
     def _take(self, cluster: C, kind: str, pod: Json) -> None:
         name, uid, namespace = _member_of(pod), pod["metadata"]["uid"], pod["metadata"]["namespace"]
+        if name != pod["metadata"]["name"]:  # the gate has opened
+            cluster.pods.pop(pod["metadata"]["name"], None)
         known = cluster.pods.get(name)
         if known is not None and known.uid == uid:
             known.pod = pod
@@ -441,7 +446,9 @@ class Nodes(Generic[C]):
     async def execute(self, namespace: str, name: str, command: list[str]) -> dict[int, bytes]:
         """Run a command in a pod; return its stdout, stderr and Status."""
         cluster = self.clusters.get(namespace)
-        pod, name = name, name.removesuffix(LEARNER)
+        pod = name
+        if cluster is None or name not in cluster.pods:
+            name = name.removesuffix(LEARNER)
         if cluster is None or name not in cluster.pods or cluster.pods[name].pod["metadata"]["name"] != pod:
             raise NotRunning(404)
         if name in REPLICAS and not cluster.runs(name):
@@ -456,13 +463,21 @@ class Nodes(Generic[C]):
         return {STDOUT: output, STDERR: errors, STATUS: status}
 
     async def _run(self, cluster: C, running: Running, command: list[str]) -> Answer:
+        is_utility = running.name.startswith(UTILITY) or running.name.endswith(LEARNER)
+        if is_utility and command[-1] == END_UTILITY_CONTAINER:
+            running.restarts += 1
+            await self._report(cluster.namespace, running)
+            return Answer()
+        if is_utility and command[0] == "etcdctl":
+            endpoint = next(word for word in command if word.startswith("--endpoints"))
+            return await cluster.ctl(next(name for name in REPLICAS if name in endpoint), command[1:])
         if command[0] == "etcdctl":
             return await cluster.ctl(running.name, command[1:])
         if command[0] == "cat":
             return self._read(command[1:])
         if running.name in REPLICAS and command[:3] == in_one_command([])[:3]:
             return await self._ask_each(cluster, running, command[4:])
-        if running.name.startswith(UTILITY) and command[0] in ("/bin/sh", "sh"):
+        if is_utility and command[0] in ("/bin/sh", "sh"):
             return await self._shell(cluster, running, command)
         if running.name == FAILED and command[:2] == ["/bin/sh", "-c"] and command[2] in ON_THE_VOLUME:
             return await self._shell(cluster, running, command)
@@ -488,7 +503,7 @@ class Nodes(Generic[C]):
     async def _shell(self, cluster: C, running: Running, command: list[str]) -> Answer:
         """Run a script of the utility Pod, with the pod's paths mapped to local directories."""
         scratch = self._root / "pods" / running.uid
-        scratch.mkdir(parents=True, exist_ok=True)
+        (scratch / ".utility").mkdir(parents=True, exist_ok=True)
         places = {
             DATA_DIRECTORY: str(cluster.disks.path(FAILED)),
             CERTIFICATES: str(self._certificates),
@@ -507,7 +522,8 @@ class Nodes(Generic[C]):
 
 
 def _member_of(pod: Json) -> str:
-    return str(pod["metadata"]["name"]).removesuffix(LEARNER)
+    name = str(pod["metadata"]["name"])
+    return name if gate.is_closed(pod) else name.removesuffix(LEARNER)
 
 
 def _pod_status(running: Running, *, ready: bool) -> Json:
@@ -518,6 +534,13 @@ def _pod_status(running: Running, *, ready: bool) -> Json:
     last = {} if ready else {"lastState": {"terminated": {"exitCode": 1}}}
     if running.pod["metadata"]["name"].endswith("-template-trial"):  # each of its commands prints a version
         state = {"terminated": {"exitCode": 0}}
+    at_gate = {
+        "waiting": {
+            "reason": "CreateContainerConfigError",
+            "message": f"missing value for {gate.GATE_VARIABLE}",
+        }
+    }
+    is_closed = gate.is_closed(running.pod)
     return {
         "phase": "Running",
         "conditions": [
@@ -535,7 +558,7 @@ def _pod_status(running: Running, *, ready: bool) -> Json:
                 "restartCount": running.restarts,
                 "image": "",
                 "imageID": "",
-                "state": state,
+                "state": at_gate if is_closed and item["name"] != UTILITY_CONTAINER else state,
                 **last,
             }
             for item in running.pod["spec"]["containers"]
@@ -557,7 +580,7 @@ def _etcd_tools(folder: Path) -> None:
 
 
 def _environment(running: Running) -> dict[str, str]:
-    (container,) = running.pod["spec"]["containers"]
+    container = running.pod["spec"]["containers"][-1]
     given = {}
     for variable in container.get("env", ()):
         if "value" in variable:

@@ -49,8 +49,8 @@ STEPS = (
 )
 UNTIL_THE_EVICTION = STEPS[STEPS.index("join_existing_on_delete") : STEPS.index("drain_node")]
 IN_PLACE = (
-    *("preflight", "claim_replacement_record", "hold_failed_pod", "create_utility_pod", "take_snapshot"),
-    *("remove_member", "clean_data_directory", "delete_utility_pod", "add_member", "run_learner"),
+    *("preflight", "claim_replacement_record", "hold_failed_pod", "create_learner_pod", "take_snapshot"),
+    *("remove_member", "clean_data_directory", "add_member", "run_learner"),
     *("hand_over_member", "wait_for_voter", "verify_replacement", "delete_replacement_record"),
 )
 DAMAGES: tuple[Damage, ...] = ("corrupt-wal", "corrupt-db", "wipe", "hang")

@@ -1,0 +1,168 @@
+"""Creates the learner Pod before the member is removed, so that nothing is tried for the first time after the removal.
+
+Admission, scheduling, the volume, the image and the way to the survivors are then facts. The Pod takes the snapshot and
+wipes the volume, and keeps the member's room on its node until the hand-over.
+"""
+
+from activities import Activities
+from replace_etcd.cluster import POD, Object, gone
+from replace_etcd.errors import (
+    Forbidden,
+    Invalid,
+    NoProgress,
+    NotYet,
+    PreconditionFailed,
+    ReplacementError,
+    VolumeTaken,
+)
+from replace_etcd.etcd.learner import Learner
+from replace_etcd.kubernetes.edits.flag_copy import ensure_flag_copy
+from replace_etcd.kubernetes.edits.held_pod import is_held
+from replace_etcd.kubernetes.edits.stateful_set import read_stateful_set
+from replace_etcd.kubernetes.placement.resources import fits_quota_without, has_ended
+from replace_etcd.kubernetes.pods import gate, gated_pod
+from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name, with_flag_copy
+from replace_etcd.kubernetes.pods.new_pod import as_admitted
+from replace_etcd.kubernetes.pods.utility_pod import obstacle_of, utility_pod_name
+from replace_etcd.kubernetes.waits import wait_for
+from replace_etcd.models.failure import Failure
+from replace_etcd.models.steps import LeftInPlace, StepInput, UtilityPodReady
+from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.models.way_out import WayOut
+from replace_etcd.preflight.trials.learner_pod import differences_from_own_pod, must_reach_survivors
+from replace_etcd.record.fence import Attempt, fenced
+from replace_etcd.runtime.gather import gather
+from replace_etcd.step import FIRST, step
+from replace_etcd.utility.examination import Examination
+from replace_etcd.utility.pod_of_run import delete_pod, delete_pod_of_run, is_left_over, is_ours
+
+SCHEDULED_SECONDS = 20.0
+STARTED_SECONDS = 90.0
+OTHER_PROCEDURE = WayOut.of("use --procedure runbook, which starts the new member in its own pod")
+
+
+class LearnerPodActivities(Activities):
+    """Steps that act on the learner Pod while its etcd container waits at the gate."""
+
+    @step(
+        "start the new member's Pod with {target.claim}, but not yet its etcd",
+        attempt=200,
+        total=400,
+        waits=True,
+        interruptible=True,
+        undo=("delete_learner_pod",),
+    )
+    async def create_learner_pod(self, input: StepInput) -> UtilityPodReady:
+        """Create the Pod, wait until only the gate keeps etcd from starting, and test the wipe.
+
+        Idempotent: the Pod has a fixed name and this run's label, so a retry adopts a Pod that has not been used.
+        """
+        target = input.target
+        cluster = self._tools.cluster
+        async with fenced(self._tools, input, defer=True) as attempt:
+            stateful_set, held, pod = await gather(
+                read_stateful_set(self._tools, target),
+                cluster.get(POD, target.replica, target.user_cluster),
+                self._reusable_pod(attempt, input),
+            )
+            if held is None or not is_held(held):
+                raise VolumeTaken(f"somebody has let pod {target.replica} start again")
+            own = with_flag_copy(stateful_set, target)
+            await ensure_flag_copy(self._tools, attempt, target)
+            admitted = await as_admitted(cluster, own)  # while a quota has room for the dry run
+            pod = pod or await self._create(attempt, input, own, held)
+            pod = await self._wait_at_gate(target, pod, own)
+
+            differences, ready, _ = await gather(
+                differences_from_own_pod(self._tools, target, pod, own=own, admitted=admitted, held=held),
+                Examination(self._tools).of(target, pod, input.fence.first_run_id),
+                must_reach_survivors(self._tools, target, pod),
+            )
+            if differences:
+                differs = f"pod {pod['metadata']['name']} does not get what {target.replica} gets"
+                failure = Failure.of(*differences).prefixed(differs)
+                raise _final(target, failure if target.is_removed else failure.with_remedies(OTHER_PROCEDURE))
+        return ready
+
+    @step("delete the new member's Pod", attempt=120, total=900, waits=True, gives_back=True, priority=FIRST)
+    async def delete_learner_pod(self, input: StepInput) -> LeftInPlace:
+        """Undo `create_learner_pod`. Idempotent: the Pod is deleted by UID, and a missing Pod counts as deleted."""
+        return await delete_pod_of_run(self._tools, input, learner_pod_name(input.target.replica))
+
+    async def _reusable_pod(self, attempt: Attempt, input: StepInput) -> Object | None:
+        """Return this run's unused Pod, and delete every other Pod that a run has left on the volume."""
+        target = input.target
+        if target.stray_utility_uid:
+            name = utility_pod_name(target, self._tools.settings)
+            stray = await self._tools.cluster.get(POD, name, target.user_cluster)
+            if stray and is_left_over(stray, input):
+                await delete_pod(self._tools, attempt, stray)
+        learner = Learner(self._tools, attempt, target, target.replica)
+        pod = await learner.find()
+        if pod is None or (is_ours(pod, input) and not is_left_over(pod, input) and gate.is_unused(pod)):
+            return pod
+        await learner.delete()
+        return None
+
+    async def _create(self, attempt: Attempt, input: StepInput, own: Object, held: Object) -> Object:
+        """Create the first arrangement of the Pod that is admitted."""
+        target = input.target
+        fence = input.fence
+        credentials = await Examination(self._tools).credentials(target)
+        wanted = gated_pod.GatedPod(
+            own, held, target, self._tools.settings, fence.first_run_id, fence.generation, credentials
+        )
+        refusals = []
+        for manifest in wanted.manifests():
+            await attempt.check_before_change()
+            try:
+                pod = await self._tools.cluster.create(POD, manifest, target.user_cluster)
+            except (Forbidden, Invalid) as error:
+                attempt.settled()
+                refusals.append(error)
+            else:
+                attempt.settled()  # no change is in flight during the Pod's start, which may take long
+                return pod
+        if fits_quota_without(refusals[-1].message, [held | {"status": {}}]):
+            raise NotYet(f"the quota still counts the held pod {target.replica}", said=refusals[-1].message)
+        raise refusals[-1]
+
+    async def _wait_at_gate(self, target: ReplacementTarget, pod: Object, own: Object) -> Object:
+        """Return the Pod once each container has got as far as it can; raise with Kubernetes' reason otherwise."""
+        name = pod["metadata"]["name"]
+        place = (POD, name, target.user_cluster)
+        is_gone = gone(pod["metadata"]["uid"])
+
+        def has_node(found: Object | None) -> bool:
+            if found is None or is_gone(found):
+                return True
+            return bool(found["spec"].get("nodeName") or found["status"].get("nominatedNodeName"))
+
+        def is_decided(found: Object | None) -> bool:
+            if found is None or is_gone(found) or has_ended(found):
+                return True
+            is_wrong = gate.failed_containers(found) or gate.containers_past_the_gate(found)
+            return bool(is_wrong) or not gate.awaited_containers(found, own)
+
+        try:
+            await wait_for(self._tools, place, has_node, f"{name} is scheduled", SCHEDULED_SECONDS, after=pod)
+        except NotYet as error:
+            raise _final(target, error.failure.prefixed("the new member could not start")) from error
+        found = await wait_for(
+            self._tools, place, is_decided, f"{name} has started", STARTED_SECONDS, after=pod
+        )
+        if found is None or is_gone(found) or has_ended(found):  # the retry creates the Pod again
+            raise NotYet(Failure.of(f"pod {name} has ended", obstacle_of(found)))
+        if started := gate.containers_past_the_gate(found):
+            raise _final(
+                target, Failure(cause=f"nothing keeps container {started[0]} of {name} from starting")
+            )
+        if failed := gate.failed_containers(found):
+            cannot_start = f"container {failed[0]} of {name} cannot start"
+            raise _final(target, obstacle_of(found, failed[0]).prefixed(cannot_start))
+        return found
+
+
+def _final(target: ReplacementTarget, failure: Failure) -> ReplacementError:
+    """Return the error that rolls the run back, or after the removal holds the run."""
+    return NoProgress(failure) if target.is_removed else PreconditionFailed(failure)

@@ -1,0 +1,86 @@
+"""Tries in the learner Pod, before the removal, what the new member will need: its identity, and its peers."""
+
+import re
+
+from replace_etcd.cluster import CommandResult, Object
+from replace_etcd.errors import NotYet
+from replace_etcd.etcd.client import EXEC_MARGIN_SECONDS
+from replace_etcd.etcd.command_results import denial_in
+from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, etcdctl
+from replace_etcd.etcd.survivors import Survivors
+from replace_etcd.kubernetes.pods.learner_pod import has_same_template
+from replace_etcd.kubernetes.pods.utility_pod import CONTAINER, access_in_utility_pod
+from replace_etcd.kubernetes.shapes.certificate_volumes import certificate_volumes
+from replace_etcd.kubernetes.shapes.pod_template import container_in, expand, option
+from replace_etcd.models.target import EtcdctlAccess, ReplacementTarget, Survivor
+from replace_etcd.preflight.pods import likeness
+from replace_etcd.runtime.gather import gather
+from replace_etcd.toolbox import Toolbox
+
+PROBE_SECONDS = 2
+_CONNECTED = re.compile(r"server preface|handshake|tls:|connection closed|transport is closing|Unimplemented")
+"""What `etcdctl` says of a port that accepts the connection, but not the request. A peer port mostly does so."""
+
+
+async def differences_from_own_pod(
+    tools: Toolbox, target: ReplacementTarget, pod: Object, *, own: Object, admitted: Object, held: Object
+) -> list[str]:
+    """Compare the running Pod with the member's `own` pod. That is `admitted` itself if its dry run was refused.
+
+    Only the held pod shows the user that a pod of the StatefulSet's controller gets: the dry run is our own request.
+    """
+    container = target.container
+    differences = await _differences_of_certificate(tools, target, pod, own)
+    if admitted is not own:
+        differences += likeness.differences_of_setting(pod, admitted, container)
+    if has_same_template(own, held):
+        differences += likeness.differences_of_user(pod, held, container)
+    elif admitted is not own:
+        differences += likeness.differences_of_user(pod, admitted, container)
+    return differences
+
+
+async def _differences_of_certificate(
+    tools: Toolbox, target: ReplacementTarget, pod: Object, own: Object
+) -> list[str]:
+    """Read a peer certificate that is issued for each pod. A Secret has the same files for every pod."""
+    etcd = container_in(own["spec"], target.container)
+    file = expand(option(etcd, "peer-cert-file") or "", etcd, target.replica, target.user_cluster)
+    if not file or certificate_volumes(own, etcd, EtcdctlAccess(endpoint=""), [file]):
+        return []
+    answer = await _execute(tools, pod, ["/bin/sh", "-c", 'cat "$1"', "sh", file])
+    return likeness.differences_of_certificate(answer.stdout, file, target.peer_urls)
+
+
+async def must_reach_survivors(tools: Toolbox, target: ReplacementTarget, pod: Object) -> None:
+    """Raise `NotYet` unless the Pod connects to every survivor, at a client URL or else at a peer URL."""
+    access = access_in_utility_pod(target, tools.settings)
+
+    async def why_not(urls: list[str]) -> str:
+        """Return the last error of `etcdctl`; empty as soon as one URL accepts a connection."""
+        said = "it has no URL"
+        for url in urls:
+            command = etcdctl(ENDPOINT_STATUS, access, endpoint=url, seconds=PROBE_SECONDS)
+            answer = await _execute(tools, pod, command)
+            if not answer.exit_code or denial_in(answer.stderr) or _CONNECTED.search(answer.stderr):
+                return ""
+            said = " ".join(answer.stderr.strip().splitlines()[-2:])
+        return said
+
+    async def must_reach(survivor: Survivor) -> None:
+        if not await why_not(survivor.client_urls[:1]):
+            return
+        members = await Survivors(tools).members_by_any(target)
+        peer_urls = [url for each in members if each.id == survivor.member_id for url in each.peer_urls]
+        if said := await why_not(peer_urls):
+            raise NotYet(f"pod {pod['metadata']['name']} cannot connect to {survivor.pod}", said=said)
+
+    await gather(*map(must_reach, target.survivors))
+
+
+async def _execute(tools: Toolbox, pod: Object, command: list[str]) -> CommandResult:
+    metadata = pod["metadata"]
+    seconds = PROBE_SECONDS + EXEC_MARGIN_SECONDS
+    return await tools.cluster.execute(
+        metadata["namespace"], metadata["name"], CONTAINER, command, seconds=seconds
+    )

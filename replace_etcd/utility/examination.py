@@ -1,0 +1,145 @@
+"""What a run finds out in its utility container before the removal: the volume, the certificates, the credentials."""
+
+from replace_etcd.cluster import POD, Object
+from replace_etcd.errors import CommandFailed, Forbidden, NoProgress, NotYet, PreconditionFailed
+from replace_etcd.etcd.client import output_of
+from replace_etcd.etcd.command_results import OutcomeKind, kind_of
+from replace_etcd.etcd.histories import Relation
+from replace_etcd.etcd.survivors import Survivors, pods_of_survivors
+from replace_etcd.kubernetes.pods import trial_pod
+from replace_etcd.kubernetes.pods.utility_pod import (
+    credentials_of_client,
+    mounts_data,
+)
+from replace_etcd.kubernetes.shapes.etcdctl_access import credentials_of
+from replace_etcd.kubernetes.shapes.pod_template import NotFound
+from replace_etcd.models.failure import as_line
+from replace_etcd.models.plan import Check, Verdict
+from replace_etcd.models.steps import UtilityPodReady
+from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.observation.planned import with_own_volume
+from replace_etcd.observation.value import Compared
+from replace_etcd.preflight import history
+from replace_etcd.preflight.members.last_start import last_start
+from replace_etcd.preflight.storage.volume import WIPE, VolumeTrial
+from replace_etcd.preflight.trials.certificates import check_in_utility_pod
+from replace_etcd.preflight.trials.volume import try_volume
+from replace_etcd.recovery.only_copy import compare_with_survivors
+from replace_etcd.runs.situations import failure_of_checks
+from replace_etcd.runtime.gather import gather
+from replace_etcd.step import report_progress
+from replace_etcd.toolbox import Toolbox
+
+
+class Examination:
+    """The trials in a utility container."""
+
+    def __init__(self, tools: Toolbox) -> None:
+        self._tools = tools
+        self._survivors = Survivors(tools)
+
+    async def of(self, target: ReplacementTarget, pod: Object, run: str) -> UtilityPodReady:
+        """Examine the Pod, whose utility container runs; raise if the replacement must not continue."""
+        name = pod["metadata"]["name"]
+        trial = await self._try_volume(target, pod, run)
+        note = f"pod {name} on {target.node}, {target.data_volume} mounted"
+        if not mounts_data(target):
+            note = f"pod {name} on {target.utility_node or target.node}, without {target.data_volume}"
+        if target.unread_certificates and not target.is_removed:
+            note += await check_in_utility_pod(self._tools, target, name)
+        if target.client_secret:
+            await self._must_administer_etcd(target)
+        keeps_history, of_history = await self._keeps_history(target, pod, trial)
+        for other in [] if target.is_removed or target.source else target.each_replica[1:]:
+            of_history += await self._look_ahead(other)
+        checks = [*trial.checks, *of_history]
+        return UtilityPodReady(
+            uid=pod["metadata"]["uid"],
+            member_inode=trial.member_inode,
+            checks=checks,
+            keeps_history=keeps_history,
+            note=as_line(note, *(check.evidence for check in checks if check.verdict is Verdict.WARN)),
+        )
+
+    async def _keeps_history(
+        self, target: ReplacementTarget, pod: Object, trial: VolumeTrial
+    ) -> tuple[bool, list[Check]]:
+        """Return whether the wipe keeps the old data for good; raise if a person has to say whose data is right."""
+        if not mounts_data(target):  # the preflight has warned
+            return False, []
+        if not trial.member_inode:
+            return False, await self._last_start(target)
+        if target.source:
+            chosen = history.as_chosen(target, trial)
+            return chosen.is_kept, [chosen.check]
+        found = await compare_with_survivors(self._tools, target, pod)
+        is_unknown = found.comparison.relation is Relation.UNKNOWN
+        if is_unknown and not found.has_remains:
+            return False, await self._last_start(target)
+        compared = Compared(found.comparison, *found.descriptions)
+        judged = history.as_compared(target, trial, compared, is_readable=found.is_readable)
+        return judged.is_kept, [judged.check, *(await self._last_start(target) if is_unknown else [])]
+
+    async def _last_start(self, target: ReplacementTarget) -> list[Check]:
+        if target.is_removed or target.source:
+            return []
+        names = pods_of_survivors(target)
+        pods = await gather(*(self._tools.cluster.get(POD, name, target.user_cluster) for name in names))
+        return [last_start([pod for pod in pods if pod], target.container, target.replica)]
+
+    async def _look_ahead(self, other: ReplacementTarget) -> list[Check]:
+        """Examine a further member's volume in a trial Pod, because its own turn comes only after the removal.
+
+        If no trial Pod starts, that turn still keeps data that the survivors lack.
+        """
+        cluster, settings = self._tools.cluster, self._tools.settings
+        report_progress(f"comparing the data of {other.replica} with the survivors' data")
+        await trial_pod.delete_left_over(cluster, trial_pod.trial_pod_name(settings), other.user_cluster)
+        try:
+            other = await with_own_volume(self._tools, other)
+            async with trial_pod.started(cluster, trial_pod.trial_pod(other, settings)) as pod:
+                trial_pod.must_run(pod)
+                trial = await self._try_volume(other, pod, trial_pod.RUN)
+                _, checks = await self._keeps_history(other, pod, trial)
+        except (NotFound, NotYet, Forbidden) as error:
+            evidence = f"the data of {other.replica} is compared only after the removal: {error}"
+            checks = [Check.of(history.OLD_HISTORY, Verdict.WARN, evidence)]
+        return [each.model_copy(update={"name": f"{each.name}, {other.replica}"}) for each in checks]
+
+    async def credentials(self, target: ReplacementTarget) -> list[Object]:
+        """Return etcdctl's credentials for the utility Pod.
+
+        They are read from a survivor's pod at this point, because a password may be in plain text there and must not
+        enter a workflow history. The client Secret takes precedence: etcd would prefer a user who logs in to the user
+        of the certificate.
+        """
+        if target.client_secret:
+            return credentials_of_client(target)
+        pod = await self._tools.cluster.get(POD, target.survivors[0].pod, target.user_cluster)
+        containers = pod["spec"]["containers"] if pod else []
+        return [each for one in containers if one["name"] == target.container for each in credentials_of(one)]
+
+    async def _must_administer_etcd(self, target: ReplacementTarget) -> None:
+        """Test the client Pod while a rollback is possible; `PreconditionFailed` if its Secret lacks root access."""
+        report_progress(f"trying to administer etcd with Secret {target.client_secret}")
+        answer = await self._survivors.run(target, target.survivors[0].pod, ["user", "list"])
+        try:
+            output_of("etcdctl user list", answer)
+        except CommandFailed as error:
+            if kind_of(error) is not OutcomeKind.FAILED:
+                raise
+            why = f"Secret {target.client_secret} does not let etcdctl administer etcd"
+            raise PreconditionFailed(error.failure.prefixed(why)) from error
+
+    async def _try_volume(self, target: ReplacementTarget, pod: Object, run: str) -> VolumeTrial:
+        """Check the volume, and fail without a retry if the wipe would fail or would leave too little free space."""
+        trial = await try_volume(self._tools.cluster, target, pod, run)
+        if not mounts_data(target):  # the Pod has an emptyDir instead, so only its tools matter
+            trial = VolumeTrial([check for check in trial.checks if check.name == WIPE and _refuses(check)])
+        if refusals := [check for check in trial.checks if _refuses(check)]:
+            raise (NoProgress if target.is_removed else PreconditionFailed)(failure_of_checks(refusals))
+        return trial
+
+
+def _refuses(check: Check) -> bool:
+    return check.verdict is Verdict.REFUSE
