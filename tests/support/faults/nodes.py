@@ -463,23 +463,26 @@ class Nodes(Generic[C]):
         return {STDOUT: output, STDERR: errors, STATUS: status}
 
     async def _run(self, cluster: C, running: Running, command: list[str]) -> Answer:
-        is_utility = running.name.startswith(UTILITY) or running.name.endswith(LEARNER)
-        if is_utility and command[-1] == END_UTILITY_CONTAINER:
-            running.restarts += 1
-            await self._report(cluster.namespace, running)
-            return Answer()
-        if is_utility and command[0] == "etcdctl":
-            endpoint = next(word for word in command if word.startswith("--endpoints"))
-            return await cluster.ctl(next(name for name in REPLICAS if name in endpoint), command[1:])
+        if running.name.startswith(UTILITY) or running.name.endswith(LEARNER):
+            return await self._run_in_utility_container(cluster, running, command)
         if command[0] == "etcdctl":
             return await cluster.ctl(running.name, command[1:])
         if command[0] == "cat":
             return self._read(command[1:])
         if running.name in REPLICAS and command[:3] == in_one_command([])[:3]:
             return await self._ask_each(cluster, running, command[4:])
-        if is_utility and command[0] in ("/bin/sh", "sh"):
-            return await self._shell(cluster, running, command)
         if running.name == FAILED and command[:2] == ["/bin/sh", "-c"] and command[2] in ON_THE_VOLUME:
+            return await self._shell(cluster, running, command)
+        raise UnknownCommand(f"{' '.join(command)} in {running.name}")
+
+    async def _run_in_utility_container(self, cluster: C, running: Running, command: list[str]) -> Answer:
+        if command[-1] == END_UTILITY_CONTAINER:
+            running.restarts += 1
+            await self._report(cluster.namespace, running)
+            return Answer()
+        if command[0] == "etcdctl":
+            return await cluster.ctl(FAILED, command[1:])
+        if command[0] in ("/bin/sh", "sh"):
             return await self._shell(cluster, running, command)
         raise UnknownCommand(f"{' '.join(command)} in {running.name}")
 
