@@ -116,6 +116,7 @@ class Script:
             "preflight": PreflightResult(plan=PLAN),
             "back_up_pod_disruption_budget": BackedUp(backup=BACKUP),
             "create_utility_pod": UtilityPodReady(uid="uid-utility", member_inode="7"),
+            "create_learner_pod": UtilityPodReady(uid="uid-learner", member_inode="7"),
             "take_node": NodeTaken(),
             "take_snapshot": SnapshotTaken(),
             "remove_member": MemberRemoved(members=VOTERS[:2]),

@@ -11,15 +11,16 @@ from tests.support.script import PLAN, TARGET
 from tests.support.whole_node import has_failed, replacing
 
 STEPS = [
-    *("preflight", "claim_replacement_record", "hold_failed_pod", "create_utility_pod", "take_snapshot"),
-    *("remove_member", "clean_data_directory", "delete_utility_pod", "add_member", "run_learner"),
+    *("preflight", "claim_replacement_record", "hold_failed_pod", "create_learner_pod", "take_snapshot"),
+    *("remove_member", "clean_data_directory", "add_member", "run_learner"),
     *("hand_over_member", "wait_for_voter", "verify_replacement", "delete_replacement_record"),
 ]
 
 
 @pytest.fixture
 def in_place(scripted):
-    plan = PLAN.model_copy(update={"target": TARGET.model_copy(update={"in_place": True})})
+    target = TARGET.model_copy(update={"in_place": True})
+    plan = PLAN.model_copy(update={"target": target, "for_steps": {"learner_pod_comes_first": True}})
     scripted.script.answers["preflight"] = PreflightResult(plan=plan)
     return scripted
 
@@ -34,7 +35,7 @@ async def test_a_rollback_releases_the_pod_and_does_not_hide_a_lost_quorum(in_pl
     in_place.script.answers["delete_replacement_record"] = StepResult(etcd=EtcdNow(voters=3, healthy=1))
     _, result = await in_place.failure(await in_place.start())
     assert in_place.script.calls[5:] == [
-        "delete_utility_pod",
+        "delete_learner_pod",
         "release_failed_pod",
         "delete_replacement_record",
     ]
@@ -51,7 +52,7 @@ async def test_a_run_that_is_left_after_the_removal_keeps_the_pod_held(in_place)
     assert "starting the member in its own pod" not in [step.words for step in (await asked(handle)).steps]
     await handle.execute_update("resolve", {"choice": "abandon", "by": "ann"})
     assert (await in_place.failure(handle))[1].outcome is Outcome.LEFT_INCOMPLETE
-    assert "release_failed_pod" not in in_place.script.calls
+    assert not {"release_failed_pod", "delete_learner_pod"} & {*in_place.script.calls}
     assert in_place.script.inputs["hand_over_member"]["only_if_begun"]
 
 

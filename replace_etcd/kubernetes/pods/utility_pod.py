@@ -221,7 +221,7 @@ def obstacle_of(pod: Object | None, container: str = "") -> Failure:
     """Return Kubernetes' reason why this or the first container has not started, with a remedy if one is known."""
     status = (pod or {}).get("status") or {}
     statuses = status.get("containerStatuses") or []
-    if pod and container in statuses_of(pod):
+    if pod and container:
         statuses = [statuses_of(pod)[container]]
     waiting = (statuses[0].get("state") or {}).get("waiting") if statuses else None
     if not waiting:  # the scheduler or the kubelet may have refused the Pod

@@ -7,6 +7,7 @@ import pytest
 from replace_etcd.kubernetes.pods.learner_pod import learner_pod, with_flag_copy
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.pods.utility_image import pod_labels
+from replace_etcd.kubernetes.pods.utility_pod import NEVER
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.settings import Settings
 from tests.support.script import TARGET, VOTERS
@@ -73,7 +74,9 @@ def test_the_pod_has_the_members_name_and_is_never_ready_or_killed():
         "kube-etcd-1",
         "node-2",
     )
-    assert not hooks.keys() & spec["containers"][0].keys()
+    (etcd,) = spec["containers"]
+    assert "lifecycle" not in etcd
+    assert etcd["livenessProbe"] == etcd["startupProbe"] == {"initialDelaySeconds": NEVER}
     assert spec["readinessGates"]
     (name,) = (each for each in spec["containers"][0]["env"] if each["name"] == "POD")
     label = name["valueFrom"]["fieldRef"]["fieldPath"].split("'")[1]

@@ -1,0 +1,132 @@
+"""The new member's Pod runs before the old member is removed, on real etcd and a real control plane."""
+
+import asyncio
+import json
+
+import pytest
+
+from lab.fixture.names import CONTAINER as ETCD
+from lab.options import LabOptions
+from replace_etcd.cluster import POD, STATEFUL_SET
+from replace_etcd.errors import Invalid
+from replace_etcd.kubernetes.edits.patches import added
+from replace_etcd.kubernetes.pods.utility_pod import CONTAINER, statuses_of
+from replace_etcd.kubernetes.pods.wipe import Mode, wipe_command
+from replace_etcd.models.steps import UtilityPodInput
+from tests.support.faults.proxy import Held, Rule, on
+from tests.support.lab.kubectl import Kubectl
+from tests.support.product import FAILED, NAMESPACE, product_behind_proxy, replaced, until
+
+pytestmark = [pytest.mark.tier("ci"), pytest.mark.needs("kubectl"), pytest.mark.timeout(900)]
+LEARNER = f"{FAILED}-learner"
+CONTAINERS = "/spec/template/spec/containers"
+OPTIONS = LabOptions(kubernetes="real", pod_management="Parallel", shapes=("on-delete",))
+WANTS_PROBES = "object.spec.containers.all(c, has(c.readinessProbe))"
+
+
+async def enforce(product, directory, rule):
+    """Refuse every new pod that breaks the rule, and wait until the API server does so."""
+    creations = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["pods"]}
+    specs = {
+        "ValidatingAdmissionPolicy": {
+            "matchConstraints": {"resourceRules": [creations]},
+            "validations": [{"expression": rule}],
+        },
+        "ValidatingAdmissionPolicyBinding": {"policyName": "rule", "validationActions": ["Deny"]},
+    }
+    common = {"apiVersion": "admissionregistration.k8s.io/v1", "metadata": {"name": "rule"}}
+    items = [common | {"kind": kind, "spec": spec} for kind, spec in specs.items()]
+    (directory / "policy.json").write_text(json.dumps({"apiVersion": "v1", "kind": "List", "items": items}))
+    await Kubectl(product.lab.kubeconfig, NAMESPACE, directory)(
+        "create", "-f", str(directory / "policy.json")
+    )
+
+    async def is_enforced():
+        spec = {"containers": [{"name": "plain", "image": "plain"}]}
+        pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "plain"}, "spec": spec}
+        try:
+            await product.cluster.create(POD, pod, NAMESPACE, dry_run=True)
+        except Invalid as error:
+            return "ValidatingAdmissionPolicy" in error.message
+        return False
+
+    await until(is_enforced)
+
+
+async def learner_at(product, held):
+    await asyncio.wait_for(held.arrived.wait(), 300)
+    return await product.cluster.get(POD, LEARNER, NAMESPACE)
+
+
+async def test_one_pod_takes_the_snapshot_wipes_and_runs_the_learner(tmp_path):
+    async with product_behind_proxy(tmp_path, OPTIONS) as product:
+        await enforce(product, tmp_path, WANTS_PROBES)
+        await product.destroy()
+        removal = Held()
+        promotion = Held()
+        product.set_proxy_rules(
+            Rule(on(path="command=member&command=remove"), removal),
+            Rule(on(path="command=member&command=promote"), promotion),
+        )
+        handle = await product.start(procedure="in-place")
+
+        before = await learner_at(product, removal)
+        assert "running" in statuses_of(before)[CONTAINER]["state"]
+        assert "waiting" in statuses_of(before)[ETCD]["state"]
+        removal.release()
+
+        after = await learner_at(product, promotion)
+        assert after["metadata"]["uid"] == before["metadata"]["uid"]
+        assert await stale_wipe(product, handle) == 21, "only the end of the utility's work refuses this wipe"
+        promotion.release()
+        result = await product.result(handle)
+        replaced(result, await product.judgement())
+    assert "create_utility_pod" not in {step.name for step in result.steps}
+
+
+async def stale_wipe(product, handle):
+    """Run the run's own wipe again, beside the new member, and return its exit code."""
+    input = await product.input_of(handle, "clean_data_directory", UtilityPodInput)
+    command = wipe_command(
+        input.target, Mode.WIPE, uid=input.utility_uid, run=input.fence.first_run_id, token="stale"
+    )
+
+    async def has_restarted():
+        pod = await product.cluster.get(POD, LEARNER, NAMESPACE)
+        return "running" in statuses_of(pod)[CONTAINER]["state"]
+
+    await until(has_restarted)
+    return (await product.cluster.execute(NAMESPACE, LEARNER, CONTAINER, command, seconds=30)).exit_code
+
+
+async def test_a_missing_image_rolls_back_and_a_refused_second_container_becomes_an_init_container(tmp_path):
+    async with product_behind_proxy(tmp_path, OPTIONS) as product:
+        old = {member.id for member in await product.members()}
+        await product.destroy()
+        sidecar = {"name": "metrics", "image": "metrics:missing"}
+        await product.cluster.patch(STATEFUL_SET, "kube-etcd", NAMESPACE, [added(f"{CONTAINERS}/-", sidecar)])
+        result = await product.result(await product.start(procedure="in-place"))
+        assert (result.outcome, result.left) == ("rolled_back", []), result.reason
+        assert 'Back-off pulling image "metrics:missing"' in result.reason
+        assert await product.cluster.get(POD, LEARNER, NAMESPACE) is None
+        assert {member.id for member in await product.members()} == old
+
+        without_sidecar = [{"op": "remove", "path": f"{CONTAINERS}/1"}]
+        await product.cluster.patch(STATEFUL_SET, "kube-etcd", NAMESPACE, without_sidecar)
+        await enforce(product, tmp_path, f"{WANTS_PROBES} && size(object.spec.containers) == 1")
+
+        async def crashes_without_sidecar():
+            pod = await product.cluster.get(POD, FAILED, NAMESPACE)
+            if pod and len(pod["spec"]["containers"]) > 1:
+                await product.cluster.delete(POD, FAILED, NAMESPACE, uid=pod["metadata"]["uid"])
+                return False
+            return pod and statuses_of(pod).get(ETCD, {}).get("restartCount")
+
+        await until(crashes_without_sidecar)
+        removal = Held()
+        product.set_proxy_rules(Rule(on(path="command=member&command=remove"), removal))
+        handle = await product.start(procedure="in-place")
+        pod = await learner_at(product, removal)
+        assert pod["spec"]["initContainers"][-1]["name"] == CONTAINER
+        removal.release()
+        replaced(await product.result(handle), await product.judgement())
