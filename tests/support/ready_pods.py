@@ -42,9 +42,11 @@ class Cluster:
         if name in self.pods:
             raise Conflict(409, "AlreadyExists", name)
         waiting = {"waiting": {"reason": "ErrImagePull", "message": "no route to host"}}
+        container = {"image": "quay.io/x:1", "state": {"running": {}} if self.pulls else waiting}
         status = {
-            "conditions": [{"type": "Ready", "status": str(self.pulls)}],
-            "containerStatuses": [{"image": "quay.io/x:1", "state": {} if self.pulls else waiting}],
+            "containerStatuses": [
+                container | {"name": each["name"]} for each in manifest["spec"]["containers"]
+            ]
         }
         self.created += 1
         metadata = manifest["metadata"] | {"uid": f"uid-{self.created}"}

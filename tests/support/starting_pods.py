@@ -21,7 +21,10 @@ class StartingPods(ScriptedEtcd):
 
     async def create(self, kind: Kind, manifest: Object, namespace: str, *, dry_run: bool = False) -> Object:
         """Create a Pod."""
-        status = {"conditions": [{"type": "Ready", "status": str(self.pods_start)}]}
+        containers = manifest["spec"]["containers"] if self.pods_start else []
+        status = {
+            "containerStatuses": [{"name": each["name"], "state": {"running": {}}} for each in containers]
+        }
         pod = manifest | {"metadata": manifest["metadata"] | {"uid": "uid-created"}, "status": status}
         if not dry_run:
             self.created.append(pod)

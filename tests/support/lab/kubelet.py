@@ -44,7 +44,7 @@ class Kubelet:
         """Report every pod with this name as not Ready, until `heal`."""
         async with self._one_at_a_time:
             self.unready.add(name)
-            await self._report(name, ready=False)
+            await self._report(pod, ready=False)
 
     async def heal(self, name: str) -> None:
         """Report a pod as Ready again."""
@@ -79,11 +79,10 @@ class Kubelet:
             if error.code not in (404, 409):
                 raise
 
-    async def _report(self, name: str, *, ready: bool) -> None:
+    async def _report(self, pod: Json, *, ready: bool) -> None:
         word = "True" if ready else "False"
         state = {"running": {"startedAt": "2026-01-01T00:00:00Z"}}
         container = {
-            "name": "main",
             "ready": ready,
             "restartCount": 0,
             "image": "i",
@@ -93,10 +92,11 @@ class Kubelet:
         since = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
         entry = {"status": word, "lastTransitionTime": since}
         conditions = [{"type": kind, **entry} for kind in ("Ready", "ContainersReady")]
-        status = {"phase": "Running", "conditions": conditions, "containerStatuses": [container]}
+        containers = [container | {"name": each["name"]} for each in pod["spec"]["containers"]]
+        status = {"phase": "Running", "conditions": conditions, "containerStatuses": containers}
         await self._client.patch(
             "pods",
-            name,
+            pod["metadata"]["name"],
             {"status": status},
             self._namespace,
             subresource="status",
