@@ -7,9 +7,8 @@ import pytest
 
 from lab.fixture.names import CONTAINER as ETCD
 from lab.options import LabOptions
-from replace_etcd.cluster import POD, STATEFUL_SET
+from replace_etcd.cluster import POD
 from replace_etcd.errors import Invalid
-from replace_etcd.kubernetes.edits.patches import added
 from replace_etcd.kubernetes.pods.utility_pod import CONTAINER, statuses_of
 from replace_etcd.kubernetes.pods.wipe import Mode, wipe_command
 from replace_etcd.models.steps import UtilityPodInput
@@ -19,8 +18,8 @@ from tests.support.product import FAILED, NAMESPACE, product_behind_proxy, repla
 
 pytestmark = [pytest.mark.tier("ci"), pytest.mark.needs("kubectl"), pytest.mark.timeout(900)]
 LEARNER = f"{FAILED}-learner"
-CONTAINERS = "/spec/template/spec/containers"
-OPTIONS = LabOptions(kubernetes="real", pod_management="Parallel", shapes=("on-delete",))
+MISSING = "registry.example/utility:missing"
+OPTIONS = LabOptions(kubernetes="real")
 WANTS_PROBES = "object.spec.containers.all(c, has(c.readinessProbe))"
 
 
@@ -100,29 +99,23 @@ async def stale_wipe(product, handle):
 
 
 async def test_a_missing_image_rolls_back_and_a_refused_second_container_becomes_an_init_container(tmp_path):
-    async with product_behind_proxy(tmp_path, OPTIONS) as product:
+    async with product_behind_proxy(tmp_path, OPTIONS, REPLACE_ETCD_UTILITY_IMAGE=MISSING) as product:
         old = {member.id for member in await product.members()}
         await product.destroy()
-        sidecar = {"name": "metrics", "image": "metrics:missing"}
-        await product.cluster.patch(STATEFUL_SET, "kube-etcd", NAMESPACE, [added(f"{CONTAINERS}/-", sidecar)])
         result = await product.result(await product.start(procedure="in-place"))
         assert (result.outcome, result.left) == ("rolled_back", []), result.reason
-        assert 'Back-off pulling image "metrics:missing"' in result.reason
+        assert f"copy {MISSING} into a registry that it can reach" in result.reason
         assert await product.cluster.get(POD, LEARNER, NAMESPACE) is None
         assert {member.id for member in await product.members()} == old
 
-        without_sidecar = [{"op": "remove", "path": f"{CONTAINERS}/1"}]
-        await product.cluster.patch(STATEFUL_SET, "kube-etcd", NAMESPACE, without_sidecar)
+        await product.replace_worker()
         await enforce(product, tmp_path, f"{WANTS_PROBES} && size(object.spec.containers) == 1")
 
-        async def crashes_without_sidecar():
+        async def crashes_again():
             pod = await product.cluster.get(POD, FAILED, NAMESPACE)
-            if pod and len(pod["spec"]["containers"]) > 1:
-                await product.cluster.delete(POD, FAILED, NAMESPACE, uid=pod["metadata"]["uid"])
-                return False
             return pod and statuses_of(pod).get(ETCD, {}).get("restartCount")
 
-        await until(crashes_without_sidecar)
+        await until(crashes_again)
         removal = Held()
         product.set_proxy_rules(Rule(on(path="command=member&command=remove"), removal))
         handle = await product.start(procedure="in-place")

@@ -44,13 +44,13 @@ class Kubelet:
         """Report every pod with this name as not Ready, until `heal`."""
         async with self._one_at_a_time:
             self.unready.add(name)
-            await self._report(pod, ready=False)
+            await self._report(await self._client.get("pods", name, self._namespace), ready=False)
 
     async def heal(self, name: str) -> None:
         """Report a pod as Ready again."""
         async with self._one_at_a_time:
             self.unready.discard(name)
-            await self._report(name, ready=True)
+            await self._report(await self._client.get("pods", name, self._namespace), ready=True)
 
     async def let_go(self, name: str) -> None:
         """Let a pod in `hung` stop after all; the pod must be terminating."""
@@ -74,7 +74,7 @@ class Kubelet:
                     options = {"gracePeriodSeconds": 0, "preconditions": {"uid": pod["metadata"]["uid"]}}
                     await self._client.delete("pods", name, self._namespace, options)
             elif pod["status"].get("phase") == "Pending":
-                await self._report(name, ready=name not in self.unready)
+                await self._report(pod, ready=name not in self.unready)
         except ApiError as error:
             if error.code not in (404, 409):
                 raise
