@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+from collections.abc import AsyncIterator
 from contextlib import suppress
 
 from activities import Activities
@@ -15,7 +16,7 @@ from replace_etcd.kubernetes.shapes.hosted_etcd import is_of_runbook
 from replace_etcd.models.commands import ours
 from replace_etcd.models.discovery import HostedEtcd
 from replace_etcd.models.doctor import DoctorRequest, DoctorResult
-from replace_etcd.models.plan import Check, Findings, Verdict
+from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.lookup import find_stateful_set
 from replace_etcd.observation.namespace import find_budget
@@ -55,36 +56,32 @@ class DoctorActivities(Activities):
     @step(attempt=30, total=60, priority=FIRST, only_reads=True)
     async def diagnose(self, request: DoctorRequest) -> DoctorResult:
         """Run every check of the worker's setup. An error in a check is reported as a refusal, and the others run."""
-        findings = Findings()
-        checks = [
-            self._admin_cluster,
-            self._rights,
-            self._janitor,
-            self._stop,
-            self._node_lock,
-            self._settings,
-        ]
-        if request.user_cluster:
-            checks += [self._user_cluster]
-        for check in checks:
-            try:
-                await check(findings, request.user_cluster or "")
-            except ReplacementError as error:
-                name = check.__name__.strip("_").replace("_", " ")
-                way_out = "see the worker's log, and check its KUBECONFIG"
-                findings.refuse(name, f"could not be checked: {error}", way_out)
-        return DoctorResult(checks=findings.checks, host=host(), version=__version__)
+        user_cluster = request.user_cluster or ""
+        examinations = {
+            "admin cluster": self._admin_cluster(),
+            "rights": self._rights(user_cluster),
+            "janitor": self._janitor(),
+            "stop": self._stop(),
+            "node lock": self._node_lock(),
+            "settings": self._settings(user_cluster),
+        }
+        if user_cluster:
+            examinations["user cluster"] = self._user_cluster(user_cluster)
+        checks = [check for name, each in examinations.items() async for check in _until_error(name, each)]
+        return DoctorResult(checks=checks, host=host(), version=__version__)
 
-    async def _admin_cluster(self, findings: Findings, _: str) -> None:
-        findings.ok("admin cluster", f"Kubernetes {await self._tools.cluster.version()} answers the worker")
+    async def _admin_cluster(self) -> AsyncIterator[Check]:
+        yield Check.ok(
+            "admin cluster", f"Kubernetes {await self._tools.cluster.version()} answers the worker"
+        )
 
-    async def _rights(self, findings: Findings, user_cluster: str) -> None:
+    async def _rights(self, user_cluster: str) -> AsyncIterator[Check]:
         """Check the permissions of a replacement with the default options, which drain the node only for the vendor."""
         settings = self._tools.settings
         is_vendors = await self._may_be_vendors(user_cluster)
         wanted = common_rights(settings, whole_node=is_vendors)
         missing = await missing_rights(self._tools, wanted)
-        findings.judge("permissions, everywhere", not missing, evidence_of(missing, len(wanted)), GRANT)
+        yield Check.require("permissions, everywhere", not missing, evidence_of(missing, len(wanted)), GRANT)
         if not user_cluster:
             return
         named = [await self._with_names(one) for one in await self._stateful_sets(user_cluster)] or [settings]
@@ -96,7 +93,9 @@ class DoctorActivities(Activities):
         ]
         here = list(dict.fromkeys(here))
         missing = await missing_rights(self._tools, here)
-        findings.judge(f"permissions, {user_cluster}", not missing, evidence_of(missing, len(here)), GRANT)
+        yield Check.require(
+            f"permissions, {user_cluster}", not missing, evidence_of(missing, len(here)), GRANT
+        )
 
     async def _with_names(self, stateful_set: Object) -> Settings:
         settings = self._tools.settings
@@ -123,7 +122,7 @@ class DoctorActivities(Activities):
             return True
         return any(is_of_runbook(one, usual) for one in found)
 
-    async def _janitor(self, findings: Findings, _: str) -> None:
+    async def _janitor(self) -> AsyncIterator[Check]:
         """Check the janitor's permissions: its Schedule runs without an error even if it may not list any record."""
         wanted = janitor_rights(self._tools.settings)
         if not wanted:
@@ -132,42 +131,46 @@ class DoctorActivities(Activities):
         evidence = evidence_of(missing, len(wanted))
         if missing:
             evidence += "; the changes of a terminated replacement would not be restored"
-        findings.judge("permissions, janitor", not missing, evidence, GRANT_LIST)
+        yield Check.require("permissions, janitor", not missing, evidence, GRANT_LIST)
 
-    async def _stop(self, findings: Findings, _: str) -> None:
+    async def _stop(self) -> AsyncIterator[Check]:
         reason = await stop_reason(self._tools)
         name = self._tools.settings.stop_config_map
         way_out = f"ask who created it; deleting ConfigMap {name} lifts the stop"
-        findings.judge("stop for the fleet", reason is None, reason or "replacements are allowed", way_out)
+        yield Check.require(
+            "stop for the fleet", reason is None, reason or "replacements are allowed", way_out
+        )
 
-    async def _node_lock(self, findings: Findings, _: str) -> None:
-        findings.checks += report_holders(await observe_holders(self._tools, await read_nodes(self._tools)))
+    async def _node_lock(self) -> AsyncIterator[Check]:
+        for check in report_holders(await observe_holders(self._tools, await read_nodes(self._tools))):
+            yield check
 
-    async def _settings(self, findings: Findings, user_cluster: str) -> None:
+    async def _settings(self, user_cluster: str) -> AsyncIterator[Check]:
         settings = self._tools.settings
         if settings.utility_image != type(settings).model_fields["utility_image"].default:
-            findings.ok("utility image", settings.utility_image)
+            yield Check.ok("utility image", settings.utility_image)
         elif await self._may_be_vendors(user_cluster):
             way_out = "set REPLACE_ETCD_UTILITY_IMAGE to the tag of your version"
-            findings.warn("utility image", settings.utility_image, way_out)
+            yield Check.warn("utility image", settings.utility_image, way_out)
         else:
-            findings.ok("utility image", PUBLIC_UTILITY_IMAGE)
+            yield Check.ok("utility image", PUBLIC_UTILITY_IMAGE)
         directory = settings.snapshot_dir
         if directory is None:
-            findings.warn("snapshots", "no snapshots are kept", "set REPLACE_ETCD_SNAPSHOT_DIR")
+            yield Check.warn("snapshots", "no snapshots are kept", "set REPLACE_ETCD_SNAPSHOT_DIR")
         else:
             usable = os.access(directory, os.W_OK | os.X_OK) and directory.is_dir()
             way_out = "set REPLACE_ETCD_SNAPSHOT_DIR to a directory that the worker can write to"
-            findings.judge("snapshots", usable, f"{directory} on {host()}", way_out)
+            yield Check.require("snapshots", usable, f"{directory} on {host()}", way_out)
 
-    async def _user_cluster(self, findings: Findings, user_cluster: str) -> None:
+    async def _user_cluster(self, user_cluster: str) -> AsyncIterator[Check]:
         found = await find_stateful_set(self._tools, user_cluster)
         stateful_sets = [found.stateful_set] if found.stateful_set else found.several
         if not stateful_sets:
-            findings.refuse("etcd", found.why_not, found.way_out)
+            yield Check.refuse("etcd", found.why_not, found.way_out)
         for one, checks in zip(stateful_sets, await gather(*map(self._etcd, stateful_sets)), strict=True):
             of = f", {one['metadata']['name']}" if found.several else ""
-            findings.checks += [check.model_copy(update={"name": check.name + of}) for check in checks]
+            for check in checks:
+                yield check.model_copy(update={"name": check.name + of})
 
     async def _etcd(self, stateful_set: Object) -> list[Check]:
         """Return the judgement that `discover` and `plan` have of the StatefulSet, its members' health, and its PDB."""
@@ -185,6 +188,16 @@ class DoctorActivities(Activities):
         if not objects.is_fatal:
             checks += (await examine_budget(tools, objects.manifest, objects.procedure, Unfinished())).checks
         return checks
+
+
+async def _until_error(name: str, checks: AsyncIterator[Check]) -> AsyncIterator[Check]:
+    """Yield the verdicts. An error ends them with a refusal under this name."""
+    try:
+        async for check in checks:
+            yield check
+    except ReplacementError as error:
+        way_out = "see the worker's log, and check its KUBECONFIG"
+        yield Check.refuse(name, f"could not be checked: {error}", way_out)
 
 
 async def examine_health(tools: Toolbox, stateful_set: Object) -> list[Check]:

@@ -33,7 +33,7 @@ from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis, Problem
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import counted
 from replace_etcd.models.phase import IRREVERSIBLE, Phase
-from replace_etcd.models.plan import Findings, Plan, Resume
+from replace_etcd.models.plan import Check, Judged, Plan, Resume, any_refusal, summary_of
 from replace_etcd.models.record import Record
 from replace_etcd.models.recovery import Action, RecoveryMember, RecoveryRequest, RecoveryTarget
 from replace_etcd.models.recovery_steps import MembersObserved, RecoveryInput, Verified
@@ -76,29 +76,26 @@ class RecoveryPlanActivities:
     @step(attempt=120, total=300, interruptible=True, only_reads=True)
     async def plan_recovery(self, request: RecoveryRequest) -> PreflightResult:
         """Return a plan whose data is not examined yet, or the plan of an unfinished recovery. It only reads."""
-        findings = Findings()
-        plan = await self.check_unfinished(request, findings)
-        if plan is None and not findings.refused:
-            plan = await self._plan(request, findings)
+        plan, checks = await self.check_unfinished(request)
+        if plan is None and not any_refusal(checks):
+            plan, of_plan = await self._plan(request)
+            checks = [*checks, *of_plan]
         cluster = await identify_for_plan(self._tools.cluster, self._tools.settings.admin_cluster)
-        plan = (plan or _plan()).model_copy(update={"checks": findings.checks, "cluster": cluster})
-        return PreflightResult(plan=plan, note=findings.summary)
+        plan = (plan or _plan()).model_copy(update={"checks": checks, "cluster": cluster})
+        return PreflightResult(plan=plan, note=summary_of(checks))
 
-    async def _plan(self, request: RecoveryRequest, findings: Findings) -> Plan | None:
+    async def _plan(self, request: RecoveryRequest) -> Judged[Plan | None]:
         tools, namespace = self._tools, request.user_cluster
         found = await find_stateful_set(
             tools, namespace, named=request.stateful_set, replica=request.source_pod
         )
         if found.stateful_set is None:
-            findings.refuse("StatefulSet", found.why_not, found.way_out)
-            return None
+            return Judged(None, [Check.refuse("StatefulSet", found.why_not, found.way_out)])
         size = await self._size_of(found.stateful_set)
         if not size:
-            findings.refuse(
-                "StatefulSet", "it is scaled to 0, and has no claims", "scale it to its former size"
-            )
-            return None
-        is_replacing = await self.check_replacement(namespace, findings)
+            evidence = "it is scaled to 0, and has no claims"
+            return Judged(None, [Check.refuse("StatefulSet", evidence, "scale it to its former size")])
+        is_replacing, checks = await self.check_replacement(namespace)
         at_full_size = found.stateful_set | {"spec": found.stateful_set["spec"] | {"replicas": size}}
         observed = await observe(tools, await read_objects(tools, at_full_size), LIMITS)
         diagnosis = assess(await with_unfinished_replacement(tools, observed))
@@ -107,18 +104,21 @@ class RecoveryPlanActivities:
         # An unfinished replacement adds its own member, unless too few voters are left for it.
         may_add = not is_replacing or diagnosis.problem is Problem.MEMBERS_LEFT
         addition = await plan_addition(tools, observed, request) if may_add else None
-        check_next_action(findings, request, with_learner_pods, diagnosis)
-        await self._check_settings(findings, restores=request.action is Action.RESTORE and not addition)
+        checks += check_next_action(request, with_learner_pods, diagnosis)
+        checks += await self._check_settings(restores=request.action is Action.RESTORE and not addition)
         run_id = activity.info().workflow_run_id or ""
-        target = None if findings.refused else await plan_target(tools, observed, findings, request, run_id)
+        if any_refusal(checks):
+            return Judged(_plan(diagnosis=diagnosis), checks)
+        target, of_target = await plan_target(tools, observed, request, run_id)
+        checks += of_target
         if target and addition and all(isinstance(each.volume, Claim) for each in target.members):
             target = target.model_copy(update={"addition": addition})
         if target and request.action is not Action.RESTORE:
-            _check_mountable(findings, target)
+            checks += _check_mountable(target)
         if target and request.source and request.source_pod not in [member.pod for member in target.members]:
             evidence = f"{target.stateful_set} has no pod {request.source_pod}"
-            findings.refuse("source", evidence, "name one of its pods")
-        return _plan(diagnosis=diagnosis, recovery=None if findings.refused else target)
+            checks.append(Check.refuse("source", evidence, "name one of its pods"))
+        return Judged(_plan(diagnosis=diagnosis, recovery=None if any_refusal(checks) else target), checks)
 
     async def _size_of(self, stateful_set: Object) -> int:
         """The number of members. If somebody has scaled the StatefulSet to 0, its claims show that number."""
@@ -135,69 +135,62 @@ class RecoveryPlanActivities:
         )
         return Chain.CLOSED if record.outcome or is_earlier_run else await self._tools.runs.state_of(record)
 
-    async def check_unfinished(self, request: RecoveryRequest, findings: Findings) -> Plan | None:
+    async def check_unfinished(self, request: RecoveryRequest) -> Judged[Plan | None]:
         """Check the record of another recovery; return its plan if this run continues that recovery."""
-        name, record = "no other recovery", await read_record(self._tools, request.user_cluster)
+        name = "no other recovery"
+        record = await read_record(self._tools, request.user_cluster)
         if record is None or record.recovery is None:
-            findings.ok(name, "no recovery has a record in this namespace")
-            return None
+            return Judged(None, [Check.ok(name, "no recovery has a record in this namespace")])
         chain, holder = await self._state_of(record), f" of {record.held_by}" if record.held_by else ""
         evidence = f"{record.workflow_id}{holder} is in phase {record.phase.value}"
         runs = [*record.previous_run_ids, record.first_run_id]
         if chain is Chain.UNKNOWN and not request.take_over:
-            findings.refuse(
-                name, f"{evidence}; its Temporal cannot be asked", "if that run is gone, add --take-over WHY"
-            )
-        elif chain not in (Chain.CLOSED, Chain.UNKNOWN):
+            way_out = "if that run is gone, add --take-over WHY"
+            return Judged(None, [Check.refuse(name, f"{evidence}; its Temporal cannot be asked", way_out)])
+        if chain not in (Chain.CLOSED, Chain.UNKNOWN):
             follow = WayOut.of("follow it", ours("watch", record.workflow_id))
-            findings.refuse(name, evidence, follow)
-        elif _undoes_a_finished_switch(record, request):
+            return Judged(None, [Check.refuse(name, evidence, follow)])
+        if _undoes_a_finished_switch(record, request):
             ended = f"{evidence}, and has ended after its switch; this run returns to the old data"
-            findings.warn(name, ended)
-            findings.warn("lost writes", UNDO_LOSES)
+            warnings = [Check.warn(name, ended), Check.warn("lost writes", UNDO_LOSES)]
             resume = Resume(step=Phase.SWITCHING, why=record.reason, previous_run_ids=runs)
             undo = record.recovery.without_lost_nodes().model_copy(update={"action": Action.UNDO})
-            return _plan(recovery=undo, resume=resume)
-        elif record.furthest in IRREVERSIBLE and differs_from(record.recovery, request):
+            return Judged(_plan(recovery=undo, resume=resume), warnings)
+        if record.furthest in IRREVERSIBLE and differs_from(record.recovery, request):
             is_undo = record.recovery.action is Action.UNDO
             option = "--undo" if is_undo else "no option for the action or the source"
-            findings.refuse(
-                name,
-                f"{evidence}, and has begun to switch the volumes to other data than this request asks for",
-                f"finish that switch first: start again with {option}",
+            evidence += ", and has begun to switch the volumes to other data than this request asks for"
+            return Judged(
+                None, [Check.refuse(name, evidence, f"finish that switch first: start again with {option}")]
             )
-        else:
-            findings.warn(name, f"{evidence}, and has ended unfinished; this run continues it")
-            resume = Resume(step=record.furthest, why=record.reason, previous_run_ids=runs)
-            return _plan(recovery=record.recovery, resume=resume)
-        return None
+        warning = Check.warn(name, f"{evidence}, and has ended unfinished; this run continues it")
+        resume = Resume(step=record.furthest, why=record.reason, previous_run_ids=runs)
+        return Judged(_plan(recovery=record.recovery, resume=resume), [warning])
 
-    async def check_replacement(self, namespace: str, findings: Findings) -> bool:
+    async def check_replacement(self, namespace: str) -> Judged[bool]:
         """Return whether a replacement is unfinished. Unless it holds, it could wipe a volume, or change members."""
         name = "no running replacement"
         record = await read_record(self._tools, namespace, self._replacement_record)
         if record is None:
-            findings.ok(name, "no replacement has a record in this namespace")
-            return False
+            return Judged(False, [Check.ok(name, "no replacement has a record in this namespace")])
         evidence = (
             f"the replacement of {record.replica} ({record.workflow_id}) is in phase {record.phase.value}"
         )
         if record.phase is Phase.HELD or await self._state_of(record) is not Chain.RUNNING:
-            findings.warn(name, evidence, "do not continue that replacement before the recovery has ended")
-        else:
-            stop = OtherProgram(
-                words=["temporal", "workflow", "terminate", "--workflow-id", record.workflow_id]
-            )
-            way_out = WayOut.of("wait until it holds, or end it", stop)
-            findings.refuse(name, evidence, way_out)
-        return True
+            advice = "do not continue that replacement before the recovery has ended"
+            return Judged(True, [Check.warn(name, evidence, advice)])
+        stop = OtherProgram(words=["temporal", "workflow", "terminate", "--workflow-id", record.workflow_id])
+        way_out = WayOut.of("wait until it holds, or end it", stop)
+        return Judged(True, [Check.refuse(name, evidence, way_out)])
 
-    async def _check_settings(self, findings: Findings, *, restores: bool) -> None:
+    async def _check_settings(self, *, restores: bool) -> list[Check]:
+        checks = []
         if stopped := await stop_reason(self._tools):
-            findings.warn("fleet-wide stop", f"{stopped}; it does not apply to a recovery")
+            checks.append(Check.warn("fleet-wide stop", f"{stopped}; it does not apply to a recovery"))
         if restores and self._tools.settings.snapshot_dir is None:
             evidence = "REPLACE_ETCD_SNAPSHOT_DIR is not set, so no snapshot of the source can be kept"
-            findings.refuse("snapshot directory", evidence, "set it to a directory with room")
+            checks.append(Check.refuse("snapshot directory", evidence, "set it to a directory with room"))
+        return checks
 
 
 def _undoes_a_finished_switch(record: Record, request: RecoveryRequest) -> bool:
@@ -211,10 +204,11 @@ def _plan(**fields: object) -> Plan:
     return Plan.model_validate({"checks": [], "actions": [], "made_at": datetime.now(UTC), **fields})
 
 
-def _check_mountable(findings: Findings, target: RecoveryTarget) -> None:
+def _check_mountable(target: RecoveryTarget) -> list[Check]:
     if pods := [each.pod for each in target.members if each.needs_volume or each.is_exclusive]:
         way_out = "bring a lost node back; a ReadWriteOncePod claim can be mounted once its pod is gone"
-        findings.refuse("volumes", f"the volume of {', '.join(pods)} cannot be mounted", way_out)
+        return [Check.refuse("volumes", f"the volume of {', '.join(pods)} cannot be mounted", way_out)]
+    return []
 
 
 class RecoveryMemberActivities(RecoveryActivities):

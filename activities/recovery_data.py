@@ -27,7 +27,7 @@ from replace_etcd.models.etcd_diagnosis import NextAction
 from replace_etcd.models.failure import Failure, as_line
 from replace_etcd.models.in_words import counted
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import Check, Findings, Verdict
+from replace_etcd.models.plan import Check, Judged, Verdict, any_refusal
 from replace_etcd.models.recovery import THE_FILE, Action, Candidate, Reading, RecoveryRequest, RecoveryTarget
 from replace_etcd.models.recovery_steps import (
     ExaminationInput,
@@ -83,7 +83,8 @@ class RecoverySourceActivities(RecoveryActivities):
 
         Idempotent: each attempt deletes the copies of earlier attempts, and begins again.
         """
-        tools, target, findings = self._tools, input.target, Findings()
+        tools = self._tools
+        target = input.target
         is_planning = input.fence.phase is Phase.EXAMINING
         async with with_few_attempts(), fenced(tools, input) as attempt, AsyncExitStack() as stack:
             mounts = mount_usable(tools, attempt, target, input.pods, before_stop=is_planning)
@@ -96,23 +97,24 @@ class RecoverySourceActivities(RecoveryActivities):
                 for pod, files in found.reader.files.items()
                 if files.problem and pod in input.pods
             }
-            target = await with_usable_volumes(tools, findings, target, volumes, unreadable)
+            target, checks = await with_usable_volumes(tools, target, volumes, unreadable)
             target = await self._with_choice(target, input.request, found, is_planning=is_planning)
             no_vote = with_learners(input.unsound, statuses)
             if not choice.is_kept(found.wanted or "") or found.wanted in found.candidates:
-                check_need(findings, target, input.request, no_vote, await self._next_action(target))
+                checks += check_need(target, input.request, no_vote, await self._next_action(target))
             if target.source is None:
                 kept = await gather(*(each.kept_directories() for each in volumes if each.has_data))
-                check_kept_source(findings, target, found.wanted, [one.name for each in kept for one in each])
+                checks += check_kept_source(target, found.wanted, [one.name for each in kept for one in each])
             with_v2_keys = [pod for pod, files in found.reader.files.items() if files.log.has_v2_keys]
-            check_v2_keys(findings, with_v2_keys)
-            if target.source and not findings.refused:
-                target = await self._with_snapshots(target, input.request, found, volumes, findings)
+            checks += check_v2_keys(with_v2_keys)
+            if target.source and not any_refusal(checks):
+                target, of_snapshots = await self._with_snapshots(target, input.request, found, volumes)
+                checks += of_snapshots
             await gather(*map(delete_copies, volumes))
         if not is_planning:
-            _must_be_as_approved(input.target, target, findings)
+            _must_be_as_approved(input.target, target, checks)
         note = choice.describe(target.source) if target.source else "no source"
-        return TargetUpdated(target=target, checks=findings.checks if is_planning else [], note=note)
+        return TargetUpdated(target=target, checks=checks if is_planning else [], note=note)
 
     @step(
         "look for the data that a recovery has kept",
@@ -124,7 +126,7 @@ class RecoverySourceActivities(RecoveryActivities):
     )
     async def find_kept_data(self, input: PodsInput) -> TargetUpdated:
         """List the kept data on each volume. For `undo`, the target gets the token of the last recovery."""
-        target, findings = input.target, Findings()
+        target = input.target
         async with fenced(self._tools, input) as attempt:
             volumes = await gather(*(mount(self._tools, attempt, target, pod) for pod in input.pods))
             kept = await gather(*(volume.kept_data() for volume in volumes))
@@ -135,16 +137,16 @@ class RecoverySourceActivities(RecoveryActivities):
         ]
         size = mebibytes(sum(size for each in kept for _, size in each.values()))
         if not last:
-            findings.refuse(
+            check = Check.refuse(
                 "kept data", "no volume has data that a recovery has kept", "nothing is to be done"
             )
         elif target.action is Action.UNDO and lacking:
             evidence = f"{', '.join(lacking)} no longer have the data from before the recovery {last}"
-            findings.refuse("kept data", evidence, "restore a snapshot with --from-snapshot instead")
+            check = Check.refuse("kept data", evidence, "restore a snapshot with --from-snapshot instead")
         else:
-            findings.ok("kept data", f"{size}; the last recovery is {last}")
+            check = Check.ok("kept data", f"{size}; the last recovery is {last}")
         target = target.model_copy(update={"token": last or target.token})
-        return TargetUpdated(target=target, checks=findings.checks, note=size)
+        return TargetUpdated(target=target, checks=[check], note=size)
 
     @step("check that the quorum is still lost", attempt=60, total=300, interruptible=True, only_reads=True)
     async def confirm_lost_quorum(self, input: RecoveryInput) -> StepResult:
@@ -247,11 +249,11 @@ class RecoverySourceActivities(RecoveryActivities):
         request: RecoveryRequest,
         found: Examination,
         volumes: Sequence[MemberVolume],
-        findings: Findings,
-    ) -> RecoveryTarget:
+    ) -> Judged[RecoveryTarget]:
         """Leave the snapshots of the source and of a running cluster in the Pods, and check that they have room."""
         reader, source = found.reader, target.source.name if target.source else ""
         copy = reader.copies[source]
+        checks = []
         staying = [each for each in volumes if not target.member(each.member.pod).needs_volume]
         running = next((pod for pod in reader.snapshots if pod in reader.serving and pod != source), "")
         if running:
@@ -261,26 +263,26 @@ class RecoverySourceActivities(RecoveryActivities):
             evidence = (
                 "the members that serve have sent no snapshot, so their data is kept only on their volumes"
             )
-            findings.warn("running data", evidence, "give --client-secret if etcd needs a login")
+            checks.append(Check.warn("running data", evidence, "give --client-secret if etcd needs a login"))
         is_needed = not (request.dry_run or target.is_provisional)
         others = [
             each for each in staying if is_needed and each.has_data and each.name != copy.volume.member.pod
         ]
-        target = await with_peer_urls(
-            await save_source(target, copy, findings, others), copy, found.peer_urls
-        )
+        target, of_source = await save_source(target, copy, others)
+        checks += of_source
+        target = await with_peer_urls(target, copy, found.peer_urls)
         await gather(*map(delete_copies, volumes))
         size = await copy.volume.size_of(SOURCE)
-        await check_room(findings, target, [each for each in staying if each.has_data], size)
+        checks += await check_room(target, [each for each in staying if each.has_data], size)
         needed = size * (1 + bool(running))
         if problem := await asyncio.to_thread(directory_problem, self._tools.settings, needed):
-            refuse_snapshot_directory(findings, problem)
-        return target.model_copy(update={"running_pod": running})
+            checks.append(refuse_snapshot_directory(problem))
+        return Judged(target.model_copy(update={"running_pod": running}), checks)
 
 
-def _must_be_as_approved(approved: RecoveryTarget, now: RecoveryTarget, findings: Findings) -> None:
+def _must_be_as_approved(approved: RecoveryTarget, now: RecoveryTarget, checks: list[Check]) -> None:
     """The examination after the stop may find more data than the plan, but nothing that needs another approval."""
-    refusals = [check.evidence for check in findings.checks if check.verdict is Verdict.REFUSE]
+    refusals = [check.evidence for check in checks if check.verdict is Verdict.REFUSE]
     changed = [each for each in now.members if each.needs_volume != approved.member(each.pod).needs_volume]
     refusals += [f"{each.pod}: {each.volume_problem}" for each in changed]
     if now.loss and approved.loss and now.loss.writes > approved.loss.writes:

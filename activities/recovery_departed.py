@@ -42,7 +42,7 @@ from replace_etcd.kubernetes.pods.utility_pod import DATA
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import counted
-from replace_etcd.models.plan import Findings, Member
+from replace_etcd.models.plan import Check, Judged, Member
 from replace_etcd.models.recovery import Candidate, RecoveryTarget
 from replace_etcd.models.recovery_steps import (
     LearnerInput,
@@ -105,11 +105,12 @@ class RecoveryDepartedActivities(RecoveryActivities):
 
         If a volume has writes that the voters lack, the target loses its `addition`, and a restore examines both.
         """
-        tools, findings, addition = self._tools, Findings(), addition_of(input.target)
+        tools = self._tools
+        addition = addition_of(input.target)
         async with with_few_attempts(), fenced(tools, input) as attempt:
-            target = await self._with_access(input.target, findings)
-            if findings.refused:
-                return TargetUpdated(target=target, checks=findings.checks)
+            target, refusals = await self._with_access(input.target)
+            if refusals:
+                return TargetUpdated(target=target, checks=refusals)
             members = [*map(target.member, addition.departed)]
             pods = [each.pod for each in members if not (each.needs_volume or each.is_exclusive)]
             volumes = await gather(*(mount(tools, attempt, target, pod) for pod in pods))
@@ -122,14 +123,14 @@ class RecoveryDepartedActivities(RecoveryActivities):
                 return TargetUpdated(target=restore, note="a volume has writes that the running members lack")
             target = target.with_members([volume.member for volume in volumes])
             target = target.model_copy(update={"candidates": [*read], "serving_revision": revision})
-            check_data(findings, target)
+            of_data = check_data(target)
             health = await read_health(self._survivors, target, addition.voters, listed_by=addition.voters)
             if problems := [*filter(None, [health.why_silent]), *health.unanswered]:
                 raise NotYet(Failure.of(*problems))
             objects = await read_objects(tools, await read_stateful_set(tools, target))
-            target = await check_learners(tools, objects, findings, target, health)
+            target, of_learners = await check_learners(tools, objects, target, health)
         return TargetUpdated(
-            target=target, checks=findings.checks, note=f"the voters are at revision {revision}"
+            target=target, checks=[of_data, *of_learners], note=f"the voters are at revision {revision}"
         )
 
     @step(
@@ -204,7 +205,7 @@ class RecoveryDepartedActivities(RecoveryActivities):
             await restore_headless_service(tools, attempt, target)
         return LeftInPlace.of(*left, note=left)
 
-    async def _with_access(self, target: RecoveryTarget, findings: Findings) -> RecoveryTarget:
+    async def _with_access(self, target: RecoveryTarget) -> Judged[RecoveryTarget]:
         """Return the target with root's Secret only if the etcd pods may not administer etcd themselves."""
         pod, said = addition_of(target).voters[0], ""
         without_secret = target.model_copy(update={"client_secret": "", "client_password_key": ""})
@@ -212,10 +213,10 @@ class RecoveryDepartedActivities(RecoveryActivities):
             answer = await self._survivors.run(tried, pod, USER_LIST)
             if not denial_in(answer.stderr):
                 output_of("etcdctl user list", answer)
-                return tried
+                return Judged(tried, [])
             said = error_message(answer.stderr)
-        findings.refuse("authentication", f"etcdctl may not administer etcd: {said}", ASK_FOR_SECRET)
-        return target
+        refusal = Check.refuse("authentication", f"etcdctl may not administer etcd: {said}", ASK_FOR_SECRET)
+        return Judged(target, [refusal])
 
     async def _read(self, target: RecoveryTarget, volume: MemberVolume) -> Candidate:
         """Open the data of a member that has left, and compare it with the voters' data."""

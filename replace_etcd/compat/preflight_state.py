@@ -1,4 +1,4 @@
-"""`PreflightState`, which the releases up to 0.3.0 published. It is imported only if a program asks for that name."""
+"""`PreflightState` and `Findings` of the releases up to 0.3.0. Imported only if a program asks for those names."""
 
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
@@ -15,13 +15,49 @@ from replace_etcd.models.data_volume import PodVolume
 from replace_etcd.models.etcd_diagnosis import Cause, EtcdDiagnosis
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import DrainedPod, Findings, Member, Resume
+from replace_etcd.models.plan import Check, DrainedPod, Evidence, Member, Resume, any_refusal, summary_of
 from replace_etcd.models.record import Record
 from replace_etcd.models.request import DrainMode, ReplacementRequest
 from replace_etcd.models.target import EtcdctlAccess, ReplacementTarget, Survivor
 from replace_etcd.models.variants import EditPolicy, Joining, edit_policy_for, joining_for
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.value import Observation
 from replace_etcd.toolbox import Toolbox
+
+
+class Findings:
+    """Collects the results of checks, in the order in which the checks ran."""
+
+    def __init__(self) -> None:
+        self.checks: list[Check] = []
+        self.may_go_on = True
+
+    def ok(self, name: str, evidence: Evidence) -> None:
+        """Record a check that passed."""
+        self.checks.append(Check.ok(name, evidence))
+
+    def warn(self, name: str, evidence: Evidence, way_out: WayOut | str = "") -> None:
+        """Record a warning, which does not prevent the replacement."""
+        self.checks.append(Check.warn(name, evidence, way_out))
+
+    def refuse(self, name: str, evidence: Evidence, way_out: WayOut | str, *, fatal: bool = False) -> None:
+        """Record a reason to refuse the replacement. `fatal` skips the later checks, which depend on this check."""
+        self.checks.append(Check.refuse(name, evidence, way_out))
+        self.may_go_on = self.may_go_on and not fatal
+
+    @property
+    def refused(self) -> bool:
+        """Whether any check refuses."""
+        return any_refusal(self.checks)
+
+    @property
+    def summary(self) -> str:
+        """The number of checks with each verdict, such as "20 ok, 1 warn"."""
+        return summary_of(self.checks)
+
+    def judge(self, name: str, holds: bool, evidence: Evidence, way_out: WayOut | str) -> None:
+        """Record a check that passed if `holds` is true, and a refusal otherwise."""
+        self.checks.append(Check.require(name, holds, evidence, way_out))
 
 
 @dataclass

@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from datetime import datetime
 from enum import StrEnum
-from typing import Any, Self
+from typing import Any, Generic, NamedTuple, Self, TypeVar
 
 from pydantic import Field
 
@@ -28,6 +28,7 @@ PROCEDURE = "procedure"
 """The name of the check that says which procedure is used, and why. A short plan shows that check, too."""
 Evidence = str | list[str]
 """One statement, or several. An empty statement is left out."""
+T = TypeVar("T")
 
 
 class Verdict(StrEnum):
@@ -103,6 +104,13 @@ class Check(Message):
         return cls.ok(name, evidence) if holds else cls.refuse(name, evidence, way_out)
 
 
+class Judged(NamedTuple, Generic[T]):
+    """A value that a check has established, and the verdicts about that value."""
+
+    value: T
+    checks: list[Check]
+
+
 def has_passed(checks: Iterable[Check], name: str) -> bool:
     """Whether the check of this name was made, and has neither warned nor refused."""
     return any(check.name == name and check.verdict is Verdict.OK for check in checks)
@@ -123,41 +131,6 @@ def summary_of(checks: list[Check]) -> str:
     """Return the number of checks with each verdict, such as "20 ok, 1 warn"."""
     counts = {verdict: sum(check.verdict is verdict for check in checks) for verdict in Verdict}
     return ", ".join(f"{count} {verdict.value}" for verdict, count in counts.items() if count)
-
-
-class Findings:
-    """Collects the results of the checks of a recovery and of `doctor`, in the order in which the checks ran."""
-
-    def __init__(self) -> None:
-        self.checks: list[Check] = []
-        self.may_go_on = True
-
-    def ok(self, name: str, evidence: Evidence) -> None:
-        """Record a check that passed."""
-        self.checks.append(Check.ok(name, evidence))
-
-    def warn(self, name: str, evidence: Evidence, way_out: WayOut | str = "") -> None:
-        """Record a warning, which does not prevent the replacement."""
-        self.checks.append(Check.warn(name, evidence, way_out))
-
-    def refuse(self, name: str, evidence: Evidence, way_out: WayOut | str, *, fatal: bool = False) -> None:
-        """Record a reason to refuse the replacement. `fatal` skips the later checks, which depend on this check."""
-        self.checks.append(Check.refuse(name, evidence, way_out))
-        self.may_go_on = self.may_go_on and not fatal
-
-    @property
-    def refused(self) -> bool:
-        """Whether any check refuses."""
-        return any_refusal(self.checks)
-
-    @property
-    def summary(self) -> str:
-        """The number of checks with each verdict, such as "20 ok, 1 warn"."""
-        return summary_of(self.checks)
-
-    def judge(self, name: str, holds: bool, evidence: Evidence, way_out: WayOut | str) -> None:
-        """Record a check that passed if `holds` is true, and a refusal otherwise."""
-        self.checks.append(Check.require(name, holds, evidence, way_out))
 
 
 class Member(Message):

@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field, replace
-from typing import Any, Generic, NamedTuple, Self, TypeVar
+from typing import Any, Self
 
 from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.alarms import in_pod
@@ -18,21 +18,13 @@ from replace_etcd.models.data_volume import Claim, DataVolume, PodVolume
 from replace_etcd.models.etcd_diagnosis import Cause, EtcdDiagnosis
 from replace_etcd.models.phase import PAST_THE_REMOVAL, Phase
 from replace_etcd.models.plan import Check, DrainedPod, Evidence, Member, Resume, Verdict
+from replace_etcd.models.plan import Judged as Judged  # noqa: PLC0414 - the checks take all their values from here
 from replace_etcd.models.record import Record
 from replace_etcd.models.target import OtherMember, ReplacementTarget, Survivor
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.files import NO_PROGRAM
 from replace_etcd.observation.value import Observation, of_objects
 from replace_etcd.settings import Settings
-
-T = TypeVar("T")
-
-
-class Judged(NamedTuple, Generic[T]):
-    """A value that a check has established, and the verdicts about that value."""
-
-    value: T
-    checks: list[Check]
 
 
 @dataclass(frozen=True)

@@ -17,7 +17,7 @@ from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.shapes.known_shapes import has_start_scripts
 from replace_etcd.models.commands import ours
 from replace_etcd.models.flag import FlagPlace
-from replace_etcd.models.plan import Findings, introduced
+from replace_etcd.models.plan import Check, Judged, introduced
 from replace_etcd.models.recovery import Action, Addition, Candidate, Reading, RecoveryRequest, RecoveryTarget
 from replace_etcd.models.variants import joining_for
 from replace_etcd.models.way_out import RESOLVE_RETRY, START_AGAIN, WayOut
@@ -79,7 +79,7 @@ def with_comparison(candidate: Candidate, comparison: Comparison) -> Candidate:
     return candidate.model_copy(update=judgement | {"has_other_history": has_more, "verdict": verdict})
 
 
-def check_data(findings: Findings, target: RecoveryTarget) -> None:
+def check_data(target: RecoveryTarget) -> Check:
     """Refuse if a volume has data that the voters lack, unless the request has chosen the voters' data."""
     addition = addition_of(target)
     voters = f"etcd has a quorum in {', '.join(addition.voters)}, at revision {target.serving_revision}"
@@ -88,32 +88,36 @@ def check_data(findings: Findings, target: RecoveryTarget) -> None:
         f"{each.name}: {each.verdict}" for each in target.candidates if each.relation == Relation.UNKNOWN
     ]
     if lacking and addition.trusts_voters:
-        findings.warn("which data", [voters, *introduced("as requested, other data is set aside", lacking)])
-    elif lacking:
+        return Check.warn(
+            "which data", [voters, *introduced("as requested, other data is set aside", lacking)]
+        )
+    if lacking:
         way_out = (
             f"if the voters have the right data, start again with --source {addition.voters[0]}. Otherwise name a"
             " snapshot with --from-snapshot FILE"
         )
-        findings.refuse(
+        return Check.refuse(
             "which data", introduced(f"{voters}, but may have been started anew", lacking), way_out
         )
-    elif unknown:
-        findings.warn("which data", [voters, *unknown], "that data is set aside, and stays on its volume")
-    else:
-        findings.ok("which data", f"{voters}, and no volume has newer data")
+    if unknown:
+        return Check.warn("which data", [voters, *unknown], "that data is set aside, and stays on its volume")
+    return Check.ok("which data", f"{voters}, and no volume has newer data")
 
 
 async def check_learners(
-    tools: Toolbox, objects: Observation, findings: Findings, target: RecoveryTarget, health: ClusterHealth
-) -> RecoveryTarget:
+    tools: Toolbox, objects: Observation, target: RecoveryTarget, health: ClusterHealth
+) -> Judged[RecoveryTarget]:
     """Check that learners can join these voters, and return the target with what the learners need."""
-    addition, observed = addition_of(target), replace(objects.with_answers(health), etcdctl=target.etcdctl)
-    _check_voters(findings, health)
+    addition = addition_of(target)
+    observed = replace(objects.with_answers(health), etcdctl=target.etcdctl)
+    checks = _check_voters(health)
     answering = {status.member_id for status in health.statuses.values()}
     others = [each for each in health.members or [] if each.id not in answering]
     if strangers := [each for each in others if not any(belongs_to(each, pod) for pod in addition.departed)]:
         evidence = f"no pod of {observed.name} runs the member {', '.join(each.id for each in strangers)}"
-        findings.refuse("every member has a pod", evidence, membership.way_to_remove(observed, strangers))
+        checks.append(
+            Check.refuse("every member has a pod", evidence, membership.way_to_remove(observed, strangers))
+        )
     for member in map(target.member, addition.departed):
         listed = health.members or []
         url = member.peer_url or ",".join(membership.peer_urls_of(observed, member.pod, member.name, listed))
@@ -122,60 +126,64 @@ async def check_learners(
             evidence = (
                 f"neither the pod template nor the voters show a peer URL with a host name for {member.pod}"
             )
-            findings.refuse("peer URL", evidence, "name every member in --initial-cluster, under OnDelete")
+            checks.append(
+                Check.refuse("peer URL", evidence, "name every member in --initial-cluster, under OnDelete")
+            )
         if member.lost_node:
             evidence = f"{member.pod} cannot start, because {member.lost_node.name} is not Ready"
             way_out = "bring the node back; or, once the machine is off, delete the pod's claim and the pod"
-            findings.refuse("nodes", evidence, way_out)
+            checks.append(Check.refuse("nodes", evidence, way_out))
         elif member.node:
             pod = objects.pods.get(member.pod) or new_pod(objects.stateful_set, member.pod)
-            await check_taints(tools, findings, pod, member.node)
+            checks += await check_taints(tools, pod, member.node)
     # A preStop hook does no harm here: a recovery stops only pods that have no member.
     by_us = joining_for(joins_by_itself=False, flag=FlagPlace(pointer="", original="", existing=""))
-    findings.checks += check_etcd_start(observed, by_us, allows_pre_stop=True)
-    addition = addition.model_copy(update={"skips_scripts": await _has_scripts(tools, observed, findings)})
-    return target.model_copy(update={"addition": addition, "clients": []})
+    checks += check_etcd_start(observed, by_us, allows_pre_stop=True)
+    has_scripts, of_scripts = await _has_scripts(tools, observed)
+    addition = addition.model_copy(update={"skips_scripts": has_scripts})
+    return Judged(target.model_copy(update={"addition": addition, "clients": []}), [*checks, *of_scripts])
 
 
-async def check_taints(tools: Toolbox, findings: Findings, pod: Object, name: str) -> None:
+async def check_taints(tools: Toolbox, pod: Object, name: str) -> list[Check]:
     """The learner Pod bypasses the scheduler, but the own pod does not: a voter would be left without a pod."""
     try:
         node = await tools.cluster.get(NODE, name)
     except Forbidden:
-        return
+        return []
     if node is None or not (taints := [taint["key"] for taint in untolerated_taints(pod, node)]):
-        return
+        return []
     evidence = f"the next pod {pod['metadata']['name']} does not tolerate {', '.join(taints)} on {name}"
     way_out = WayOut.of(
         f"let {name} accept the pod",
         *([kubectl("", "uncordon", name)] if CORDON in taints else []),
         afterwards=f"then {START_AGAIN}",
     ).with_hold(afterwards=f"then {RESOLVE_RETRY}")
-    findings.refuse(f"scheduling on {name}", evidence, way_out)
+    return [Check.refuse(f"scheduling on {name}", evidence, way_out)]
 
 
-def _check_voters(findings: Findings, health: ClusterHealth) -> None:
+def _check_voters(health: ClusterHealth) -> list[Check]:
     problems = [*map(str, health.alarms or []), *filter(None, [health.difference])]
     way_out = WayOut.of(
         ["a new member would copy this: fix it first; ", ours("diagnose"), " has the details"]
     )
-    findings.judge("the voters", not problems, problems or "no alarm, and equal hashkv", way_out)
+    checks = [Check.require("the voters", not problems, problems or "no alarm, and equal hashkv", way_out)]
     version = health.versions[0]
     if version_tuple(version)[:2] < LEARNERS_SINCE:
-        findings.refuse("learners", f"etcd {version} has no learners", "add the members by hand")
+        checks.append(Check.refuse("learners", f"etcd {version} has no learners", "add the members by hand"))
     elif not joins_as_learner(version, "auto"):
         evidence = (
             f"etcd {version} does not persist the promotion of a learner, which breaks an upgrade to 3.6"
         )
-        findings.warn("learners", evidence, "upgrade to the newest 3.5 before you upgrade to 3.6")
+        checks.append(Check.warn("learners", evidence, "upgrade to the newest 3.5 before you upgrade to 3.6"))
+    return checks
 
 
-async def _has_scripts(tools: Toolbox, observed: Observation, findings: Findings) -> bool:
+async def _has_scripts(tools: Toolbox, observed: Observation) -> Judged[bool]:
     if not has_start_scripts(observed.container):
-        return False
+        return Judged(False, [])
     try:
-        return bool(await read_entrypoint(tools.cluster, observed, observed.statuses))
+        return Judged(bool(await read_entrypoint(tools.cluster, observed, observed.statuses)), [])
     except NotRead as error:
         evidence = f"it is not known whether the image has start scripts: {error}"
-        findings.refuse("scripts of the image", evidence, "put the voters' image back into the template")
-        return False
+        way_out = "put the voters' image back into the template"
+        return Judged(False, [Check.refuse("scripts of the image", evidence, way_out)])

@@ -9,7 +9,7 @@ from replace_etcd.etcd.histories import EMPTY_REVISION, Relation
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.models.commands import OurCommand, ours
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cure, EtcdDiagnosis, NextAction, Problem
-from replace_etcd.models.plan import Findings, introduced
+from replace_etcd.models.plan import Check, introduced
 from replace_etcd.models.recovery import (
     THE_FILE,
     Action,
@@ -28,30 +28,37 @@ UNDO_LOSES = "everything written since the recovery is set aside, and the quorum
 
 
 def check_next_action(
-    findings: Findings, request: RecoveryRequest, observed: Observation, diagnosis: EtcdDiagnosis
-) -> None:
+    request: RecoveryRequest, observed: Observation, diagnosis: EtcdDiagnosis
+) -> list[Check]:
     """Refuse what needs no look at the volumes. While a quorum serves, only they show whether it was wiped."""
+    if observed.claims_without_replica and not observed.has_majority:
+        return [Check.refuse(NEEDED, *way_to_scale_back(observed))]
+    if request.action is Action.DELETE_OLD_DATA:
+        way_out = "keep the old data until every member is healthy"
+        return [Check.require("health", diagnosis.cure is Cure.NONE_NEEDED, diagnosis.summary, way_out)]
+    if request.action is Action.UNDO:
+        return [Check.warn("lost writes", UNDO_LOSES)]
+    return _check_before_restore(request, observed, diagnosis)
+
+
+def _check_before_restore(
+    request: RecoveryRequest, observed: Observation, diagnosis: EtcdDiagnosis
+) -> list[Check]:
     advice = diagnosis.next.way_out if diagnosis.next else ""
     lasting = [member for member in diagnosis.failed if member.cause in OUTLAST_A_RESTORE]
-    is_healthy = diagnosis.cure is Cure.NONE_NEEDED
     names_other_data = bool(request.from_snapshot) or choice.is_kept(request.source or "")
-    if observed.claims_without_replica and not observed.has_majority:
-        findings.refuse(NEEDED, *way_to_scale_back(observed))
-    elif request.action is Action.DELETE_OLD_DATA:
-        way_out = "keep the old data until every member is healthy"
-        findings.judge("health", is_healthy, diagnosis.summary, way_out)
-    elif request.action is Action.UNDO:
-        findings.warn("lost writes", UNDO_LOSES)
-    elif diagnosis.cure is Cure.UNKNOWN:
-        findings.refuse(NEEDED, "it is not certain that the quorum is lost", advice)
-    elif is_healthy and not names_other_data:
-        findings.refuse(NEEDED, f"etcd still has a quorum. {diagnosis.summary}", "nothing is to be recovered")
-    elif diagnosis.problem in (Problem.EXPIRED_CERTIFICATE, Problem.NEVER_FORMED):
-        findings.refuse(NEEDED, diagnosis.summary, advice)
-    elif lasting and len(observed.members) - len(lasting) < observed.quorum:
-        findings.refuse("start of the members", [*map(str, lasting)], advice)
-    elif lasting:
-        findings.warn("start of the members", [*map(str, lasting)], lasting[0].way_out or "")
+    if diagnosis.cure is Cure.UNKNOWN:
+        return [Check.refuse(NEEDED, "it is not certain that the quorum is lost", advice)]
+    if diagnosis.cure is Cure.NONE_NEEDED and not names_other_data:
+        evidence = f"etcd still has a quorum. {diagnosis.summary}"
+        return [Check.refuse(NEEDED, evidence, "nothing is to be recovered")]
+    if diagnosis.problem in (Problem.EXPIRED_CERTIFICATE, Problem.NEVER_FORMED):
+        return [Check.refuse(NEEDED, diagnosis.summary, advice)]
+    if not lasting:
+        return []
+    if len(observed.members) - len(lasting) < observed.quorum:
+        return [Check.refuse("start of the members", [*map(str, lasting)], advice)]
+    return [Check.warn("start of the members", [*map(str, lasting)], lasting[0].way_out or "")]
 
 
 def differs_from(target: RecoveryTarget, request: RecoveryRequest) -> bool:
@@ -67,12 +74,11 @@ def with_learners(unsound: Collection[str], statuses: Mapping[str, MemberStatus]
 
 
 def check_need(
-    findings: Findings,
     target: RecoveryTarget,
     request: RecoveryRequest,
     unsound: Collection[str],
     action: NextAction | None = None,
-) -> None:
+) -> list[Check]:
     """Refuse if there is nothing to restore, or if less than a restore helps. `action` is for members that serve."""
     source, found = target.source, choice.histories(target.candidates)
     serving = [each.name for each in target.candidates if each.reading is Reading.SERVING]
@@ -87,15 +93,17 @@ def check_need(
     if question and (
         question.kind is choice.Doubt.HISTORIES or not (sound or serving) or _all_serve(question)
     ):
-        _ask(findings, target, question, action)
-    elif serving and not _replaces_serving(
+        return [_ask(target, question, action)]
+    if serving and not _replaces_serving(
         target, is_named=is_named and not request.unless_quorum, differ=differ
     ):
         evidence = f"{target.stateful_set} still has a quorum, in {', '.join(serving)}"
-        findings.refuse(
-            NEEDED, _with_doubts(evidence, target), action.way_out if action else "restore nothing"
-        )
-    elif sound:
+        return [
+            Check.refuse(
+                NEEDED, _with_doubts(evidence, target), action.way_out if action else "restore nothing"
+            )
+        ]
+    if sound:
         newest = choice.newest_of([each for each in target.candidates if each.name in sound])
         evidence = (
             f"the data of {', '.join(sound)} is sound, and these members are a majority: restore nothing"
@@ -104,17 +112,15 @@ def check_need(
             "make their pods run; the diagnosis says what keeps them. If they run and still elect no leader,"
             f" start again with --source {newest.name if newest else sound[0]}"
         )
-        findings.refuse(NEEDED, _with_doubts(evidence, target), way_out)
-    elif source is None:
+        return [Check.refuse(NEEDED, _with_doubts(evidence, target), way_out)]
+    if source is None:
         way_out = "bring a lost node or volume back, or name a snapshot with --from-snapshot FILE"
         exclusive = [each.pod for each in target.members if each.is_exclusive]
         if moving := [pod for pod in exclusive if target.member(pod).lost_node]:
             way_out = f"once its machine is off, delete pod {moving[0]} by force, so that its volume moves; start again"
         remedy = way_to_stop_members(target, exclusive) or way_out
-        findings.refuse("source", introduced("no data can be restored", seen), remedy)
-    else:
-        findings.ok(NEEDED, seen)
-        _warn_of_losses(findings, target, source, serving)
+        return [Check.refuse("source", introduced("no data can be restored", seen), remedy)]
+    return [Check.ok(NEEDED, seen), *_warn_of_losses(target, source, serving)]
 
 
 def _all_serve(question: choice.Question) -> bool:
@@ -135,9 +141,7 @@ def _replaces_serving(target: RecoveryTarget, *, is_named: bool, differ: bool) -
     return is_named or target.serving_revision <= EMPTY_REVISION
 
 
-def _ask(
-    findings: Findings, target: RecoveryTarget, question: choice.Question, action: NextAction | None
-) -> None:
+def _ask(target: RecoveryTarget, question: choice.Question, action: NextAction | None) -> Check:
     """Show each choice with what it would lose, and give one command for each."""
     found = choice.histories(target.candidates)
     reasons = "; ".join(dict.fromkeys(each.difference for each in target.candidates if each.difference))
@@ -157,7 +161,7 @@ def _ask(
         loss = f", with which {shown.loss}" if shown.loss and question.kind is choice.Doubt.DAMAGE else ""
         sentences.append(f"{number}: {choice.describe_history(history, shown if is_split else None)}{loss}")
     name = "which data" if question.kind is choice.Doubt.DAMAGE else "which history"
-    findings.refuse(name, ". ".join(sentences), way_to_choose(target, question, action))
+    return Check.refuse(name, ". ".join(sentences), way_to_choose(target, question, action))
 
 
 def way_to_choose(target: RecoveryTarget, question: choice.Question, action: NextAction | None) -> WayOut:
@@ -182,15 +186,14 @@ def _command(verb: str, target: RecoveryTarget, source: str) -> OurCommand:
     return ours(verb, user_cluster=target.user_cluster, stateful_set=target.stateful_set, source=source)
 
 
-def check_kept_source(
-    findings: Findings, target: RecoveryTarget, wanted: str | None, kept: list[str]
-) -> None:
+def check_kept_source(target: RecoveryTarget, wanted: str | None, kept: list[str]) -> list[Check]:
     """For a plan without a source, name the data that runs have kept, which is read only on request."""
     found = f"runs have kept the data in {', '.join(kept)}" if kept else "no run has kept any data"
     if choice.is_kept(wanted or "") and wanted not in kept:
-        findings.refuse("source", f"no volume has {wanted}; {found}", way_to_kept_data(target, kept))
-    elif kept and not choice.question_of(target.candidates):
-        findings.warn("kept data", found, way_to_kept_data(target, kept))
+        return [Check.refuse("source", f"no volume has {wanted}; {found}", way_to_kept_data(target, kept))]
+    if kept and not choice.question_of(target.candidates):
+        return [Check.warn("kept data", found, way_to_kept_data(target, kept))]
+    return []
 
 
 def way_to_kept_data(target: RecoveryTarget, kept: list[str]) -> WayOut:
@@ -203,13 +206,14 @@ def way_to_kept_data(target: RecoveryTarget, kept: list[str]) -> WayOut:
     )
 
 
-def check_v2_keys(findings: Findings, places: list[str]) -> None:
+def check_v2_keys(places: list[str]) -> list[Check]:
     """Warn if these places show keys of the v2 API, which live outside the database."""
     if places:
         evidence = (
             f"{', '.join(places)} may have keys of the v2 API; no snapshot carries them, so they are lost"
         )
-        findings.warn("v2 keys", evidence, "write them again afterwards; they stay in the old data")
+        return [Check.warn("v2 keys", evidence, "write them again afterwards; they stay in the old data")]
+    return []
 
 
 def way_to_stop_members(target: RecoveryTarget, pods: list[str]) -> WayOut | None:
@@ -228,35 +232,36 @@ def way_to_stop_members(target: RecoveryTarget, pods: list[str]) -> WayOut | Non
     )
 
 
-def _warn_of_losses(
-    findings: Findings, target: RecoveryTarget, source: Candidate, serving: list[str]
-) -> None:
+def _warn_of_losses(target: RecoveryTarget, source: Candidate, serving: list[str]) -> list[Check]:
+    checks = []
     if loss := target.loss:
-        (findings.ok if loss == Loss() else findings.warn)("lost writes", loss.statements)
-    _check_values(findings, target, source)
+        checks.append((Check.ok if loss == Loss() else Check.warn)("lost writes", loss.statements))
+    checks += _check_values(target, source)
     for each in choice.histories(target.candidates):
         if loss and each[0].name in loss.set_aside:
-            findings.warn("data that is given up", choice.describe_history(each), "--undo returns to it")
+            checks.append(
+                Check.warn("data that is given up", choice.describe_history(each), "--undo returns to it")
+            )
     if serving:
         evidence = f"the quorum in {', '.join(serving)} is stopped; a snapshot of its data is saved first"
-        findings.warn("running cluster", evidence)
+        checks.append(Check.warn("running cluster", evidence))
     if unread := [each.pod for each in target.members if each.lost_node and each.needs_volume]:
         evidence = f"the data of {', '.join(unread)} is on a lost node, and may be newer"
-        findings.warn("data that was not examined", evidence, "bring the node back if you can")
+        checks.append(Check.warn("data that was not examined", evidence, "bring the node back if you can"))
+    return checks
 
 
-def _check_values(findings: Findings, target: RecoveryTarget, source: Candidate) -> None:
+def _check_values(target: RecoveryTarget, source: Candidate) -> list[Check]:
     """Say what speaks for the source's values, or against them. Known damage is a part of the loss."""
     disputes = [each.difference for each in target.candidates if each.relation == Relation.SAME]
     if source.reading is Reading.FILE or source.is_damaged:
-        return
+        return []
     if source.confirmed_by:
-        findings.ok("values", f"the data of {source.name} is confirmed by {source.confirmed_by}")
-    elif disputes:
-        findings.warn("values", f"{source.name} or another database has a wrong value: {disputes[0]}")
-    else:
-        evidence = (
-            f"nothing shows a wrong value in the database of {source.name}, but no second copy confirms its values"
-            " either, and no log can be replayed from the first write"
-        )
-        findings.warn("values", evidence)
+        return [Check.ok("values", f"the data of {source.name} is confirmed by {source.confirmed_by}")]
+    if disputes:
+        return [Check.warn("values", f"{source.name} or another database has a wrong value: {disputes[0]}")]
+    evidence = (
+        f"nothing shows a wrong value in the database of {source.name}, but no second copy confirms its values"
+        " either, and no log can be replayed from the first write"
+    )
+    return [Check.warn("values", evidence)]

@@ -9,7 +9,7 @@ from pathlib import Path
 from replace_etcd.errors import CommandFailed, PreconditionFailed
 from replace_etcd.kubernetes.pods.utility_pod import CLIENT_DIRECTORY, DATA, SCRATCH
 from replace_etcd.models.failure import Failure
-from replace_etcd.models.plan import Findings
+from replace_etcd.models.plan import Check, Judged
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.way_out import RESOLVE_RETRY, START_AGAIN, WayOut
 from replace_etcd.recovery import choice
@@ -24,8 +24,8 @@ WORTH_DEFRAGMENTING = 2**24
 
 
 async def save_source(
-    target: RecoveryTarget, copy: OpenedCopy, findings: Findings, others: Sequence[MemberVolume] = ()
-) -> RecoveryTarget:
+    target: RecoveryTarget, copy: OpenedCopy, others: Sequence[MemberVolume] = ()
+) -> Judged[RecoveryTarget]:
     """Repair on the copy what a restore would carry over, save the copy, and add what it shows to the target.
 
     The Pods of the `others` take the same snapshot at once. A Pod that cannot reach the copy gets the worker's file.
@@ -35,11 +35,15 @@ async def save_source(
         with suppress(CommandFailed):
             await copy.save_in(other, SOURCE)
 
-    volume, update = copy.volume, dict[str, object]()
+    volume = copy.volume
+    update = dict[str, object]()
+    checks = []
     if alarms := await copy.disarm_alarms():
         shrunk = "; the database is compacted and defragmented" if "NOSPACE" in alarms else ""
-        findings.warn(
-            "alarms", f"the source has the alarm {', '.join(sorted(alarms))}, which is disarmed{shrunk}"
+        checks.append(
+            Check.warn(
+                "alarms", f"the source has the alarm {', '.join(sorted(alarms))}, which is disarmed{shrunk}"
+            )
         )
     elif copy.status.db_size - copy.status.db_size_in_use > max(
         WORTH_DEFRAGMENTING, copy.status.db_size // 4
@@ -48,14 +52,17 @@ async def save_source(
     has_authentication = await copy.has_authentication()
     if has_authentication and await copy.rejects_password():
         await copy.set_password()
-        findings.warn(
-            "authentication", "the source has another password for root; it gets the password of etcd's pods"
+        checks.append(
+            Check.warn(
+                "authentication",
+                "the source has another password for root; it gets the password of etcd's pods",
+            )
         )
     if has_authentication:  # a simple token names a Raft index, and etcd waits for that index
         evidence = (
             "authentication stays on, and a client that has logged in before hangs until it logs in again"
         )
-        findings.warn("logins", evidence, "restart the clients that the recovery does not stop")
+        checks.append(Check.warn("logins", evidence, "restart the clients that the recovery does not stop"))
     has_secret = await volume.shell("test", 'ls "$1" 2>/dev/null || true', CLIENT_DIRECTORY)
     if not (has_authentication and has_secret):
         update |= {"client_secret": "", "client_password_key": ""}
@@ -70,9 +77,9 @@ async def save_source(
     else:
         evidence = "this release of etcd cannot raise the revision, so watchers may miss changes"
         way_out = "afterwards restart every client that caches data, also outside this cluster"
-        findings.warn("revision", evidence, way_out)
+        checks.append(Check.warn("revision", evidence, way_out))
     update["source_pod"] = volume.member.pod
-    return target.model_copy(update=update)
+    return Judged(target.model_copy(update=update), checks)
 
 
 async def has_snapshot(volume: MemberVolume, path: Path) -> bool:
@@ -108,15 +115,13 @@ async def with_peer_urls(target: RecoveryTarget, copy: OpenedCopy, listed: Colle
     )
 
 
-def refuse_snapshot_directory(findings: Findings, problem: Failure) -> None:
+def refuse_snapshot_directory(problem: Failure) -> Check:
     """Refuse because the worker cannot store the snapshot."""
     last_step = WayOut.of(f"then {START_AGAIN}").with_hold(sentence=f"then {RESOLVE_RETRY}")
-    findings.refuse("snapshot directory", f"{problem.cause}: {problem.remedies[0]}", last_step)
+    return Check.refuse("snapshot directory", f"{problem.cause}: {problem.remedies[0]}", last_step)
 
 
-async def check_room(
-    findings: Findings, target: RecoveryTarget, volumes: Sequence[MemberVolume], size: int
-) -> None:
+async def check_room(target: RecoveryTarget, volumes: Sequence[MemberVolume], size: int) -> list[Check]:
     """Refuse unless a snapshot of this size fits into etcd's quota, into each Pod, and beside the old data."""
 
     async def shortage(volume: MemberVolume) -> str:
@@ -132,10 +137,13 @@ async def check_room(
     way_out = WayOut.of(
         "make that room, for example by expanding the claim or moving other files away"
     ).then_start_again()
-    findings.judge("room", not short, short or f"each volume has room for {mebibytes(size)}", way_out)
+    checks = [
+        Check.require("room", not short, short or f"each volume has room for {mebibytes(size)}", way_out)
+    ]
     if size > target.quota > 0:
         evidence = (
             f"the data has {mebibytes(size)}, but etcd accepts no write above {mebibytes(target.quota)}"
         )
         way_out = WayOut.of("raise --quota-backend-bytes in the pod template").then_start_again()
-        findings.refuse("quota", evidence, way_out)
+        checks.append(Check.refuse("quota", evidence, way_out))
+    return checks

@@ -25,7 +25,7 @@ from replace_etcd.kubernetes.shapes.certificate_volumes import certificate_volum
 from replace_etcd.kubernetes.shapes.etcdctl_access import credentials_of, password_file
 from replace_etcd.kubernetes.shapes.known_shapes import has_start_scripts, is_on, recognise
 from replace_etcd.kubernetes.shapes.pod_template import NotFound, option
-from replace_etcd.models.plan import Findings
+from replace_etcd.models.plan import Check, Judged, any_refusal
 from replace_etcd.models.recovery import Action, RecoveryMember, RecoveryRequest, RecoveryTarget
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.access import client_secrets
@@ -55,15 +55,15 @@ NEW_VOLUME_RIGHTS = (
 
 
 async def plan_target(
-    tools: Toolbox, observed: Observation, findings: Findings, request: RecoveryRequest, run_id: str
-) -> RecoveryTarget | None:
+    tools: Toolbox, observed: Observation, request: RecoveryRequest, run_id: str
+) -> Judged[RecoveryTarget | None]:
     """Check everything that the objects show, and return the target; None if the members cannot be described."""
     try:
         members = await describe_members(tools.cluster, observed)
     except NotFound as error:
-        findings.refuse("volumes", str(error), WayOut.of("fix this").then_start_again())
-        return None
-    template, container = observed.stateful_set["spec"]["template"]["spec"], observed.container
+        return Judged(None, [Check.refuse("volumes", str(error), WayOut.of("fix this").then_start_again())])
+    template = observed.stateful_set["spec"]["template"]["spec"]
+    container = observed.container
     policies, has_tools = await read_pod_needs(tools, observed)
     target = RecoveryTarget(
         user_cluster=observed.namespace,
@@ -89,18 +89,20 @@ async def plan_target(
             has_tools=has_tools,
         ),
     )
-    if not await check_rights(tools, findings, target):
-        return None
+    checks = [await check_rights(tools, target)]
+    if any_refusal(checks):
+        return Judged(None, checks)
     if await visible_nodes(tools.cluster) is None:
         evidence = "nodes and PersistentVolumes; the recovery Pods show whether each volume can be mounted"
-        findings.warn("not visible", evidence)
+        checks.append(Check.warn("not visible", evidence))
     if request.action is not Action.DELETE_OLD_DATA:
-        _check_start(observed, findings, target)
-        target = await _with_admitted_stop(tools, observed, findings, target)
-        target = await _with_service(
-            tools, observed, findings, await _with_clients(tools, observed, findings, target)
-        )
-    return await _admitted(tools, observed, findings, target)
+        checks += _check_start(observed, target)
+        target, of_stop = await _with_admitted_stop(tools, observed, target)
+        target, of_clients = await _with_clients(tools, observed, target)
+        target, of_service = await _with_service(tools, observed, target)
+        checks += [*of_stop, *of_clients, *of_service]
+    target, of_pods = await _admitted(tools, observed, target)
+    return Judged(target, [*checks, *of_pods])
 
 
 def _keeps_pods(observed: Observation, members: list[RecoveryMember]) -> bool:
@@ -130,8 +132,8 @@ def _credentials(
     }
 
 
-async def check_rights(tools: Toolbox, findings: Findings, target: RecoveryTarget) -> bool:
-    """Return whether this identity may do what the target needs."""
+async def check_rights(tools: Toolbox, target: RecoveryTarget) -> Check:
+    """Check that this identity may do what the target needs."""
     names = {"statefulsets": target.stateful_set, "configmaps": tools.settings.record}
     needs_volume = any(member.needs_volume for member in target.members)
     missing = [
@@ -148,44 +150,49 @@ async def check_rights(tools: Toolbox, findings: Findings, target: RecoveryTarge
     ]
     evidence = f"this identity may not {', '.join(missing)}" if missing else "all are granted"
     way_out = "grant the permissions for a recovery, or use --local with the role admin of the namespace"
-    findings.judge("permissions", not missing, evidence, way_out)
-    return not missing
+    return Check.require("permissions", not missing, evidence, way_out)
 
 
-def _check_start(observed: Observation, findings: Findings, target: RecoveryTarget) -> None:
+def _check_start(observed: Observation, target: RecoveryTarget) -> list[Check]:
     """Check that the members would stay stopped, and would then start on the restored data."""
     found, container = observed.stateful_set, observed.container
     shape, _ = recognise(found, container)
     owners = observed.managers
+    checks = []
     if shape.own_way:
         evidence = f"{shape.name} manages this etcd, and would change its members meanwhile"
-        findings.refuse("controller", evidence, "use the restore of that product")
+        checks.append(Check.refuse("controller", evidence, "use the restore of that product"))
     elif (owners or shape.is_reconciled) and not target.keeps_pods:
         evidence = (
             f"{', '.join(owners) or shape.name} may scale the StatefulSet up again; the run then rolls back"
         )
-        findings.warn("controller", evidence, "pause that controller before you approve")
+        checks.append(Check.warn("controller", evidence, "pause that controller before you approve"))
     for tool, sign, pause in [] if target.keeps_pods else appliers(found):
         evidence = f"{tool} ({sign}) may scale the StatefulSet up again; the run then rolls back"
-        findings.warn(tool, evidence, f"pause it before you approve: {pause}")
+        checks.append(Check.warn(tool, evidence, f"pause it before you approve: {pause}"))
     if is_on(container, "disaster-recovery"):
         evidence = "with ETCD_DISASTER_RECOVERY, the start scripts would put their own snapshot over the restored data"
-        findings.refuse("start scripts", evidence, "let the chart recover itself, or turn that variable off")
+        checks.append(
+            Check.refuse("start scripts", evidence, "let the chart recover itself, or turn that variable off")
+        )
     status = found.get("status") or {}
     is_rolled_out = status.get("currentRevision") == status.get("updateRevision")
     if partition_of(found["spec"]["updateStrategy"]) and not is_rolled_out:
         evidence = "a rollout stands at a partition, but every member would start with the new template"
-        findings.refuse("rollout", evidence, "set the partition to 0, or put the old template back")
+        checks.append(
+            Check.refuse("rollout", evidence, "set the partition to 0, or put the old template back")
+        )
     if not target.members[0].volume.outlives_pod:
-        check_empty_dirs(observed, findings, target)
+        checks += check_empty_dirs(observed, target)
     if target.action is Action.RESTORE:
-        findings.checks.append(check_force_new_cluster(observed))
-        check_v2_keys(findings, ["with --enable-v2, etcd"] if is_on(container, "enable-v2") else [])
+        checks.append(check_force_new_cluster(observed))
+        checks += check_v2_keys(["with --enable-v2, etcd"] if is_on(container, "enable-v2") else [])
+    return checks
 
 
 async def _with_admitted_stop(
-    tools: Toolbox, observed: Observation, findings: Findings, target: RecoveryTarget
-) -> RecoveryTarget:
+    tools: Toolbox, observed: Observation, target: RecoveryTarget
+) -> Judged[RecoveryTarget]:
     """Try etcd's pod in a dry run; one that stays, with each suffix that stops etcd until a suffix is admitted."""
     found, first, refused = observed.stateful_set, target.members[0], ""
     has_digest = "@" in observed.container["image"]
@@ -193,11 +200,10 @@ async def _with_admitted_stop(
         tried = target.model_copy(update={"stop_suffix": suffix})
         pod = stopped_pod(found, tried, first) if target.keeps_pods else new_pod(found, first.pod)
         if not (admission := await try_admission(tools.cluster, pod, list(observed.pods.values()))).refused:
-            findings.ok(ADMISSION, "admitted in a dry run")
-            return tried
+            return Judged(tried, [Check.ok(ADMISSION, "admitted in a dry run")])
         refused = refused or admission.refused
-    findings.refuse(ADMISSION, f"refused in a dry run: {refused}", WayOut.of("fix this").then_start_again())
-    return target
+    way_out = WayOut.of("fix this").then_start_again()
+    return Judged(target, [Check.refuse(ADMISSION, f"refused in a dry run: {refused}", way_out)])
 
 
 def _quota_of(container: Object) -> int:
@@ -206,53 +212,50 @@ def _quota_of(container: Object) -> int:
     return int(quota) if quota.isdecimal() else 0
 
 
-def check_empty_dirs(observed: Observation, findings: Findings, target: RecoveryTarget) -> None:
+def check_empty_dirs(observed: Observation, target: RecoveryTarget) -> list[Check]:
     """Warn that the data ends with its pod, and refuse while a rollout could delete a pod."""
     found = observed.stateful_set
     volume = target.members[0].volume
     evidence = f"the data is in {volume}: the pods stay, and the old data is kept only as long as its pod"
-    findings.warn("volumes", evidence, "delete no pod of etcd during the recovery")
+    checks = [Check.warn("volumes", evidence, "delete no pod of etcd during the recovery")]
     revision = (found.get("status") or {}).get("updateRevision")
     outdated = [name for name, pod in observed.pods.items() if revision_of(pod) != revision]
     if outdated and found["spec"]["updateStrategy"]["type"] != "OnDelete":
         evidence = f"a rollout would delete {', '.join(outdated)} with the data, once the members are Ready"
         way_out = WayOut.of("stop the rollout", stop_rollouts(found))
-        findings.refuse("rollout", evidence, way_out)
+        checks.append(Check.refuse("rollout", evidence, way_out))
+    return checks
 
 
 async def _with_clients(
-    tools: Toolbox, observed: Observation, findings: Findings, target: RecoveryTarget
-) -> RecoveryTarget:
+    tools: Toolbox, observed: Observation, target: RecoveryTarget
+) -> Judged[RecoveryTarget]:
     port = urlsplit(target.members[0].client_url).port or CLIENT_PORT
     found = await find_clients(tools.cluster, observed.stateful_set, observed.container, port)
     unlisted = [f"any among the {each}, which may not be listed" for each in found.not_searched]
     not_stopped = [*found.others, *unlisted]
-    if not_stopped:
-        findings.warn("clients that are not stopped", not_stopped, "stop them yourself")
-    return target.model_copy(update={"clients": found.to_stop})
+    warning = Check.warn("clients that are not stopped", not_stopped, "stop them yourself")
+    return Judged(target.model_copy(update={"clients": found.to_stop}), [warning] if not_stopped else [])
 
 
 async def _with_service(
-    tools: Toolbox, observed: Observation, findings: Findings, target: RecoveryTarget
-) -> RecoveryTarget:
+    tools: Toolbox, observed: Observation, target: RecoveryTarget
+) -> Judged[RecoveryTarget]:
     """The members find each other by name, and may not be Ready before they have."""
     cluster, name = tools.cluster, observed.stateful_set["spec"].get("serviceName", "")
     try:
         service = await cluster.get(SERVICE, name, observed.namespace) if name else None
     except Forbidden:
-        return target
+        return Judged(target, [])
     if service is None or publishes_all_pods(service) or len(target.members) == 1:
-        return target
+        return Judged(target, [])
     if await cluster.permitted("patch", "", "services", observed.namespace, name=name):
-        return target.model_copy(update={"service_to_widen": name})
+        return Judged(target.model_copy(update={"service_to_widen": name}), [])
     evidence = f"Service {name} publishes only Ready pods, so the members may wait for each other"
-    findings.warn("headless Service", evidence, "set publishNotReadyAddresses on it")
-    return target
+    return Judged(target, [Check.warn("headless Service", evidence, "set publishNotReadyAddresses on it")])
 
 
-async def _admitted(
-    tools: Toolbox, observed: Observation, findings: Findings, target: RecoveryTarget
-) -> RecoveryTarget:
+async def _admitted(tools: Toolbox, observed: Observation, target: RecoveryTarget) -> Judged[RecoveryTarget]:
     """Return the target with the smallest resources that are admitted. The copy keeps etcd's own limits."""
     template, settings = observed.stateful_set["spec"]["template"]["spec"], tools.settings
     metadata = {"name": settings.record, "uid": "dry-run"}
@@ -285,6 +288,5 @@ async def _admitted(
         # No member could show whether etcd's image has the tools, and a policy may admit no other.
         target = target.model_copy(update={"utility_image": observed.container["image"]})
         resources, refusal = await smallest_admitted(template, observed.container, refusal_of)
-    if refusal:
-        findings.refuse("admission of the recovery Pods", f"refused in a dry run: {refusal}", NOT_ADMITTED)
-    return with_resources(resources)
+    refused = Check.refuse("admission of the recovery Pods", f"refused in a dry run: {refusal}", NOT_ADMITTED)
+    return Judged(with_resources(resources), [refused] if refusal else [])

@@ -11,7 +11,7 @@ from functools import partial
 from unittest.mock import patch
 
 from replace_etcd.errors import NotYet, PreconditionFailed
-from replace_etcd.models.plan import Findings, Verdict
+from replace_etcd.models.plan import Verdict
 from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.recovery import choice
 from replace_etcd.recovery.examination import Examination
@@ -60,9 +60,8 @@ async def recover(release, directory, size, *, open_seconds=0):
 
 def _question(release, directory, found):
     _, target, _ = member_volumes(release, directory, len(found.pods))
-    findings = Findings()
-    check_need(findings, _with_choice(target, found), RecoveryRequest(user_cluster=target.user_cluster), [])
-    refusals = [each for each in findings.checks if each.verdict is Verdict.REFUSE]
+    checks = check_need(_with_choice(target, found), RecoveryRequest(user_cluster=target.user_cluster), [])
+    refusals = [each for each in checks if each.verdict is Verdict.REFUSE]
     return next((each.evidence for each in refusals if each.name.startswith("which")), "")
 
 
@@ -116,7 +115,7 @@ async def _attempt(release, directory, size, wanted, open_seconds):
             return found, None
         loss = _stated(found.loss(source))
         await asyncio.sleep(open_seconds)  # a slow examination, during which nothing must happen
-        target = await save_source(_with_choice(target, found), found.reader.copies[source.name], Findings())
+        target, _ = await save_source(_with_choice(target, found), found.reader.copies[source.name])
     volume = MemberVolume(tools, target, target.member(target.source_pod))
     await volume.prepare("attempt", await volume.size_of(SOURCE))
     work = directory / f"{target.source_pod}/volume/.replace-etcd-recovery-{target.source_pod}"

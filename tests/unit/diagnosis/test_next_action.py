@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.etcd.histories import Relation
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cure
-from replace_etcd.models.plan import Findings, Verdict, any_refusal
+from replace_etcd.models.plan import Verdict, any_refusal
 from replace_etcd.models.procedures import procedure_for
 from replace_etcd.models.recovery import Candidate, Reading, RecoveryMember, RecoveryRequest, RecoveryTarget
 from replace_etcd.models.request import ReplacementRequest
@@ -70,10 +70,10 @@ def candidate(observed, member, fate):
 
 def refusals_of_recover(observed, fates, in_place):
     """Run the recovery's checks. A volume has what its member's fate says; that of a member that hangs, nothing."""
-    findings, request = Findings(), RecoveryRequest(user_cluster="tenant")
+    request = RecoveryRequest(user_cluster="tenant")
     diagnosis = assess(observed, procedure=procedure_for(in_place=in_place))
-    check_next_action(findings, request, observed, diagnosis)
-    if not findings.refused and diagnosis.next.kind is not ActionKind.ADD_MEMBERS:
+    checks = check_next_action(request, observed, diagnosis)
+    if not any_refusal(checks) and diagnosis.next.kind is not ActionKind.ADD_MEMBERS:
         candidates = [candidate(observed, *each) for each in zip(observed.members, fates, strict=True)]
         doubtful = ("damaged", "removed", "hangs", "node down", "own cluster", "own data", "exec refused")
         unsound = [each.name for each, fate in zip(observed.members, fates, strict=True) if fate in doubtful]
@@ -85,8 +85,8 @@ def refusals_of_recover(observed, fates, in_place):
             source=next((each for each in candidates if each.reading is Reading.COPY), None),
             serving_revision=max((each.revision for each in observed.following.values()), default=0),
         )
-        check_need(findings, target, request, with_learners(unsound, observed.statuses), diagnosis.next)
-    return [each for each in findings.checks if each.verdict is Verdict.REFUSE]
+        checks += check_need(target, request, with_learners(unsound, observed.statuses), diagnosis.next)
+    return [each for each in checks if each.verdict is Verdict.REFUSE]
 
 
 def runs_in(commands):

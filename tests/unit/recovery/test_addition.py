@@ -3,7 +3,6 @@
 import pytest
 
 from replace_etcd.etcd.histories import Comparison, Relation
-from replace_etcd.models.plan import Findings
 from replace_etcd.models.recovery import Addition
 from replace_etcd.recovery.addition import check_data, check_taints, with_comparison
 from tests.support.scripted_etcd import ScriptedEtcd
@@ -28,9 +27,9 @@ from tests.unit.recovery.targets import copy, target
 )
 def test_which_data_of_a_departed_member_may_be_the_right_data(comparison, trusts_voters, verdict, said):
     members = {"voters": ["etcd-0"], "departed": ["etcd-1"], "trusts_voters": trusts_voters}
-    addition, findings = Addition(cluster_id="c1", update_strategy={}, revision="r", **members), Findings()
-    check_data(findings, target(addition=addition, candidates=[with_comparison(copy(1, 90), comparison)]))
-    assert [(check.verdict, said in check.evidence) for check in findings.checks] == [(verdict, True)]
+    addition = Addition(cluster_id="c1", update_strategy={}, revision="r", **members)
+    check = check_data(target(addition=addition, candidates=[with_comparison(copy(1, 90), comparison)]))
+    assert (check.verdict, said in check.evidence) == (verdict, True)
 
 
 @pytest.mark.parametrize(
@@ -45,9 +44,9 @@ def test_which_data_of_a_departed_member_may_be_the_right_data(comparison, trust
     ],
 )
 async def test_a_node_that_would_not_accept_the_next_pod_is_refused(node, commands):
-    etcd, findings = ScriptedEtcd(), Findings()
+    etcd = ScriptedEtcd()
     etcd.objects["nodes", "node"]["spec"] = node
     tolerations = [{"key": "dedicated", "operator": "Exists"}]
     pod = {"metadata": {"name": "etcd-1"}, "spec": {"tolerations": tolerations}}
-    await check_taints(etcd.tools(), findings, pod, "node")
-    assert [check.commands for check in findings.checks if check.verdict == "refuse"] == commands
+    checks = await check_taints(etcd.tools(), pod, "node")
+    assert [check.commands for check in checks if check.verdict == "refuse"] == commands

@@ -4,7 +4,6 @@ import pytest
 
 from replace_etcd.etcd.histories import Relation
 from replace_etcd.models.etcd_diagnosis import ActionKind, NextAction
-from replace_etcd.models.plan import Findings
 from replace_etcd.models.recovery import THE_FILE, Candidate, Loss, Reading, RecoveryRequest, VolumeFacts
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.recovery import choice, identity
@@ -136,22 +135,21 @@ def test_member_that_has_changed_since_the_plan(before, now, is_newer):
     ],
 )
 def test_only_the_least_that_helps_is_done(candidates, unsound, fields, refusal):
-    request, findings = RecoveryRequest(user_cluster="tenant", **fields), Findings()
+    request = RecoveryRequest(user_cluster="tenant", **fields)
     source = choice.choose(candidates, THE_FILE if request.from_snapshot else request.source)
     serving = max((each.revision for each in candidates if each.reading is Reading.SERVING), default=0)
     planned = target(candidates=candidates, source=source, serving_revision=serving, loss=Loss())
-    check_need(findings, planned, request, unsound)
-    refusals = [check.evidence for check in findings.checks if check.verdict == "refuse"]
+    checks = check_need(planned, request, unsound)
+    refusals = [check.evidence for check in checks if check.verdict == "refuse"]
     if refusal:
         assert refusal in refusals[0]
     else:
-        assert (refusals, "lost writes" in [check.name for check in findings.checks]) == ([], True)
+        assert (refusals, "lost writes" in [check.name for check in checks]) == ([], True)
 
 
 def refusal_of(candidates, action=None):
-    findings = Findings()
-    check_need(findings, target(candidates=candidates), RecoveryRequest(user_cluster="tenant"), [], action)
-    (check,) = findings.checks
+    checks = check_need(target(candidates=candidates), RecoveryRequest(user_cluster="tenant"), [], action)
+    (check,) = checks
     return check
 
 
@@ -181,10 +179,10 @@ def test_data_of_a_quorum_is_chosen_by_a_replacement():
     ],
 )
 def test_plan_says_what_is_known_about_the_values(own, other, verdict, words):
-    candidates, findings = [copy(0, 100, **own), copy(1, 100, **other)], Findings()
+    candidates = [copy(0, 100, **own), copy(1, 100, **other)]
     request = RecoveryRequest(user_cluster="tenant", source="etcd-0")
-    check_need(findings, target(candidates=candidates, source=candidates[0]), request, [])
-    (check,) = [each for each in findings.checks if each.name == "values"]
+    checks = check_need(target(candidates=candidates, source=candidates[0]), request, [])
+    (check,) = [each for each in checks if each.name == "values"]
     assert (check.verdict, words in check.evidence) == (verdict, True)
 
 

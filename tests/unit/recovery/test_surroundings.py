@@ -8,7 +8,6 @@ import pytest
 from replace_etcd.cluster import CommandResult
 from replace_etcd.errors import PreconditionFailed
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
-from replace_etcd.models.plan import Findings
 from replace_etcd.observation.value import Observation
 from replace_etcd.recovery.members import _relabels
 from replace_etcd.recovery.pod import recovery_pod, volume_source
@@ -76,10 +75,7 @@ def test_tool_that_applies_on_the_client_is_named_with_its_pause():
         "metadata": {"name": "etcd", "namespace": "shop", "annotations": marks},
         "spec": {"template": {"spec": TEMPLATE}, "updateStrategy": {}},
     }
-    observed, findings = (
-        Observation(stateful_set, [], datetime.now(UTC), container={"name": "etcd", "env": []}),
-        Findings(),
-    )
-    _check_start(observed, findings, target())
-    (warning,) = [check for check in findings.checks if check.name == "Argo CD"]
+    observed = Observation(stateful_set, [], datetime.now(UTC), container={"name": "etcd", "env": []})
+    checks = _check_start(observed, target())
+    (warning,) = [check for check in checks if check.name == "Argo CD"]
     assert "argocd app set shop " in warning.way_out
