@@ -11,18 +11,17 @@ from temporalio.exceptions import ApplicationError
 
 from activities import Activities
 from replace_etcd.audit.views import NOT_RECORDED
+from replace_etcd.compat import stored_names
 from replace_etcd.models import kinds
 from replace_etcd.models.commands import ours
 from replace_etcd.models.failure import as_line
 from replace_etcd.models.notice import Notice
 from replace_etcd.models.steps import NoticeInput, StepResult
 from replace_etcd.runs.answers import command
-from replace_etcd.step import HOUR, report_progress, step
+from replace_etcd.step import HOUR, Checkpoint, report_progress, step
 
-TAKEN = "told: "  # a stable heartbeat format: the next attempt may run in another release
-GIVEN_UP = " gave up: "
-# The receiver rejects the notice, or no longer exists: a retry would get the same response.
-FINAL = tuple(f"HTTP status {status}" for status in (400, 404, 405, 410, 413, 415, 422))
+Done = dict[str, str]
+"""Each receiver that is not asked again, with its error if it was given up."""
 
 
 class NotificationActivities(Activities):
@@ -40,15 +39,14 @@ class NotificationActivities(Activities):
             return StepResult(note="the plan is not announced: a replacement is running")
         done = _done_before()
         if done:  # repeated, so that the next attempt sees these receivers too
-            report_progress(TAKEN + ", ".join(done))
+            report_progress(_checkpoint(done))
         notice = self._with_next_steps(await self._with_requester(input.notice))
-        skipped = [each.partition(GIVEN_UP)[0] for each in done]
-        delivery = await self._tools.messenger.send(notice, but=skipped)
-        final = {name: why for name, why in delivery.refused.items() if why in FINAL}
+        delivery = await self._tools.messenger.send(notice, but=[*done])
+        final = {name: why for name, why in delivery.refused.items() if name in delivery.final}
         for name, why in final.items():
             activity.logger.warning("%s answers %s and is not asked again: check its address", name, why)
-        done += [*delivery.taken, *(f"{name}{GIVEN_UP}{why}" for name, why in final.items())]
-        report_progress(TAKEN + ", ".join(done))
+        done = done | dict.fromkeys(delivery.taken, "") | final
+        report_progress(_checkpoint(done))
         if again := {name: why for name, why in delivery.refused.items() if name not in final}:
             raise ApplicationError(as_line(*(f"{name}: {why}" for name, why in again.items())))
         return StepResult(note=_note(done))
@@ -78,16 +76,24 @@ class NotificationActivities(Activities):
         return notice.model_copy(update={"requested_by": by or NOT_RECORDED})
 
 
-def _done_before() -> list[str]:
+def _checkpoint(done: Done) -> Checkpoint:
+    """The text has to stay as it is: the next attempt may run in a release up to 0.4.0, which reads only the text."""
+    entries = (f"{name} gave up: {why}" if why else name for name, why in done.items())
+    return Checkpoint(f"told: {', '.join(entries)}", [*done.items()])
+
+
+def _done_before() -> Done:
     """Return the receivers that earlier attempts reached or gave up on, from the last heartbeat."""
-    for detail in activity.info().heartbeat_details:
-        if isinstance(detail, str) and detail.startswith(TAKEN):
-            return [name for name in detail.removeprefix(TAKEN).split(", ") if name]
-    return []
+    match activity.info().heartbeat_details:
+        case [_, value]:
+            return dict(value)
+        case [str(text)]:
+            return stored_names.notified_receivers(text)
+    return {}
 
 
-def _note(done: list[str]) -> str:
-    taken = [each for each in done if GIVEN_UP not in each]
-    given_up = [each.replace(GIVEN_UP, " (") + ")" for each in done if GIVEN_UP in each]
+def _note(done: Done) -> str:
+    taken = [name for name, why in done.items() if not why]
+    given_up = [f"{name} ({why})" for name, why in done.items() if why]
     sent = f"sent to {', '.join(taken) or 'nobody'}"
     return f"{sent}; given up, check the address: {', '.join(given_up)}" if given_up else sent

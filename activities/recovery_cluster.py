@@ -24,7 +24,7 @@ from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.cluster_identity import identify_for_plan
 from replace_etcd.kubernetes.edits.scale import size_of
 from replace_etcd.kubernetes.fleet_stop import stop_reason
-from replace_etcd.kubernetes.placement.nodes import node_is_ready, node_of_volume
+from replace_etcd.kubernetes.placement.nodes import node_is_ready
 from replace_etcd.kubernetes.placement.scheduling import volume_fits
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.models.commands import OtherProgram, ours
@@ -35,7 +35,7 @@ from replace_etcd.models.in_words import counted
 from replace_etcd.models.phase import IRREVERSIBLE, Phase
 from replace_etcd.models.plan import Check, Judged, Plan, Resume, any_refusal, summary_of
 from replace_etcd.models.record import Record
-from replace_etcd.models.recovery import Action, RecoveryMember, RecoveryRequest, RecoveryTarget
+from replace_etcd.models.recovery import Action, LostNode, RecoveryMember, RecoveryRequest, RecoveryTarget
 from replace_etcd.models.recovery_steps import MembersObserved, RecoveryInput, Verified
 from replace_etcd.models.steps import PreflightResult
 from replace_etcd.models.way_out import WayOut
@@ -51,7 +51,7 @@ from replace_etcd.recovery.addition import plan_addition
 from replace_etcd.recovery.answers import ANSWER_SECONDS, ask_running_members, read_stateful_set, with_quorum
 from replace_etcd.recovery.choice import certain_revision
 from replace_etcd.recovery.findings import UNDO_LOSES, check_next_action, differs_from
-from replace_etcd.recovery.members import WITHOUT_VOLUME, can_move, on_lost_node
+from replace_etcd.recovery.members import WITHOUT_VOLUME, can_move, lost_node_of, on_lost_node
 from replace_etcd.recovery.pod import is_over, recovery_pod_name
 from replace_etcd.recovery.target import plan_target
 from replace_etcd.runs.situations import way_to_diagnose
@@ -255,7 +255,9 @@ class RecoveryMemberActivities(RecoveryActivities):
         pod = await cluster.get(POD, member.pod, namespace)
         mounting = await cluster.get(POD, recovery_pod_name(member, self._tools.settings), namespace)
         nodes = [member.node, *(each["spec"].get("nodeName") for each in (pod, mounting) if each)]
-        lost = next((name for name in nodes if name and ready is not None and name not in ready), "")
+        lost = next(
+            (LostNode(name=name) for name in nodes if name and ready is not None and name not in ready), None
+        )
         update = dict[str, object]()
         if isinstance(member.volume, Claim):
             lost, update = await self._of_claim(namespace, member, lost, ready)
@@ -266,24 +268,24 @@ class RecoveryMemberActivities(RecoveryActivities):
         return member.model_copy(update=update) if update else None
 
     async def _of_claim(
-        self, namespace: str, member: RecoveryMember, lost: str, ready: dict[str, Object] | None
-    ) -> tuple[str, Object]:
+        self, namespace: str, member: RecoveryMember, lost: LostNode | None, ready: dict[str, Object] | None
+    ) -> tuple[LostNode | None, Object]:
         """Return the member's lost node, if it has one, and the fields that its claim changes."""
         claim = await self._tools.cluster.get(CLAIM, str(member.volume), namespace)
         if claim is None:
             return lost, WITHOUT_VOLUME
         if ready is None:
-            return "", {}
+            return None, {}
         name = claim["spec"].get("volumeName", "")
         volume = await self._tools.cluster.get(VOLUME, name) if name else None
         places = [node for node in ready if volume and volume_fits(volume, ready[node])]
         if volume and not places:
-            lost = lost or node_of_volume(volume, claim) or f"the node of {name}"
+            lost = lost or lost_node_of(volume, claim)
         if lost and places and volume and can_move(volume):
             return lost, {"needs_volume": False}
         if lost or "deletionTimestamp" in claim["metadata"]:
             return lost, WITHOUT_VOLUME | {"claim_uid": claim["metadata"]["uid"], "volume_to_keep": name}
-        return "", {"node": ""} if member.node and member.node not in places else {}
+        return None, {"node": ""} if member.node and member.node not in places else {}
 
     async def _failed(self, target: RecoveryTarget, found: MembersObserved, phase: Phase) -> list[str]:
         needed, lost = quorum(len(target.members)), ", ".join(found.lost)

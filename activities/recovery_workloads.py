@@ -205,7 +205,7 @@ class RecoveryWorkloadActivities(RecoveryActivities):
         return staying
 
     async def _must_still_be_lost(self, lost: LostNode) -> None:
-        if " " in lost.name:  # a description: no node can use the volume, and the volume names none
+        if lost.typed_volume:
             return
         node = await self._tools.cluster.get(NODE, lost.name)
         lease = lease_renewed_at(await self._tools.cluster.get(LEASE, lost.name, NODE_LEASES))

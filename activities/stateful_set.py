@@ -108,7 +108,9 @@ class StatefulSetActivities(Activities):
 
         async with fenced(self._tools, input, defer=True) as attempt:
             await self._template.edit(attempt, target, decide, waits=False)
-        return StepResult(note=target.joining.describe_restored_flag(target.flag))
+        is_new_again = target.joining.edits_flag and target.flag.original.rpartition("=")[2] == "new"
+        words = "putting --initial-cluster-state back to new" if is_new_again else ""
+        return StepResult(note=target.joining.describe_restored_flag(target.flag), typed_words=words)
 
     @step(
         lambda input: f"restore updateStrategy {input.target.update_strategy.get('type', '')}",

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from pydantic import ValidationError
 
-from replace_etcd.compat import stored_failures, stored_texts
+from replace_etcd.compat import stored_failures, stored_names, stored_texts
 from replace_etcd.models.commands import Command
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.internal import Excerpt
@@ -125,6 +125,11 @@ def note_of(step: Step) -> str:
 def reason_of_record(record: Restored) -> str:
     """Return the janitor's reason, which may quote the record, up to its first command."""
     return _up_to(record.reason, record.typed_excerpt)
+
+
+def user_cluster_of(finding: Check) -> str:
+    """Return one of the user clusters that have this finding of a run of many replicas."""
+    return finding.typed_user_cluster or stored_names.first_user_cluster(finding.name)
 
 
 def reason_of_replicas(finding: Check) -> str:

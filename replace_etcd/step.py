@@ -25,6 +25,7 @@ from replace_etcd.errors import Defect, ReplacementError
 from replace_etcd.models import heartbeat
 from replace_etcd.models.ending import excerpt_of
 from replace_etcd.models.failure import Failure
+from replace_etcd.models.shortening import shortened
 from replace_etcd.models.steps import StepResult
 
 HEARTBEAT_SECONDS = 2.0
@@ -36,12 +37,23 @@ FIRST, BEFORE_OTHERS, IN_TURN = 1, 2, 3
 First come the steps that restore something, and the steps during which the survivors have no PodDisruptionBudget."""
 PROGRAMMING_ERRORS = (ArithmeticError, AssertionError, AttributeError, LookupError, NameError, TypeError)
 ROOM_WHILE_RETRIED = 3_600
-"""Bytes for an error that is retried. Temporal keeps 4 KiB of it, encryption included, and garbles a larger error."""
+"""Bytes for an error that is retried. Temporal keeps 4 KiB of it, encryption included, and replaces a larger error with
+its own (`limit.mutableStateActivityFailureSize.error`)."""
 ROOM_WHEN_FINAL = 200_000
 Summary = str | Callable[[Any], str]
 P = ParamSpec("P")
 R = TypeVar("R", bound=StepResult)
-Report = Failure | str | Callable[[], str]
+
+
+@dataclass(frozen=True)
+class Checkpoint:
+    """A report with a JSON value, which the step's next attempt gets as the second detail of the last heartbeat."""
+
+    text: str
+    value: object
+
+
+Report = Failure | Checkpoint | str | Callable[[], str]
 _progress: ContextVar[list[Report]] = ContextVar("progress")
 """What the running step has reported, and what it waits for. Each heartbeat has the last entry."""
 
@@ -143,7 +155,7 @@ def _for_temporal(error: ReplacementError) -> ReplacementError:
     """Return the error as Temporal should record it: with its released type name, and its failure as its detail.
 
     The type decides about a retry. A stack trace would only enlarge the history with each retry. An error that has no
-    room for the detail has only its message, as in earlier releases.
+    room is shortened as a value, so that its remedies stay whole.
 
     The error keeps its class, for a caller that runs the step without Temporal. It also becomes a `FailureError`, which
     Temporal records as it is; from then on, `error.failure` is Temporal's form of the error.
@@ -155,14 +167,18 @@ def _for_temporal(error: ReplacementError) -> ReplacementError:
 
     if isinstance(error, exceptions.FailureError):  # a step has called another step
         return error
-    # The default converter would sort keys, and so reorder the options of a command.
-    details = pydantic_data_converter.payload_converter.to_payloads_wrapper([error.failure])
-    info = ApplicationFailureInfo(type=error.type_name, details=details)
-    recorded = TemporalFailure(message=str(error), application_failure_info=info)
+
+    def as_recorded(failure: Failure) -> TemporalFailure:
+        # The default converter would sort keys, and so reorder the options of a command.
+        details = pydantic_data_converter.payload_converter.to_payloads_wrapper([failure])
+        info = ApplicationFailureInfo(type=error.type_name, details=details)
+        message = str(error if failure is error.failure else failure)
+        return TemporalFailure(message=message, application_failure_info=info)
+
     policy = activity.info().retry_policy
     is_final = policy is not None and error.type_name in (policy.non_retryable_error_types or ())
-    if recorded.ByteSize() > (ROOM_WHEN_FINAL if is_final else ROOM_WHILE_RETRIED):
-        recorded.application_failure_info.ClearField("details")
+    room = ROOM_WHEN_FINAL if is_final else ROOM_WHILE_RETRIED
+    recorded = as_recorded(shortened(error.failure, fits=lambda each: as_recorded(each).ByteSize() <= room))
     vars(error).update(vars(exceptions.FailureError(recorded.message, failure=recorded)))
     error.__class__ = type(error.type_name, (exceptions.FailureError, type(error)), {})
     return error.with_traceback(None)
@@ -182,7 +198,7 @@ async def _heartbeats(name: str) -> AsyncIterator[None]:
             await asyncio.sleep(HEARTBEAT_SECONDS)
         while True:
             report = progress[-1] if progress else name
-            activity.heartbeat(_detail_of(report() if callable(report) else report))
+            activity.heartbeat(*_details_of(report() if callable(report) else report))
             await asyncio.sleep(HEARTBEAT_SECONDS)
 
     beating = asyncio.create_task(beat())
@@ -195,19 +211,21 @@ async def _heartbeats(name: str) -> AsyncIterator[None]:
         _progress.reset(token)
 
 
-def _detail_of(report: Failure | str) -> object:
-    """The detail of a heartbeat, which every release reads as a string."""
+def _details_of(report: Failure | Checkpoint | str) -> list[object]:
+    """The details of a heartbeat. Every release reads the first as a string."""
     from temporalio import common, converter  # noqa: PLC0415
 
+    if isinstance(report, Checkpoint):
+        return [report.text, report.value]
     text = str(report)
     if isinstance(report, str) or not report.has_commands:
-        return text
+        return [text]
     payload = converter.PayloadConverter.default.to_payload(text)
     payload.metadata.update(heartbeat.as_metadata(report))
-    return common.RawValue(payload)
+    return [common.RawValue(payload)]
 
 
-def report_progress(report: Failure | str) -> None:
+def report_progress(report: Failure | Checkpoint | str) -> None:
     """Report the progress of the current step as a heartbeat, which `watch` and the Web UI show.
 
     A string is prose. Only the remedies of a `Failure` are offered as commands.
@@ -215,7 +233,7 @@ def report_progress(report: Failure | str) -> None:
     from temporalio import activity  # noqa: PLC0415
 
     _progress.get()[:] = [report]
-    activity.heartbeat(_detail_of(report))
+    activity.heartbeat(*_details_of(report))
 
 
 @contextmanager

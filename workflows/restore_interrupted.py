@@ -142,7 +142,7 @@ class RestoreInterruptedReplacement:
         try:
             done: Statement = (await start(Janitor.protect_stuck_replacement, input, summary)).note
         except ActivityError as error:
-            done = failure_of(error.cause or error).prefixed("no budget")
+            done = failure_of(error).prefixed("no budget")
         return found.because(found.reason, done)
 
     async def _restore(self, found: Restored, request: RestoreRequest) -> Restored:

@@ -16,6 +16,8 @@ class DeliveryResult:
 
     taken: list[str]
     refused: dict[str, str]
+    final: frozenset[str] = frozenset()
+    """Those of `refused` that reject the notice or no longer exist, so that a retry would get the same response."""
 
 
 class AuditLog(Protocol):

@@ -37,6 +37,7 @@ SEVERITIES = {
 }
 OWN_ALERT = (WaitReason.HELD, Outcome.ROLLED_BACK, Outcome.LEFT_INCOMPLETE, Outcome.INTERRUPTED)
 """PagerDuty does not page again for an alert that somebody has acknowledged, so each of these has a key of its own."""
+FINAL_STATUSES = (400, 404, 405, 410, 413, 415, 422)
 PLAN_SEVERITY = "warning"
 PLAN_ALERTS: dict[WaitReason | Outcome, str] = {Outcome.PLANNED: "planned", Outcome.REFUSED: "plan_refused"}
 
@@ -92,12 +93,19 @@ class Receivers:
         results = dict(zip((receiver.name for receiver in receivers), problems, strict=True))
         return DeliveryResult(
             taken=[name for name, problem in results.items() if not problem],
-            refused={name: problem for name, problem in results.items() if problem},
+            refused={name: problem.why for name, problem in results.items() if problem},
+            final=frozenset(name for name, problem in results.items() if problem and problem.is_final),
         )
 
 
-async def _deliver(receiver: Receiver, notice: Notice, seconds: float) -> str:
-    """Post the notice to one receiver; return the error, or an empty string if the receiver accepted it."""
+@dataclass(frozen=True)
+class _Problem:
+    why: str
+    is_final: bool = False
+
+
+async def _deliver(receiver: Receiver, notice: Notice, seconds: float) -> _Problem | None:
+    """Post the notice to one receiver; return the error, or None if the receiver accepted it."""
     common = {"Content-Type": "application/json", "User-Agent": "replace-etcd"}
     try:
         async with (
@@ -109,12 +117,12 @@ async def _deliver(receiver: Receiver, notice: Notice, seconds: float) -> str:
                     receiver.url, data=body, headers=headers, allow_redirects=False
                 ) as answer:
                     if answer.status >= 300:
-                        return f"HTTP status {answer.status}"
+                        return _Problem(f"HTTP status {answer.status}", answer.status in FINAL_STATUSES)
     except TimeoutError:
-        return "does not answer in time"
+        return _Problem("does not answer in time")
     except (aiohttp.ClientError, ValueError, OSError) as error:
-        return f"cannot be reached ({type(error).__name__})"
-    return ""
+        return _Problem(f"cannot be reached ({type(error).__name__})")
+    return None
 
 
 def signed(body: bytes, delivery: str, secret: bytes | None, now: int | None = None) -> tuple[bytes, Headers]:

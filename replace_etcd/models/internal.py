@@ -26,10 +26,14 @@ NAMES = frozenset(
         "typed_good_news",
         "typed_news",
         "typed_hold",
+        "typed_is_worker",
         "typed_left",
         "typed_remedy",
         "typed_sentence",
         "typed_statements",
+        "typed_user_cluster",
+        "typed_volume",
+        "typed_words",
     }
 )
 

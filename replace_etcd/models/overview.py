@@ -87,7 +87,13 @@ def findings_of_replicas(replicas: Sequence[FailedReplica]) -> list[Check]:
         elif each.stage is Stage.PLANNED and each.reason:
             found[Verdict.WARN, reason].append(each.user_cluster)
     return [
-        Check(name=", ".join(names), verdict=verdict, evidence=reason.text, typed_excerpt=reason.excerpt)
+        Check(
+            name=", ".join(names),
+            verdict=verdict,
+            evidence=reason.text,
+            typed_excerpt=reason.excerpt,
+            typed_user_cluster=names[0],
+        )
         for (verdict, reason), names in found.items()
     ]
 

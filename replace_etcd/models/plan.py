@@ -57,6 +57,8 @@ class Check(Message):
     """Of `evidence`, if that is the reason of replicas among many."""
     typed_good_news: Internal[bool] = False
     """Whether the check refuses only because the member answers."""
+    typed_user_cluster: Internal[str] = ""
+    """The first user cluster, if the check is a finding of many replicas and is named after their user clusters."""
 
     @property
     def statements(self) -> list[str]:
@@ -162,6 +164,8 @@ class DrainedPod(Message):
     uid: str
     evict: bool
     reason: str = ""
+    typed_is_worker: Internal[bool] = False
+    """Whether the pod stays only because it runs a worker of replace-etcd."""
 
 
 class Resume(Successor):

@@ -6,8 +6,10 @@ from typing import Annotated, Any, Self
 from pydantic import Field, StringConstraints, model_validator
 from pydantic.json_schema import SkipJsonSchema
 
+from replace_etcd.compat import stored_names
 from replace_etcd.models import Input, Message
 from replace_etcd.models.data_volume import Claim, EmptyDir, HostPath, UnknownVolume
+from replace_etcd.models.internal import Internal
 from replace_etcd.models.request import (
     ORDINAL_NAME,
     WRITABLE,
@@ -131,6 +133,20 @@ class LostNode(Message):
     name: str
     lease: str = ""
     """When the node last renewed its Lease. A confirmation that the machine is off expires if this changes."""
+    typed_volume: Internal[str] = ""
+    """The PersistentVolume, if no node can use it and it names none. `name` is then only a description."""
+
+    @classmethod
+    def of_volume(cls, volume: str) -> Self:
+        """Return the node of a PersistentVolume that names no node."""
+        return cls(name=f"the node of {volume}", typed_volume=volume)
+
+    @model_validator(mode="before")
+    @classmethod
+    def _with_stored_volume(cls, fields: Any) -> Any:
+        if not isinstance(fields, dict) or fields.get("typed_volume"):
+            return fields
+        return fields | {"typed_volume": stored_names.volume_of_unnamed_node(str(fields.get("name")))}
 
 
 class RecoveryMember(Message):

@@ -3,6 +3,7 @@
 from datetime import datetime
 from enum import StrEnum
 
+from replace_etcd.compat import stored_names
 from replace_etcd.models import Message
 from replace_etcd.models.cluster_identity import ClusterIdentity
 from replace_etcd.models.ending import Quotation
@@ -58,14 +59,15 @@ class Step(Message):
     """Of `note`; of `error` if this step stands for a replica among many that has failed."""
     typed_news: Internal[str] = ""
     """The good news, if this step stands for a replica among many whose member has recovered."""
+    typed_words: Internal[str] = ""
+    """What the step has done. Empty in a step of a release up to 0.4.0, and for a replica among many."""
 
     @property
     def words(self) -> str:
         """What the step does, for people. In the run of many replicas, a step is named after its namespace."""
-        if self.name == "restore_initial_cluster_state" and self.note.rpartition("=")[2] == "new":
-            return f"{doing(self.name)} to new"
-        has_words = self.summary.partition(" ")[0].endswith("ing")  # the workflow has named a special case
-        return self.summary if has_words else doing(self.name)
+        return self.typed_words or stored_names.words_of_step(
+            self.name, self.summary, self.note, doing(self.name)
+        )
 
 
 class EtcdNow(Message):

@@ -183,6 +183,8 @@ class StepResult(Message):
     note: str = ""
     typed_excerpt: Internal[Excerpt | None] = None
     """Of `note`. Only a note with a command sets this; `@step` marks any other note as prose."""
+    typed_words: Internal[str] = ""
+    """What the step has done, if it knows more than the usual words for its name."""
     etcd: IfSet[EtcdNow | None] = None
     """etcd's health, from a step after which a run holds or ends."""
 

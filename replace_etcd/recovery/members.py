@@ -96,9 +96,11 @@ async def _place(
     cluster: AdminCluster, observed: Observation, member: RecoveryMember, ready: list[Object] | None
 ) -> RecoveryMember:
     """Add whether the member's volume can be mounted now, later, or never. Unseen nodes count as Ready."""
-    lost, sees_nodes, ready = "", ready is not None, ready or []
+    lost = None
+    sees_nodes = ready is not None
+    ready = ready or []
     if sees_nodes and member.node and member.node not in [node["metadata"]["name"] for node in ready]:
-        lost = member.node
+        lost = LostNode(name=member.node)
     if isinstance(member.volume, EmptyDir):
         member = _in_its_pod(observed, member, member.volume)
     if not isinstance(member.volume, Claim):
@@ -114,10 +116,10 @@ async def _place(
     name = claim["spec"].get("volumeName", "")
     volume = replica.volumes.get(member.volume.name) if sees_nodes else None
     if lost and any(fact.what == VOLUMES for fact in replica.unread):
-        raise NotFound(f"{lost} is not Ready, and this identity may not read the volume of {member.pod}")
+        raise NotFound(f"{lost.name} is not Ready, and this identity may not read the volume of {member.pod}")
     places = [node["metadata"]["name"] for node in ready if volume and volume_fits(volume, node)]
     if volume and not lost and not places:
-        lost = node_of_volume(volume, claim) or f"the node of {name}"
+        lost = lost_node_of(volume, claim)
     if lost and places and volume and can_move(volume):
         moving = await on_lost_node(cluster, member, lost)
         return moving.model_copy(update={"needs_volume": False, "is_exclusive": True})
@@ -156,10 +158,17 @@ def _in_its_pod(observed: Observation, member: RecoveryMember, volume: EmptyDir)
     return member.model_copy(update={"needs_volume": not member.node, "size_limit": size_limit})
 
 
-async def on_lost_node(cluster: AdminCluster, member: RecoveryMember, node: str) -> RecoveryMember:
+def lost_node_of(volume: Object, claim: Object) -> LostNode:
+    """Return the node of a PersistentVolume that no Ready node can use."""
+    name = node_of_volume(volume, claim)
+    return LostNode(name=name) if name else LostNode.of_volume(claim["spec"]["volumeName"])
+
+
+async def on_lost_node(cluster: AdminCluster, member: RecoveryMember, lost: LostNode) -> RecoveryMember:
     """Return the member without its volume, and with the Lease of its lost node."""
-    lease = lease_renewed_at(await cluster.get(LEASE, node, NODE_LEASES)) if " " not in node else ""
-    lost = LostNode(name=node, lease=lease)
+    if not lost.typed_volume:
+        lease = await cluster.get(LEASE, lost.name, NODE_LEASES)
+        lost = LostNode(name=lost.name, lease=lease_renewed_at(lease))
     return member.model_copy(update=WITHOUT_VOLUME | {"lost_node": lost})
 
 

@@ -4,7 +4,7 @@ import asyncio
 import hashlib
 import hmac
 import json
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from datetime import UTC, datetime
 from typing import Any
 
@@ -99,15 +99,15 @@ def notice(event: WaitReason | Outcome = WaitReason.HELD, **fields: Any) -> Noti
     )
 
 
-async def send(receivers: Receivers | None, sent: Notice, *, before: str = "", **changes: Any) -> str:
+async def send(
+    receivers: Receivers | None, sent: Notice, *, before: Sequence[Any] = (), **changes: Any
+) -> str:
     """Run one attempt of the activity, given the last heartbeat of the previous attempt."""
     environment = ActivityEnvironment()
     if before:
-        environment.info = type(environment.info)(
-            **environment.info.__dict__ | {"heartbeat_details": [before]}
-        )
-    beats: list[str] = []
-    environment.on_heartbeat = lambda *words: beats.extend(map(str, words))
+        environment.info = type(environment.info)(**environment.info.__dict__ | {"heartbeat_details": before})
+    beats: list[list[Any]] = []
+    environment.on_heartbeat = lambda *words: beats.append(json.loads(json.dumps(words)))
     tools = Toolbox(None, Settings(**changes), TemporalIdentity("", ""), Runs(), messenger=receivers)  # type: ignore[arg-type]
     try:
         done = await environment.run(
@@ -226,7 +226,7 @@ async def test_retry_skips_receivers_that_were_notified(receiver: Receiver) -> N
     last = caught.value.details_of_heartbeat[-1]  # type: ignore[attr-defined]
     receiver.status.clear()
     receiver.silent.clear()
-    note = await send(receivers, notice(), before=last)
+    note = await send(receivers, notice(), before=["the text is not read", *last[1:]])
     assert note == "sent to slack, webhook, pagerduty"
     assert {path: len(came) for path, came in receiver.came.items()} == {
         "/webhook": 2,
@@ -238,21 +238,24 @@ async def test_retry_skips_receivers_that_were_notified(receiver: Receiver) -> N
 async def test_interrupted_attempt_keeps_the_list_of_notified_receivers(receiver: Receiver) -> None:
     receiver.status["/webhook"] = 503
     with pytest.raises(ApplicationError) as caught:
-        await send(Receivers.of(settings(receiver)), notice(), before="told: slack, pagerduty")
-    beats = caught.value.details_of_heartbeat  # type: ignore[attr-defined]
+        await send(Receivers.of(settings(receiver)), notice(), before=["told: slack, pagerduty"])
+    beats = [text for text, *_ in caught.value.details_of_heartbeat]  # type: ignore[attr-defined]
     assert list(receiver.came) == ["/webhook"]
     assert set(beats) - {"send_notification"} == {"told: slack, pagerduty"}
     assert beats.count("told: slack, pagerduty") > 1, "before it sends, and after it"
 
 
+@pytest.mark.parametrize("details", [1, 2], ids=["heartbeat of 0.4.0", "current heartbeat"])
 @pytest.mark.parametrize("status", [400, 410])
-async def test_delivery_to_an_unreachable_receiver_is_given_up(receiver: Receiver, status: int) -> None:
+async def test_delivery_to_an_unreachable_receiver_is_given_up(
+    receiver: Receiver, status: int, details: int
+) -> None:
     receiver.status |= {"/slack/T0/secret-path": status, "/webhook": 503}
     with pytest.raises(ApplicationError, match=r"^webhook: HTTP status 503$") as caught:
         await send(Receivers.of(settings(receiver)), notice())
     receiver.status["/webhook"] = 404
     last = caught.value.details_of_heartbeat[-1]  # type: ignore[attr-defined]
-    note = await send(Receivers.of(settings(receiver)), notice(), before=last)
+    note = await send(Receivers.of(settings(receiver)), notice(), before=last[:details])
     assert note.startswith("sent to pagerduty; given up, check the address: ")
     assert note.endswith(f"slack (HTTP status {status}), webhook (HTTP status 404)")
     assert [len(came) for came in receiver.came.values()] == [2, 1, 1]

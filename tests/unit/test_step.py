@@ -10,6 +10,7 @@ from temporalio.testing import ActivityEnvironment
 
 from replace_etcd.errors import ALWAYS_FINAL, FINAL, Defect, EarlierChangesUnknown, Forbidden, NotYet
 from replace_etcd.models.commands import ours
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.steps import RunReference, StepResult
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.runs.situations import way_to_diagnose
@@ -55,16 +56,47 @@ async def test_an_expected_error_has_its_released_type_and_neither_stack_trace_n
     assert not failure.HasField("cause")
 
 
-@pytest.mark.parametrize(
-    ("length", "final", "has_parts"), [(10, (), True), (2_500, (), False), (2_500, ["NotYet"], True)]
-)
-async def test_parts_reach_the_workflow_if_temporal_has_room_for_them(length, final, has_parts):
+async def received_as(error, **options):
+    recorded = await failure_of(error, **options)
+    assert options or recorded.ByteSize() < 4096
+    (detail,) = (await DataConverter.default.decode_failure(recorded)).details
+    received = Failure.model_validate(detail)
+    assert recorded.message == str(received)
+    return received
+
+
+@pytest.mark.parametrize(("length", "options"), [(10, {}), (2_500, {"final": ["NotYet"]})])
+async def test_parts_reach_the_workflow_unchanged_if_temporal_has_room_for_them(length, options):
     error = NotYet("no pod", said="x" * length, findings=["no node"], remedies=[way_to_diagnose("a")])
     sent = error.failure
-    recorded = await failure_of(error, final=final)
-    received = errors.failure_of(await DataConverter.default.decode_failure(recorded))
-    assert (received == sent, str(received), received.remedies) == (has_parts, str(sent), sent.remedies)
-    assert final or recorded.ByteSize() < 4096
+    assert await received_as(error, **options) == sent
+
+
+@pytest.mark.parametrize("filler", ["x", "\x01", "𝄞"])
+async def test_words_of_the_tool_are_shortened_if_temporal_has_no_room_for_them(filler):
+    said = f"begin{filler * 50_000}end"
+    error = NotYet("no pod", said=said, findings=["no node"], remedies=[way_to_diagnose("a")])
+    sent = error.failure
+    received = await received_as(error)
+    assert received.model_copy(update={"said": said}) == sent
+    assert (received.said[:5], "…" in received.said, received.said[-3:]) == ("begin", True, "end")
+
+
+async def test_last_findings_are_counted_if_temporal_has_no_room_for_them():
+    findings = [f"pod-{number} is blocked" for number in range(500)]
+    received = await received_as(NotYet("no drain", findings=findings, remedies=[way_to_diagnose("a")]))
+    *kept, more = received.findings
+    assert (kept, more) == (findings[: len(kept)], f"and {500 - len(kept)} more")
+    assert (len(kept) > 20, received.remedies) == (True, [way_to_diagnose("a")])
+
+
+async def test_command_without_room_is_left_out_and_never_cut():
+    remedies = [way_to_diagnose("a"), WayOut.of("see", ours("status", "x" * 5_000))]
+    received = await received_as(NotYet("no pod", remedies=remedies))
+    assert (received.remedies, received.findings) == (
+        remedies[:1],
+        ["remedies that are too long to be shown: 1"],
+    )
 
 
 async def test_options_of_a_command_keep_their_order():
@@ -77,14 +109,13 @@ async def test_options_of_a_command_keep_their_order():
 async def test_largest_error_that_is_retried_is_encrypted_and_still_fits(tmp_path):
     (tmp_path / "keys").write_text(line("2026"))
     converter = data_converter(Encryption(KeyFile(tmp_path / "keys")), encrypts=True)
-    sizes = {}
     for length in range(1_500, 1_900, 10):
         recorded = await failure_of(NotYet("no pod", said="secret" + "x" * length), converter=converter)
         assert b"secret" not in recorded.SerializeToString()
-        if recorded.application_failure_info.HasField("details"):
-            sizes[length] = recorded.ByteSize()
-            assert errors.failure_of(await converter.decode_failure(recorded)).said.startswith("secret")
-    assert (max(sizes) < 1_890, max(sizes.values()) < 4096) == (True, True)
+        assert recorded.ByteSize() < 4096
+        said = errors.failure_of(await converter.decode_failure(recorded)).said
+        assert said.startswith("secret")
+    assert "…" in said
 
 
 async def test_an_unexpected_error_keeps_its_stack_trace():

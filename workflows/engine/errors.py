@@ -3,7 +3,7 @@
 from contextlib import suppress
 
 from temporalio import workflow
-from temporalio.exceptions import ApplicationError, TimeoutError, TimeoutType
+from temporalio.exceptions import ActivityError, ApplicationError, TimeoutError, TimeoutType
 
 with workflow.unsafe.imports_passed_through():
     from pydantic import ValidationError
@@ -51,10 +51,12 @@ class StepFailed(Exception):
         return self.failure.prefixed(consequence).model_copy(update={"step": ""})
 
 
-def failure_of(error: BaseException) -> Failure:
-    """Return why a step has failed, from the cause of Temporal's `ActivityError`."""
+def failure_of(error: BaseException, step: str = "") -> Failure:
+    """Return why a step has failed, from Temporal's `ActivityError`, or from its cause and the step's name."""
+    if isinstance(error, ActivityError) and error.cause:
+        return failure_of(error.cause, error.activity_type)
     if isinstance(error, TimeoutError):
-        return _time_out(error)
+        return _time_out(error, step)
     if isinstance(error, ApplicationError) and error.details:
         with suppress(ValidationError):  # a newer release may have further kinds of command
             return Failure.model_validate(error.details[0])
@@ -64,10 +66,10 @@ def failure_of(error: BaseException) -> Failure:
     return failure_in(message or str(error))
 
 
-def _time_out(error: TimeoutError) -> Failure:
+def _time_out(error: TimeoutError, step: str) -> Failure:
     """Temporal's message does not say what to do; the step's last report and its previous attempt may."""
-    report = str(error.last_heartbeat_details[-1]) if error.last_heartbeat_details else ""
-    earlier = failure_of(error.cause) if error.cause else None
+    report = str(error.last_heartbeat_details[0]) if error.last_heartbeat_details else ""
+    earlier = failure_of(error.cause, step) if error.cause else None
     if error.type is TimeoutType.HEARTBEAT:
         cause = "the step stopped reporting: its process has ended, hangs or cannot reach Temporal"
     elif report or earlier:
@@ -75,7 +77,7 @@ def _time_out(error: TimeoutError) -> Failure:
     else:
         remedy = WayOut.of("check that replace-etcd is running")
         return Failure(cause="the step ran out of time before it began", remedies=[remedy], is_timeout=True)
-    has_news = " " in report and report != str(earlier)  # at first, a step reports only its name
+    has_news = report not in ("", step, str(earlier))  # at first, a step reports only its name
     last_report = (_typed_report(error) or Failure(cause=report)).prefixed("its last report")
     failure = Failure.of(Failure(cause=cause, is_timeout=True), last_report if has_news else "")
     if earlier is None or earlier == failure:
@@ -85,4 +87,4 @@ def _time_out(error: TimeoutError) -> Failure:
 
 def _typed_report(error: TimeoutError) -> Failure | None:
     details = error.failure.timeout_failure_info.last_heartbeat_details.payloads if error.failure else []
-    return heartbeat.report_in(details[-1].metadata) if details else None
+    return heartbeat.report_in(details[0].metadata) if details else None

@@ -24,6 +24,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.recovery_steps import FencedInput
     from replace_etcd.models.request import Limits
     from replace_etcd.models.result import EtcdNow, Step
+    from replace_etcd.models.step_words import doing
     from replace_etcd.models.steps import Fence, LeftInPlace, StepResult
     from replace_etcd.step import options_of
 
@@ -155,10 +156,13 @@ class StepRunner:
         within: timedelta | None = None,
         **fields: Any,
     ) -> ResultT:
-        """Run a compensation, which is retried without limit unless `within` sets one."""
+        """Run a compensation, which is retried without limit unless `within` sets one.
+
+        A `summary` names a special case, and also replaces the step's usual words for people.
+        """
         input = self._input(activity, fields, phase)
         timeouts = replace(timeouts_of(activity), total=within)
-        return await self._run(activity, input, summary, timeouts, ALWAYS_FINAL)
+        return await self._run(activity, input, summary, timeouts, ALWAYS_FINAL, words=summary)
 
     def _raise_if_stopped(self) -> None:
         if self.stop_requested and self.can_roll_back:
@@ -200,10 +204,13 @@ class StepRunner:
         summary: str,
         timeouts: Timeouts,
         final: Sequence[str],
+        *,
+        words: str = "",
     ) -> ResultT:
         if self.halted:
             raise self.halted
         name = activity.__name__
+        words = words or doing(name)
         options = options_of(activity)
         summary = summary or options.summary_of(input)
         # If a new worker answers a query before its first task, `now()` is still the time of the previous step.
@@ -218,7 +225,7 @@ class StepRunner:
         try:
             result: ResultT = await self._running
         except ActivityError as error:
-            failure = self._note_failure(name, summary, error)
+            failure = self._note_failure(name, summary, words, error)
             raise self.halted or failure from error
         except asyncio.CancelledError:  # the activity was cancelled before Temporal had scheduled it
             if self.halted or self.stop_requested:
@@ -229,7 +236,7 @@ class StepRunner:
             self.current = None
         if isinstance(input, FencedInput):
             self._unsettled.remove(input.fence.generation)
-        self._note_success(name, summary, result, restores=options.gives_back)
+        self._note_success(name, summary, words, result, restores=options.gives_back)
         return result
 
     def _start(
@@ -246,7 +253,9 @@ class StepRunner:
         config = config_of(activity, summary, timeouts, final, is_urgent=is_urgent, cancellation=wait)
         return workflow.start_activity_method(activity, input, **config)
 
-    def _note_success(self, name: str, summary: str, result: StepResult, *, restores: bool) -> None:
+    def _note_success(
+        self, name: str, summary: str, words: str, result: StepResult, *, restores: bool
+    ) -> None:
         step = Step(
             name=name,
             summary=summary,
@@ -255,6 +264,7 @@ class StepRunner:
             attempts=result.attempts,
             note=result.note,
             typed_excerpt=result.typed_excerpt,
+            typed_words=result.typed_words or words,
         )
         self._note(step, result)
         self.etcd = result.etcd or (self.etcd if self.phase in (Phase.VERIFYING, Phase.RESTORING) else None)
@@ -266,10 +276,10 @@ class StepRunner:
             self.restored.append(name)
         self._publish(step_ended=True)
 
-    def _note_failure(self, name: str, summary: str, error: ActivityError) -> Exception:
+    def _note_failure(self, name: str, summary: str, words: str, error: ActivityError) -> Exception:
         cause = error.cause
         kind = (cause.type or "") if isinstance(cause, ApplicationError) else type(cause).__name__
-        failure = failure_of(cause or error)
+        failure = failure_of(error)
         step = Step(
             name=name,
             summary=summary,
@@ -278,6 +288,7 @@ class StepRunner:
             attempts=0,
             error=str(failure),
             typed_failure=failure,
+            typed_words=words,
         )
         self._note(step, None)
         self._publish(step_ended=True)

@@ -87,7 +87,7 @@ class FailedReplicas:
             query = RunningQuery(user_clusters=[each.namespace for each in etcds])
             running = await start(Runs.find_running_replacements, query, "replacements that run already")
         except ActivityError as error:
-            why = failure_of(error.cause or error).prefixed("cannot find the failed replicas")
+            why = failure_of(error).prefixed("cannot find the failed replicas")
             raise ApplicationError(str(why), non_retryable=True) from error
         self.state.admin_cluster = running.admin_cluster
         self.state.cluster = found.cluster
@@ -205,7 +205,7 @@ class FailedReplicas:
         try:
             plan = (await start(PreflightActivities.preflight, request, summary)).plan
         except ActivityError as error:
-            why: Failure | None = failure_of(error.cause or error).prefixed("the preflight failed")
+            why: Failure | None = failure_of(error).prefixed("the preflight failed")
         else:
             why = self._why_not(plan)
         if why:

@@ -125,7 +125,7 @@ def print_findings_of_replicas(console: Console, findings: Sequence[Check]) -> N
         Check.of(each.name, each.verdict, shown_values.reason_of_replicas(each)) for each in findings
     ]
     print_findings(console, shortened)
-    worst = _worst_last(findings)[-1].name.partition(",")[0]
+    worst = shown_values.user_cluster_of(_worst_last(findings)[-1])
     plan = ours("plan", user_cluster=worst, new_volume="--new-volume" in invocation.current.words)
     print_lines(console, ["for the details of a replica:", plan])
 

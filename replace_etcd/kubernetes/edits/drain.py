@@ -76,12 +76,17 @@ async def drain_verdicts(
         evict, reason, objection = verdict(
             pod, delete_emptydir_data=delete_emptydir_data, force=force, etcd_name=tools.settings.stateful_set
         )
-        if metadata["uid"] in workers and (evict or objection) and not has_ended(pod):
+        is_worker = metadata["uid"] in workers and bool(evict or objection) and not has_ended(pod)
+        if is_worker:
             evict = False
             reason = WORKER
             objection = None
         name, namespace, uid = metadata["name"], metadata["namespace"], metadata["uid"]
-        rows.append(DrainedPod(namespace=namespace, name=name, uid=uid, evict=evict, reason=reason))
+        rows.append(
+            DrainedPod(
+                namespace=namespace, name=name, uid=uid, evict=evict, reason=reason, typed_is_worker=is_worker
+            )
+        )
         if objection:
             forbidden.append(objection.prefixed(f"{namespace}/{name}"))
     return rows, forbidden

@@ -1,7 +1,6 @@
 """Preflight: checks the eviction of the failed pod, the drain of its node, and other user clusters' etcd pods there."""
 
 from replace_etcd.cluster import Eviction
-from replace_etcd.kubernetes.edits.drain import WORKER
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.plan import DRAIN, REPLICA_RECOMMENDED, Check, DrainedPod, introduced
 from replace_etcd.models.request import PdbMode
@@ -73,7 +72,7 @@ def check_drain(
     blocked = [(row, dry_runs[row.uid]) for row in evicted if not dry_runs[row.uid].admitted]
     obstacles = [
         *forbidden,
-        *(_describe_worker(row, own_pod) for row in drained if row.reason == WORKER),
+        *(_describe_worker(row, own_pod) for row in drained if row.typed_is_worker),
         *(f"{_name(row)}: {answer.reason}" for row, answer in blocked if answer.status == TWO_BUDGETS),
     ]
     if obstacles:

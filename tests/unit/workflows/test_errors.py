@@ -14,7 +14,7 @@ BLOCKED = "0 of 1 pods gone; tenant/api-0 blocked: the disruption budget api nee
 
 
 def reason_of(error):
-    return str(failure_of(error))
+    return str(failure_of(error, "drain_node"))
 
 
 def time_out(kind, *heartbeat, cause=None):
@@ -28,6 +28,7 @@ def time_out(kind, *heartbeat, cause=None):
     ("heartbeat", "reason"),
     [
         ([BLOCKED], f"the step ran out of time; its last report: {BLOCKED}"),
+        (["evicting"], "the step ran out of time; its last report: evicting"),
         (["drain_node"], "the step ran out of time"),
         ([], "the step ran out of time before it began; check that replace-etcd is running"),
     ],
