@@ -1,6 +1,7 @@
 """The scripted results of a recovery's steps: two members have lost their data, and `kube-etcd-2` is the source."""
 
 import asyncio
+import uuid
 
 from replace_etcd.models.data_volume import Claim
 from replace_etcd.models.plan import Check, Resume, Verdict
@@ -14,12 +15,21 @@ from replace_etcd.models.recovery import (
     RecoveryTarget,
 )
 from replace_etcd.models.recovery_steps import SwitchedVolumes, TargetUpdated, Verified
-from replace_etcd.models.result import Snapshot
+from replace_etcd.models.result import ReplacementResult, Snapshot
 from replace_etcd.models.steps import LeftInPlace, PreflightResult
 from replace_etcd.temporal import replacements
 from tests.support.records import record
 from tests.support.script import PLAN, VOTERS
 
+STOP = ["stop_clients", "stop_members", "confirm_source"]
+SWITCH = ["stop_members", "switch_data"]
+START = [
+    "delete_recovery_pods",
+    "start_members",
+    "verify_recovery",
+    "start_clients",
+    "delete_recovery_record",
+]
 PODS = [f"kube-etcd-{n}" for n in range(3)]
 SOURCE = Candidate(
     name=PODS[2], reading=Reading.COPY, revision=512, raft_index=530, verdict="the newest data"
@@ -98,3 +108,13 @@ async def asked(run, waiting_for):
             if seen and seen.waiting_for == waiting_for:
                 return seen
             await asyncio.sleep(0.02)
+
+
+async def start_recovery(scripted, **fields):
+    return await scripted.client.start_workflow(
+        "RecoverEtcd",
+        {"user_cluster": "user-cluster-1", **fields},
+        id=f"recover-etcd.{uuid.uuid4().hex}",
+        task_queue=scripted.queue,
+        result_type=ReplacementResult,
+    )

@@ -9,8 +9,8 @@ from temporalio.converter import DataConverter
 from temporalio.testing import ActivityEnvironment
 
 from replace_etcd.errors import ALWAYS_FINAL, FINAL, Defect, EarlierChangesUnknown, Forbidden, NotYet
+from replace_etcd.models import failure as failures
 from replace_etcd.models.commands import ours
-from replace_etcd.models.failure import Failure
 from replace_etcd.models.steps import RunReference, StepResult
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.runs.situations import way_to_diagnose
@@ -60,7 +60,7 @@ async def received_as(error, **options):
     recorded = await failure_of(error, **options)
     assert options or recorded.ByteSize() < 4096
     (detail,) = (await DataConverter.default.decode_failure(recorded)).details
-    received = Failure.model_validate(detail)
+    received = failures.Failure.model_validate(detail)
     assert recorded.message == str(received)
     return received
 

@@ -1,7 +1,6 @@
 """`RecoverEtcd` with scripted activities, if members have only left: the order of its steps, and its rollback."""
 
 import asyncio
-import uuid
 
 import pytest
 from temporalio.client import WorkflowFailureError
@@ -13,7 +12,7 @@ from replace_etcd.models.recovery import Addition
 from replace_etcd.models.recovery_steps import TargetUpdated, Verified
 from replace_etcd.models.result import Outcome, ReplacementResult
 from tests.support.script import VOTERS
-from tests.support.scripted_recovery import PODS, asked, in_time, script_recovery
+from tests.support.scripted_recovery import PODS, asked, in_time, script_recovery, start_recovery
 
 EXAMINE = ["plan_recovery", "claim_recovery_record", "examine_departed_data"]
 JOIN = ["add_learner", "start_learner", "promote_learner"]
@@ -39,13 +38,7 @@ def _members_left(script):
 
 async def ended(scripted, **fields):
     scripted.script.calls.clear()
-    run = await scripted.client.start_workflow(
-        "RecoverEtcd",
-        {"user_cluster": "user-cluster-1", **fields},
-        id=f"recover-etcd.{uuid.uuid4().hex}",
-        task_queue=scripted.queue,
-        result_type=ReplacementResult,
-    )
+    run = await start_recovery(scripted, **fields)
     if not fields.get("dry_run"):
         await asked(run, "approval")
         await run.execute_update("approve", {"approver": "ann", "confirm": "kube-etcd"})

@@ -3,7 +3,6 @@
 Tests that fail each step in turn use a loop, because each test starts a server.
 """
 
-import uuid
 
 import pytest
 from temporalio.client import WorkflowFailureError, WorkflowUpdateFailedError
@@ -12,22 +11,23 @@ from temporalio.exceptions import CancelledError
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.recovery import Action
-from replace_etcd.models.result import Outcome, ReplacementResult
+from replace_etcd.models.result import Outcome
 from tests.support.script import Script
-from tests.support.scripted_recovery import PODS, SNAPSHOT, asked, in_time, script_recovery
+from tests.support.scripted_recovery import (
+    PODS,
+    SNAPSHOT,
+    START,
+    STOP,
+    SWITCH,
+    asked,
+    in_time,
+    script_recovery,
+    start_recovery,
+)
 from tests.support.scripted_worker import running_script
 
 EXAMINE = ["plan_recovery", "claim_recovery_record", "examine_data"]
 PREPARE = ["keep_source_snapshot", "restore_beside_old_data", "confirm_lost_quorum"]
-STOP = ["stop_clients", "stop_members", "confirm_source"]
-SWITCH = ["stop_members", "switch_data"]
-START = [
-    "delete_recovery_pods",
-    "start_members",
-    "verify_recovery",
-    "start_clients",
-    "delete_recovery_record",
-]
 BEFORE, AFTER = [*EXAMINE, *PREPARE, *STOP], [*SWITCH, *START]
 AGAIN = ["observe_members", "find_switched_volumes", "confirm_lost_quorum", *STOP]
 CLEAN_UP = ["delete_recovery_pods", "delete_recovery_record"]
@@ -49,13 +49,7 @@ def _recovery(script):
 
 async def start(scripted, **fields):
     scripted.script.calls.clear()
-    run = await scripted.client.start_workflow(
-        "RecoverEtcd",
-        {"user_cluster": "user-cluster-1", **fields},
-        id=f"recover-etcd.{uuid.uuid4().hex}",
-        task_queue=scripted.queue,
-        result_type=ReplacementResult,
-    )
+    run = await start_recovery(scripted, **fields)
     scripted.script.requests_cancellation_of = run
     return run
 

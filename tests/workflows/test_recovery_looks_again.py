@@ -1,6 +1,5 @@
 """After a hold or an interruption, `RecoverEtcd` checks again whether the switch is justified; scripted activities."""
 
-import uuid
 
 import pytest
 
@@ -8,30 +7,15 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.recovery import Action, LostNode
 from replace_etcd.models.recovery_steps import MembersObserved, SourceConfirmed, SwitchedVolumes
-from replace_etcd.models.result import Outcome, ReplacementResult
-from tests.support.scripted_recovery import PODS, asked, script_recovery
+from replace_etcd.models.result import Outcome
+from tests.support.scripted_recovery import PODS, START, STOP, SWITCH, asked, script_recovery, start_recovery
 
 LOOK = ["observe_members", "find_switched_volumes", "confirm_lost_quorum"]
-STOP = ["stop_clients", "stop_members", "confirm_source"]
-SWITCH = ["stop_members", "switch_data"]
-START = [
-    "delete_recovery_pods",
-    "start_members",
-    "verify_recovery",
-    "start_clients",
-    "delete_recovery_record",
-]
 ROLLBACK = ["discard_restored_data", *(step for step in START if step != "verify_recovery")]
 
 
 async def started(scripted, **fields):
-    run = await scripted.client.start_workflow(
-        "RecoverEtcd",
-        {"user_cluster": "user-cluster-1", **fields},
-        id=f"recover-etcd.{uuid.uuid4().hex}",
-        task_queue=scripted.queue,
-        result_type=ReplacementResult,
-    )
+    run = await start_recovery(scripted, **fields)
     await asked(run, "approval")
     scripted.script.calls.clear()
     return run

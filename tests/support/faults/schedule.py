@@ -17,36 +17,11 @@ from typing import Any
 
 from lab.fixture.names import REPLICAS, node_of
 from lab.models import Fault as Damage
+from tests.support.order_of_steps import JOIN, MAKE_ROOM, RESTORE
 
 Params = dict[str, Any]
 
-STEPS = (
-    "preflight",
-    "claim_replacement_record",
-    "take_node",
-    "back_up_pod_disruption_budget",
-    "join_existing_on_delete",
-    "cordon_node",
-    "create_utility_pod",
-    "protect_survivors",
-    "evict_failed_pod",
-    "drain_node",
-    "wait_until_failed_pod_is_gone",
-    "take_snapshot",
-    "remove_member",
-    "clean_data_directory",
-    "delete_utility_pod",
-    "add_member",
-    "uncordon_node",
-    "promote_member",
-    "wait_for_voter",
-    "restore_initial_cluster_state",
-    "restart_replaced_pod",
-    "restore_update_strategy",
-    "restore_pod_disruption_budget",
-    "verify_replacement",
-    "delete_replacement_record",
-)
+STEPS = (*MAKE_ROOM, *JOIN, *RESTORE)
 UNTIL_THE_EVICTION = STEPS[STEPS.index("join_existing_on_delete") : STEPS.index("drain_node")]
 IN_PLACE = (
     *("preflight", "claim_replacement_record", "hold_failed_pod", "create_learner_pod", "take_snapshot"),
