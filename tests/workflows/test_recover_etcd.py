@@ -3,7 +3,6 @@
 Tests that fail each step in turn use a loop, because each test starts a server.
 """
 
-
 import pytest
 from temporalio.client import WorkflowFailureError, WorkflowUpdateFailedError
 from temporalio.exceptions import CancelledError

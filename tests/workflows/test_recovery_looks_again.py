@@ -1,6 +1,5 @@
 """After a hold or an interruption, `RecoverEtcd` checks again whether the switch is justified; scripted activities."""
 
-
 import pytest
 
 from replace_etcd.models.phase import Phase
