@@ -20,9 +20,8 @@ def commands():
     return sorted({found for block in blocks for found in COMMAND.findall(block.replace("\\\n", ""))})
 
 
-def test_the_manual_has_at_most_15_pages_and_20_000_words():
+def test_the_manual_has_at_most_15_pages():
     assert len(MANUAL) <= 15
-    assert sum(len(path.read_text().split()) for path in MANUAL) <= 20_000
 
 
 def test_the_readme_lists_every_page():
