@@ -100,6 +100,6 @@ def _is_lost(pod: Object | None, revisions: dict[str, str]) -> bool:
     if pod is None or has_ended(pod) or "deletionTimestamp" in pod["metadata"]:
         return True
     statuses = (pod.get("status") or {}).get("containerStatuses") or []
-    crashes = any(each.get("restartCount") and not each.get("ready") for each in statuses)
+    crashes = any(each.get("restartCount") and "running" not in each.get("state", {}) for each in statuses)
     revisions[pod["metadata"]["name"]] = "" if crashes else revision_of(pod) or ""
     return False

@@ -26,7 +26,7 @@ def way_to_continue(
         return WayOut.of(f"{unfinished}; see where it stands", ours("status", record.workflow_id))
     sentence = f"{unfinished}; continue it"
     if record and record.outcome is None:
-        driver = f"the command of {record.held_by}" if record.held_by else "its worker"
+        driver = f"the command of {record.held_by}" if record.held_by else record.workflow_id
         sentence = f"{unfinished}; unless {driver} still runs, continue it"
     return WayOut.of(sentence, ours("start", user_cluster=namespace, stateful_set=replica.rpartition("-")[0]))
 

@@ -41,7 +41,7 @@ async def find_unfinished(tools: Toolbox, namespace: str) -> Unfinished | None:
 
 
 def _state_of(record: Record) -> str:
-    whose = f"by {record.held_by} in local mode" if record.held_by else "on a shared worker"
+    whose = f"by {record.held_by} in local mode" if record.held_by else "in a shared Temporal"
     state = (
         f"has ended as {record.outcome.value}" if record.outcome else f"is in the phase {record.phase.value}"
     )

@@ -5,7 +5,6 @@ import json
 from itertools import dropwhile
 
 import pytest
-import yaml
 
 from lab.fixture import facts_of
 from lab.options import LabOptions
@@ -17,9 +16,9 @@ from tests.support.lab.kubectl import Kubectl
 from tests.support.local_mode import person
 from tests.support.meddling import asked
 from tests.support.product import FAILED, NAMESPACE, product_behind_proxy, replaced, until
+from tests.support.tenant import tenant_of
 
 pytestmark = [pytest.mark.tier("ci"), pytest.mark.needs("kubectl"), pytest.mark.timeout(900)]
-TENANT = "system:serviceaccount:default:tenant"
 
 
 @pytest.mark.parametrize("kubernetes", ["real"])
@@ -48,7 +47,7 @@ async def test_two_of_five_are_replaced_and_then_one_by_a_tenant(tmp_path, kuber
         assert str(result.etcd).startswith("5 of 5")
 
         await product.lab.destroy(replicas[0], "corrupt-db")
-        async with person(tmp_path, await _tenant(product, tmp_path)) as ann:
+        async with person(tmp_path, await tenant_of(product, tmp_path)) as ann:
             await ann.runs("diagnose", "-n", NAMESPACE, code=1)
             said = await ann.runs("start", "-n", NAMESPACE, "--yes")
         report = await product.judgement()
@@ -66,18 +65,6 @@ async def _all_fail(product, replicas):
     pods = [await product.cluster.get(POD, replica, NAMESPACE) for replica in replicas]
     statuses = [(pod or {}).get("status", {}).get("containerStatuses") for pod in pods]
     return all(each and each[0]["restartCount"] for each in statuses)
-
-
-async def _tenant(product, directory):
-    """Return the kubeconfig of somebody who has only the role `admin` in the namespace."""
-    kubectl = Kubectl(product.lab.kubeconfig, NAMESPACE, directory)
-    await kubectl("create", "serviceaccount", "tenant", "--namespace", "default")
-    await kubectl("create", "rolebinding", "tenant", "--clusterrole=admin", f"--user={TENANT}")
-    config = yaml.safe_load(product.lab.kubeconfig.read_text())
-    token = await kubectl("create", "token", "tenant", "--namespace", "default")
-    config["users"][0]["user"] = {"token": token.strip()}
-    (directory / "tenant").write_text(yaml.safe_dump(config))
-    return directory / "tenant"
 
 
 def _changed(audit_log):

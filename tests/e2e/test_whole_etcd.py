@@ -13,13 +13,13 @@ from replace_etcd.cluster import NAMESPACE as NAMESPACES
 from replace_etcd.kubernetes.edits.held_pod import FINALIZER, has_finalizer
 from replace_etcd.kubernetes.edits.stateful_set import revision_of
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
-from tests.e2e.test_in_place import _tenant
 from tests.support.diagnosing import diagnosed_when
 from tests.support.faults.proxy import Held, Rule, answers, lose_the_answer, on
 from tests.support.lab.kubectl import Kubectl
 from tests.support.local_mode import hold, person
 from tests.support.meddling import asked, edit, restart_rollout
 from tests.support.product import FAILED, NAMESPACE, SETTINGS, product_behind_proxy, until
+from tests.support.tenant import tenant_of
 from tests.support.way_out import carries_out, paste
 
 pytestmark = [
@@ -156,7 +156,7 @@ async def test_colleague_gets_the_quorum_back_by_printed_commands(tmp_path, kube
     async with (
         product_behind_proxy(tmp_path, options) as product,
         person(tmp_path, product.backend.worker_kubeconfig, "ann") as ann,
-        person(tmp_path, await _tenant(product, tmp_path), "bob") as bob,
+        person(tmp_path, await tenant_of(product, tmp_path), "bob") as bob,
     ):
         await product.worker.stop(grace=5.0)
         await product.destroy()
@@ -182,7 +182,7 @@ async def test_colleague_gets_the_quorum_back_by_printed_commands(tmp_path, kube
 
 
 @pytest.mark.tier("all")
-async def test_hand_over_of_a_tenant_waits_for_a_taint_and_for_untried_options(tmp_path, kubernetes):
+async def test_hand_over_of_a_tenant_waits_for_a_taint(tmp_path, kubernetes):
     options = LabOptions(kubernetes=kubernetes, pod_management="OrderedReady", shape="kamaji")
     failed = facts_of(options).replicas(3)[1]
     name = facts_of(options).stateful_set
@@ -197,7 +197,7 @@ async def test_hand_over_of_a_tenant_waits_for_a_taint_and_for_untried_options(t
         )
         await product.destroy(failed)
         node = (await product.cluster.get(POD, failed, NAMESPACE))["spec"]["nodeName"]
-        async with person(tmp_path, await _tenant(product, tmp_path)) as ann:
+        async with person(tmp_path, await tenant_of(product, tmp_path)) as ann:
             command = await ann.begins("start", *IN_PLACE)
             await command.shows("emptying the data directory")
             await kubectl("taint", "node", node, "retired=yes:NoSchedule")

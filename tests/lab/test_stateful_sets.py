@@ -189,3 +189,16 @@ def has_revisions(sts: Json) -> bool:
 
 def observes(patched: Json) -> Any:
     return lambda sts: sts["status"].get("observedGeneration") == patched["metadata"]["generation"]
+
+
+async def test_orphans_are_adopted_by_the_next_set(
+    scratch: ScratchNamespace, client: KubeClient, kubelet: Kubelet
+) -> None:
+    before = await scratch.running_set()
+    uid = uid_of(await scratch.get("statefulsets", "etcd"))
+    await client.delete("statefulsets", "etcd", scratch.namespace, {"propagationPolicy": "Orphan"})
+    await scratch.until_gone("statefulsets", "etcd", uid)
+    successor = await scratch.stateful_set()
+    after = await scratch.settled()
+    assert [*map(uid_of, after.values())] == [*map(uid_of, before.values())]
+    assert {pod["metadata"]["ownerReferences"][0]["uid"] for pod in after.values()} == {uid_of(successor)}

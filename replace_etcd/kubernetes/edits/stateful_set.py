@@ -38,8 +38,13 @@ async def read_stateful_set(tools: Toolbox, target: ReplacementTarget) -> Object
 
 
 def must_match_target(found: Object | None, target: ReplacementTarget) -> Object:
-    """Return the StatefulSet if it has the target's UID; otherwise raise `PreconditionFailed`."""
-    if found is None or found["metadata"]["uid"] != target.stateful_set_uid:
+    """Return the StatefulSet if it has the target's UID; otherwise raise `PreconditionFailed`.
+
+    A procedure that edits nothing also accepts a successor, as after `kubectl delete --cascade=orphan`.
+    """
+    if found is None or (
+        target.procedure.uses_template and found["metadata"]["uid"] != target.stateful_set_uid
+    ):
         raise PreconditionFailed(
             f"the StatefulSet of {target.user_cluster} was deleted or re-created since the plan was made"
         )

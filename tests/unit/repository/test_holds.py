@@ -12,6 +12,10 @@ OF_A_REPLACEMENT = {
     ],
     "the new member's node is lost, too": ["test_new_member_lost_with_its_node_is_replaced_too"],
     "the new pod cannot be created": ["test_hold_reason_names_a_pod_that_cannot_be_created"],
+    "the member's own pod could not start": [
+        "test_survivor_comes_back_voter_stays_until_its_pod_can_start_and_a_deletion_ends",
+        "test_changed_template_that_may_not_start_keeps_the_voter_in_its_pod",
+    ],
     "the new member's data differs": ["test_run_holds_and_replaces_the_member_again_after_its_removal"],
     "the outcome of the removal is unknown": [
         "test_retry_can_roll_back_once_the_removal_is_known_to_be_lost"
