@@ -57,7 +57,8 @@ async def observe_hand_over(tools: Toolbox, target: ReplacementTarget) -> HandOv
     except (Forbidden, PreconditionFailed):  # the older revision of a partition cannot be read
         own = new_pod(stateful_set, target.replica)
     pods = await cluster.find(POD, namespace)
-    if demands(own) != demands(learner):  # the room of the learner Pod may not be enough
+    room = demands(learner)
+    if any(amount > room.get(resource, 0) for resource, amount in demands(own).items()):
         pods += (
             await if_permitted(cluster.find(POD, fields=f"spec.nodeName={learner['spec']['nodeName']}")) or []
         )

@@ -98,6 +98,12 @@ class Matrix:
         back = rows(Way.BACK, calls[Way.BACK], POINT_OF_NO_RETURN)
         held = rows(Way.HELD, calls[Way.HELD], "promote_member")
         dead = rows(Way.DEAD, calls[Way.DEAD], skip=[*forward, *held])
+        # The steps `IN_BOTH` are the runbook's too, but leave another state to the run that resumes.
+        in_place = rows(
+            Way.IN_PLACE, calls[Way.IN_PLACE], skip=[r for r in forward if r.activity not in IN_BOTH]
+        )
+        # In a rollback the guard sends a request only if it happens to see the released pod go.
+        guard = [row for row in in_place if row.activity == "look_after_etcd"]
         return [
             *forward,
             *dead,
@@ -107,9 +113,8 @@ class Matrix:
             *back,
             *rows(Way.RESET, calls[Way.RESET], POINT_OF_NO_RETURN, skip=[*forward, *back]),
             *held,
-            # These steps are the runbook's too, but leave another state to the run that resumes.
-            *rows(Way.IN_PLACE, calls[Way.IN_PLACE], skip=[r for r in forward if r.activity not in IN_BOTH]),
-            *rows(Way.IN_PLACE_BACK, calls[Way.IN_PLACE_BACK], POINT_OF_NO_RETURN, skip=back),
+            *in_place,
+            *rows(Way.IN_PLACE_BACK, calls[Way.IN_PLACE_BACK], POINT_OF_NO_RETURN, skip=[*back, *guard]),
         ]
 
     async def play(self, wanted: Sequence[Cell], report: Report, within: float) -> Result:
