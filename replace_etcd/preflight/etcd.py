@@ -5,6 +5,7 @@ from dataclasses import replace
 from replace_etcd.diagnosis.judge import NO_LEADER, diagnose
 from replace_etcd.diagnosis.membership import after_pods_left
 from replace_etcd.diagnosis.remedies import REMEDIES, way_to_ask, way_to_create
+from replace_etcd.diagnosis.unfinished import held_back_by_replacement
 from replace_etcd.errors import CommandFailed
 from replace_etcd.etcd.command_results import denial_in
 from replace_etcd.etcd.health import ClusterHealth
@@ -37,7 +38,8 @@ def what_to_await(observed: Observation, limits: WaitLimits, *, is_resumed: bool
         may_answer = any(each.is_running and each.answer and not each.status for each in observed.members)
         is_denied = observed.health.denied and diagnosis.cure is Cure.UNKNOWN
         seconds = limits.start if may_answer else limits.election
-        waits = [] if is_denied else [(seconds, "a majority that follows one leader")]
+        cannot_come = is_denied or (not may_answer and held_back_by_replacement(observed))
+        waits = [] if cannot_come else [(seconds, "a majority that follows one leader")]
     elif replace(observed.health, statuses=observed.following).leader is None:
         waits = [(limits.election, "an election")]
     else:

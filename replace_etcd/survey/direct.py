@@ -9,6 +9,7 @@ from typing import cast
 from replace_etcd.cluster import STATEFUL_SET, Object
 from replace_etcd.diagnosis.quoting import quoted, without_passwords
 from replace_etcd.diagnosis.remedies import FIX_ACCESS
+from replace_etcd.diagnosis.unfinished import held_back_by_replacement
 from replace_etcd.diagnosis.whose_data import way_to_bring_back
 from replace_etcd.errors import Forbidden, ReplacementError
 from replace_etcd.etcd.etcdctl import NOBODY, MemberStatus
@@ -188,7 +189,8 @@ def next_step(found: ExaminedEtcd) -> WayOut:
     step = diagnosis.next.way_out
     sentence = [without_passwords(each) if isinstance(each, str) else each for each in step.sentence_parts]
     commands = step.typed_commands or [again]
-    if diagnosis.cure is Cure.RESTORE:
+    only_lacks_pods = found.evidence and (found.evidence.deletion or held_back_by_replacement(found.evidence))
+    if diagnosis.cure is Cure.RESTORE and not only_lacks_pods:
         sentence.append(". Save the evidence before anything is restarted")
         commands = [
             ours("diagnose", user_cluster=found.etcd.namespace, report="etcd-report.json"),

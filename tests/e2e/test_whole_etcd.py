@@ -170,6 +170,7 @@ async def test_colleague_gets_the_quorum_back_by_printed_commands(tmp_path, kube
         assert "by ann@" in (await bob.runs("status", "-n", NAMESPACE)).text
         diagnosed = await bob.runs("diagnose", "-n", NAMESPACE, code=1)
         assert "recover" not in diagnosed.text
+        assert "--report" not in diagnosed.text
         start = [*printed(diagnosed, "start"), "--yes"]
         refused = await bob.runs(*start, code=3)
         assert await product.cluster.get(POD, SURVIVOR, NAMESPACE) is None, "the run may still be ann's"
