@@ -27,6 +27,7 @@ from activities.etcd_members import EtcdMemberActivities
 from activities.in_place import InPlaceActivities
 from activities.janitor import JanitorActivities
 from activities.learner_pod import LearnerPodActivities
+from activities.new_volume import NewVolumeActivities
 from activities.node import NodeActivities
 from activities.notifications import NotificationActivities
 from activities.pod_disruption_budget import PodDisruptionBudgetActivities
@@ -82,6 +83,7 @@ STEPS = (
     EtcdMemberActivities,
     DataDirectoryActivities,
     OldDataActivities,
+    NewVolumeActivities,
     VolumeClaimActivities,
     ReplicaPodActivities,
     InPlaceActivities,

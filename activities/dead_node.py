@@ -11,10 +11,11 @@ from activities import Activities
 from replace_etcd.cluster import CLAIM, LEASE, NODE, POD, Kind, Object, Patch
 from replace_etcd.diagnosis.pod import BEING_CREATED
 from replace_etcd.diagnosis.waiting import explaining_timeout
-from replace_etcd.errors import NotYet, PreconditionFailed
+from replace_etcd.errors import NotYet, PreconditionFailed, VolumeTaken
 from replace_etcd.etcd.learner import Learner
-from replace_etcd.etcd.removal import must_leave_no_member
+from replace_etcd.etcd.removal import is_listed, must_leave_no_member
 from replace_etcd.kubernetes.edits.cordon import release_node
+from replace_etcd.kubernetes.edits.held_pod import has_finalizer
 from replace_etcd.kubernetes.edits.kept_volume import keep_volume
 from replace_etcd.kubernetes.edits.out_of_service import (
     KEY,
@@ -26,7 +27,8 @@ from replace_etcd.kubernetes.edits.out_of_service import (
 )
 from replace_etcd.kubernetes.edits.patches import guarded_delete, guarded_patch
 from replace_etcd.kubernetes.placement import nodes
-from replace_etcd.kubernetes.waits import wait_for
+from replace_etcd.kubernetes.pods.next_volume import NextVolume
+from replace_etcd.kubernetes.waits import until_gone, wait_for
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.steps import LeftInPlace, NodeDownInput, StepInput, StepResult
 from replace_etcd.models.target import ReplacementTarget
@@ -39,6 +41,7 @@ TURN_SECONDS = 120.0
 NODE_CHECK_SECONDS = 5.0
 PLACED_SECONDS = 180.0
 NEW_VOLUME_SECONDS = 45.0
+TERMINATED_SECONDS = 30.0
 
 
 class DeadNodeActivities(Activities):
@@ -208,7 +211,7 @@ def _has_left_creation(pod: Object, target: ReplacementTarget) -> bool:
 
 
 class VolumeClaimActivities(Activities):
-    """Moves a replica to a new volume on another node, and leaves its old volume on the dead node.
+    """Moves a replica to a new volume, and keeps its old volume.
 
     This is safe only after the member is removed: a listed member would rejoin on the empty volume, and would have
     forgotten its votes. Once the claim is deleted, the StatefulSet controller creates a new claim together with the
@@ -216,36 +219,62 @@ class VolumeClaimActivities(Activities):
     (https://kubernetes.io/docs/concepts/storage/persistent-volumes/#retain).
     """
 
-    @step("keep {target.volume_to_leave}, and recreate {target.claim}", attempt=120, total=1800, waits=True)
+    @step("keep {target.volume_to_leave}, and recreate {target.claim}", attempt=180, total=1800, waits=True)
     async def release_volume_claim(self, input: StepInput) -> LeftInPlace:
-        """Retain the old volume, delete its claim, and wait until the new pod is scheduled.
+        """Retain the old volume, reserve the new one, delete the claim, and wait until the new pod is scheduled.
 
         Idempotent: the claim is deleted by UID, so a retry keeps the new claim, and a pod that is scheduled with it.
         Raises `PreconditionFailed` if a member with this name or peer URL is still listed.
         """
         target = input.target
         async with fenced(self._tools, input) as attempt, guarded_edit(self._tools, attempt, target):
-            must_leave_no_member(await self._survivors.members(target), target)
+            trial = NextVolume(self._tools, attempt, target)
+            await self._must_have_no_member(target)
             claim = await self._tools.cluster.get(CLAIM, target.claim, target.user_cluster)
             is_old = claim is not None and claim["metadata"]["uid"] == target.claim_uid
             if claim is not None and is_old:
                 claim_name = f"{target.user_cluster}/{target.claim}"
                 await keep_volume(self._tools, attempt, target.volume_to_leave, claim_name, target.node)
+                if target.trial_claim:
+                    await trial.pass_on()
                 await guarded_delete(self._tools, attempt, CLAIM, claim)
             await self._delete_pod(attempt, target, has_old_claim=is_old)
             await release_node(self._tools, attempt, target)
             node = await self._wait_for_node(target)
-        left = f"PersistentVolume {target.volume_to_leave} is kept, with the old data: see its annotation"
+            if target.trial_claim:
+                await trial.discard()  # waits until the trial is gone, and returns further reserved volumes
+        left = f"PersistentVolume {target.volume_to_leave} on {target.node} is kept, with the old data"
         return LeftInPlace.of(left, note=f"{target.replica} is on {node} now, with a new volume")
+
+    async def _must_have_no_member(self, target: ReplacementTarget) -> None:
+        """Raise `VolumeTaken`, after which the run plans again, if the old pod's start script has added a member."""
+        members = await self._survivors.members(target)
+        try:
+            must_leave_no_member(members, target)
+        except PreconditionFailed as error:
+            if target.leaves_ready_node and not is_listed(members, target.member_id):
+                raise VolumeTaken(error.failure) from error
+            raise
 
     async def _delete_pod(self, attempt: Attempt, target: ReplacementTarget, *, has_old_claim: bool) -> None:
         """Delete the pod if it uses the old claim or is unscheduled, so that it is re-created with a new claim.
 
-        Older StatefulSet controllers create no claim for an existing pod.
+        Older StatefulSet controllers create no claim for an existing pod. A pod that a bad disk keeps from terminating
+        is deleted by force: its member is removed, and no pod gets its volume again.
         """
         pod = await self._tools.cluster.get(POD, target.replica, target.user_cluster)
-        if pod is not None and (has_old_claim or not pod["spec"].get("nodeName")):
-            await guarded_delete(self._tools, attempt, POD, pod)
+        if pod is None or (pod["spec"].get("nodeName") and not has_old_claim):
+            return
+        await guarded_delete(
+            self._tools, attempt, POD, pod, grace=self._tools.settings.eviction_grace_seconds
+        )
+        if has_finalizer(pod):  # an earlier run has begun to replace the member on its old volume
+            await Learner(self._tools, attempt, target, target.replica).hand_over()
+        place = (target.replica, target.user_cluster, pod["metadata"]["uid"])
+        try:
+            await until_gone(self._tools, POD, *place, seconds=TERMINATED_SECONDS)
+        except NotYet:
+            await guarded_delete(self._tools, attempt, POD, pod, grace=0)
 
     async def _wait_for_node(self, target: ReplacementTarget) -> str:
         """Return the new pod's node; `NotYet`, with the scheduler's message, if the pod is not scheduled in time."""

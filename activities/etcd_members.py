@@ -186,9 +186,13 @@ class EtcdMemberActivities(Activities):
         the removal.
         """
         await ensure_flag_copy(self._tools, attempt, target)
+        if target.moves_on_request:  # the member may answer
+            return bool(
+                await recheck_before_change(self._tools, self._survivors, target, moment=Moment.REMOVAL)
+            )
         # The pod has been evicted, so a short probe is enough to detect a member that has recovered anyway.
         # A pod without a claim still runs, and its member answers if it is replaced for wrong data.
-        is_evicted = target.procedure.stops_pod_before_removal(target.data_volume)
+        is_evicted = target.is_stopped_before_removal
         probe = self._survivors.must_be_silent if is_evicted else self._survivors.must_not_have_recovered
         alarms, _ = await gather(
             recheck_before_change(self._tools, self._survivors, target, moment=Moment.REMOVAL),

@@ -30,6 +30,7 @@ copyConfigMaps: true  # update and delete the worker's copy of etcd's ConfigMap
 # With null, these are granted for `namespaces`, but not for `userClusters`, which did not have them in release 0.2.0.
 readLogs: null        # read pod logs
 patchPods: null       # patch pods
+createClaims: null    # create claims
 readNamespaces: null  # read Namespace objects
 # The permissions for `replace-etcd recover`: scale every workload in these namespaces, and list those of all others.
 recovery: false

@@ -87,7 +87,7 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: replace-
 subjects:
   - {kind: ServiceAccount, name: replace-etcd, namespace: replace-etcd}
 ---
-# Only for --new-volume: keep the volume on a dead node, and check that a volume is available for the new claim.
+# Only for --new-volume: keep the old volume, and find and reserve a volume for the new claim.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -245,6 +245,9 @@ rules:
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
     verbs: [get]
+  - apiGroups: [""]
+    resources: [persistentvolumeclaims]
+    verbs: [create]  # optional: only for --new-volume, which tries the new volume before the member is removed
   # Optional, for checks of what the pod template names: the Service of the members, and ConfigMaps with options of etcd.
   # You can restrict this with resourceNames. Whoever may create Pods here can mount every ConfigMap anyway.
   - apiGroups: [""]

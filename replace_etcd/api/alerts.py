@@ -227,6 +227,7 @@ def _request(services: Services, alerts: Sequence[Alert]) -> ReplacementRequest:
         "incident": _printable(first.incident),
         "reason": _printable(" ".join(reasons)),
         "new_volume": services.settings.alert_new_volume,
+        "only_if_failed": services.settings.alert_new_volume,  # no alert moves a healthy member
     }
     return ReplacementRequest.model_validate({name: value for name, value in fields.items() if value} | mode)
 

@@ -82,7 +82,7 @@ class ApiSettings(BaseSettings):
 
     alert_action: AlertAction = AlertAction.DRY_RUN
     alert_new_volume: bool = Field(
-        default=False, description="whether a run that an alert starts may leave a volume on a dead node"
+        default=False, description="whether a run that an alert starts may give a failed member a new volume"
     )
     alert_admin_cluster_label: str = "admin_cluster"
     alert_user_cluster_label: str = "user_cluster"

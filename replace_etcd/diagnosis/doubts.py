@@ -27,7 +27,7 @@ def doubts_about(observed: Observation) -> list[Doubt]:
         found = (
             _awaits_hand_over(member) or _not_ready(member, observed.now),
             _lags(member, newest),
-            _has_slow_disk(member),
+            _slow_disk(member),
             _restarts(member, observed.now),
         )
         if member.status and any(found):
@@ -52,7 +52,12 @@ def _lags(member: MemberEvidence, newest: int) -> str:
     return f"is {behind} Raft entries behind" if behind > LAG else ""
 
 
-def _has_slow_disk(member: MemberEvidence) -> str:
+def has_slow_disk(member: MemberEvidence) -> bool:
+    """Whether the member's log, or that of its previous run, shows a slow disk."""
+    return any(len(slow_syncs(log)) >= SLOW_SYNCS for log in (member.logs.current, member.logs.previous))
+
+
+def _slow_disk(member: MemberEvidence) -> str:
     lines = slow_syncs(member.logs.current)
     return f"has a slow disk ({quoted(lines[-1])}, {len(lines)} times)" if len(lines) >= SLOW_SYNCS else ""
 

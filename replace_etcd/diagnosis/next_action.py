@@ -14,6 +14,7 @@ from replace_etcd.diagnosis.membership import (
     way_to_remove,
     way_to_scale_back,
 )
+from replace_etcd.diagnosis.move import with_offer
 from replace_etcd.diagnosis.remedies import way_to_ask, way_to_create
 from replace_etcd.diagnosis.unfinished import continuation, held_back_by_replacement
 from replace_etcd.etcd.etcdctl import belongs_to
@@ -55,6 +56,8 @@ def assess(
     which = {"user_cluster": observed.namespace, "stateful_set": "" if is_alone else observed.name}
     procedure = procedure or _suggested_procedure(observed)
     kind, way_out = next_action(observed, diagnosis, which, obstacle, procedure)
+    if not obstacle:
+        way_out = with_offer(way_out, observed, diagnosis, which)
     changes_members = kind in (ActionKind.REPLACE, ActionKind.ADD_MEMBERS, ActionKind.RESTORE)
     etcd = read_etcd(observed.stateful_set) if changes_members else None
     if etcd and etcd.own_way and not observed.unfinished_recovery:

@@ -80,6 +80,7 @@ class FailedReplicasRequest(WithPdbMode):
             "user_cluster": replica.user_cluster,
             "stateful_set": replica.stateful_set,
             "failed_replica": replica.replica or None,
+            "only_if_failed": self.new_volume,
         }
         shared = self.model_dump(exclude=own, exclude_unset=True)
         return ReplacementRequest.model_validate({"drain": self.drain, **shared, **which})
@@ -129,7 +130,7 @@ class FailedReplica(Message):
     """Whether the replacement failed after the member was removed, and is on hold until a person decides."""
     claim_to_delete: IfSet[str] = ""
     volume_to_keep: IfSet[str] = ""
-    """With `new_volume`: the PersistentVolume of `claim_to_delete`, which stays on the dead node."""
+    """With `new_volume`: the PersistentVolume of `claim_to_delete`, which is kept."""
 
     @property
     def state(self) -> str:

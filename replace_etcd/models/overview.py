@@ -26,7 +26,15 @@ def changes_of(plan: Plan) -> list[str]:
     snapshot = "take a snapshot, then " if has_passed(plan.checks, SNAPSHOT) else ""
     removal = [] if target.is_removed else [f"{snapshot}remove member {target.member_id} (no way back)"]
     add = f"add {target.replica} as a new member"
-    if target.volume_to_leave:
+    if target.leaves_ready_node:
+        changes = [
+            f"try a new volume for {target.replica}",
+            *([f"move the leadership away from {target.replica}"] if target.moves_on_request else []),
+            *removal,
+            _leaving_volume(target.claim, target.volume_to_leave),
+            f"{add}, on the new volume",
+        ]
+    elif target.volume_to_leave:
         changes = [
             f"delete pod {target.replica} by force, once {target.node} is confirmed to be off",
             *removal,

@@ -33,6 +33,10 @@ class _Target(Protocol):
     @property
     def node_is_deleted(self) -> bool: ...
     @property
+    def volume_to_leave(self) -> str: ...
+    @property
+    def leaves_ready_node(self) -> bool: ...
+    @property
     def pdb(self) -> str: ...
     @property
     def pdb_uid(self) -> str | None: ...
@@ -83,7 +87,9 @@ class Runbook:
         if target.edit_policy.allows_edits:
             edited.append(f"StatefulSet {target.stateful_set}")
             edited.append(f"PodDisruptionBudget {target.pdb}{'' if target.pdb_uid else ' (temporary)'}")
-        if not target.node_is_deleted:
+        if target.leaves_ready_node:
+            edited.append("the node of the new volume (cordon)")
+        elif not target.node_is_deleted:
             edited.append(f"node {target.node} (cordon)")
         if target.service_to_widen:
             edited.append(f"Service {target.service_to_widen}")
@@ -148,6 +154,8 @@ class InPlace:
         if phase in REJOINED or image_adds or of_joining[-1:] == ["wait_for_voter"]:
             return [f"the old member is removed, and {target.replica} is handed back to the StatefulSet"]
         member = "the member is removed" if removed else "nobody can tell whether the member is removed"
+        if target.volume_to_leave:
+            return [member, f"the old data stays on PersistentVolume {target.volume_to_leave}"]
         return [
             member,
             f"until its successor is a voter, a finalizer keeps {', '.join(target.replicas)} stopped",

@@ -163,8 +163,13 @@ class ReplacementRequest(WithPdbMode):
     require_snapshot: bool = False
     new_volume: bool = Field(
         default=False,
-        description="if only a dead node can use the volume, start elsewhere on a new one, and keep the old one",
+        description="move the member to a new volume, and keep the old one; with failed_replica, also a healthy member",
         exclude_if=lambda wanted: not wanted,  # workers of the first release refuse the field
+    )
+    only_if_failed: bool = Field(
+        default=False,
+        description="with new_volume: move only a member that has failed and cannot stay on its volume",
+        exclude_if=lambda wanted: not wanted,  # workers of release 0.4.0 refuse the field
     )
     client_secret: SecretName | None = Field(
         default=None,

@@ -209,7 +209,7 @@ class UtilityPodPart(Message):
 
 
 class NodeFailurePart(Message):
-    """Whether the node is down, and how the replica can then start on another node."""
+    """Whether the node is down, and how the replica can start on another node or volume."""
 
     node_ready: bool = True
     node_lease: str = ""
@@ -217,9 +217,20 @@ class NodeFailurePart(Message):
     volume_can_move: bool = False
     """Whether another node can use the replica's volume."""
     volume_to_leave: IfSet[str] = ""
-    """The PersistentVolume that only the dead node can use, if the replica is to start elsewhere on a new volume."""
+    """The replica's PersistentVolume, if the replica is to start on a new volume."""
     utility_node: IfSet[str] = ""
     """The node for the utility Pod, if there is a `volume_to_leave`."""
+    trial_claim: IfSet[str] = ""
+    """The claim with which the new volume is tried before the removal. In `Plan.for_steps`."""
+    moves_on_request: IfSet[bool] = False
+    """Whether the member moves even if it answers, because a person has asked for that."""
+    has_moved: IfSet[bool] = False
+    """Whether this replacement has already given the replica its new volume."""
+
+    @property
+    def leaves_ready_node(self) -> bool:
+        """Whether the replica gets a new volume although its node works. Its pod then stays until the removal."""
+        return bool(self.volume_to_leave) and self.node_ready
 
 
 class LeftoversPart(Message):
@@ -327,6 +338,11 @@ class ReplacementTarget(
     def has_one_pod(self) -> bool:
         """Whether the learner Pod does the utility Pod's work. It cannot start on a volume that the member leaves."""
         return self.learner_pod_comes_first and not self.volume_to_leave
+
+    @property
+    def is_stopped_before_removal(self) -> bool:
+        """Whether the member's pod is stopped before the member is removed."""
+        return self.procedure.stops_pod_before_removal(self.data_volume) and not self.leaves_ready_node
 
     def what_stays(self, phase: Phase, *, removed: bool, steps: Sequence[str] = ()) -> list[str]:
         """Describe the state that an unfinished replacement leaves in this phase, after the steps with these names."""

@@ -39,6 +39,11 @@ async def read_kept_budget(tools: Toolbox, target: ReplacementTarget) -> Object 
     return await tools.cluster.get(PDB, target.pdb, target.user_cluster)
 
 
+async def read_trial_claim(tools: Toolbox, target: ReplacementTarget) -> Object | None:
+    """Return the claim with which the target's new volume is tried."""
+    return await tools.cluster.get(CLAIM, target.trial_claim, target.user_cluster)
+
+
 async def with_own_volume(tools: Toolbox, other: ReplacementTarget) -> ReplacementTarget:
     """Complete the target of a further failed member, which has the first member's node and volume until its turn.
 

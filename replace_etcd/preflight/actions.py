@@ -28,18 +28,39 @@ def actions_of(changes: list[Line], target: ReplacementTarget, *, takes_snapshot
 
 
 def with_new_volume(target: ReplacementTarget, edits: Iterable[str] = (), cordon: str = "") -> list[Line]:
-    """Return the actions if the volume is left on a dead node. Once the pod is on another node, a new plan is made."""
+    """Return the actions if the replica leaves its volume. Once the pod has the new volume, a new plan is made."""
+    replica = target.replica
+    trial = target.trial_claim and (
+        f"create claim {target.trial_claim} from the template, and try its volume in a Pod where {replica} may run"
+    )
+    utility = f"create a utility Pod on {target.utility_node}, for the snapshot"
+    keep = f"set the reclaim policy of PersistentVolume {target.volume_to_leave} to Retain, and keep it"
+    add = f"add {replica} there as a new member, and restore everything else"
+    if target.leaves_ready_node:
+        return [
+            trial,
+            *edits,
+            utility,
+            f"check that all other members are healthy, and move the leadership away from {replica}"
+            if target.moves_on_request
+            else f"check that {replica} still fails",
+            removal(target),
+            keep,
+            f"delete claim {target.claim} ({target.claim_uid}) and pod {replica}, whose next pod gets the new volume",
+            add,
+        ]
     return [
         f"wait until somebody confirms that {target.node} is off",
+        trial,
         *edits,
-        f"delete pod {target.replica} by force, unless Kubernetes has done so since {target.node} was deleted"
+        f"delete pod {replica} by force, unless Kubernetes has done so since {target.node} was deleted"
         if target.node_is_deleted
-        else f"{cordon}delete pod {target.replica} ({target.pod_uid}) by force",
-        f"create a utility Pod on {target.utility_node}, for the snapshot",
+        else f"{cordon}delete pod {replica} ({target.pod_uid}) by force",
+        utility,
         removal(target),
-        f"set the reclaim policy of PersistentVolume {target.volume_to_leave} to Retain, and keep it",
-        f"delete claim {target.claim} ({target.claim_uid}): {target.replica} starts on another node, with a new volume",
-        f"add {target.replica} there as a new member, and restore everything else",
+        keep,
+        f"delete claim {target.claim} ({target.claim_uid}): {replica} starts on another node, with a new volume",
+        add,
     ]
 
 

@@ -32,7 +32,7 @@ class Moment(StrEnum):
 
 def is_stopped(target: ReplacementTarget, moment: Moment) -> bool:
     """Whether the failed pod is stopped at this moment."""
-    return moment is Moment.REMOVAL and target.procedure.stops_pod_before_removal(target.data_volume)
+    return moment is Moment.REMOVAL and target.is_stopped_before_removal
 
 
 def permanent_changes(health: ClusterHealth, target: ReplacementTarget) -> list[str]:
@@ -161,7 +161,8 @@ def _must_have_node(
         raise PreconditionFailed(f"node {target.node} was deleted or re-created since the plan")
     if node is None:
         return
-    procedure.must_have_node(target, node, before_removal=moment is Moment.REMOVAL)
+    if not target.leaves_ready_node:
+        procedure.must_have_node(target, node, before_removal=moment is Moment.REMOVAL)
     if target.node_ready and not node_is_ready(node):
         raise NotYet(f"node {target.node} is not Ready any more")
 

@@ -222,6 +222,10 @@ class Failure:
     """Further failed members, which the same run replaces."""
     pods_without_member: list[str] = field(default_factory=list)
     """The other pods that will have no member. Each needs its own replacement later."""
+    serves: bool = False
+    """Whether the member has not failed, and is to move to a new volume."""
+    may_move: bool = False
+    """Whether the replica may get a new volume although its node works."""
 
     def voters(self, manifest: Manifest) -> int:
         """Return how many voters there are after the replacement."""
@@ -334,7 +338,11 @@ class Placement:
 
     volume_can_move: bool = False
     volume_to_leave: str = ""
-    """The PersistentVolume that only the dead node can use, if the replica is to start elsewhere on a new volume."""
+    """The replica's PersistentVolume, if the replica is to start on a new volume."""
+    trial_claim: str = ""
+    """The claim with which the run tries the new volume."""
+    places: list[Object] = field(default_factory=list)
+    """The nodes on which the replica could start with a new volume."""
     free_volumes: list[str] = field(default_factory=list)
     drains_node: bool = False
     drained: list[DrainedPod] = field(default_factory=list)

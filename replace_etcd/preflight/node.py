@@ -3,11 +3,11 @@
 from dataclasses import replace
 
 from replace_etcd.cluster import Object
-from replace_etcd.kubernetes.edits.cordon import cordon_holders
 from replace_etcd.kubernetes.kubectl_commands import delete_pod, kubectl
 from replace_etcd.kubernetes.placement.nodes import deleted_node, node_is_ready
-from replace_etcd.kubernetes.placement.scheduling import labels_of
+from replace_etcd.kubernetes.placement.scheduling import labels_of, volume_fits
 from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
+from replace_etcd.kubernetes.pods.places import has_foreign_cordon
 from replace_etcd.kubernetes.pods.trial_pod import is_trial
 from replace_etcd.kubernetes.pods.utility_pod import RUN_LABEL
 from replace_etcd.kubernetes.shapes.data_directory import locate_data, must_be_of_one_replica
@@ -20,6 +20,7 @@ from replace_etcd.observation.surroundings import Surroundings
 from replace_etcd.preflight.facts import Failure, Judged, Manifest, Members, ReplicaNode, Resumption, Volume
 from replace_etcd.preflight.procedure import PlannedProcedure
 from replace_etcd.preflight.storage.claims import way_to_new_claim
+from replace_etcd.preflight.storage.new_volume import OR_MOVE, or_move
 from replace_etcd.settings import Settings
 
 
@@ -74,18 +75,24 @@ def find_node(
     around: Surroundings,
     resumption: Resumption,
     requested: str | None,
+    *,
+    may_move: bool = False,
 ) -> Judged[ReplicaNode | None]:
-    """Find the failed pod's node, which may have been deleted; None if the pod is on no node."""
+    """Find the failed pod's node, which may have been deleted; None if the pod is on no node.
+
+    If the replica `may_move` to a new volume, its node need not take a pod any more.
+    """
     replica = pod["metadata"]["name"]
-    name = around.node_name
+    name = around.node_name or (_any_node_of_volumes(around) if may_move else "")
     node = next((each for each in around.nodes if each["metadata"]["name"] == name), None)
     is_scheduled = bool(pod["spec"].get("nodeName"))
     # Only a replacement's own cordon explains why a pod is not scheduled on the Ready node of its volume.
-    if not name or (not is_scheduled and node and node_is_ready(node) and not resumption.is_half_done):
+    is_explained = resumption.is_half_done or may_move
+    if not name or (not is_scheduled and node and node_is_ready(node) and not is_explained):
         conditions = (pod.get("status") or {}).get("conditions") or []
         said = [each.get("message") for each in conditions if each["type"] == "PodScheduled"]
         evidence = ": ".join(filter(None, [f"pod {replica} is not on any node", *said]))
-        return Judged(None, [Check.refuse("node", evidence, "make the pod schedulable first")])
+        return Judged(None, [Check.refuse("node", evidence, f"make the pod schedulable first; {OR_MOVE}")])
     checks = []
     if requested not in (None, name) and not resumption.is_removed:  # after the removal, the pod may move
         omit = f"omit node from the request, or set it to {name}"
@@ -93,19 +100,30 @@ def find_node(
     if node is None:
         unseen = {"metadata": {"name": name, "uid": UNSEEN}, "spec": {}}
         return Judged(ReplicaNode(deleted_node(name) if around.sees_nodes else unseen), checks)
+    # The runbook has to cordon a dead node itself.
+    if may_move and has_foreign_cordon(node) and (node_is_ready(node) or not procedure.model.cordons_node):
+        return Judged(ReplicaNode(node), checks)
     may_be_ours = procedure.model.cordons_node and resumption.is_half_done and not is_scheduled
     found, verdicts = check_cordon(node, may_be_ours=may_be_ours)
     return Judged(found, [*checks, *verdicts])
 
 
+def _any_node_of_volumes(around: Surroundings) -> str:
+    """Return one of several nodes that can use the volumes of a pod that is not scheduled."""
+    fitting = [
+        node for node in around.nodes if all(volume_fits(each, node) for each in around.volumes.values())
+    ]
+    return str(max(fitting, key=node_is_ready)["metadata"]["name"]) if fitting else ""
+
+
 def check_cordon(node: Object, *, may_be_ours: bool) -> Judged[ReplicaNode]:
     """Refuse if the node is cordoned, but not by a replacement. A runbook that was begun by hand counts as ours."""
     name = node["metadata"]["name"]
-    is_cordoned = bool(node["spec"].get("unschedulable")) and not cordon_holders(node)
+    is_cordoned = has_foreign_cordon(node)
     if is_cordoned and not may_be_ours:
         sentence = "uncordon the node so that the new member can start there"
         way_out = WayOut.of(sentence, kubectl("", "uncordon", name)).then_start_again()
-        return Judged(ReplicaNode(node), [Check.refuse("no cordon", f"{name} is cordoned", way_out)])
+        return Judged(ReplicaNode(node), [Check.refuse("no cordon", f"{name} is cordoned", or_move(way_out))])
     checks = [Check.ok("no cordon", f"{name} is not cordoned")]
     if is_cordoned:
         evidence = (

@@ -10,6 +10,7 @@ from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.preflight.actions import actions_of
 from replace_etcd.preflight.attempt import Attempt
 from replace_etcd.preflight.facts import Placement
+from replace_etcd.preflight.members.cause import diagnosis_for_move
 from replace_etcd.preflight.stages.full_volume import name_files_of_full_volume
 from replace_etcd.preflight.stages.members import Unidentified, examine_members
 from replace_etcd.preflight.stages.new_pod import examine_successor
@@ -95,6 +96,8 @@ def _plan(etcd: ConfirmedEtcd | Unidentified, checks: list[Check], placement: Pl
         return plan
     silence = etcd.silence
     plan = plan.model_copy(update={"diagnosis": silence.diagnosis or plan.diagnosis})
+    if plan.diagnosis and placement.volume_to_leave:
+        plan = plan.model_copy(update={"diagnosis": diagnosis_for_move(plan.diagnosis, etcd.replica)})
     if silence.since is None:
         return plan
     # The probe takes longer than the other checks, so a plan lists its verdicts last.
@@ -130,6 +133,7 @@ def _for_steps(target: ReplacementTarget) -> dict[str, Any]:
         "revisions",
         "learner_pod_comes_first",
         "shares_node",
+        "trial_claim",
     }
     # With an image other than the vendor's, the approvals of release 0.2.0 include the security contexts.
     return target.model_dump(include=names if target.utility_image else {*names, "security_contexts"})

@@ -13,11 +13,20 @@ from replace_etcd.kubernetes.edits.headless_service import must_publish_all_pods
 from replace_etcd.kubernetes.edits.stateful_set import must_be_edited, read_stateful_set
 from replace_etcd.kubernetes.placement.storage import claim_problem
 from replace_etcd.kubernetes.pods.gated_pod import pod_with_utility_container
-from replace_etcd.kubernetes.pods.new_pod import lasting_finalizers, new_pod, try_admission
+from replace_etcd.kubernetes.pods.new_pod import as_admitted, lasting_finalizers, new_pod, try_admission
+from replace_etcd.kubernetes.pods.places import places_for
+from replace_etcd.kubernetes.pods.utility_pod import has_started, utility_pod_name
+from replace_etcd.kubernetes.pods.volume_trial import volume_trial_name
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.target import ReplacementTarget
-from replace_etcd.observation.planned import PlannedObjects, observe_planned, read_kept_budget
+from replace_etcd.observation.planned import (
+    PlannedObjects,
+    observe_planned,
+    read_kept_budget,
+    read_trial_claim,
+)
 from replace_etcd.observation.reading import or_unread
+from replace_etcd.observation.surroundings import read_nodes
 from replace_etcd.observation.value import FailedRead, known
 from replace_etcd.preflight.deviations import (
     Moment,
@@ -92,12 +101,44 @@ async def _recheck_objects(tools: Toolbox, target: ReplacementTarget, moment: Mo
     errors += deviations_of_objects(
         target, procedure, seen, pod_with_utility_container(target, tools.settings), moment
     )
-    # After the removal, continuing is always better than stopping. With `--new-volume`, the replacement is planned
-    # again on the next node.
-    if errors or target.is_removed or target.volume_to_leave:
+    if errors or target.is_removed:  # after the removal, continuing is always better than stopping
         return errors
-    failed = await or_unread("the new pod", _try_new_pod(tools, target, seen, moment))
+    trial = (
+        _try_new_volume(tools, target, seen)
+        if target.volume_to_leave
+        else _try_new_pod(tools, target, seen, moment)
+    )
+    failed = await or_unread("the new pod", trial)
     return [failed.error] if failed else []
+
+
+async def _try_new_volume(tools: Toolbox, target: ReplacementTarget, seen: PlannedObjects) -> None:
+    """The trial still has its volume mounted, on a node that takes the new pod, and that pod is still admitted."""
+    if not target.trial_claim:
+        return
+    pods = {pod["metadata"]["name"]: pod for pod in known(seen.pods)}
+    trial = pods.get(volume_trial_name(target, tools.settings))
+    claim, nodes, stateful_set = await gather(
+        read_trial_claim(tools, target), read_nodes(tools), read_stateful_set(tools, target)
+    )
+    if claim is None or trial is None or not has_started(trial):
+        raise PreconditionFailed(f"the new volume of claim {target.trial_claim} is no longer mounted")
+    pod = new_pod(stateful_set, target.replica)
+    ours = (target.replica, utility_pod_name(target, tools.settings))
+    ending = [trial, *(pods[name] for name in ours if name in pods)]
+    admitted, admission = await gather(
+        as_admitted(tools.cluster, pod), try_admission(tools.cluster, pod, ending)
+    )
+    staying = [each for each in pods.values() if each not in ending]
+    node = trial["spec"]["nodeName"]
+    problems = [
+        claim_problem(claim),
+        admission.refused and f"the new pod is not admitted: {admission.refused}",
+    ]
+    if all(each["metadata"]["name"] != node for each in places_for(admitted, nodes, staying)):
+        problems.append(f"{node}, which has the new volume, no longer takes the new pod")
+    if any(problems):
+        raise PreconditionFailed(Failure.of(*problems))
 
 
 async def _try_new_pod(

@@ -46,12 +46,15 @@ def next_commands(request: ReplacementRequest, result: ReplacementResult) -> lis
 
 def start_command(request: ReplacementRequest, replica: str | None, admin_cluster: str = "") -> OurCommand:
     """The command that starts the replacement of an alert's plan, and shows a new plan before any change."""
+    # With a name and `--new-volume` alone, the member would move even if it has recovered by then.
+    may_name = not request.new_volume or request.only_if_failed or request.failed_replica
     return ours(
         "start",
         user_cluster=request.user_cluster,
-        replica=replica,
+        replica=replica if may_name else None,
         incident=" ".join((request.incident or "").split()),
         new_volume=request.new_volume,
+        input='{"only_if_failed":true}' if request.only_if_failed else "",
         require_approval=True,
         watch=True,
         admin_cluster=admin_cluster,

@@ -4,7 +4,7 @@ import pytest
 
 from activities.dead_node import VolumeClaimActivities
 from replace_etcd.cluster import CLAIM, POD, VOLUME
-from replace_etcd.errors import NotYet, PreconditionFailed
+from replace_etcd.errors import NotYet, PreconditionFailed, VolumeTaken
 from replace_etcd.kubernetes.placement.storage import KEPT_FOR
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Member
@@ -66,6 +66,15 @@ async def test_volume_outlives_its_claim_and_records_the_reason(
     assert volume is not None
     assert volume["spec"]["persistentVolumeReclaimPolicy"] == "Retain"
     assert "its reclaim policy was Delete" in volume["metadata"]["annotations"][KEPT_FOR]
+
+
+async def test_a_member_that_the_old_pod_has_added_makes_the_run_plan_again(
+    leaving: ActivityHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    leaving.target = leaving.target.model_copy(update={"node_ready": True})
+    added = Member(id="ff", name=leaving.target.member_name, peer_urls=leaving.target.peer_urls)
+    with pytest.raises(VolumeTaken, match="still listed"):
+        await release(leaving, monkeypatch, added)
 
 
 async def test_a_member_that_is_still_listed_keeps_its_claim(

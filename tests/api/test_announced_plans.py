@@ -57,6 +57,7 @@ async def test_plan_is_announced_once_and_its_command_starts_the_replacement(
         await replacements.handle(client, waiting["workflow_id"], None).terminate()
     started = script.inputs["preflight"]
     assert (started["failed_replica"], started["new_volume"]) == ("kube-etcd-1", True)
+    assert started["only_if_failed"], "an alert must not move a member that has recovered"
     assert started["incident"].startswith("etcd '$(Down)' now")
 
 

@@ -75,6 +75,7 @@ class TestAlertmanager:
         assert (over["result"], over["replacement"]) == ("noted", acted["replacement"])
         assert still["phase"] == "waiting_for_approval"
         assert script.inputs["preflight"]["new_volume"] is True
+        assert script.inputs["preflight"]["only_if_failed"] is True
         noted = [event for event in await api.audit(acted["replacement"]) if event.kind == "alert"]
         assert [event.data["state"] for event in noted] == ["resolved"]
         assert noted[0].data["labels"]["user_cluster"] == user_cluster

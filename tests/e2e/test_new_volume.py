@@ -16,7 +16,7 @@ from replace_etcd.cluster import CLAIM, POD, STATEFUL_SET, VOLUME
 from replace_etcd.kubernetes.placement.storage import KEPT_FOR
 from replace_etcd.models.result import ReplacementResult
 from replace_etcd.observation.permissions import Right
-from replace_etcd.preflight.credentials.rights import new_volume_rights
+from replace_etcd.preflight.credentials.rights import new_volume_rights, volume_trial_rights
 from tests.support.deleted_node import delete_node
 from tests.support.janitor import restore
 from tests.support.meddling import asked
@@ -121,7 +121,10 @@ async def test_replica_starts_elsewhere_on_a_new_volume_and_the_old_volume_is_ke
         claim = await product.cluster.get(CLAIM, claim_of(failed), NAMESPACE)
         old = await product.cluster.get(VOLUME, volume_of(failed))
         report = await product.judgement()
-        refused, unused = who.refused(), who.unused(new_volume_rights(NAMESPACE))
+        refused, unused = (
+            who.refused(),
+            who.unused([*new_volume_rights(NAMESPACE), *volume_trial_rights(NAMESPACE)]),
+        )
     assert result.outcome == "replaced", result.reason
     assert (refused, unused) == (set(), {READ_A_CLASS})
     nothing_lost(report)

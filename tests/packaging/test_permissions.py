@@ -51,12 +51,13 @@ def switches(namespace: str) -> dict[str, set[Right]]:
         "patchServices": {patch},
         "copyConfigMaps": set(needed.copy_rights(Settings(), namespace)),
         "patchPods": set(needed.pod_volume_rights(namespace)),
+        "createClaims": set(needed.volume_trial_rights(namespace)),
         "readNamespaces": set(needed.lock_rights()),
     }
 
 
 SWITCHES = switches(ETCD)
-SINCE_0_2_0 = ("readLogs", "patchPods", "readNamespaces")
+SINCE_0_2_0 = ("readLogs", "patchPods", "createClaims", "readNamespaces")
 OPT_IN = "readNamespaces"
 """With Kustomize; the component of every other switch takes permissions away."""
 

@@ -32,6 +32,8 @@ class Way(StrEnum):
     HELD = "held"
     IN_PLACE = "in place"
     IN_PLACE_BACK = "in place, back"
+    MOVE = "move"
+    MOVE_BACK = "move, back"
 
 
 class Fault(StrEnum):
@@ -71,12 +73,14 @@ TOGETHER = (
     {Way.LOST},
     {Way.IN_PLACE},
     {Way.IN_PLACE_BACK},
+    {Way.MOVE},
+    {Way.MOVE_BACK},
 )
 """What one replacement can be led through."""
 POINT_OF_NO_RETURN = "remove_member"
 TAKEN_FOR_ANOTHER = ("preflight", "claim_replacement_record")
 """Where a conflict that stays means that somebody else was first."""
-ROADS = (Way.FORWARD, Way.DEAD, Way.IN_PLACE)
+ROADS = (Way.FORWARD, Way.DEAD, Way.IN_PLACE, Way.MOVE)
 """Where a fault may end a replacement."""
 
 

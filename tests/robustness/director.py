@@ -39,7 +39,8 @@ FORGETTING = Cell(
     Fault.RESET,
 )
 """During a rollback; the next run does not know how far the rollback got."""
-IN_PLACE = {Way.IN_PLACE, Way.IN_PLACE_BACK}
+MOVES = {Way.MOVE, Way.MOVE_BACK}
+IN_PLACE = {Way.IN_PLACE, Way.IN_PLACE_BACK, *MOVES}
 REJOIN = {"limits": {"rejoin": "PT3S"}}
 
 
@@ -65,9 +66,13 @@ class ScenarioRun(FaultyRun):
         alarm = Way.ALARMED in self._scenario.ways
         lost_disk = Way.LOST in self._scenario.ways
         dead = lost_disk or Way.DEAD in self._scenario.ways
-        self._cluster = await self._pool.failed_cluster(
-            pod_management, alarm=alarm, dead=dead, lost_disk=lost_disk
-        )
+        moves = bool(self._scenario.ways & MOVES)
+        if moves:
+            self._cluster = await self._pool.cluster_with_spare_disk(pod_management)
+        else:
+            self._cluster = await self._pool.failed_cluster(
+                pod_management, alarm=alarm, dead=dead, lost_disk=lost_disk
+            )
         self._namespace = self._cluster.namespace
         try:
             outcome = await self._played()
@@ -76,7 +81,7 @@ class ScenarioRun(FaultyRun):
             raise
         if (
             not self.verdict.wrong
-            and not dead
+            and not (dead or moves)
             and (outcome is Outcome.REPLACED or (outcome in EVERYTHING_BACK and not alarm))
         ):
             self._pool.give_back(self._cluster, pod_management)
@@ -116,6 +121,8 @@ class ScenarioRun(FaultyRun):
             fields = {"new_volume": True}
         if self._scenario.ways & IN_PLACE:
             fields = {"procedure": "in-place"}
+        if self._scenario.ways & MOVES:
+            fields |= {"failed_replica": FAILED, "new_volume": True}
         return await start(
             self._product.client, "ReplaceEtcdReplica", "replace-etcd", self._namespace, self._queue, **fields
         )
@@ -132,7 +139,7 @@ class ScenarioRun(FaultyRun):
             rules += self._in_the_middle(INTERRUPTION)
         if Way.RESET in self._scenario.ways:
             rules += self._in_the_middle(FORGETTING)
-        if self._scenario.ways & {Way.BACK, Way.RESET, Way.IN_PLACE_BACK}:
+        if self._scenario.ways & {Way.BACK, Way.RESET, Way.IN_PLACE_BACK, Way.MOVE_BACK}:
             rules.append(Rule(on("remove_member", path="/configmaps"), answers(403), times=None))
         return rules
 

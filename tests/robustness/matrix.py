@@ -30,6 +30,7 @@ Hire = Callable[[str], Component]
 """Makes the worker of a task queue."""
 CLEAN = "clean"
 IN_BOTH = ("remove_member", "clean_data_directory", "add_member")
+OF_A_MOVE = ("try_new_volume", "move_leadership", "release_volume_claim")
 RECORDED_WITHIN = 400.0
 ENDS = {
     Way.FORWARD: "replaced",
@@ -42,6 +43,8 @@ ENDS = {
     Way.HELD: "left_incomplete",
     Way.IN_PLACE: "replaced",
     Way.IN_PLACE_BACK: "rolled_back",
+    Way.MOVE: "replaced",
+    Way.MOVE_BACK: "rolled_back",
 }
 
 
@@ -104,10 +107,11 @@ class Matrix:
         )
         # In a rollback the guard sends a request only if it happens to see the released pod go.
         guard = [row for row in in_place if row.activity == "look_after_etcd"]
+        lost = rows(Way.LOST, calls[Way.LOST], skip=[*forward, *held, *dead])
         return [
             *forward,
             *dead,
-            *rows(Way.LOST, calls[Way.LOST], skip=[*forward, *held, *dead]),
+            *(row for row in lost if row.activity != "try_new_volume"),  # a move has its cells
             *rows(Way.ALARMED, calls[Way.ALARMED], skip=forward),
             *rows(Way.INTERRUPTED, calls[Way.INTERRUPTED], skip=[*forward, *back]),
             *back,
@@ -115,6 +119,8 @@ class Matrix:
             *held,
             *in_place,
             *rows(Way.IN_PLACE_BACK, calls[Way.IN_PLACE_BACK], POINT_OF_NO_RETURN, skip=[*back, *guard]),
+            *(row for row in rows(Way.MOVE, calls[Way.MOVE]) if row.activity in OF_A_MOVE),
+            *rows(Way.MOVE_BACK, calls[Way.MOVE_BACK], POINT_OF_NO_RETURN, skip=[*back, *guard]),
         ]
 
     async def play(self, wanted: Sequence[Cell], report: Report, within: float) -> Result:

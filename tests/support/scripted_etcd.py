@@ -150,6 +150,12 @@ class ScriptedEtcd:
         """The log of a member that has started and has written nothing since."""
         return '{"level":"info","caller":"embed/serve.go:1","msg":"ready to serve client requests"}\n'
 
+    async def rules(self, namespace: str) -> list[Object]:
+        return []
+
+    async def permitted(self, *_: Any, **__: Any) -> bool:
+        return True
+
     def now(self) -> datetime:
         """The API server's time."""
         return datetime.now(UTC)

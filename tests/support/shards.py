@@ -20,7 +20,13 @@ SHARDS = {
     ),
     6: (
         *("nodes/test_recovery_without_claim", "nodes/test_install"),
-        *("e2e/test_api_server", "e2e/test_new_volume", "e2e/test_diagnose", "e2e/test_ways_out"),
+        *(
+            "e2e/test_api_server",
+            "e2e/test_new_volume",
+            "e2e/test_move",
+            "e2e/test_diagnose",
+            "e2e/test_ways_out",
+        ),
     ),
     7: ("robustness/recovery/",),
     8: ("robustness/recovery/test_matrix.py::test_every_cell_is_clean[rollback",),

@@ -110,6 +110,11 @@ def learner_pod_comes_first() -> bool:
     return workflow.patched("the-learner-pod-comes-first")
 
 
+def new_volume_is_tried() -> bool:
+    """Whether a member's new volume is bound and mounted before the member is removed."""
+    return workflow.patched("a-new-volume-is-tried")
+
+
 def mark_earlier_changes_inherited() -> None:
     """Mark that the run takes responsibility for what earlier runs have changed or sent."""
     workflow.deprecate_patch("nothing-begun-is-forgotten")

@@ -9,11 +9,13 @@ from typing import Any, Protocol
 
 from temporalio import workflow
 
+from workflows.engine import versions
 from workflows.engine.activities import Activity
 from workflows.engine.errors import StepFailed
 from workflows.replacement.steps import Steps
 
 with workflow.unsafe.imports_passed_through():
+    from activities.new_volume import NewVolumeActivities as NewVolume
     from activities.node import NodeActivities as Node
     from activities.pod_disruption_budget import PodDisruptionBudgetActivities as Budget
     from activities.utility_pod import UtilityPodActivities as Utility
@@ -99,6 +101,8 @@ class Compensations:
     async def _undo(self, activity: Activity[Any, Any], *, within: timedelta | None = None) -> None:
         """Run a compensation if it is due, and if the procedure has it."""
         is_due = activity.__name__ in self._steps.to_undo
+        if activity is NewVolume.discard_new_volume:
+            is_due = is_due and bool(self._steps.target.trial_claim) and versions.new_volume_is_tried()
         if is_due and activity in self._procedure.compensations_of(self._steps.target):
             takes_backup = "backup" in options_of(activity).input.model_fields
             fields: dict[str, Any] = {"backup": self.backup} if takes_backup else {}

@@ -11,7 +11,7 @@ from temporalio import workflow
 from workflows.engine.activities import Activity
 from workflows.engine.errors import StepFailed
 from workflows.replacement.compensations import UTILITY_POD_DELETION_TIMEOUT
-from workflows.replacement.removal import move_to_new_volume, remove_member
+from workflows.replacement.removal import move_to_new_volume, remove_member, try_new_volume
 from workflows.replacement.reservation import reserve
 from workflows.replacement.run import Run
 from workflows.replacement.steps import Steps
@@ -22,6 +22,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.etcd_members import EtcdMemberActivities as Members
     from activities.in_place import InPlaceActivities as InPlace
     from activities.learner_pod import LearnerPodActivities as LearnerPod
+    from activities.new_volume import NewVolumeActivities as NewVolume
     from activities.node import NodeActivities as Node
     from activities.record import RecordActivities as Record
     from activities.utility_pod import UtilityPodActivities as Utility
@@ -37,6 +38,7 @@ async def replace_member(run: Run) -> None:
     await reserve(run)                                            # lock the record
     while run.target.volume_to_leave:                             # --new-volume
         run.enter(Phase.DRAINING)
+        await try_new_volume(run)
         await move_to_new_volume(run)                             # removes the member, then plans again
         await reserve(run)
 
@@ -92,6 +94,7 @@ COMPENSATIONS: Sequence[Activity[Any, Any]] = (
     LearnerPod.delete_learner_pod,
     InPlace.release_failed_pod,
     Node.uncordon_node,  # removes the out-of-service taint, if somebody has asked for one
+    NewVolume.discard_new_volume,
     Record.delete_replacement_record,
 )
 """The rollback."""

@@ -10,6 +10,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.data_directory import DataDirectoryActivities as Data
     from activities.dead_node import VolumeClaimActivities as Volume
     from activities.etcd_members import EtcdMemberActivities as Members
+    from activities.new_volume import NewVolumeActivities as NewVolume
     from activities.node import NodeActivities as Node
     from activities.pod_disruption_budget import PodDisruptionBudgetActivities as Budget
     from activities.replica_pod import ReplicaPodActivities as ReplicaPod
@@ -58,8 +59,11 @@ async def remove_member(run: Run) -> None:
     """Take a snapshot of a survivor, and remove the failed member: the point of no return."""
     run.enter(Phase.SNAPSHOTTING)
     await run.step(Snapshots.take_snapshot)
+    if run.target.moves_on_request:
+        await run.step(NewVolume.move_leadership)
     run.audit.deliver()
-    removed = await run.steps.run_point_of_no_return(Members.remove_member)
+    summary = "removing the member that moves" if run.target.moves_on_request else ""
+    removed = await run.steps.run_point_of_no_return(Members.remove_member, summary)
     if removed.alarm_stands:  # etcd keeps the alarm of a removed member, and refuses every write
         await run.step(Members.disarm_alarm_of_removed_member)
 
@@ -90,17 +94,39 @@ async def remove_member_then_pod(run: Run) -> None:
         await run.step(Data.clean_data_directory)
 
 
-async def move_to_new_volume(run: Run) -> None:
-    """`--new-volume`: remove the member and recreate its claim; the new plan finds a replica without a member.
+async def try_new_volume(run: Run) -> None:
+    """`--new-volume`: bind and mount the member's next volume, before anything of etcd is changed."""
+    if run.steps.target.trial_claim and versions.new_volume_is_tried():
+        await run.step(NewVolume.try_new_volume)
 
-    The pod is deleted before the removal, so that nothing starts on the old data if the node returns after all.
-    """
+
+async def move_to_new_volume(run: Run) -> None:
+    """`--new-volume`: remove the member and recreate its claim; the new plan finds a replica without a member."""
     await run.step(Utility.create_utility_pod, f"create the utility Pod on {run.target.utility_node}")
+    await (_leave_ready_node if run.target.leaves_ready_node else _leave_dead_node)(run)
+    run.has_left_a_volume = True
+    await plan_again(run)
+
+
+async def _leave_dead_node(run: Run) -> None:
+    """The pod is deleted before the removal, so that nothing starts on the old data if the node returns after all."""
     await run.rollback.delete_pod_of_dead_node(run.target)
     if run.todo.remove:
         await remove_member(run)
     run.enter(Phase.CLEANING)
     await run.step(Utility.delete_utility_pod)
     await run.step(Volume.release_volume_claim)
-    run.has_left_a_volume = True
-    await plan_again(run)
+
+
+async def _leave_ready_node(run: Run) -> None:
+    """The pod is deleted only after the removal, because no rollback could bring it back to a cordoned node.
+
+    It is then deleted at once: a start script that finds its member removed may wipe the old data.
+    """
+    if run.todo.remove:
+        if not run.target.moves_on_request:
+            await run.step(Node.watch_failed_member)
+        await remove_member(run)
+    run.enter(Phase.CLEANING)
+    await run.step(Volume.release_volume_claim)
+    await run.step(Utility.delete_utility_pod)

@@ -9,6 +9,7 @@ from workflows.replacement.run import Run, todo_after
 
 with workflow.unsafe.imports_passed_through():
     from activities.etcd_members import EtcdMemberActivities as Members
+    from activities.new_volume import NewVolumeActivities as NewVolume
     from activities.node import NodeActivities as Node
     from activities.pod_disruption_budget import PodDisruptionBudgetActivities as Budget
     from activities.record import RecordActivities as Record
@@ -28,6 +29,8 @@ async def reserve(run: Run) -> None:
     if resume and resume.alarm_stands:  # the alarm blocks every write, so it comes before any wait
         versions.mark_left_alarm_disarmed()
         await run.step(Members.disarm_alarm_of_removed_member)
+    if run.steps.target.trial_claim and not run.target.volume_to_leave and versions.new_volume_is_tried():
+        await run.step(NewVolume.discard_new_volume)  # of an interrupted move
     await _wait_for_usable_node(run)
 
 

@@ -15,6 +15,7 @@ from workflows.replacement.removal import (
     move_to_new_volume,
     remove_member,
     remove_member_then_pod,
+    try_new_volume,
 )
 from workflows.replacement.reservation import reserve, reserve_node
 from workflows.replacement.run import Run
@@ -24,6 +25,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.data_directory import DataDirectoryActivities as Data
     from activities.data_directory import OldDataActivities as OldData
     from activities.etcd_members import EtcdMemberActivities as Members
+    from activities.new_volume import NewVolumeActivities as NewVolume
     from activities.node import NodeActivities as Node
     from activities.pod_disruption_budget import PodDisruptionBudgetActivities as Budget
     from activities.record import RecordActivities as Record
@@ -42,10 +44,12 @@ async def replace_member(run: Run) -> None:
     await reserve(run)                                            # lock the record
     await reserve_node(run)                                       # lock the node; 1: back up the PDB
     while run.target.volume_to_leave:                             # --new-volume
+        await try_new_volume(run)
         await run.step(Budget.protect_survivors)
         await run.step(Template.join_existing_on_delete)          # 3
         run.enter(Phase.DRAINING)
-        await run.step(Node.cordon_node)                          # 4
+        if not run.target.leaves_ready_node:
+            await run.step(Node.cordon_node)                      # 4
         await move_to_new_volume(run)                             # removes the member, then plans again
         await reserve(run)
         await reserve_node(run)
@@ -98,6 +102,7 @@ COMPENSATIONS: Sequence[Activity[Any, Any]] = (
     Restart.replace_pod_with_wrong_flag,
     Utility.delete_utility_pod,
     Node.uncordon_node,
+    NewVolume.discard_new_volume,
     Record.delete_replacement_record,
 )
 """The rollback, which is not the steps in reverse. Restoring the PodDisruptionBudget is always safe, so it comes first,

@@ -56,6 +56,7 @@
 {{- /* GKE on-prem, whose optional rules are in one Role with the required rules. The rules that release 0.2.0
        lacked have to be asked for. */}}
 {{- if not .Values.patchPods }}{{ $off = append $off "patch-pods" }}{{ end }}
+{{- if not .Values.createClaims }}{{ $off = append $off "create-claims" }}{{ end }}
 {{- if not .Values.readLogs }}{{ $off = append $off "read-logs" }}{{ end }}
 {{- $rulesOff := list }}
 {{- range $optional }}

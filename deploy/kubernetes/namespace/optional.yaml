@@ -169,3 +169,23 @@ metadata:
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: replace-etcd-members-new-volumes}
 subjects:
   - {kind: ServiceAccount, name: replace-etcd, namespace: replace-etcd}
+---
+# For --new-volume: try the new volume with a claim of its own, before the member is removed.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: replace-etcd-members-create-claims
+  labels: {replace-etcd/optional: create-claims}
+rules:
+  - apiGroups: [""]
+    resources: [persistentvolumeclaims]
+    verbs: [create]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: replace-etcd-members-create-claims
+  labels: {replace-etcd/optional: create-claims}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: replace-etcd-members-create-claims}
+subjects:
+  - {kind: ServiceAccount, name: replace-etcd, namespace: replace-etcd}

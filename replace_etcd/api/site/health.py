@@ -50,7 +50,8 @@ async def make_plan(
 ) -> Response:
     """Make a plan for an etcd that no alert has reported, and lead to the plan's page."""
     named = {name: form.get(name) for name in ("user_cluster", "stateful_set")}
-    fields = named | {"dry_run": True, "new_volume": services.settings.alert_new_volume}
+    may_move = services.settings.alert_new_volume
+    fields = named | {"dry_run": True, "new_volume": may_move, "only_if_failed": may_move}
     plan = validated(ReplacementRequest, **fields)
     started = await idempotent_start.start(services.of(form.get("admin_cluster")), plan, caller, None)
     return redirect(request, f"/replacements/{started.run_id}")

@@ -137,6 +137,8 @@ def _request_of(plan: RunView) -> ReplacementRequest | None:
     # Not the node: a run may move the pod away from a dead node, and would then refuse its own result.
     shown = {"failed_replica": target.replica, "require_approval": True}
     asked = {name: value for name, value in plan.request.items() if name != "dry_run"}
+    if asked.get("new_volume") and not asked.get("only_if_failed"):
+        del shown["failed_replica"]  # with its name, the member would move even if it has recovered
     try:
         return ReplacementRequest.model_validate(asked | shown)
     except ValidationError:  # the plan has an option of a newer release, which this one cannot pass on

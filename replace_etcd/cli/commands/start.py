@@ -79,7 +79,7 @@ class PlanOptions:
         typer.Option(
             "--replica",
             metavar="NAME-N",
-            help="Pod of the failed member.",
+            help="Pod of the failed member, or of the member to move.",
             show_default="the only failed member",
         ),
     ] = None
@@ -104,8 +104,8 @@ class PlanOptions:
     require_snapshot: Annotated[bool, "Refuse if no snapshot of a surviving member can be stored."] = False
     new_volume: Annotated[
         bool,
-        "If the member's volume is bound to a dead node, start the member on another node"
-        " with a new volume, and keep the old volume.",
+        "Move the member to a new volume, and keep the old one: for a node that is dead or retired, or a"
+        " bad disk. With --replica, a healthy member moves, too.",
     ] = False
     source: Annotated[
         Text,

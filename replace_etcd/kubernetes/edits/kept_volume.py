@@ -1,4 +1,4 @@
-"""Keeps the PersistentVolume on a lost node when its claim is deleted."""
+"""Keeps the PersistentVolume that a member leaves when its claim is deleted."""
 
 from replace_etcd.cluster import VOLUME, Object, Patch
 from replace_etcd.errors import NotYet
@@ -17,7 +17,7 @@ async def keep_volume(tools: Toolbox, permit: ChangePermit, name: str, claim: st
             return []
         policy, annotations = found["spec"][POLICY], found["metadata"].get("annotations") or {}
         why = (
-            f"{claim} until {node} was lost; its reclaim policy was {policy}."
+            f"{claim} until its member left this volume on {node}; its reclaim policy was {policy}."
             " Delete this volume when nobody needs its data."
         )
         noted = {KEPT_FOR: why, **annotations}

@@ -10,6 +10,7 @@ from decimal import Decimal
 
 from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.placement.scheduling import labels_of, matches_labels, volume_fits
+from replace_etcd.kubernetes.placement.storage import trial_claim_name
 from replace_etcd.kubernetes.quantity import quantity
 
 NO_PROVISIONER = "kubernetes.io/no-provisioner"
@@ -103,10 +104,12 @@ def _satisfies(volume: Object, claim: Object) -> bool:
 
 
 def _is_reserved_for(volume: Object, claim: Object) -> bool:
-    """Whether the volume waits for a claim of this name. A reference with a UID means an earlier claim."""
+    """Whether the volume waits for a claim of this name, or is on trial for it. A UID means an earlier claim."""
     reference = volume["spec"].get("claimRef") or {}
-    names_claim = all(reference.get(key) == claim["metadata"][key] for key in ("namespace", "name"))
-    return names_claim and not reference.get("uid")
+    name = claim["metadata"]["name"]
+    waits = reference.get("name") == name and not reference.get("uid")
+    is_on_trial = reference.get("name") == trial_claim_name(name)
+    return reference.get("namespace") == claim["metadata"]["namespace"] and (waits or is_on_trial)
 
 
 def _may_precede(one: Object, other: Object) -> bool:

@@ -3,7 +3,12 @@
 from replace_etcd.cluster import Object
 
 RETAIN = "Retain"
-KEPT_FOR = "replace-etcd/kept-for"  # on a volume left on a dead node: its former user and reclaim policy
+KEPT_FOR = "replace-etcd/kept-for"  # on a volume that a member has left: its former user and reclaim policy
+
+
+def trial_claim_name(claim: str) -> str:
+    """Return the name of the claim with which the successor of this claim's volume is tried."""
+    return f"{claim}-next"
 
 
 def claim_problem(claim: Object) -> str:

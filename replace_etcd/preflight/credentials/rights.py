@@ -165,6 +165,11 @@ def new_volume_rights(user_cluster: str) -> list[Right]:
     ]
 
 
+def volume_trial_rights(user_cluster: str) -> list[Right]:
+    """Return the permission to try a new volume before the removal. A member leaves a dead node without it, too."""
+    return [Right("create", "", "persistentvolumeclaims", namespace=user_cluster)]
+
+
 def pod_volume_rights(user_cluster: str) -> list[Right]:
     """Return the permission to hold a pod, or to label a new pod without a claim with a revision."""
     return [Right("patch", "", "pods", namespace=user_cluster)]

@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 
+from replace_etcd.diagnosis.move import is_cured_by_move, with_offer
 from replace_etcd.diagnosis.remedies import way_to_ask
 from replace_etcd.etcd.command_results import CommandOutcome, denial_in
 from replace_etcd.etcd.etcdctl import MemberStatus
@@ -60,7 +61,9 @@ def check_silence(
     return Judged(members, [Check.ok(SILENT, evidence)])
 
 
-def check_cause(manifest: Manifest, members: Members, replica: str, resumption: Resumption) -> list[Check]:
+def check_cause(
+    manifest: Manifest, members: Members, replica: str, resumption: Resumption, *, may_move: bool = False
+) -> list[Check]:
     """Refuse if the failed member's data may be intact and a new member would have the same problem.
 
     Once the member is removed, this check only warns, because the cluster needs the new member in any case.
@@ -75,8 +78,11 @@ def check_cause(manifest: Manifest, members: Members, replica: str, resumption: 
         verdict = Check.ok(NAME, str(found))
     elif _is_explained(found.cause, resumption):
         verdict = Check.ok(NAME, f"{found}, which is expected during an unfinished replacement")
+    elif may_move and is_cured_by_move(members.observed.member(replica), found.cause):
+        verdict = Check.ok(NAME, f"{found}, so the member needs a new volume")
     else:
-        way_out = found.way_out or NOT_REACHED
+        which = {"user_cluster": manifest.namespace}
+        way_out = with_offer(found.way_out or NOT_REACHED, members.observed, members.diagnosis, which)
         verdict = resumption.refuse_unless_removed(NAME, str(found), way_out)
     if resumption.is_removed:
         return [verdict]
@@ -96,6 +102,19 @@ def diagnosis_for_plan(diagnosis: EtcdDiagnosis, replica: str, resumption: Resum
         return diagnosis
     summary = f"The replacement of {replica} is not finished, and {found}. A new run resumes the replacement."
     return diagnosis.model_copy(update={"cure": Cure.REPLACE, "summary": summary, "next": None})
+
+
+def diagnosis_for_move(diagnosis: EtcdDiagnosis, replica: str) -> EtcdDiagnosis:
+    """Return the diagnosis that the plan of a move shows, without advice to repair or to change nothing."""
+    found = diagnosis.of(replica)
+    if found and found.cause.cure is Cure.REPLACE:
+        return diagnosis
+    doubts = [f"{each.pod} {each.finding}." for each in diagnosis.doubts]
+    state = [f"{found}."] if found else doubts or [diagnosis.summary]
+    summary = " ".join([*state, f"{replica} moves to a new volume, as requested."])
+    return diagnosis.model_copy(
+        update={"cure": Cure.REPLACE, "summary": summary, "way_out": None, "next": None}
+    )
 
 
 def _is_explained(cause: Cause, resumption: Resumption) -> bool:

@@ -79,7 +79,9 @@ def find_failed_member(
         return Identification(failure, resumption, [*checks, fatal])
     member = failure.member.model_copy(update={"client_urls": reachable_urls(failure.member, members.listed)})
     failure = replace(failure, member=member, survivors=_survivors(manifest, members, failure.replica))
-    checks += [Check.ok(NAME, f"{suspects}{_later(failure)}"), _check_member_matches_pod(manifest, failure)]
+    if members.cause_of(failure.replica) or not members.has_answered(failure.replica) or resumption.resume:
+        checks.append(Check.ok(NAME, f"{suspects}{_later(failure)}"))
+    checks.append(_check_member_matches_pod(manifest, failure))
     return Identification(failure, resumption, checks)
 
 

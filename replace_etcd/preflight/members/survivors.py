@@ -36,8 +36,9 @@ def check_statuses(members: Members, failure: Failure, resumption: Resumption) -
     )
 
     survivors = _health_of_survivors(members, failure)
+    may_lead = failure.serves or is_proved_wrong(members, failure, resumption)
     is_led = ClusterHealth(members.statuses).leader is not None or (
-        is_proved_wrong(members, failure, resumption) and survivors.followed == failure.member.id
+        may_lead and survivors.followed == failure.member.id
     )
     leader = Check.require(
         "leader",

@@ -36,6 +36,7 @@ from replace_etcd.preflight.facts import (
     Resumption,
 )
 from replace_etcd.preflight.procedure import PlannedProcedure
+from replace_etcd.preflight.storage.new_volume import or_move
 
 IF_TEMPLATE_CHANGES = (
     "if the pod template has to change, set updateStrategy to OnDelete in the same patch, so that no survivor"
@@ -193,7 +194,7 @@ def check_scheduling(
     if not obstacles:
         return Check.ok(name, f"{node.name} can run a pod from the current template")
     evidence = [each.reason for each in obstacles]
-    return resumption.refuse_unless_removed(name, evidence, way_onto_node(node.name, obstacles))
+    return resumption.refuse_unless_removed(name, evidence, or_move(way_onto_node(node.name, obstacles)))
 
 
 def way_onto_node(node: str, found: list[node_fit.Obstacle]) -> WayOut:

@@ -11,11 +11,9 @@ from datetime import UTC, datetime
 
 from replace_etcd.cluster import Object
 from replace_etcd.errors import ReplacementError
-from replace_etcd.kubernetes.edits.cordon import cordon_holders
 from replace_etcd.kubernetes.edits.stateful_set import has_other_revision
 from replace_etcd.kubernetes.kubectl_commands import kubectl
 from replace_etcd.kubernetes.placement import scheduling
-from replace_etcd.kubernetes.placement.node_fit import obstacles_in_cluster, obstacles_on
 from replace_etcd.kubernetes.placement.nodes import NODE_LEASES, is_deleted, lease_renewed_at, node_is_ready
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.models.plan import Check
@@ -114,19 +112,6 @@ def check_other_nodes(
     sentence = "cordon those nodes for the duration of the replacement"
     way_out = WayOut.of(sentence, kubectl("", "cordon", *free)).then_start_again()
     return Judged(can_move, [Check.refuse(name, evidence, way_out)])
-
-
-def other_fitting_nodes(pod: Object, node: ReplicaNode, around: Surroundings) -> list[Object]:
-    """Return the other nodes on which the next pod fits, including nodes that another replacement has cordoned."""
-    others = _other_pods(pod, around)
-    ready = [each for each in around.nodes if each["metadata"]["name"] != node.name and node_is_ready(each)]
-    candidates = [each for each in ready if not each["spec"].get("unschedulable") or cordon_holders(each)]
-    return [
-        each
-        for each in candidates
-        if not obstacles_on(each, pod, others=others, nodes=around.nodes)
-        and not obstacles_in_cluster(each, pod, others=others, nodes=around.nodes)
-    ]
 
 
 def _other_pods(pod: Object, around: Surroundings) -> list[Object]:

@@ -32,6 +32,7 @@ from replace_etcd.preflight.facts import (
     RootClient,
     Unfinished,
 )
+from replace_etcd.preflight.members import move
 from replace_etcd.preflight.members.failed_member import find_failed_member
 from replace_etcd.preflight.members.joining import check_member_names
 from replace_etcd.preflight.members.membership import check_initial_cluster
@@ -166,9 +167,10 @@ async def judge_members(
     checks += check_certificates(members, required_validity(request))
     if observed.why_no_trial_client and diagnosis.cure is not Cure.RESTORE:
         return Unidentified(checks, members)
-    checks.append(etcd.check_defragmentation(observed))
-    if observed.locked:
-        return Unidentified(checks, members)
+    if not (request.new_volume and move.only_slow_disk_is_locked(observed)):
+        checks.append(etcd.check_defragmentation(observed))
+        if observed.locked:
+            return Unidentified(checks, members)
     if left := pods_that_left(members.observed, members.statuses):
         first = first_to_return(manifest, members.listed, left)
         checks.append(await _refuse_members_left(attempt, manifest, members.without(left), first, left))
@@ -179,6 +181,27 @@ async def judge_members(
     if majority is None:
         return Unidentified(checks, members)
 
+    return _identify_member(attempt, manifest, procedure, unfinished, majority, checks=checks)
+
+
+def _identify_member(
+    attempt: Attempt,
+    manifest: Manifest,
+    procedure: PlannedProcedure,
+    unfinished: Unfinished,
+    majority: Members,
+    *,
+    checks: list[Check],
+) -> ExaminedEtcd | Unidentified:
+    """Find the member that has failed or is to move. The result has the earlier `checks`, too."""
+    request = attempt.request
+    checks = [*checks]
+    if mover := move.serving_member_to_move(majority, unfinished, request):
+        checks.append(move.check_serving_member(manifest, majority, mover))
+        if checks[-1].verdict is Verdict.REFUSE:
+            return Unidentified(checks, majority, mover)
+        majority = majority.without([mover])
+
     found = find_failed_member(manifest, procedure, majority, unfinished, request)
     checks += found.checks
     if not found.failure.survivors:
@@ -187,9 +210,13 @@ async def judge_members(
     if not found.resumption.has_new_voter:
         checks.append(check_initial_cluster(manifest, procedure, majority.listed, found.failure))
     client = running_client(
-        observed, choose_client_secret(manifest, request.client_secret, unfinished, attempt.settings)
+        majority.observed, choose_client_secret(manifest, request.client_secret, unfinished, attempt.settings)
     )
-    return ExaminedEtcd(manifest, majority, found.failure, found.resumption, checks, client)
+    may_move = not found.failure.other_members and move.may_leave_ready_node(
+        manifest, majority, found.failure.replica, found.resumption, request
+    )
+    failure = replace(found.failure, serves=bool(mover), may_move=may_move)
+    return ExaminedEtcd(manifest, majority, failure, found.resumption, checks, client)
 
 
 async def _refuse_members_left(

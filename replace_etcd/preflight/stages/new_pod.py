@@ -9,10 +9,9 @@ from replace_etcd.observation.files import observe_scripts
 from replace_etcd.observation.namespace import observe_references
 from replace_etcd.observation.value import FailedRead
 from replace_etcd.preflight.attempt import Attempt
-from replace_etcd.preflight.facts import Judged, Manifest, Placement, PodNeeds, Volume
+from replace_etcd.preflight.facts import Judged, Placement, PodNeeds, Volume
 from replace_etcd.preflight.members.joining import check_joining, check_member_names
 from replace_etcd.preflight.pods import new_pod
-from replace_etcd.preflight.pods.placement import next_pod, other_fitting_nodes
 from replace_etcd.preflight.procedure import NewMemberStart, PlannedProcedure
 from replace_etcd.preflight.stages.members import ExaminedEtcd
 from replace_etcd.preflight.stages.objects import ExaminedObjects
@@ -138,7 +137,7 @@ async def examine_new_pod(
         admitted, answer = await try_new_pod(tools, planned, old_pod)
         checks.append(new_pod.check_admission(answer, replica, resumption))
         checks += new_pod.check_scheduler(manifest, procedure, planned, resumption)
-        if site.node.is_ready and site.around.sees_nodes:
+        if site.node.is_ready and site.around.sees_nodes and not placement.places:
             others = new_pod.pods_that_stay(old_pod, site.around, placement)
             checks.append(
                 new_pod.check_scheduling(admitted, site.node, others, site.around.nodes, resumption)
@@ -147,13 +146,15 @@ async def examine_new_pod(
         seen = await observe_references(tools, attempt.namespace, planned, manifest.config_maps)
         unread, verdicts = new_pod.check_references(planned, seen, site.certificates, resumption)
         checks += verdicts
-        if resumption.is_removed or not site.volume.exists:
+        # The trial of a new volume also starts the template's containers, on the node of that volume.
+        if resumption.is_removed or not site.volume.exists or placement.trial_claim:
             return checks
 
         if procedure.model.runs_learner_pod and not placement.volume_to_leave:
             return [*checks, new_pod.report_start_in_learner_pod(replica)]
 
-        node = _next_node(manifest, replica, site, placement)
+        # With a new volume the scheduler chooses the node, so the first candidate represents all of them.
+        node = placement.places[0] if placement.places else site.node.found
         doubts = new_pod.doubts_about_start(planned, admitted, old_pod, node["metadata"]["name"], unread)
         verdict = new_pod.check_start_without_trial(
             doubts, replica, node, may_try=may_try and not any_refusal(checks)
@@ -165,13 +166,6 @@ async def examine_new_pod(
         attempt.raise_if_transient(error)
         checks.append(resumption.could_not_check("new pod", error))
     return checks
-
-
-def _next_node(manifest: Manifest, replica: str, site: Site, placement: Placement) -> Object:
-    """With a new volume the scheduler chooses the node, so the first candidate represents all of them."""
-    if placement.volume_to_leave:
-        return other_fitting_nodes(next_pod(manifest, replica), site.node, site.around)[0]
-    return site.node.found
 
 
 async def _try_start(

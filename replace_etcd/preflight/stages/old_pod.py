@@ -8,7 +8,6 @@ from replace_etcd.kubernetes.edits.drain import drain_verdicts
 from replace_etcd.models.data_volume import HostPath
 from replace_etcd.models.plan import Check, DrainedPod
 from replace_etcd.observation.permissions import missing_rights
-from replace_etcd.observation.surroundings import observe_storage
 from replace_etcd.observation.value import Unread
 from replace_etcd.preflight.attempt import Attempt
 from replace_etcd.preflight.credentials.rights import pod_volume_rights
@@ -20,12 +19,13 @@ from replace_etcd.preflight.members.old_data import (
 )
 from replace_etcd.preflight.node import check_utility_pod, utility_name
 from replace_etcd.preflight.pods import drain
-from replace_etcd.preflight.pods.placement import check_other_nodes, next_pod, other_fitting_nodes
+from replace_etcd.preflight.pods.placement import check_other_nodes, next_pod
 from replace_etcd.preflight.procedure import PlannedProcedure
 from replace_etcd.preflight.stages.members import ExaminedEtcd
+from replace_etcd.preflight.stages.new_volume import examine_move, examine_new_volume
 from replace_etcd.preflight.stages.objects import ExaminedObjects
 from replace_etcd.preflight.stages.site import Site
-from replace_etcd.preflight.storage import new_volume, pod_volume
+from replace_etcd.preflight.storage import pod_volume
 from replace_etcd.preflight.trials.evictions import try_drain, try_eviction
 
 
@@ -48,6 +48,11 @@ async def examine_old_pod(
             attempt.namespace, utility, site.around.pods, site.volume, resumption
         )
         checks += verdicts
+    if etcd.failure.may_move and site.node.is_ready and site.volume.claim:
+        placement, verdicts = await examine_move(attempt, procedure, etcd, site)
+        checks += verdicts
+        if placement.places:  # the pod is deleted after the removal, and nothing else leaves its node
+            return Judged(replace(placement, stray_utility_uid=stray_utility_uid), checks)
     if departure.may_move:
         placement, verdicts = await look_elsewhere(attempt, etcd.manifest, replica, resumption, site)
         checks += verdicts
@@ -125,37 +130,10 @@ async def look_elsewhere(
         can_move, checks = check_other_nodes(pod, site.volume, site.node, site.around, resumption)
         if can_move or site.node.is_ready:
             return Judged(Placement(volume_can_move=can_move), checks)
-        places = other_fitting_nodes(pod, site.node, site.around)
-        placement, verdicts = await examine_new_volume(
-            attempt, manifest, replica, resumption, site, places=places
-        )
+        placement, verdicts = await examine_new_volume(attempt, manifest, replica, resumption, site)
     except ReplacementError as error:
         return Judged(Placement(), [*checks, attempt.refusal_for("look elsewhere", error)])
     return Judged(placement, [*checks, *verdicts])
-
-
-async def examine_new_volume(
-    attempt: Attempt,
-    manifest: Manifest,
-    replica: str,
-    resumption: Resumption,
-    site: Site,
-    *,
-    places: list[Object],
-) -> Judged[Placement]:
-    """Check that the replica can get a new volume on a node in `places`."""
-    claim = site.volume.claim
-    if lacking := new_volume.check_consent(
-        replica, claim, site.node, resumption, is_requested=attempt.request.new_volume
-    ):
-        return Judged(Placement(), lacking)
-    next_claim, refusals = new_volume.claim_to_bind(manifest, replica, claim, site.node, places)
-    if next_claim is None:
-        return Judged(Placement(), refusals)
-    storage = await observe_storage(
-        attempt.tools, next_claim, claim, places, site.around.nodes, may_wait=not resumption.is_removed
-    )
-    return new_volume.check_new_volume(replica, claim, site.node, places, storage)
 
 
 async def examine_eviction(

@@ -34,7 +34,7 @@ async def try_own_pods(
         checks += check_image_on_node(target.utility_image, site.node, is_dry_run=attempt.request.dry_run)
     if not target.data_volume.outlives_pod:
         return Judged(target, checks)
-    may_list = attempt.request.dry_run and site.node.is_ready
+    may_list = attempt.request.dry_run and site.node.is_ready and not target.volume_to_leave
     if may_list and (
         contents := await list_in_failed_container(attempt.tools, etcd.manifest, target.replica)
     ):

@@ -94,7 +94,12 @@ async def _examine_node(
 ) -> Judged[ReplicaNode | None]:
     replica = etcd.replica
     node, checks = find_node(
-        etcd.manifest.pods[replica], procedure, around, etcd.resumption, attempt.request.node
+        etcd.manifest.pods[replica],
+        procedure,
+        around,
+        etcd.resumption,
+        attempt.request.node,
+        may_move=etcd.failure.may_move,
     )
     if node is None:
         return Judged(None, checks)

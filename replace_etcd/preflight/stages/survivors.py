@@ -96,7 +96,9 @@ async def confirm_silence(attempt: Attempt, procedure: PlannedProcedure, etcd: E
         except ReplacementError as error:
             return Silence(members, [attempt.refusal_for("check silence", error)], since)
         members, checks = cause.check_silence(procedure, members, etcd.failure, probes)
-    checks += cause.check_cause(etcd.manifest, members, replica, etcd.resumption)
+    checks += cause.check_cause(
+        etcd.manifest, members, replica, etcd.resumption, may_move=etcd.failure.may_move
+    )
     return Silence(
         members, checks, since, cause.diagnosis_for_plan(members.diagnosis, replica, etcd.resumption)
     )

@@ -13,6 +13,7 @@ from replace_etcd.preflight.attempt import Attempt
 from replace_etcd.preflight.credentials.certificates import required_validity
 from replace_etcd.preflight.facts import Failure, Placement, Resumption, Volume
 from replace_etcd.preflight.members.joining import joins_as_learner
+from replace_etcd.preflight.members.move import is_on_next_volume
 from replace_etcd.preflight.members.old_data import chosen_source, is_proved_wrong, keeps_old_data
 from replace_etcd.preflight.procedure import NewMemberStart, PlannedProcedure
 from replace_etcd.preflight.stages.members import ExaminedEtcd
@@ -43,6 +44,7 @@ def target_of(
     first_survivor = failure.survivors[0].pod
     version = members.statuses[first_survivor].version
     strategy = manifest.stateful_set["spec"]["updateStrategy"]
+    is_asked_for = failure.serves or (bool(request.failed_replica) and not request.only_if_failed)
     return ReplacementTarget(
         user_cluster=request.user_cluster,
         replica=failure.replica,
@@ -87,6 +89,9 @@ def target_of(
         node_ready=site.node.is_ready,
         volume_can_move=placement.volume_can_move,
         volume_to_leave=placement.volume_to_leave,
+        trial_claim=placement.trial_claim or _trial_left_over(resumption, failure.replica),
+        moves_on_request=bool(placement.volume_to_leave) and site.node.is_ready and is_asked_for,
+        has_moved=is_on_next_volume(members, failure.replica, resumption),
         # A survivor's node is never drained, because a drain would evict the survivor.
         utility_node=survivors[first_survivor]["spec"]["nodeName"] if placement.volume_to_leave else "",
         pdb=objects.budget.name,
@@ -99,7 +104,8 @@ def target_of(
         is_removed=resumption.is_removed,
         added_member_id=resumption.added_member_id,
         follows_earlier_removal=resumption.follows_earlier_removal,
-        keeps_old_data=keeps_old_data(members, failure.replica, resumption, site.volume),
+        keeps_old_data=not placement.volume_to_leave
+        and keeps_old_data(members, failure.replica, resumption, site.volume),
         is_proved_wrong=is_proved_wrong(members, failure, resumption),
         source=chosen_source(request.source, failure.replica, resumption),
         other_members=failure.other_members,
@@ -114,6 +120,12 @@ def removed_member_id(procedure: PlannedProcedure, failure: Failure, resumption:
     member_id = earlier.member_id if earlier and resumption.is_removed else failure.member.id
     is_new_member = resumption.resume is not None and resumption.resume.new_member_id == member_id
     return "" if is_new_member else member_id
+
+
+def _trial_left_over(resumption: Resumption, replica: str) -> str:
+    """Return the claim that an interrupted move may have left, which a run that does not move the member deletes."""
+    earlier = resumption.unfinished.target_for(replica)
+    return earlier.trial_claim if earlier and not resumption.is_removed else ""
 
 
 def _volume_fields(volume: Volume) -> dict[str, Any]:

@@ -31,7 +31,7 @@ def check_data_claim(
     is_left: bool,
     is_refused: bool,
 ) -> list[Check]:
-    """Check that the new pod can mount the data's claim, unless that claim `is_left` on a dead node.
+    """Check that the new pod can mount the data's claim, unless that claim `is_left` for a new one.
 
     The remedy removes the member, so this check runs late, and gives no command if another check refuses.
     """

@@ -1,8 +1,7 @@
-"""Preflight: checks that a replica whose volume is on a dead node can start on another node, with a new volume.
+"""Preflight: checks that a replica can start on a new volume, on its own node or on another one.
 
-A local disk can be used only on its own node, and is lost with that node. The StatefulSet controller recreates a
-deleted claim from its template, and the new claim needs a volume on a node that can run the pod. All of this is checked
-before the member is removed, because removing it is useless if the new member cannot start.
+The StatefulSet controller recreates a deleted claim from its template, and the new claim needs a volume on a node that
+can run the pod. These checks predict that, so that a plan can refuse. A run then tries the volume before the removal.
 """
 
 from dataclasses import replace
@@ -10,7 +9,8 @@ from dataclasses import replace
 from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.placement.binding import Binding
 from replace_etcd.kubernetes.placement.nodes import is_deleted
-from replace_etcd.kubernetes.placement.storage import claims_of
+from replace_etcd.kubernetes.placement.storage import claims_of, trial_claim_name
+from replace_etcd.kubernetes.pods.volume_trial import claim_from_template
 from replace_etcd.models.free_volumes import VolumeDemand, has_room
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.way_out import START_AGAIN, WayOut
@@ -23,6 +23,20 @@ DEFAULT_CLASS = (
     "storageclass.kubernetes.io/is-default-class",
     "storageclass.beta.kubernetes.io/is-default-class",
 )
+
+
+OR_MOVE = "or move the member to a new volume with --new-volume"
+IN_PLACE_INSTEAD = f"{START_AGAIN} with --procedure in-place"
+
+
+def or_move(way_out: WayOut) -> WayOut:
+    """Return the remedy for a volume or a node, with `--new-volume` as the alternative unless the run is held."""
+    held = way_out.while_held()
+    afterwards = [*way_out.afterwards_parts, f"; {OR_MOVE}"] if way_out.afterwards else OR_MOVE
+    offered = WayOut.of(way_out.sentence_parts, *way_out.typed_commands, afterwards=afterwards)
+    abandon = f"or resolve abandon, and {START_AGAIN} with --new-volume"
+    if_held = [*held.afterwards_parts, f"; {abandon}"] if held.afterwards else abandon
+    return offered.with_hold(sentence=held.sentence_parts, afterwards=if_held)
 
 
 def check_consent(
@@ -48,31 +62,45 @@ def claim_to_bind(
 ) -> Judged[Object | None]:
     """Return the replica's next claim; None, with the refusal, if the replica cannot start on one of the `places`."""
     name = claim["metadata"]["name"]
-    next_claim = _from_template(manifest, replica, name)
+    next_claim = claim_from_template(manifest.stateful_set, replica, name)
     if next_claim is None:
         problem = f"claim {name} has no template, so the StatefulSet would not recreate it"
+    elif not claim["spec"].get("volumeName"):
+        problem = f"claim {name} has no volume yet"
     elif others := [each for each in claims_of(manifest.pods[replica]) if each != name]:
         problem = f"the pod has other claims, too, which may be on the same node: {', '.join(others)}"
     elif not places:
-        problem = "no other node can take the pod"
+        problem = f"no {'' if node.is_ready else 'other '}node can take the pod"
     else:
         return Judged(next_claim, [])
     return Judged(None, [_refuse(replica, claim, node, problem)])
 
 
 def check_new_volume(
-    replica: str, claim: Object, node: ReplicaNode, places: list[Object], storage: NewStorage
+    replica: str,
+    claim: Object,
+    node: ReplicaNode,
+    places: list[Object],
+    storage: NewStorage,
+    *,
+    is_tried: bool = False,
 ) -> Judged[Placement]:
-    """Check that the replica's next claim can get a volume on a node in `places`."""
+    """Check that the replica's next claim can get a volume on a node in `places`, as far as that can be predicted."""
     binding = _after_others(storage.binding, storage.earlier) if storage.earlier else storage.binding
-    if binding.problem:
+    has_other_class = bool(storage.assumed_class) and not _is_default(storage.storage_class)
+    if binding.problem and not (is_tried and has_other_class and storage.storage_class):
         return Judged(Placement(), [_refuse(replica, claim, node, binding.problem)])
-    placement = Placement(volume_to_leave=claim["spec"]["volumeName"], free_volumes=binding.volumes)
+    placement = Placement(
+        volume_to_leave=claim["spec"]["volumeName"],
+        trial_claim=trial_claim_name(claim["metadata"]["name"]) if is_tried else "",
+        places=places,
+        free_volumes=binding.volumes,
+    )
     where = ", ".join(place["metadata"]["name"] for place in places[:NODES_SHOWN])
     evidence = _only_there(replica, claim, node)
     evidence += f"; that volume is kept, and the replica gets a new volume (possible nodes: {where})"
     doubt = binding.doubt
-    if storage.assumed_class and not _is_default(storage.storage_class):
+    if has_other_class:
         doubt = (
             "the new claim gets the default StorageClass, but only the old claim's class"
             f" {storage.assumed_class} was checked"
@@ -82,10 +110,14 @@ def check_new_volume(
     way_out = (
         "if the pod cannot use the new volume, the run holds after the removal, with the scheduler's reason"
     )
+    if is_tried:
+        way_out = "if the pod cannot use the new volume, the run rolls back before the removal"
     return Judged(placement, [Check.warn(NAME, [evidence, doubt], way_out)])
 
 
 def _only_there(replica: str, claim: Object, node: ReplicaNode) -> str:
+    if node.is_ready:
+        return f"{replica} is to leave PersistentVolume {claim['spec'].get('volumeName')} on {node.name}"
     how = "was deleted" if is_deleted(node.found) else "is not Ready"
     return (
         f"only {node.name}, which {how}, can use PersistentVolume {claim['spec']['volumeName']} of {replica}"
@@ -94,6 +126,8 @@ def _only_there(replica: str, claim: Object, node: ReplicaNode) -> str:
 
 def _refuse(replica: str, claim: Object, node: ReplicaNode, problem: str) -> Check:
     way_out = f"fix this problem, or bring {node.name} back"
+    if node.is_ready:
+        way_out = "fix this problem, or leave the member on its volume"
     return Check.refuse(NAME, f"{_only_there(replica, claim, node)}, and {problem}", way_out)
 
 
@@ -101,15 +135,6 @@ def claim_being_left(resumption: Resumption) -> str:
     """Return the UID of the claim that an earlier `--new-volume` run was about to delete; empty if there is none."""
     target = resumption.unfinished.target if resumption.is_removed else None
     return target.claim_uid if target and target.volume_to_leave else ""
-
-
-def _from_template(manifest: Manifest, replica: str, name: str) -> Object | None:
-    """Return the claim that the StatefulSet controller will create; None if the old claim has no template."""
-    for template in manifest.stateful_set["spec"].get("volumeClaimTemplates") or []:
-        if name == f"{template['metadata']['name']}-{replica}":
-            metadata = {**template["metadata"], "name": name, "namespace": manifest.namespace}
-            return {"metadata": metadata, "spec": template["spec"]}
-    return None
 
 
 def _is_default(storage_class: Object | None) -> bool:

@@ -27,6 +27,7 @@ from replace_etcd.models.plan import Check, Verdict, introduced
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.models.way_out import WayOut
+from replace_etcd.preflight.storage.new_volume import or_move
 
 WIPE = "trial of the wipe"
 FILES = "files that are not etcd's"
@@ -72,7 +73,14 @@ def _failed_trial(target: ReplacementTarget, answer: CommandResult) -> Check:
         NOT_DELETABLE: "make the volume writable, and let the user of etcd's pods delete these files",
     }
     sentence = ways_out.get(answer.exit_code, "make the data directory a plain directory of the volume")
-    return Check.refuse(WIPE, evidence, WayOut.of(sentence).then_start_again())
+    way_out = WayOut.of(sentence).then_start_again()
+    may_move = answer.exit_code == NOT_DELETABLE and _can_move(target)
+    return Check.refuse(WIPE, evidence, or_move(way_out) if may_move else way_out)
+
+
+def _can_move(target: ReplacementTarget) -> bool:
+    """Whether a new volume is a way out: the volume that is checked is a claim's, and is not itself on trial."""
+    return target.claim not in ("", target.trial_claim)
 
 
 def _passed_trial(target: ReplacementTarget, contents: VolumeContents) -> Check:
@@ -129,6 +137,7 @@ def check_room(target: ReplacementTarget, contents: VolumeContents) -> Check:
         evidence += f"; these files stay on the volume: {contents.staying}"
     expand = f"expand claim {target.claim}, or " if target.claim else ""
     way_out = WayOut.of(f"{expand}move other files off the volume").then_start_again()
+    way_out = or_move(way_out) if _can_move(target) else way_out
     return Check.of(ROOM, Verdict.WARN if target.is_removed else Verdict.REFUSE, evidence, way_out)
 
 

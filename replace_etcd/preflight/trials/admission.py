@@ -38,7 +38,7 @@ async def admit_own_pods(
     def is_excused(refusal: str) -> bool:
         return procedure.excuses_refusal(refusal, failed_pod)
 
-    for arrangement in (PREFERRED, LAST) if target.has_one_pod else (PREFERRED,):
+    for arrangement in (PREFERRED, LAST) if target.learner_pod_comes_first else (PREFERRED,):
         pods = partial(_pods_of_run, attempt.settings, manifest, arrangement, joins_only=joins_only)
         admitted, refusal = await with_smallest_resources(attempt, manifest, target, pods, is_excused)
         if not refusal:
@@ -79,11 +79,12 @@ def _pods_of_run(
 ) -> list[Object]:
     """Return the manifests of the Pods that the steps create. The preflight's optional trial Pod is not included."""
     pods = []
-    if target.has_one_pod:
+    if target.learner_pod_comes_first:  # on a new volume, that Pod starts only after the removal
         own = new_pod(manifest.stateful_set, target.replica)
         held = manifest.pods[target.replica] | {"status": {"phase": "Failed"}}
-        pods.append(GatedPod(own, held, target, settings, "dry-run", 0).manifests()[arrangement])
-    elif not joins_only:
+        on_own_claim = target.model_copy(update={"volume_to_leave": ""})
+        pods.append(GatedPod(own, held, on_own_claim, settings, "dry-run", 0).manifests()[arrangement])
+    if not (target.has_one_pod or joins_only):
         pods.append(utility_pod(target, settings, "dry-run", 0))
     if target.client_secret:
         pods.append(client_pod(target, settings, {"metadata": {"name": settings.record, "uid": "dry-run"}}))

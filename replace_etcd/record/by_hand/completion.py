@@ -16,6 +16,7 @@ from replace_etcd.kubernetes.pods.utility_pod import CONTAINER, data_directory, 
 from replace_etcd.models.in_words import in_words
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.variants import ON_DELETE
+from replace_etcd.record.by_hand import next_volume
 from replace_etcd.record.by_hand.names import as_printed, pods
 from replace_etcd.record.by_hand.shell import Step, as_json, command_line, fed, quote
 from replace_etcd.record.by_hand.steps import Steps
@@ -132,8 +133,8 @@ class Completion(Steps):
     def empty_directory(self) -> list[Step]:
         """Return the steps that cordon the node, create the utility Pod and wipe the data directory.
 
-        They act only while no survivor lists a member with the replica's name or peer URL. If the volume is on a dead
-        node, the steps leave that volume behind instead of wiping it.
+        They act only while no survivor lists a member with the replica's name or peer URL. If the replica gets a new
+        volume, the steps leave the old volume behind instead of wiping it.
         """
         if self.target.volume_to_leave:
             return [self.delete_utility_pod(), self._leave_volume()]
@@ -150,6 +151,7 @@ class Completion(Steps):
             f"kubectl annotate pv {volume} {kept_for} --overwrite",
             f"kubectl patch pv {volume} --type=merge -p {retain}",
             f"""[ "$(field pv {volume} '{{.spec.persistentVolumeReclaimPolicy}}')" = {RETAIN} ]""",
+            *next_volume.pass_on(self),
             f"{self.kubectl} delete pvc {claim} --wait=false",
             f"{self.kubectl} delete pod {self.replica} --ignore-not-found --force --grace-period=0",
         ]
@@ -158,8 +160,7 @@ class Completion(Steps):
         return Step(
             f"Keep PersistentVolume {target.volume_to_leave}, and let {target.replica} start on a new volume.",
             [f"{is_new} || {{\n  " + " &&\n  ".join(chain) + f"\n}} ||\n  stop {quote(why)}"],
-            explanation=f"{UNLESS_LISTED} Only {target.node} can use that volume, and somebody has confirmed that this"
-            " machine is off.",
+            explanation=f"{UNLESS_LISTED} The old pod is deleted by force, because its member is removed.",
             only_if="absent",
         )
 

@@ -5,6 +5,7 @@ from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
 from replace_etcd.models.phase import PAST_THE_REMOVAL, Phase
 from replace_etcd.models.record import Record
 from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.record.by_hand import next_volume
 from replace_etcd.record.by_hand.shell import Step, as_json, command_line, quote
 from replace_etcd.record.by_hand.steps import Steps
 from replace_etcd.settings import Settings
@@ -59,5 +60,5 @@ class InPlace(Steps):
                 *(["wait_until healthy"] if is_removed else []),
             ],
         )
-        last = [*self.restore_service(), *self.end(replaced=is_removed)]
+        last = [*next_volume.discard(self), *self.restore_service(), *self.end(replaced=is_removed)]
         return [names, *others, check, take_over, self.delete_utility_pod(), release, *last]

@@ -3,6 +3,7 @@
 from replace_etcd.models.phase import PAST_THE_REMOVAL, REJOINED, Phase
 from replace_etcd.models.record import Record
 from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.record.by_hand import next_volume
 from replace_etcd.record.by_hand.completion import Completion, CompletionByImage
 from replace_etcd.record.by_hand.rollback import Rollback
 from replace_etcd.record.by_hand.shell import Step
@@ -78,6 +79,8 @@ def _completion(target: ReplacementTarget | None) -> type[Completion]:
 def _roll_back(steps: Rollback) -> list[Step]:
     """Return the steps of a rollback, in the order of the compensations (docs/contract.md, Stop and resume, 2)."""
     may_have_existing = steps.target.joining.edits_flag and steps.target.data_volume.follows_replica
+    if steps.target.leaves_ready_node and steps.target.flag.original == steps.target.flag.existing:
+        may_have_existing = False  # the pod has always had that flag, and its member may be healthy
     return [
         *steps.begin(),
         steps.check_member_is_listed(),
@@ -85,6 +88,7 @@ def _roll_back(steps: Rollback) -> list[Step]:
         steps.restore_template(),
         *([steps.restore_pod()] if may_have_existing else []),
         steps.delete_utility_pod(),
+        *next_volume.discard(steps),
         steps.free_node(),
         *steps.restore_service(),
         *steps.end(replaced=False),

@@ -147,6 +147,18 @@ class ModelBackend(Backend, Generic[C]):
                 node = await user_cluster.let_node_die(self.kube, cluster.namespace, lost_disk=lost_disk)
         return FailedModelCluster(self.kube, cluster, node)
 
+    async def cluster_with_spare_disk(self, pod_management: str) -> FailedModelCluster:
+        """Return a healthy user cluster whose second member is the leader, and could move to a free volume."""
+        async with self._made_at_once:
+            cluster = await self.make(pod_management)
+            node = await user_cluster.add_spare_disk(self.kube, cluster.namespace)
+            (mover,) = (member.id for member in await cluster.members() if member.name == FAILED)
+            answers = [
+                await cluster.ctl(name, ["move-leader", mover]) for name in REPLICAS
+            ]  # only the leader can
+            assert any(answer.exit_code == 0 for answer in answers), answers
+        return FailedModelCluster(self.kube, cluster, node)
+
     def give_back(self, cluster: FailedCluster, pod_management: str) -> None:
         """Keep a user cluster for the next scenario."""
         self._free[pod_management].append(self.nodes.clusters[cluster.namespace])

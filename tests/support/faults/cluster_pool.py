@@ -53,6 +53,9 @@ class ClusterPool(Protocol):
     ) -> FailedCluster:
         """Return a user cluster with a failed member; optionally with an alarm, a dead node or a lost disk."""
 
+    async def cluster_with_spare_disk(self, pod_management: str) -> FailedCluster:
+        """Return a healthy user cluster whose second member is the leader, and could move to a free volume."""
+
     def give_back(self, cluster: FailedCluster, pod_management: str) -> None:
         """Return a user cluster that the scenario left intact, for reuse."""
 

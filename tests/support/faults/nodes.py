@@ -31,6 +31,7 @@ from replace_etcd.kubernetes.pods import gate
 from replace_etcd.kubernetes.pods.gated_pod import END_UTILITY_CONTAINER
 from replace_etcd.kubernetes.pods.utility_pod import CONTAINER as UTILITY_CONTAINER
 from replace_etcd.kubernetes.pods.volume_contents import CONTENTS
+from replace_etcd.kubernetes.pods.volume_trial import is_of_volume_trial
 from replace_etcd.kubernetes.pods.wipe import DELETE_OLD_DATA
 from tests.support.faults import etcdctl
 from tests.support.faults.etcdctl import Answer, UnknownCommand
@@ -507,8 +508,12 @@ class Nodes(Generic[C]):
         """Run a script of the utility Pod, with the pod's paths mapped to local directories."""
         scratch = self._root / "pods" / running.uid
         (scratch / ".utility").mkdir(parents=True, exist_ok=True)
+        volume = cluster.disks.path(FAILED)
+        if is_of_volume_trial(running.pod):
+            volume = scratch / "new-volume"
+            volume.mkdir(exist_ok=True)
         places = {
-            DATA_DIRECTORY: str(cluster.disks.path(FAILED)),
+            DATA_DIRECTORY: str(volume),
             CERTIFICATES: str(self._certificates),
             SCRATCH: str(scratch),
         }

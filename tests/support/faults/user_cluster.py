@@ -16,6 +16,7 @@ from lab.fixture.names import CONTAINER, DISRUPTION_BUDGET, REPLICAS, SECRET, ST
 from lab.kube_client import Json, KubeClient
 from lab.nodes.node_object import node as node_object
 from lab.nodes.node_object import status as node_status
+from replace_etcd.kubernetes.placement.storage import trial_claim_name
 from replace_etcd.models.record import Record
 from tests.support.faults.judge import ClusterState, Listed, Pod
 
@@ -46,12 +47,21 @@ def node_with_spare_disk(namespace: str) -> str:
     return f"{namespace}.spare"
 
 
+async def add_spare_disk(client: KubeClient, namespace: str) -> str:
+    """Create a node with a free volume for this user cluster; return that node."""
+    node = node_with_spare_disk(namespace)
+    await make_node(client, node, **{CLUSTER_NAME: namespace})
+    await client.create("persistentvolumes", _disk(f"{namespace}.spare", [node], namespace))
+    return node
+
+
 async def let_node_die(client: KubeClient, namespace: str, *, lost_disk: bool = False) -> str:
     """Make the failed replica's node stop reporting; return the node to which the replica can move."""
-    other = node_with_spare_disk(namespace) if lost_disk else other_node_of(namespace)
-    await make_node(client, other, **{CLUSTER_NAME: namespace})
     if lost_disk:
-        await client.create("persistentvolumes", _disk(f"{namespace}.spare", [other], namespace))
+        other = await add_spare_disk(client, namespace)
+    else:
+        other = other_node_of(namespace)
+        await make_node(client, other, **{CLUSTER_NAME: namespace})
     name = node_of(namespace, FAILED)
     status = (await client.get("nodes", name))["status"]
     silent = [c | {"status": "Unknown"} if c["type"] == "Ready" else c for c in status["conditions"]]
@@ -168,6 +178,14 @@ async def read_cluster_state(
         client.get("nodes", node_name),
         client.find("configmaps", RECORD, namespace),
     )
+    trial = trial_claim_name(claim_of(FAILED))
+    claim, spare = await asyncio.gather(
+        client.find("persistentvolumeclaims", trial, namespace),
+        client.find("persistentvolumes", f"{namespace}.spare"),
+    )
+    of_trial = [f"claim: {trial}"] if claim else []
+    if spare and (spare["spec"].get("claimRef") or {}).get("name") == trial:
+        of_trial.append(f"spare volume: {trial}")
     found = [("node", node), ("StatefulSet", stateful_set), ("budget", budget or {"metadata": {}})]
     return ClusterState(
         budget=budget["spec"] if budget else None,
@@ -182,7 +200,7 @@ async def read_cluster_state(
         unschedulable=bool(node["spec"].get("unschedulable")),
         members=tuple(members),
         on_disk=frozenset(on_disk),
-        marks=tuple(sorted(f"{what}: {key}" for what, obj in found for key in _marks(obj))),
+        marks=(*sorted(f"{what}: {key}" for what, obj in found for key in _marks(obj)), *of_trial),
         utility_pods=tuple(p["metadata"]["name"] for p in pods if p["metadata"]["name"].startswith(UTILITY)),
         held=tuple(
             p["metadata"]["name"]

@@ -12,6 +12,7 @@ from replace_etcd.observation.value import Logs, MajorityView, MemberEvidence, N
 from tests.unit.diagnosis import examples as ex
 
 ACCESS = EtcdctlAccess(endpoint="http://127.0.0.1:2379", cacert="", cert="", key="")
+SLOW = ex.line("warn", "slow fdatasync", caller="wal/wal.go:805") * 3
 SERVING = ("healthy", "lags", "differs", "learner")
 OUTSIDE = {"cut off": Relation.BEHIND, "own cluster": Relation.BEHIND, "own data": Relation.ANOTHER}
 DOWN = {
@@ -90,3 +91,10 @@ def observation(fates, beyond=None, alarm=None):
     }
     alarms = [Alarm(member_id=alarm[0], alarm=alarm[1])] if alarm else []
     return replace(observed, former=former, majority=MajorityView(listed, alarms, hashes))
+
+
+def with_member(fates, **evidence):
+    """The same, with other evidence about etcd-1."""
+    observed = observation(fates)
+    members = [replace(each, **evidence) if each.name == "etcd-1" else each for each in observed.members]
+    return replace(observed, members=members)

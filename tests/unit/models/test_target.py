@@ -101,6 +101,9 @@ def test_the_example_with_every_field_is_complete() -> None:
         "pod_volume",
         "pod_labels",
         "source",
+        "trial_claim",
+        "moves_on_request",
+        "has_moved",
         *ProcedurePart.model_fields,
     }
     assert {*EVERY_FIELD, *later} == set(ReplacementTarget.model_fields)

@@ -24,7 +24,7 @@ from replace_etcd.preflight.facts import (
     Resumption,
     Volume,
 )
-from replace_etcd.preflight.stages.old_pod import examine_new_volume
+from replace_etcd.preflight.stages.new_volume import examine_new_volume
 from replace_etcd.preflight.stages.site import Site
 from replace_etcd.preflight.storage.new_volume import claim_being_left
 from tests.support.planning import resumed
@@ -33,7 +33,11 @@ from tests.support.script import TARGET
 from tests.support.scripted_etcd import ScriptedEtcd
 
 CLAIM = "data-kube-etcd-1"
-PLACE: Object = {"metadata": {"name": "node-3", "labels": {"kubernetes.io/hostname": "node-3"}}, "spec": {}}
+PLACE: Object = {
+    "metadata": {"name": "node-3", "labels": {"kubernetes.io/hostname": "node-3"}},
+    "spec": {},
+    "status": {"conditions": [{"type": "Ready", "status": "True"}]},
+}
 
 
 def disk(host: str, size: str = "10Gi", **spec: object) -> Object:
@@ -59,10 +63,10 @@ class LostVolume:
     async def examine(self, places: list[Object], resumption: Resumption | None = None) -> Judged[Placement]:
         request = ReplacementRequest(user_cluster="user-cluster-1", new_volume=self.consent)
         node = ReplicaNode({"metadata": {"name": "node-2"}}, is_ready=False)
-        site = Site(Surroundings(), Volume(claim=self.claim), CertificateMounts(), node)
+        site = Site(Surroundings(nodes=places), Volume(claim=self.claim), CertificateMounts(), node)
         attempt = Attempt(self.cluster.tools(), request)
         return await examine_new_volume(
-            attempt, self.manifest, "kube-etcd-1", resumption or Resumption(), site, places=places
+            attempt, self.manifest, "kube-etcd-1", resumption or Resumption(), site
         )
 
 
@@ -77,9 +81,21 @@ def lost(
     }
     wanted = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "10Gi"}}}
     templates = [{"metadata": {"name": template}, "spec": {**wanted, "storageClassName": "local"}}]
-    stateful_set = {"metadata": {"namespace": "user-cluster-1"}, "spec": {"volumeClaimTemplates": templates}}
+    stateful_set = {
+        "metadata": {"namespace": "user-cluster-1"},
+        "status": {"updateRevision": "a"},
+        "spec": {"volumeClaimTemplates": templates},
+    }
     volumes = [{"name": "data", "persistentVolumeClaim": {"claimName": CLAIM}}]
-    manifest = Manifest(stateful_set, pods={"kube-etcd-1": {"spec": {"volumes": volumes}}})
+    manifest = Manifest(
+        stateful_set,
+        pods={
+            "kube-etcd-1": {
+                "metadata": {"name": "kube-etcd-1", "labels": {"controller-revision-hash": "a"}},
+                "spec": {"volumes": volumes},
+            }
+        },
+    )
     return LostVolume(
         etcd, manifest, {"metadata": {"name": CLAIM, "uid": "old"}, "spec": {"volumeName": "pv"}}, consent
     )

@@ -1,0 +1,200 @@
+"""The steps of `--new-volume` before the removal: try the member's next volume, and move the leadership away.
+
+The member's own pod and its volume are not touched, so a rollback has only the trial to delete.
+"""
+
+from activities import Activities
+from replace_etcd.cluster import CLAIM, NODE, POD, VOLUME, Object
+from replace_etcd.errors import Forbidden, Invalid, NoProgress, NotYet, PreconditionFailed, ReplacementError
+from replace_etcd.etcd.client import output_of
+from replace_etcd.kubernetes.edits.stateful_set import read_stateful_set
+from replace_etcd.kubernetes.placement.resources import has_ended
+from replace_etcd.kubernetes.placement.scheduling import volume_fits
+from replace_etcd.kubernetes.pods import trial_pod
+from replace_etcd.kubernetes.pods.new_pod import as_admitted, new_pod
+from replace_etcd.kubernetes.pods.next_volume import NextVolume
+from replace_etcd.kubernetes.pods.places import places_for
+from replace_etcd.kubernetes.pods.utility_pod import has_started, obstacle_of
+from replace_etcd.kubernetes.pods.volume_trial import (
+    claim_from_template,
+    on_trial_claim,
+    trial_claim,
+    volume_trial_pod,
+)
+from replace_etcd.models.failure import Failure
+from replace_etcd.models.plan import Verdict
+from replace_etcd.models.steps import StepInput, StepResult
+from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.models.way_out import WayOut
+from replace_etcd.preflight.storage.new_volume import IN_PLACE_INSTEAD
+from replace_etcd.preflight.trials.pods import try_images
+from replace_etcd.preflight.trials.volume import try_volume
+from replace_etcd.record.fence import fenced
+from replace_etcd.runs.situations import failure_of_checks
+from replace_etcd.runtime.gather import gather
+from replace_etcd.step import FIRST, report_progress, step
+
+MOUNTED_SECONDS = 90.0
+NO_ROOM = ("Insufficient ", "didn't have free ports")
+"""The scheduler's words if a node lacks what the old pod has on it."""
+
+
+class NewVolumeActivities(Activities):
+    """Steps that prepare a member's move to a new volume."""
+
+    @step(
+        "try a new volume for {target.replica}",
+        attempt=300,
+        total=400,
+        waits=True,
+        interruptible=True,
+        undo=("discard_new_volume",),
+    )
+    async def try_new_volume(self, input: StepInput) -> StepResult:
+        """Bind or provision the member's next volume, mount it where the member may run, and write to it.
+
+        Idempotent: the claim and the Pod have fixed names and a label, so a retry or a later run adopts them. The Pod
+        stays until the volume is passed on, and so keeps the node's room for the member.
+        """
+        target = input.target
+        cluster = self._tools.cluster
+        async with fenced(self._tools, input) as attempt:
+            trial = NextVolume(self._tools, attempt, target)
+            stateful_set = await read_stateful_set(self._tools, target)
+            planned = new_pod(stateful_set, target.replica)
+            admitted, nodes, pods = await gather(
+                as_admitted(cluster, planned), cluster.find(NODE), cluster.find(POD, target.user_cluster)
+            )
+            places = places_for(admitted, nodes, pods)
+            own_claim = claim_from_template(stateful_set, target.replica, target.claim)
+            if not places or own_claim is None:
+                raise _unusable(target, Failure(cause=f"no node can take {target.replica} with a new claim"))
+
+            await self._delete_broken(trial)
+            await trial.borrow_reserved()
+            await trial.create(CLAIM, trial_claim(own_claim, target, self._tools.settings))
+            pod = await self._mount(trial, planned, places)
+            claim = await trial.claim()
+            volume = await cluster.get(VOLUME, claim["spec"]["volumeName"]) if claim else None
+            if claim is None or volume is None:
+                raise NotYet(f"somebody has deleted claim {target.trial_claim} or its volume")
+
+            node = pod["spec"]["nodeName"]
+            _runbook_must_keep_pod_off(target, volume, places)
+            await self._must_take_member(target, pod, volume)
+            owner = trial_pod.owner_of_trial(target.trial_claim, claim["metadata"]["uid"], "", "")
+            fields = {name: value for name, value in target if name != "user_cluster"}
+            if problems := await try_images(self._tools, planned, fields, node, owner):
+                raise _unusable(
+                    target, Failure.of(*problems).prefixed(f"the template does not start on {node}")
+                )
+        return StepResult(note=f"PersistentVolume {volume['metadata']['name']} is mounted on {node}")
+
+    @step(
+        "delete the trial of the new volume",
+        attempt=200,
+        total=900,
+        waits=True,
+        gives_back=True,
+        priority=FIRST,
+    )
+    async def discard_new_volume(self, input: StepInput) -> StepResult:
+        """Undo `try_new_volume`. Done if no Pod, claim or PersistentVolume has the trial's names."""
+        async with fenced(self._tools, input) as attempt:
+            freed = await NextVolume(self._tools, attempt, input.target).discard()
+        return StepResult(note=f"PersistentVolume {', '.join(freed)} is free again" if freed else "")
+
+    @step("move the leadership away from {target.replica}", attempt=60, total=300)
+    async def move_leadership(self, input: StepInput) -> StepResult:
+        """Make a survivor the leader, because the removal of a leader stalls writes. Done if a survivor leads."""
+        target = input.target
+        async with fenced(self._tools, input) as attempt:
+            await self._survivors.must_be_healthy(target)
+            status = await self._survivors.status_by_any(target)
+            if status.leader_id != target.member_id:
+                return StepResult(note=f"{target.replica} is not the leader")
+            await attempt.check_before_change()
+            answer = await self._survivors.run(target, target.replica, ["move-leader", status.member_id])
+            output_of("etcdctl move-leader", answer)
+        return StepResult(note=f"the leader is {status.member_id}")
+
+    async def _delete_broken(self, trial: NextVolume) -> None:
+        """Delete what an interrupted run has left of a trial, unless that trial still has its volume."""
+        claim = await trial.claim()
+        bound = claim["spec"].get("volumeName") if claim else None
+        volume = await self._tools.cluster.get(VOLUME, bound) if bound else None
+        user = (volume["spec"].get("claimRef") or {}).get("uid") if volume else None
+        if claim and (
+            "deletionTimestamp" in claim["metadata"] or (bound and user != claim["metadata"]["uid"])
+        ):
+            await trial.discard()
+        pod = await trial.pod()
+        if pod and (claim is None or has_ended(pod) or "deletionTimestamp" in pod["metadata"]):
+            await trial.delete_pod()
+
+    async def _mount(self, trial: NextVolume, own: Object, places: list[Object]) -> Object:
+        """Return the trial's Pod once it runs. On the old node it takes no room, because the old pod has that room."""
+        target = trial.target
+        settings = self._tools.settings
+        old_node = [node for node in places if node["metadata"]["name"] == target.node]
+        try:
+            manifest = volume_trial_pod(own, target, settings, places, takes_room=places != old_node)
+            pod = await trial.create(POD, manifest)
+        except (Forbidden, Invalid):  # a quota may have room for the member's requests only once
+            pod = await trial.create(POD, volume_trial_pod(own, target, settings, places, takes_room=False))
+        pod = await self._until_started(pod, unless_no_room=bool(old_node))
+        if not has_started(pod):
+            await trial.delete_pod()
+            pod = await trial.create(POD, volume_trial_pod(own, target, settings, old_node, takes_room=False))
+            pod = await self._until_started(pod, unless_no_room=False)
+        return pod
+
+    async def _until_started(self, pod: Object, *, unless_no_room: bool) -> Object:
+        cluster = self._tools.cluster
+        name = pod["metadata"]["name"]
+        namespace = pod["metadata"]["namespace"]
+
+        def is_decided(found: Object | None) -> bool:
+            obstacle = obstacle_of(found)
+            report_progress(Failure.of(f"waiting until pod {name} has mounted the new volume", obstacle))
+            has_no_room = any(words in obstacle.said for words in NO_ROOM)
+            return found is None or has_started(found) or (unless_no_room and has_no_room)
+
+        try:
+            found = await cluster.wait_for(
+                POD, name, namespace, is_decided, seconds=MOUNTED_SECONDS, after=pod
+            )
+        except NotYet as error:
+            obstacle = obstacle_of(await cluster.get(POD, name, namespace))
+            raise NotYet(Failure.of(f"pod {name} has not mounted a new volume", obstacle)) from error
+        if found is None:
+            raise NotYet(f"somebody has deleted pod {name}")
+        return found
+
+    async def _must_take_member(self, target: ReplacementTarget, pod: Object, volume: Object) -> None:
+        """Fail unless the volume is writable, has room for the database, and has no data on which etcd would start."""
+        found = await try_volume(self._tools.cluster, on_trial_claim(target), pod, trial_pod.RUN)
+        name = f"the new PersistentVolume {volume['metadata']['name']}"
+        if refusals := [check for check in found.checks if check.verdict is Verdict.REFUSE]:
+            raise _unusable(target, failure_of_checks(refusals).prefixed(f"{name} is not usable"))
+        if found.member_inode:
+            remedy = WayOut.of("empty that volume if nobody needs its data, or provide another one")
+            failure = Failure(
+                cause=f"{name} has the data of an etcd member", remedies=[remedy.then_start_again()]
+            )
+            raise _unusable(target, failure)
+
+
+def _runbook_must_keep_pod_off(target: ReplacementTarget, volume: Object, places: list[Object]) -> None:
+    """The runbook cordons one node while it empties the new volume, so no other node may be able to mount it."""
+    users = [node["metadata"]["name"] for node in places if volume_fits(volume, node)]
+    if target.procedure.cordons_node and len(users) > 1 and not target.is_removed:
+        raise PreconditionFailed(
+            f"the new volume can be used on {', '.join(users)}, so the runbook's cordon would not keep the pod off it",
+            remedies=[WayOut.of(IN_PLACE_INSTEAD)],
+        )
+
+
+def _unusable(target: ReplacementTarget, failure: Failure) -> ReplacementError:
+    """Return the error that no retry follows: after the removal, only `NoProgress` is such an error."""
+    return (NoProgress if target.is_removed else PreconditionFailed)(failure)

@@ -1,0 +1,61 @@
+"""Says when a member cannot or should not stay on its volume, and offers `--new-volume` beside the repair. No I/O."""
+
+from collections.abc import Mapping
+
+from replace_etcd.diagnosis.doubts import has_slow_disk
+from replace_etcd.kubernetes.placement.scheduling import untolerated_taints
+from replace_etcd.kubernetes.pods.member_pods import claim_names
+from replace_etcd.models.commands import ours
+from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis
+from replace_etcd.models.way_out import WayOut
+from replace_etcd.observation.value import MemberEvidence, Observation
+
+OF_THE_PLACE = (Cause.UNSCHEDULABLE, Cause.REJECTED_BY_NODE, Cause.VOLUME, Cause.VOLUME_FULL)
+"""The causes that lie in the member's volume, or in the node to which that volume binds the member."""
+OF_A_SLOW_DISK = (Cause.HANGS, Cause.PROBE, Cause.BUSY, Cause.STARTING, Cause.NETWORK)
+"""The causes as which a disk shows that is too slow for etcd to answer, to start, or to keep up with its peers."""
+
+
+def is_cured_by_move(member: MemberEvidence, cause: Cause | None) -> bool:
+    """Whether the member has failed for a cause that another volume, perhaps on another node, does not have."""
+    return cause in OF_THE_PLACE or (cause in OF_A_SLOW_DISK and has_slow_disk(member))
+
+
+def with_offer(
+    way_out: WayOut, observed: Observation, diagnosis: EtcdDiagnosis, which: Mapping[str, str]
+) -> WayOut:
+    """Add the command that moves the only member that has a problem. `which` names this etcd to a command."""
+    troubled = [*(each.pod for each in diagnosis.failed), *(each.pod for each in diagnosis.doubts)]
+    if len(troubled) != 1 or diagnosis.problem or diagnosis.cure in (Cure.RESTORE, Cure.UNKNOWN):
+        return way_out
+    member = observed.member(troubled[0])
+    is_busy = observed.unfinished_replacement or observed.unfinished_recovery
+    if is_busy or observed.voters < 3 or not claim_names(observed.stateful_set, member.name):
+        return way_out
+    failed = diagnosis.of(member.name)
+    if is_cured_by_move(member, failed.cause) if failed else has_slow_disk(member):
+        alternative = "or"
+    elif failed and failed.cause.cure is Cure.REPLACE and (taints := _blocking_taints(member)):
+        alternative = (
+            f"but no new pod can start on its node, which has the taint {taints}: remove the taint first, or"
+        )
+    else:
+        return way_out
+    command = ours("start", **which, replica=member.name, new_volume=True)
+    before = [*way_out.afterwards_parts, "; "] if way_out.afterwards else []
+    offer = [*before, f"{alternative} move {member.name} to a new volume, and keep the old one: ", command]
+    return WayOut.of(way_out.sentence_parts, *way_out.typed_commands, afterwards=offer)
+
+
+def _blocking_taints(member: MemberEvidence) -> str:
+    """Return the taints of the member's Ready node for whose keys its pod has no toleration."""
+    if member.pod is None or member.node is None or not member.node.is_ready:
+        return ""
+    values = {each.get("key"): each.get("value") for each in member.pod["spec"].get("tolerations") or []}
+    pairs = [taint.rsplit(":", 1) for taint in member.node.taints]
+    node = {
+        "spec": {
+            "taints": [{"key": key, "effect": effect, "value": values.get(key)} for key, effect in pairs]
+        }
+    }
+    return ", ".join(f"{each['key']}:{each['effect']}" for each in untolerated_taints(member.pod, node))

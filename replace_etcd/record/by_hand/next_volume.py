@@ -1,0 +1,69 @@
+"""The manual counterpart of `kubernetes/pods/next_volume.py`: pass the trial's volume on, or give that volume back."""
+
+from replace_etcd.kubernetes.pods.next_volume import WAS_RESERVED
+from replace_etcd.kubernetes.pods.volume_trial import volume_trial_name
+from replace_etcd.record.by_hand.shell import Step, as_json, quote
+from replace_etcd.record.by_hand.steps import Steps
+
+UID = """$(field pv "$volume" '{.spec.claimRef.uid}')"""
+
+
+def pass_on(steps: Steps) -> list[str]:
+    """Return the commands that reserve the trial's volume for the member's next claim, and delete the trial."""
+    target = steps.target
+    if not target.trial_claim:
+        return []
+    reserve = f"{_patch(_reserved_for(target.claim))} || exit"
+    return [f"(\n{_for_each_volume(steps, reserve)}\n)", _delete_pod(steps), _delete_claim(steps)]
+
+
+def discard(steps: Steps) -> list[Step]:
+    """Return the step that deletes the trial, if the run has one."""
+    target = steps.target
+    if not target.trial_claim:
+        return []
+    delete_with_claim = _patch({"spec": {"persistentVolumeReclaimPolicy": "Delete"}})
+    keep = _patch(_reserved_for(target.trial_claim) | {"metadata": {}})
+    prepare = f'uid={UID}\ncase $volume in\n*"${{uid:-/}}"*) {delete_with_claim} ;;\n*) {keep} ;;\nesac'
+    was_reserved = f"""field pv "$volume" '{{.metadata.annotations.{WAS_RESERVED}}}'"""
+    free = (
+        f'[ -z "{UID}" ] || continue\n'
+        f'if [ -n "$({was_reserved})" ]; then\n  {_patch(_reserved_for(target.claim))}\n'
+        f"else\n  {_patch({'spec': {'claimRef': None}})}\nfi"
+    )
+    commands = [
+        _delete_pod(steps),
+        _for_each_volume(steps, prepare),
+        _delete_claim(steps),
+        _for_each_volume(steps, free),
+    ]
+    explanation = (
+        "A volume that was provisioned for the trial is deleted, and any other volume is free again."
+    )
+    return [Step("Delete the trial of the new volume.", commands, explanation=explanation)]
+
+
+def _for_each_volume(steps: Steps, command: str) -> str:
+    """Return a loop over the PersistentVolumes that refer to the trial's claim."""
+    target = steps.target
+    each = '{.spec.claimRef.namespace}/{.spec.claimRef.name} {.metadata.name}{"\\n"}'
+    listed = f"kubectl get pv -o {quote(f'jsonpath={{range .items[*]}}{each}{{end}}')}"
+    own = quote(f"s,^{target.user_cluster}/{target.trial_claim} ,,p")
+    return f"for volume in $({listed} | sed -n {own}); do\n{command}\ndone"
+
+
+def _reserved_for(claim: str) -> dict[str, object]:
+    reference = {"name": claim, "uid": None, "resourceVersion": None}
+    return {"metadata": {"annotations": {WAS_RESERVED: None}}, "spec": {"claimRef": reference}}
+
+
+def _patch(change: dict[str, object]) -> str:
+    return f'kubectl patch pv "$volume" --type=merge -p {as_json(change)}'
+
+
+def _delete_pod(steps: Steps) -> str:
+    return f"{steps.kubectl} delete pod {quote(volume_trial_name(steps.target, steps.settings))} --ignore-not-found"
+
+
+def _delete_claim(steps: Steps) -> str:
+    return f"{steps.kubectl} delete pvc {quote(steps.target.trial_claim)} --ignore-not-found"

@@ -1,0 +1,137 @@
+"""A member moves to a new volume while its node works, on a real API server and real etcd."""
+
+import json
+
+import pytest
+
+from lab.fixture.names import claim_of, volume_of
+from lab.fixture.user_cluster import spare_volume
+from lab.options import LabOptions
+from replace_etcd.cli.commands.lab import ROOM_ELSEWHERE
+from replace_etcd.cluster import CLAIM, NODE, POD, VOLUME
+from replace_etcd.kubernetes.edits.patches import added
+from replace_etcd.kubernetes.placement.storage import KEPT_FOR
+from tests.support.diagnosing import diagnosed_when
+from tests.support.product import NAMESPACE, as_before, nothing_lost, product_in_lab, until
+from tests.support.replay import replay
+
+pytestmark = pytest.mark.timeout(600)
+MOVER, OWN_NODE = "kube-etcd-1", "node-2"
+OLD, SPARE = volume_of(MOVER), volume_of("spare")
+DELETE_WITH_CLAIM = [added("/spec/persistentVolumeReclaimPolicy", "Delete")]
+
+
+async def storage(product):
+    """Every claim's UID, and the claim, the policy and the annotations of ours of every volume."""
+    claims = await product.cluster.find(CLAIM, NAMESPACE)
+    return {each["metadata"]["name"]: each["metadata"]["uid"] for each in claims} | {
+        each["metadata"]["name"]: (
+            each["spec"].get("claimRef"),
+            each["spec"]["persistentVolumeReclaimPolicy"],
+            [key for key in each["metadata"].get("annotations", {}) if key.startswith("replace-etcd/")],
+        )
+        for each in await product.cluster.find(VOLUME)
+    }
+
+
+async def spare_is_available(product):
+    async def is_available():
+        return (await product.cluster.get(VOLUME, SPARE))["status"]["phase"] == "Available"
+
+    await until(is_available)
+
+
+async def has_moved(product, result, node):
+    """Assert that the member runs on the spare volume, and that only its old volume is left."""
+    assert result.outcome == "replaced", result.reason
+    report = await product.judgement()
+    nothing_lost(report)
+    assert [member.healthy and not member.learner for member in report.members] == [True] * 3
+    claims = {
+        each["metadata"]["name"]: each["spec"]["volumeName"]
+        for each in await product.cluster.find(CLAIM, NAMESPACE)
+    }
+    assert (len(claims), claims[claim_of(MOVER)]) == (3, SPARE)
+    assert (await product.cluster.get(POD, MOVER, NAMESPACE))["spec"]["nodeName"] == node
+    old = await product.cluster.get(VOLUME, OLD)
+    assert (old["status"]["phase"], old["spec"]["persistentVolumeReclaimPolicy"]) == ("Released", "Retain")
+    assert "its reclaim policy was Delete" in old["metadata"]["annotations"][KEPT_FOR]
+    assert result.left == [f"PersistentVolume {OLD} on {OWN_NODE} is kept, with the old data"]
+    return report
+
+
+@pytest.mark.parametrize(
+    "procedure",
+    [
+        pytest.param("in-place", marks=pytest.mark.tier("ci")),
+        pytest.param("runbook", marks=pytest.mark.tier("all")),
+    ],
+)
+async def test_healthy_leader_moves_on_request_and_a_rollback_leaves_it_alone(tmp_path, procedure):
+    """With OrderedReady and a required anti-affinity, which leaves the member only the node of its old pod."""
+    snapshots = tmp_path / "snapshots"
+    snapshots.mkdir()
+    move = {"failed_replica": MOVER, "new_volume": True, "procedure": procedure}
+    async with product_in_lab(LabOptions(), tmp_path, REPLACE_ETCD_SNAPSHOT_DIR=str(snapshots)) as product:
+        await product.cluster.create(VOLUME, spare_volume(OWN_NODE))
+        for volume in (OLD, SPARE):
+            await product.cluster.patch(VOLUME, volume, None, DELETE_WITH_CLAIM)
+        await spare_is_available(product)
+        await product.move_leader(MOVER)
+        await product.lab.start_traffic()
+        for other in ({"new_volume": False}, {"failed_replica": None}, {"only_if_failed": True}):
+            refused = await product.result(await product.start(**move | other))
+            assert (refused.outcome, "nothing to replace" in refused.reason) == ("refused", True), (
+                refused.reason
+            )
+
+        before = (await product.cluster_state())["pods"], await storage(product)
+        (snapshots / NAMESPACE).touch()  # the preflight does not notice that no snapshot can be kept
+        failed = await product.result(await product.start(**move))
+        assert failed.outcome == "rolled_back", failed.reason
+        assert f"PersistentVolume {SPARE} is mounted on {OWN_NODE}" in [step.note for step in failed.steps]
+        assert ((await product.cluster_state())["pods"], await storage(product)) == before
+        await spare_is_available(product)
+
+        (snapshots / NAMESPACE).unlink()
+        run = await product.start(**move, require_approval=True)
+
+        async def waits_for_approval():
+            progress = await product.progress(run)
+            return progress if progress.phase == "waiting_for_approval" else None
+
+        plan = await until(waits_for_approval)
+        assert any("tolerates one failure less: 0 instead of 1" in check.evidence for check in plan.verdicts)
+        await run.execute_update("approve", {"approver": "ann"})
+        result = await product.result(run)
+        as_before(await has_moved(product, result, OWN_NODE))
+        notes = {step.name: step.note for step in result.steps}
+        assert notes["move_leadership"].startswith("the leader is ")
+        assert [*notes].index("move_leadership") < [*notes].index("remove_member")
+        history = (await run.fetch_history()).to_json()
+    (tmp_path / "history.json").write_text(history)
+    await replay(history)
+
+
+@pytest.mark.parametrize(
+    "procedure",
+    [
+        pytest.param("runbook", marks=pytest.mark.tier("ci")),
+        pytest.param("in-place", marks=pytest.mark.tier("all")),
+    ],
+)
+async def test_member_of_a_drained_node_moves_and_the_node_stays_cordoned(tmp_path, procedure):
+    async with product_in_lab(LabOptions.model_validate(ROOM_ELSEWHERE), tmp_path) as product:
+        await product.cluster.patch(VOLUME, OLD, None, DELETE_WITH_CLAIM)
+        await product.lab.start_traffic()
+        await product.cluster.patch(NODE, OWN_NODE, None, [added("/spec/unschedulable", True)])
+        pod = await product.cluster.get(POD, MOVER, NAMESPACE)
+        await product.cluster.delete(POD, MOVER, NAMESPACE, uid=pod["metadata"]["uid"], grace=1)
+        diagnosed = await diagnosed_when(
+            product.backend.worker_kubeconfig, NAMESPACE, lambda etcd: '"unschedulable"' in json.dumps(etcd)
+        )
+        assert f"--replica {MOVER} --new-volume" in json.dumps(diagnosed)
+
+        result = await product.result(await product.start(new_volume=True, procedure=procedure))
+        await has_moved(product, result, "node-3")
+        assert (await product.cluster.get(NODE, OWN_NODE))["spec"]["unschedulable"]
