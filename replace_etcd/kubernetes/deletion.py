@@ -7,7 +7,7 @@ the members keep running until the next StatefulSet adopts them.
 import re
 
 from replace_etcd.cluster import CONFIG_MAP, NAMESPACE, POD, STATEFUL_SET, Object
-from replace_etcd.errors import ClusterError, Conflict, Forbidden, Invalid
+from replace_etcd.errors import ClusterError, Forbidden
 from replace_etcd.kubernetes.edits.held_pod import has_finalizer
 from replace_etcd.toolbox import Toolbox
 
@@ -18,15 +18,12 @@ async def why_deleted(tools: Toolbox, namespace: str, stateful_set: str, uid: st
         return f"namespace {namespace} is being deleted"
     # The StatefulSet is read first: an orphaned pod has lost its owner before that owner is gone.
     found = await tools.cluster.get(STATEFUL_SET, stateful_set, namespace)
-    if found and "deletionTimestamp" in found["metadata"]:
-        is_deleted = "orphan" not in (found["metadata"].get("finalizers") or [])
-    elif found and found["metadata"]["uid"] == uid:
-        is_deleted = False
-    else:
-        is_deleted = _are_deleted(
-            pods_named_after(stateful_set, await tools.cluster.find(POD, namespace)), found
-        )
-    return f"StatefulSet {namespace}/{stateful_set} is being deleted" if is_deleted else ""
+    metadata = found["metadata"] if found else {}
+    successor = None if "deletionTimestamp" in metadata else found
+    if (successor and metadata["uid"] == uid) or "orphan" in (metadata.get("finalizers") or []):
+        return ""
+    pods = pods_named_after(stateful_set, await tools.cluster.find(POD, namespace))
+    return f"StatefulSet {namespace}/{stateful_set} is being deleted" if _are_deleted(pods, successor) else ""
 
 
 def pods_named_after(stateful_set: str, pods: list[Object]) -> list[Object]:
@@ -47,22 +44,23 @@ def _owners_of(pod: Object) -> set[str]:
 
 
 async def _is_terminating(tools: Toolbox, namespace: str) -> bool:
-    """Read the namespace. Without that permission try a dry run, since a terminating namespace admits no new object."""
+    """Read the namespace. Without that permission try a dry run, since a terminating namespace admits no new object.
+
+    "Not found" proves nothing: a proxy may hide the namespace, and one that is gone has no StatefulSet either.
+    """
     try:
         found = await tools.cluster.get(NAMESPACE, namespace)
     except Forbidden:
         return await _admits_nothing(tools, namespace)
-    return found is None or "deletionTimestamp" in found["metadata"]
+    return found is not None and "deletionTimestamp" in found["metadata"]
 
 
 async def _admits_nothing(tools: Toolbox, namespace: str) -> bool:
     manifest = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": tools.settings.record}}
     try:
         await tools.cluster.create(CONFIG_MAP, manifest, namespace, dry_run=True)
-    except (Conflict, Forbidden, Invalid) as error:
-        return any(cause.get("reason") == "NamespaceTerminating" for cause in error.causes)
     except ClusterError as error:
-        if error.status != 404:
+        if error.status >= 500:
             raise
-        return True
+        return any(cause.get("reason") == "NamespaceTerminating" for cause in error.causes)
     return False
