@@ -110,6 +110,7 @@ async def test_survivor_comes_back_voter_stays_until_its_pod_can_start_and_a_del
 
         question = await asked(product, handle)
         assert f"{node} is cordoned" in question.reason
+        assert "meanwhile the new member is a voter" in question.situation.stays
         assert (question.etcd.voters, question.etcd.healthy) == (3, 3)
         await comes_back_after_deletion(product, kubectl)
         etcd = await diagnosed_when(

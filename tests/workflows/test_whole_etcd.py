@@ -39,6 +39,7 @@ async def test_deletion_interrupts_the_step_and_only_lets_go(deleted, step, outc
     _, result = await deleted.failure(handle)
     assert (result.outcome, result.reason) == (outcome, f"{WHY}; released kube-etcd-1")
     assert deleted.script.calls[-2:] == [step, LET_GO]
+    assert (result.steps[-1].name, result.steps[-1].error) == (step, WHY)
 
 
 async def test_deletion_ends_a_rollback_that_cannot_finish(deleted):
