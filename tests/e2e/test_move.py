@@ -11,8 +11,9 @@ from replace_etcd.cli.commands.lab import ROOM_ELSEWHERE
 from replace_etcd.cluster import CLAIM, NODE, POD, VOLUME
 from replace_etcd.kubernetes.edits.patches import added
 from replace_etcd.kubernetes.placement.storage import KEPT_FOR
+from replace_etcd.models.plan import NOTHING_TO_REPLACE
 from tests.support.diagnosing import diagnosed_when
-from tests.support.product import NAMESPACE, as_before, nothing_lost, product_in_lab, until
+from tests.support.product import NAMESPACE, as_before, product_in_lab, until
 from tests.support.replay import replay
 
 pytestmark = pytest.mark.timeout(600)
@@ -45,7 +46,8 @@ async def has_moved(product, result, node):
     """Assert that the member runs on the spare volume, and that only its old volume is left."""
     assert result.outcome == "replaced", result.reason
     report = await product.judgement()
-    nothing_lost(report)
+    assert report.traffic.acknowledged > 0
+    assert (report.judgement.lost_writes, report.judgement.restarted) == (0, [MOVER]), report.judgement
     assert [member.healthy and not member.learner for member in report.members] == [True] * 3
     claims = {
         each["metadata"]["name"]: each["spec"]["volumeName"]
@@ -81,7 +83,7 @@ async def test_healthy_leader_moves_on_request_and_a_rollback_leaves_it_alone(tm
         await product.lab.start_traffic()
         for other in ({"new_volume": False}, {"failed_replica": None}, {"only_if_failed": True}):
             refused = await product.result(await product.start(**move | other))
-            assert (refused.outcome, "nothing to replace" in refused.reason) == ("refused", True), (
+            assert (refused.outcome, NOTHING_TO_REPLACE in refused.reason) == ("refused", True), (
                 refused.reason
             )
 
@@ -113,13 +115,8 @@ async def test_healthy_leader_moves_on_request_and_a_rollback_leaves_it_alone(tm
     await replay(history)
 
 
-@pytest.mark.parametrize(
-    "procedure",
-    [
-        pytest.param("runbook", marks=pytest.mark.tier("ci")),
-        pytest.param("in-place", marks=pytest.mark.tier("all")),
-    ],
-)
+@pytest.mark.tier("all")
+@pytest.mark.parametrize("procedure", ["in-place", "runbook"])
 async def test_member_of_a_drained_node_moves_and_the_node_stays_cordoned(tmp_path, procedure):
     async with product_in_lab(LabOptions.model_validate(ROOM_ELSEWHERE), tmp_path) as product:
         await product.cluster.patch(VOLUME, OLD, None, DELETE_WITH_CLAIM)

@@ -53,7 +53,7 @@ def _for_each_volume(steps: Steps, command: str) -> str:
 
 
 def _reserved_for(claim: str) -> dict[str, object]:
-    reference = {"name": claim, "uid": None, "resourceVersion": None}
+    reference = {"name": claim, **dict.fromkeys(("apiVersion", "kind", "uid", "resourceVersion"))}
     return {"metadata": {"annotations": {WAS_RESERVED: None}}, "spec": {"claimRef": reference}}
 
 
