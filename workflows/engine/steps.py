@@ -279,7 +279,7 @@ class StepRunner:
     def _note_failure(self, name: str, summary: str, words: str, error: ActivityError) -> Exception:
         cause = error.cause
         kind = (cause.type or "") if isinstance(cause, ApplicationError) else type(cause).__name__
-        failure = failure_of(error)
+        failure = Failure(cause=str(self.halted)) if self.halted else failure_of(error)
         step = Step(
             name=name,
             summary=summary,
