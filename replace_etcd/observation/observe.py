@@ -219,11 +219,17 @@ async def _with_the_rest(cluster: AdminCluster, observed: Observation) -> Observ
     return replace(observed, members=list(members))
 
 
-async def _ask_majority(etcd: EtcdClient, observed: Observation) -> MajorityView:
+async def with_majority_of_others(tools: Toolbox, observed: Observation, pod: str) -> Observation:
+    """Ask the majority again without this pod's member, which may be too slow for anything but its status."""
+    etcd = EtcdClient(tools, learner_pods=observed.learner_pods)
+    return replace(observed, majority=await _ask_majority(etcd, observed, but=pod))
+
+
+async def _ask_majority(etcd: EtcdClient, observed: Observation, but: str = "") -> MajorityView:
     """Read the member list, the alarms and the hashes from the voters, with one exec in each. Learners serve none."""
     place = ReachedBy.of(observed)
-    voters = [pod for pod, status in observed.following.items() if not status.learner]
-    if not voters or observed.locked:
+    voters = [pod for pod, status in observed.following.items() if not status.learner and pod != but]
+    if not voters or any(pod != but for pod in observed.locked):
         return MajorityView()
     if not observed.has_majority:  # the others may have left the cluster
         listed = await answer_of(partial(etcd.members_by, place, voters[0]))

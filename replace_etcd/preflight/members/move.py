@@ -72,6 +72,15 @@ def only_slow_disk_is_locked(observed: Observation) -> bool:
     return len(observed.locked) == 1 and all(has_slow_disk(observed.member(pod)) for pod in observed.locked)
 
 
+def too_slow_to_ask(members: Members, unfinished: Unfinished, request: ReplacementRequest) -> str:
+    """Return the pod that is to move if its member may have kept the majority from answering. Its data stays safe."""
+    observed = members.observed
+    if request.new_volume and only_slow_disk_is_locked(observed):
+        return next(iter(observed.locked))
+    has_failed = observed.majority.why_no_members or observed.majority.why_no_hashes
+    return serving_member_to_move(members, unfinished, request) if has_failed else ""
+
+
 def has_claim(manifest: Manifest, pod: str) -> bool:
     """Whether the pod's data is on a claim."""
     with suppress(NotFound):  # `find_volume` refuses

@@ -79,7 +79,8 @@ def check_uncompared_data(
 ) -> list[Check]:
     """Show the survivors' last start where no step will compare the old data with the survivors' data."""
     compared = members.observed.member(failure.replica).compared
-    is_compared = failure.serves or (compared is not None and compared.comparison.is_one_history)
+    is_hashed = failure.serves and failure.replica in (members.observed.majority.hashes or {})
+    is_compared = is_hashed or (compared is not None and compared.comparison.is_one_history)
     is_unread = volume.ends_with_pod or bool(placement.volume_to_leave)
     if members.cause_of(failure.replica) is Cause.LOST_DATA or (is_unread and not is_compared):
         return [last_start(manifest.pods_of(failure.survivors).values(), manifest.container, failure.replica)]

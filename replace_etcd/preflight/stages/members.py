@@ -12,7 +12,7 @@ from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.plan import Check, Resume, Verdict
 from replace_etcd.observation.files import has_known_scripts
-from replace_etcd.observation.observe import WaitLimits, observe
+from replace_etcd.observation.observe import WaitLimits, observe, with_majority_of_others
 from replace_etcd.observation.value import Observation
 from replace_etcd.preflight import etcd
 from replace_etcd.preflight.attempt import Attempt
@@ -104,6 +104,10 @@ async def examine_members(
         of_survivors = await bring_back_held_back(attempt, objects.manifest, objects.unfinished)
         manifest = objects.manifest.with_pods(await await_missing_pods(attempt.tools, objects.manifest))
         observed = await observe(attempt.tools, manifest.objects, LIMITS, patience=patience, as_root=as_root)
+        if slow := move.too_slow_to_ask(
+            objects.procedure.members_of(observed), objects.unfinished, attempt.request
+        ):
+            observed = await with_majority_of_others(attempt.tools, observed, slow)
     except ReplacementError as error:
         return Unidentified([attempt.refusal_for(NAME, error)])
     if refusal := etcd.refuse_needed_learner_pod(observed):

@@ -1,17 +1,20 @@
 """Which member moves to a new volume although it serves, and how its next volume is tried."""
 
+from dataclasses import replace
+
 import pytest
 
 from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.errors import NotYet
 from replace_etcd.kubernetes.placement.scheduling import HOSTNAME, obstacles, selects
 from replace_etcd.kubernetes.pods.volume_trial import POD_NAME, volume_trial_pod
 from replace_etcd.models.failed_replicas import FailedReplica, FailedReplicasRequest
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Verdict
 from replace_etcd.models.request import ReplacementRequest
-from replace_etcd.observation.value import Logs
+from replace_etcd.observation.value import Logs, MajorityView
 from replace_etcd.preflight.facts import Members, Unfinished
-from replace_etcd.preflight.members.move import check_serving_member, serving_member_to_move
+from replace_etcd.preflight.members.move import check_serving_member, serving_member_to_move, too_slow_to_ask
 from replace_etcd.settings import Settings
 from tests.support.planning import planning
 from tests.support.records import record
@@ -53,6 +56,16 @@ def test_the_only_member_with_a_slow_disk_need_not_be_named():
     assert (
         serving_member_to_move(slow, Unfinished(), MOVE.model_copy(update={"failed_replica": None}))
         == "etcd-1"
+    )
+
+
+def test_the_others_are_asked_again_if_the_member_that_moves_is_too_slow_to_list_the_members():
+    observed = observation(HEALTHY)
+    timed_out = replace(observed, majority=MajorityView(why_no_members=NotYet("context deadline exceeded")))
+    assert too_slow_to_ask(members(timed_out), Unfinished(), MOVE) == "etcd-1"
+    assert too_slow_to_ask(members(observed), Unfinished(), MOVE) == ""
+    assert (
+        too_slow_to_ask(members(timed_out), Unfinished(), MOVE.model_copy(update={"new_volume": False})) == ""
     )
 
 
