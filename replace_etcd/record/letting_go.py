@@ -11,6 +11,7 @@ from replace_etcd.kubernetes.edits import held_pod
 from replace_etcd.kubernetes.edits.headless_service import restore_headless_service
 from replace_etcd.kubernetes.edits.patches import UNFENCED
 from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
+from replace_etcd.kubernetes.pods.next_volume import NextVolume
 from replace_etcd.kubernetes.pods.utility_pod import utility_pod_name
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.record.unfinished_replacement import readable_record
@@ -42,7 +43,7 @@ async def find_deleted(tools: Toolbox, namespace: str) -> list[DeletedEtcd]:
 
 
 async def let_go(tools: Toolbox, namespace: str, deleted: DeletedEtcd) -> None:
-    """Delete the run's Pods, release the held pods, and delete the record last. Idempotent."""
+    """Delete the run's Pods and its trial of a new volume, release the held pods, and delete the record last."""
     cluster = tools.cluster
     target = deleted.target
     own_pods = [*map(learner_pod_name, deleted.held)]
@@ -54,6 +55,8 @@ async def let_go(tools: Toolbox, namespace: str, deleted: DeletedEtcd) -> None:
             await cluster.delete(POD, name, namespace, uid=pod["metadata"]["uid"])
     for name in deleted.held:
         await held_pod.release(tools, UNFENCED, name, namespace)
+    if target and target.trial_claim:
+        await NextVolume(tools, UNFENCED, target).discard()
     if target and (record := await cluster.get(CONFIG_MAP, tools.settings.record, namespace)):
         await cluster.delete(CONFIG_MAP, tools.settings.record, namespace, uid=record["metadata"]["uid"])
 

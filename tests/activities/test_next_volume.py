@@ -10,6 +10,7 @@ from replace_etcd.kubernetes.pods.next_volume import WAS_RESERVED, NextVolume
 from replace_etcd.kubernetes.pods.volume_trial import trial_claim
 from replace_etcd.record.by_hand import next_volume
 from replace_etcd.record.by_hand.steps import Steps
+from replace_etcd.record.letting_go import DeletedEtcd, let_go
 from tests.support.admin_shell import AdminShell
 from tests.support.product import until
 from tests.support.records import record
@@ -126,3 +127,13 @@ async def test_members_next_claim_gets_exactly_the_volume_of_the_trial(trial):
         "persistentvolumeclaims", trial.scratch.claim(trial.target.claim, trial.scratch.namespace)
     )
     assert await trial.bound(trial.target.claim) == tried
+
+
+async def test_a_deleted_etcd_leaves_no_trial(harness, scratch):
+    trial = Trial(harness, scratch, None, by_hand=False)
+    name = await trial.provide(scratch.unique("free"), "Delete")
+    await trial.begin()
+    await trial.bound(trial.target.trial_claim)
+    await let_go(harness.tools, scratch.namespace, DeletedEtcd("deleted", [], trial.target))
+    assert await trial.volume.claim() is None
+    assert "claimRef" not in (await trial.cluster.get(VOLUME, name))["spec"]

@@ -99,7 +99,8 @@ async def stale_wipe(product, handle):
 
 
 async def test_a_missing_image_rolls_back_and_a_refused_second_container_becomes_an_init_container(tmp_path):
-    async with product_behind_proxy(tmp_path, OPTIONS, REPLACE_ETCD_UTILITY_IMAGE=MISSING) as product:
+    async with product_behind_proxy(tmp_path, OPTIONS) as product:
+        await product.replace_worker(REPLACE_ETCD_UTILITY_IMAGE=MISSING)
         old = {member.id for member in await product.members()}
         await product.destroy()
         result = await product.result(await product.start(procedure="in-place"))
