@@ -14,6 +14,7 @@ unexport PYTHONDONTWRITEBYTECODE
 
 # Programs from conda-forge go into the user's cache. Set-up goes on without one that cannot be fetched, and does not
 # ask an unreachable channel again for an hour; `make programs` asks at once, and fails unless it gets them all.
+# The older releases of Kubernetes are fetched only for the tests that run them.
 FETCH := $(BIN)/python -m replace_etcd.programs fetch
 
 setup: $(VENV)/.compiled optional-programs
@@ -67,6 +68,7 @@ tests: $(VENV)/.tests-compiled optional-programs
 # What neither `make test` nor CI runs, with the releases of etcd in ETCD_ASSETS; as root. Without SHARD, every shard.
 SHARDS = $(or $(SHARD),$(shell $(BIN)/python -c 'from tests.support.shards import SHARDS; print(*SHARDS)'))
 test-all: setup
+	@$(FETCH) --optional kubernetes-1.22 kubernetes-1.25 kubernetes-1.30
 	@failed=; for shard in $(SHARDS); do \
 	  REPLACE_ETCD_TEST_TIERS=all REPLACE_ETCD_TEST_SHARD=$$shard $(BIN)/python -m pytest --numprocesses=3 $(ARGS) \
 	    || failed="$$failed $$shard"; \

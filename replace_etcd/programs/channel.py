@@ -107,7 +107,8 @@ async def newest(program: Program, platform: str) -> LockedProgram:
         raise ProgramUnavailable(_one_line(error)) from error
     versions = {record.name.normalized: str(record.version) for record in records}
     packages = sorted(map(_package, records), key=lambda package: package.file)
-    return LockedProgram(program.value, versions[REQUIREMENTS[program][0]], tuple(packages))
+    first, _, _ = REQUIREMENTS[program][0].partition("=")
+    return LockedProgram(program.value, versions[first], tuple(packages))
 
 
 def _package(record: RepoDataRecord) -> Package:

@@ -27,7 +27,17 @@ class Program(StrEnum):
     HELM = "helm"
     POSTGRESQL = "postgresql"
     SHELLCHECK = "shellcheck"
+    KUBERNETES_1_22 = "kubernetes-1.22"
+    KUBERNETES_1_25 = "kubernetes-1.25"
+    KUBERNETES_1_30 = "kubernetes-1.30"
 
+
+OLDER_KUBERNETES = {
+    "1.22": Program.KUBERNETES_1_22,
+    "1.25": Program.KUBERNETES_1_25,
+    "1.30": Program.KUBERNETES_1_30,
+}
+"""The releases that only the tests of the supported platforms run. They are fetched only by name."""
 
 # What `make lock-programs` asks the solver for. The first package gives the program its version.
 REQUIREMENTS = {
@@ -36,6 +46,10 @@ REQUIREMENTS = {
     Program.HELM: ("kubernetes-helm",),
     Program.POSTGRESQL: ("postgresql",),
     Program.SHELLCHECK: ("shellcheck",),
+    **{
+        program: (f"kubernetes-server={release}", f"kubernetes-node={release}")
+        for release, program in OLDER_KUBERNETES.items()
+    },
 }
 
 
