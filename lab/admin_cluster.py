@@ -11,7 +11,7 @@ from pathlib import Path
 import jsonpatch
 
 from lab import fixture, judge, observe
-from lab.binaries import etcd_folder
+from lab.binaries import etcd_folder, node_folder
 from lab.control_plane import ControlPlane
 from lab.control_plane.real import SERVICE_NETWORK, RealControlPlane
 from lab.etcd_gateway import EtcdGateway, Login
@@ -54,7 +54,7 @@ class AdminCluster:
         self.nodes: Nodes | RealNodes
         if options.nodes == "real":
             self.pki = AdminPki(data / "pki", (GATEWAY, str(SERVICE_NETWORK[1])))
-            self.nodes = RealNodes(names, labels, data, API_PORT)
+            self.nodes = RealNodes(names, labels, data, API_PORT, node_folder(options.assets))
         else:
             self.pki = AdminPki(data / "pki")
             self.nodes = Nodes(names, labels, Folders(data, etcd_folder(options.etcd)))
@@ -110,6 +110,8 @@ class AdminCluster:
         self.failed = self.fault = None
         await self._of_user_cluster.aclose()
         await real_nodes.clear(self.client, node_labels(options))
+        if wanted.provisioner:
+            await real_nodes.start_provisioner(self.client)
         self._etcd_pki = etcd_pki(options, self._certificates)
         objects = await self._objects(wanted)
         if not wanted.empty:

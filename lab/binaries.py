@@ -94,9 +94,9 @@ def default_control_plane() -> Literal["simulated", "real"]:
     return "real"
 
 
-def node_folder() -> Path:
-    """Return the folder with kubelet and kube-proxy: KUBEBUILDER_ASSETS if it has both, else conda-forge's."""
-    named = os.environ.get("KUBEBUILDER_ASSETS")
+def node_folder(assets: Path | None = None) -> Path:
+    """Return the folder with kubelet and kube-proxy: the control plane's if it has both, else conda-forge's."""
+    named = assets or os.environ.get("KUBEBUILDER_ASSETS")
     if named and all(_executable(Path(named, program)) for program in NODE_PROGRAMS):
         return Path(named).resolve()
     return _fetched_kubernetes(NODE_PROGRAMS)

@@ -34,7 +34,7 @@ class LabOptions(BaseModel):
     kubernetes: Literal["simulated", "real"] = Field(default_factory=default_control_plane)
     assets: Path | None = Field(
         None,
-        description="folder of the control plane's binaries; none: KUBEBUILDER_ASSETS, else conda-forge's",
+        description="folder of Kubernetes' binaries; none: KUBEBUILDER_ASSETS, else conda-forge's",
     )
     nodes: Literal["simulated", "real"] = Field(
         "simulated",

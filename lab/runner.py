@@ -81,7 +81,7 @@ async def running_lab(
     options: LabOptions, directory: Path | None = None, *, progress: Progress = _silent
 ) -> AsyncIterator[LabClient]:
     """Run a lab for the duration of the block. Without `directory`, a temporary directory is used and then removed."""
-    if options.nodes == "real" and (missing := what_is_missing()):
+    if options.nodes == "real" and (missing := what_is_missing(options.assets)):
         raise LabError(missing)
     command = await isolation()
     if options.nodes == "real" and MAP_ROOT[0] in command:

@@ -71,7 +71,12 @@ async def _is_gone(client: KubeClient, namespace: str) -> bool:
 
 async def _delete_all(client: KubeClient, path: str) -> None:
     """Delete the objects that a collection has now; controllers recreate some, such as the default ServiceAccount."""
-    left: list[Json] = (await client.request("GET", path))["items"]
+    try:
+        left: list[Json] = (await client.request("GET", path))["items"]
+    except ApiError as error:
+        if error.code == 404:  # an older Kubernetes has no admission policies
+            return
+        raise
     doomed = {item["metadata"]["uid"] for item in left}
     while left:
         await _request_ignoring_404(client, "DELETE", path, AT_ONCE)

@@ -9,20 +9,20 @@ from collections.abc import Iterable
 from functools import partial
 from pathlib import Path
 
-from lab.binaries import node_folder
 from lab.kube_client import Json, KubeClient
 from lab.nodes.cluster import UnknownPod
 from lab.nodes.dns import DnsServer
 from lab.nodes.tasks import cancelled
 from lab.observe import is_ready, until
 from lab.pki import AdminPki
-from lab.real_nodes import cleanup, images, network
+from lab.real_nodes import cleanup, images, network, provisioner
 from lab.real_nodes.cgroups import LabCgroups
 from lab.real_nodes.configuration import REGISTRY_HOSTS
 from lab.real_nodes.containers import Container
+from lab.real_nodes.dns_cache import DnsCache
 from lab.real_nodes.models import Image
 from lab.real_nodes.names import ClusterNames, Objects
-from lab.real_nodes.node import RealNode
+from lab.real_nodes.node import RealNode, read_release
 from lab.real_nodes.registry import Registry, full_name
 
 ENDPOINT_SLICES = "discovery.k8s.io/v1/endpointslices"
@@ -32,17 +32,23 @@ IMAGES = ("ctr", "--namespace=k8s.io", "images")
 class RealNodes:
     """The counterpart of `lab.nodes.cluster.Nodes` with real kubelets."""
 
-    def __init__(self, names: Iterable[str], labels: dict[str, str], data: Path, api_port: int) -> None:
+    def __init__(
+        self, names: Iterable[str], labels: dict[str, str], data: Path, api_port: int, programs: Path
+    ) -> None:
         self.agents: dict[str, RealNode] = {}
         self.registry = Registry(data / "registry")
         self._names = tuple(names)
         self._labels = labels
+        self._programs = programs
         self._data, self._network_disks = data, data / "network-disks"
         self._server = f"https://{network.GATEWAY}:{api_port}"
         self._cgroups = LabCgroups()
         self._seen: dict[str, Objects] = {"pods": {}, "services": {}, ENDPOINT_SLICES: {}}
         resolver = ClusterNames(self._seen["services"], self._seen[ENDPOINT_SLICES])
-        self._dns = DnsServer(resolver.addresses, resolver.names)
+        self._addresses = DnsCache(resolver.addresses)
+        self._reverse_names = DnsCache(resolver.names)
+        self._dns = DnsServer(self._addresses.resolve, self._reverse_names.resolve)
+        self._provisioning: list[asyncio.Task[None]] = []
         self._following: list[asyncio.Task[None]] = []
 
     async def prepare(self) -> None:
@@ -55,10 +61,11 @@ class RealNodes:
         """Boot every node; all are Ready when this returns."""
         self._cgroups.create()
         self._network_disks.mkdir()
+        release = await read_release(self._programs / "kubelet")
         for number, name in enumerate(self._names, start=1):
             disk, cgroups = self._data / "nodes" / name, self._cgroups.of_node(name)
-            node = self.agents[name] = RealNode(number, len(self._names), disk, cgroups)
-            node.install(pki, self._server, node_folder(), self.registry.hosts, self._network_disks)
+            node = self.agents[name] = RealNode(number, len(self._names), disk, cgroups, release)
+            node.install(pki, self._server, self._programs, self.registry.hosts, self._network_disks)
         self._following = [
             asyncio.create_task(client.follow(resource, "", partial(_remember, objects)))
             for resource, objects in self._seen.items()
@@ -67,7 +74,7 @@ class RealNodes:
 
     async def stop(self) -> None:
         """Turn every node off, and remove the cgroups."""
-        await cancelled(*self._following)
+        await cancelled(*self._following, *self._provisioning)
         await asyncio.gather(*(node.lose_power() for node in self.agents.values()))
         self._cgroups.remove()
         await self.registry.stop()
@@ -76,13 +83,29 @@ class RealNodes:
     async def clear(self, client: KubeClient, labels: dict[str, str]) -> None:
         """Remove every workload with its volumes; each node is then Ready, with these labels and no taints."""
         self._labels = labels
+        await cancelled(*self._provisioning)
         await cleanup.delete_workloads(client)
         await until(self._kill_workloads)
+        self._addresses.clear()
+        self._reverse_names.clear()
         for node in self.agents.values():
             node.erase_volumes()
         for disk in self._network_disks.iterdir():
             shutil.rmtree(disk)
         await asyncio.gather(*(self._restore(client, node) for node in self.agents.values()))
+
+    async def start_provisioner(self, client: KubeClient) -> None:
+        """Offer volumes on demand until the next `clear`. The drivers stay, because they unmount the volumes."""
+        await provisioner.install(client)
+        await asyncio.gather(*(node.start_csi_driver() for node in self.agents.values()))
+
+        async def registered() -> bool:
+            for node in self.agents.values():
+                node.check()
+            return await provisioner.nodes_with_the_driver(client) == set(self.agents)
+
+        await until(registered)
+        self._provisioning = [asyncio.create_task(provisioner.Provisioner(client, self._network_disks).run())]
 
     async def publish_only(self, names: Iterable[str], etcd: Path, others: Iterable[Image]) -> None:
         """Publish the fixture's images, built with this etcd, and `others`; remove every other image from the nodes."""
@@ -152,7 +175,7 @@ class RealNodes:
         await node.start()  # kube-proxy exits by design if its Node appears late, and expects a restart
         found = (await client.get("nodes", node.name))["metadata"]
         metadata: Json = {
-            part: {key: None for key in found.get(part, {}) if "kubernetes.io/" not in key}
+            part: {key: None for key in found.get(part, {}) if not _is_set_by_the_kubelet(key)}
             for part in ("labels", "annotations")
         }
         metadata["labels"] |= {key: value.format(node=node.name) for key, value in self._labels.items()}
@@ -164,6 +187,10 @@ class RealNodes:
         tagged = {name: digest for name, _, digest, *_ in rows if "sha256:" not in name}
         if outdated := [name for name, digest in tagged.items() if self.registry.digests.get(name) != digest]:
             await node.run(*IMAGES, "remove", *outdated)
+
+
+def _is_set_by_the_kubelet(key: str) -> bool:
+    return "kubernetes.io/" in key or key == provisioner.ZONE
 
 
 def _remember(objects: Objects, change: str, item: Json) -> None:

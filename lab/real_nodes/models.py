@@ -41,5 +41,7 @@ class Reset(BaseModel):
     """Images to publish beside those of the fixture, or in their place."""
     neighbours: bool = True
     """Whether etcd has other workloads beside it, which a drain evicts or a recovery stops."""
+    provisioner: bool = False
+    """Add the storage class `attached`, whose volumes are created on demand, each in one zone. It needs grpcio."""
     empty: bool = False
     """Create no user cluster, which leaves the nodes to a chart. Until the next reset there is nothing to judge."""

@@ -1,4 +1,4 @@
-"""The cluster DNS of real nodes, answered from Services and EndpointSlices as CoreDNS does, but without a cache."""
+"""The cluster DNS of real nodes, answered from Services and EndpointSlices as CoreDNS does."""
 
 from __future__ import annotations
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import re
 import shutil
 import sys
 from pathlib import Path
@@ -14,22 +15,35 @@ from lab.nodes.container_init import MNT_DETACH, MS_BIND, MS_REC, mount, unmount
 from lab.observe import until
 from lab.pki import AdminPki
 from lab.processes import Component
-from lab.real_nodes import configuration, network
+from lab.real_nodes import configuration, network, provisioner
 from lab.real_nodes.boot import CONFIGURATION, MS_SHARED, OWN_DIRECTORIES
 from lab.real_nodes.cgroups import NodeCgroups
 from lab.real_nodes.configuration import NETWORK_DISKS, PROGRAMS, REGISTRY_HOSTS
 from lab.real_nodes.containers import Container, running_containers
 
+CSI_DRIVER = Path(__file__).with_name("csi_driver.py")
+WITHOUT_DOCKER = (1, 24)
+"""An older kubelet uses Docker unless it is told otherwise."""
+
+
+async def read_release(kubelet: Path) -> tuple[int, ...]:
+    """Return the major and the minor version of a kubelet."""
+    return tuple(map(int, re.findall(r"\d+", await commands.run(str(kubelet), "--version"))[:2]))
+
 
 class RealNode:
     """A node that can lose power, and whose kubelet can be stopped or frozen while its pods keep running."""
 
-    def __init__(self, number: int, of: int, disk: Path, cgroups: NodeCgroups) -> None:
+    def __init__(
+        self, number: int, of: int, disk: Path, cgroups: NodeCgroups, release: tuple[int, ...]
+    ) -> None:
         self.name = disk.name
         self.disk = disk
         self._number = number
         self._nodes = of
         self._cgroups = cgroups
+        self._release = release
+        self._has_csi_driver = False
         self._first: asyncio.subprocess.Process | None = None
         self._components: dict[str, Component] = {}
 
@@ -68,11 +82,20 @@ class RealNode:
         """Turn the node on, and start or resume each component that is stopped or frozen."""
         if self.off:
             await self._boot()
+        for name, argv in self._commands().items():
+            if name not in self._components:
+                command = [*self._command_prefix(), *argv]
+                self._components[name] = Component(name, command, directory=self.path("/var/log"))
         for component in self._components.values():
             await component.start()
             component.resume()
             if component.name == "containerd":
                 await until(self._containerd_listens)
+
+    async def start_csi_driver(self) -> None:
+        """Start the driver for provisioned volumes, now and whenever the node is turned on."""
+        self._has_csi_driver = True
+        await self.start()
 
     async def stop(self) -> None:
         """Kill the kubelet; the containers run on."""
@@ -106,9 +129,9 @@ class RealNode:
         return [] if self.off else running_containers(self.path("/run"))
 
     def check(self) -> None:
-        """If containerd or the kubelet has exited, raise an error that quotes the end of its log."""
-        for component in (self._components["containerd"], self._components["kubelet"]):
-            if not component.running:
+        """If a component other than kube-proxy has exited, raise an error that quotes the end of its log."""
+        for component in self._components.values():
+            if component.exit_code is not None and component.name != "kube-proxy":
                 raise commands.CommandFailed(
                     f"{component.name} of {self.name} has ended:\n{component.last_words()}"
                 )
@@ -139,23 +162,28 @@ class RealNode:
             reason = errors.decode(errors="replace").strip().rpartition("\n")[2]
             raise commands.CommandFailed(f"{self.name} did not boot: {reason}")
         self._first = first
-        self._components = {
-            name: Component(name, [*self._command_prefix(), *argv], directory=self.path("/var/log"))
-            for name, argv in self._commands().items()
-        }
+        self._components = {}
         await network.connect(self._number, self._nodes, first.pid)
 
     def _commands(self) -> dict[str, list[str]]:
-        return {
+        argv = {
             "containerd": ["containerd", f"--config={CONFIGURATION}/containerd.toml"],
             "kubelet": [
                 f"{PROGRAMS}/kubelet",
                 f"--config={CONFIGURATION}/kubelet.json",
                 f"--kubeconfig={CONFIGURATION}/kubelet.kubeconfig",
                 f"--node-ip={network.node_address(self._number)}",
+                "--container-runtime-endpoint=unix:///run/containerd/containerd.sock",
+                *(["--container-runtime=remote"] if self._release < WITHOUT_DOCKER else []),
             ],
             "kube-proxy": [f"{PROGRAMS}/kube-proxy", f"--config={CONFIGURATION}/kube-proxy.json"],
         }
+        if self._has_csi_driver:
+            zone = f"{provisioner.ZONE}={provisioner.zone_of(self._number)}"
+            # Isolated mode keeps the script's folder, whose modules could hide others, out of the search path.
+            program = (sys.executable, "-I", str(CSI_DRIVER))
+            argv["csi-driver"] = [*program, provisioner.DRIVER, self.name, zone, str(NETWORK_DISKS)]
+        return argv
 
     def _command_prefix(self) -> list[str]:
         """Return a command prefix that runs a command on the node, without the caller's environment (e.g. a proxy)."""

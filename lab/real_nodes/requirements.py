@@ -21,7 +21,7 @@ CNI_FOLDERS = (Path("/usr/lib/cni"), Path("/opt/cni/bin"), Path("/usr/libexec/cn
 CNI_PLUGINS = ("ptp", "host-local", "loopback")
 
 
-def what_is_missing() -> str:
+def what_is_missing(assets: Path | None = None) -> str:
     """Return one sentence about what this machine lacks for real nodes; empty if it lacks nothing."""
     if os.geteuid() != 0:
         return "real nodes need root: run the command as root, or leave out --nodes real"
@@ -36,7 +36,7 @@ def what_is_missing() -> str:
     if not os.access("/dev/kmsg", os.R_OK):
         return "real nodes need /dev/kmsg, which the kubelet reads; a container must be privileged to have it"
     try:
-        node_folder()
+        node_folder(assets)
     except MissingBinary as error:
         return str(error)
     return cgroups.what_is_missing()
