@@ -6,6 +6,7 @@ that has added itself leaves an empty `member_id`, with which it does not start 
 """
 
 from lab.real_nodes.models import Image, Reset
+from lab.real_nodes.provisioner import STORAGE_CLASS
 from tests.support.backends.real_nodes import eventually, reset
 
 STATE = "ETCD_INITIAL_CLUSTER_STATE"
@@ -87,11 +88,19 @@ class Chart:
         self.before, self.first_pod = {}, {}
 
     async def install(
-        self, *, has_scripts=True, state_in_config_map=False, volume=None, pods=PODS, edit=None, image=None
+        self,
+        *,
+        has_scripts=True,
+        state_in_config_map=False,
+        volume=None,
+        pods=PODS,
+        edit=None,
+        image=None,
+        is_provisioned=False,
     ):
         """`edit` changes the StatefulSet's spec, and `image` has fields of the `Image`."""
         product, files = self.product, {}
-        await reset(product, Reset(empty=True))
+        await reset(product, Reset(empty=True, provisioner=is_provisioned))
         for name, text in (
             {"entrypoint.sh": ENTRYPOINT, "prestop.sh": PRE_STOP}.items() if has_scripts else ()
         ):
@@ -109,6 +118,8 @@ class Chart:
             volume=volume,
             pods=pods,
         )
+        if is_provisioned:
+            objects[-1]["spec"]["volumeClaimTemplates"][0]["spec"]["storageClassName"] = STORAGE_CLASS
         if edit:
             edit(objects[-1]["spec"])
         await product.backend.apply(objects, "vault")

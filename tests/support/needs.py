@@ -14,10 +14,12 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-from lab.binaries import MissingBinary, control_plane_folder, etcd_assets, system_program
+from lab.binaries import FETCH, MissingBinary, control_plane_folder, etcd_assets, system_program
 from lab.client import LabError
 from lab.real_nodes.requirements import what_is_missing
 from lab.runner import isolation
+from replace_etcd.programs import Program, ProgramUnavailable, installed
+from replace_etcd.programs.lock import OLDER_KUBERNETES
 
 
 @dataclass(frozen=True)
@@ -43,6 +45,17 @@ def _real_control_plane() -> bool:
 
 def _kubectl() -> bool:
     return _real_control_plane() and (control_plane_folder() / "kubectl").is_file()
+
+
+def _fetched(program: Program) -> Need:
+    def is_installed() -> bool:
+        try:
+            installed(program)
+        except ProgramUnavailable:
+            return False
+        return True
+
+    return Need(is_installed, f"no {program}: {FETCH} {program}")
 
 
 def _etcd(series: str) -> Callable[[], bool]:
@@ -90,6 +103,7 @@ NEEDS = {
         "no Alertmanager: apt install prometheus-alertmanager",
     ),
     "kubernetes": Need(_real_control_plane, _no_control_plane()),
+    **{program.value: _fetched(program) for program in OLDER_KUBERNETES.values()},
     "kubectl": Need(_kubectl, "no real control plane with kubectl: make programs"),
     "etcd-3.4": Need(
         _etcd("3.4"), "no etcd 3.4: set ETCD_ASSETS (Debian's etcd-server and etcd-client have it)"

@@ -32,6 +32,7 @@ SHARDS = {
     8: ("robustness/recovery/test_matrix.py::test_every_cell_is_clean[rollback",),
     9: ("nodes/test_recovery_volumes", "robustness/"),
     10: ("",),
+    11: ("nodes/test_kubernetes_releases", "nodes/test_attached_volumes"),
 }
 """The beginnings of test ids, without `tests/`. A test belongs to the shard with the longest beginning that fits."""
 

@@ -21,6 +21,7 @@ from lab.fixture.user_cluster import spare_volume
 from lab.observe import is_ready
 from lab.options import LabOptions
 from lab.real_nodes.models import Reset
+from lab.real_nodes.provisioner import STORAGE_CLASS
 from tests.support.backends.lab import LabBackend, lab_backend
 from tests.support.lab.kubectl import Kubectl, KubectlError
 from tests.support.product import running_product
@@ -128,7 +129,7 @@ class RealNodesBackend(LabBackend):
         await eventually(done, "the end of the rollout")
 
     async def apply(self, manifests, namespace=NAMESPACE, *, ready=True):
-        """Apply YAML or a list of objects. Each claim of a StatefulSet gets a volume, ordinal 0 on node-1 and so on."""
+        """Apply YAML or a list of objects. Unless provisioned, the volume of ordinal 0 is on node-1, and so on."""
         objects = (
             list(filter(None, yaml.safe_load_all(manifests))) if isinstance(manifests, str) else manifests
         )
@@ -140,7 +141,8 @@ class RealNodesBackend(LabBackend):
                 pods.append(f"{stateful_set['metadata']['name']}-{ordinal}")
                 for template in stateful_set["spec"].get("volumeClaimTemplates", []):
                     node = nodes(self.options.members)[ordinal % self.options.members]
-                    await self._reserve_volume(namespace, pods[-1], template, node)
+                    if template["spec"].get("storageClassName") != STORAGE_CLASS:
+                        await self._reserve_volume(namespace, pods[-1], template, node)
         await self.kubectl(
             "apply", f"--namespace={namespace}", "--filename=-", feed=yaml.safe_dump_all(objects)
         )

@@ -1,0 +1,50 @@
+"""Volumes like a cloud's disks: provisioned on demand in one zone, and attached by the attach/detach controller."""
+
+import pytest
+
+from lab.real_nodes import provisioner
+from tests.nodes.chart import PODS, Chart
+from tests.support.backends.real_nodes import ON_REAL_NODES, eventually
+
+pytestmark = [*ON_REAL_NODES, pytest.mark.tier("all")]
+
+
+async def placement(product, pod):
+    """The pod's node and volume, once the attach/detach controller has attached the volume to that node only."""
+    node = await product.kube.get("nodes", (await product.backend.pod(pod, "vault"))["spec"]["nodeName"])
+    claim = await product.kube.get("persistentvolumeclaims", f"disk-{pod}", "vault")
+    volume = await product.kube.get("persistentvolumes", claim["spec"]["volumeName"])
+    (term,) = volume["spec"]["nodeAffinity"]["required"]["nodeSelectorTerms"]
+    assert term["matchExpressions"][0]["values"] == [node["metadata"]["labels"][provisioner.ZONE]]
+
+    async def is_attached_only_there():
+        attachments = [each["spec"] for each in await product.kube.list(provisioner.ATTACHMENTS)]
+        own = [
+            each
+            for each in attachments
+            if each["source"]["persistentVolumeName"] == volume["metadata"]["name"]
+        ]
+        return [each["nodeName"] for each in own] == [node["metadata"]["name"]]
+
+    await eventually(is_attached_only_there, f"the volume of {pod} to be attached to its node only")
+    return node["metadata"]["name"], volume["metadata"]["name"]
+
+
+async def test_a_member_is_replaced_in_place_on_an_attached_volume(product):
+    chart = await Chart(product).install(has_scripts=False, is_provisioned=True)
+    _, volume = await placement(product, PODS[1])
+    await chart.damage("corrupt-wal")
+    result = await chart.replace()
+    assert (result.plan.target.in_place, result.left) == (True, [])
+    assert (await placement(product, PODS[1]))[1] == volume
+
+
+async def test_an_attached_volume_follows_its_pod_within_its_zone(product):
+    chart = await Chart(product).install(has_scripts=False, is_provisioned=True)
+    node, volume = await placement(product, PODS[1])
+    await chart.kubectl("exec", PODS[1], "--", "touch", "/disk/mark")
+    await chart.kubectl("cordon", node)
+    await product.backend.delete_pod(PODS[1], "vault")
+    assert await eventually(lambda: chart.kubectl("exec", PODS[1], "--", "ls", "/disk/mark"), "the next pod")
+    other_node, same_volume = await placement(product, PODS[1])
+    assert (other_node != node, same_volume) == (True, volume)
