@@ -137,8 +137,9 @@ class InPlaceActivities(Activities):
             if runs:
                 await self._own_pod_must_be_able_to_start(target)
                 await self._survivors.must_be_healthy(target)
+            orphans = await self._orphans(target)
             await learner.hand_over()
-            creation = await self._create_held_back(attempt, target, [target.replica])
+            creation = await self._create_held_back(attempt, target, [target.replica], orphans)
         return StepResult(note=str(creation))
 
     @step("restore Service {target.service_to_widen}", attempt=90, total=900, gives_back=True)
@@ -153,19 +154,33 @@ class InPlaceActivities(Activities):
         """Undo `hold_failed_pod`. Idempotent: only our finalizer and our edit of the Service are removed."""
         target = input.target
         async with fenced(self._tools, input, defer=True) as attempt:
+            orphans = await self._orphans(target)
             for replica in target.replicas:
                 await held_pod.release(self._tools, attempt, replica, target.user_cluster)
             await restore_headless_service(self._tools, attempt, target)
-            creation = await self._create_held_back(attempt, target, target.member_pods)
+            creation = await self._create_held_back(attempt, target, target.member_pods, orphans)
         return StepResult(note=str(creation))
 
     async def _create_held_back(
-        self, attempt: Attempt, target: ReplacementTarget, pods: list[str]
+        self, attempt: Attempt, target: ReplacementTarget, pods: list[str], orphans: list[str]
     ) -> Creation:
         namespace = target.user_cluster
         return await create_held_back_pods(
-            self._tools, attempt, namespace, target.stateful_set, among=pods, revisions=target.revisions
+            self._tools,
+            attempt,
+            namespace,
+            target.stateful_set,
+            among=pods,
+            revisions=target.revisions,
+            overlooked=orphans,
         )
+
+    async def _orphans(self, target: ReplacementTarget) -> list[str]:
+        """Return the replicas whose pod has no owner: a StatefulSet that was created again adopts no held pod."""
+        pods = await gather(
+            *(self._tools.cluster.get(POD, name, target.user_cluster) for name in target.replicas)
+        )
+        return [pod["metadata"]["name"] for pod in pods if pod and not pod["metadata"].get("ownerReferences")]
 
     async def _own_pod_must_be_able_to_start(self, target: ReplacementTarget) -> None:
         """Raise `NotYet` while a working member would be left without a pod, and `CannotStart` if that lasts."""

@@ -63,11 +63,15 @@ async def create_held_back_pods(
     *,
     among: Collection[str],
     revisions: Mapping[str, str],
+    overlooked: Collection[str] = (),
 ) -> Creation:
     """Create those of the pods `among` that are held back. Idempotent: a name exists only once.
 
     `revisions` has the revision that each pod ran, so that a changed template reaches no member while another member
     is down. A pod without an entry gets the revision that the controller would choose.
+
+    The `overlooked` pods are created even if no other pod holds them back: the controller is not told when a pod that
+    it does not own frees a name, and may retry only after minutes.
     """
     # The pods are read first: a scale-down or a deletion that has removed a pod then shows in the StatefulSet.
     pods = {pod["metadata"]["name"]: pod for pod in await tools.cluster.find(POD, namespace)}
@@ -77,7 +81,9 @@ async def create_held_back_pods(
     if found is None:
         return Creation()
     creation = Creation()
-    for name in held_back(found, pods):
+    wanted = [] if "deletionTimestamp" in found["metadata"] else pod_names(found)
+    free = [name for name in wanted if name in overlooked and name not in pods]
+    for name in dict.fromkeys([*free, *held_back(found, pods)]):
         if name not in among:
             continue
         try:

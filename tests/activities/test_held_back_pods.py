@@ -150,3 +150,16 @@ async def test_deleted_namespace_is_recognised_without_the_permission_to_read_it
         await why_deleted(tools, scratch.namespace, "etcd")
         == f"namespace {scratch.namespace} is being deleted"
     )
+
+
+async def test_released_orphan_gets_its_successor_without_waiting_for_the_controller(tools, scratch):
+    before = await with_held_pod(tools, scratch)
+    await scratch.until_gone("statefulsets", "etcd", await delete_set(scratch, "Orphan"))
+    successor = await scratch.stateful_set()
+    await held_pod.release(tools, UNFENCED, "etcd-1", scratch.namespace)
+    await create_held_back_pods(
+        tools, UNFENCED, scratch.namespace, "etcd", among=["etcd-1"], revisions={}, overlooked=["etcd-1"]
+    )
+    pod = await scratch.get("pods", "etcd-1")
+    assert uid_of(pod) != uid_of(before["etcd-1"])
+    assert pod["metadata"]["ownerReferences"][0]["uid"] == uid_of(successor)
