@@ -18,13 +18,13 @@ from replace_etcd.errors import (
     UtilityPodGone,
     VolumeTaken,
 )
-from replace_etcd.etcd.removal import is_listed, must_leave_no_member
+from replace_etcd.etcd.removal import is_listed, must_leave_no_member, volume_must_have_no_member
 from replace_etcd.etcd.survivors import output_of
 from replace_etcd.kubernetes.edits.cordon import keep_cordoned
 from replace_etcd.kubernetes.edits.drain import pods_on
 from replace_etcd.kubernetes.edits.held_pod import is_held
 from replace_etcd.kubernetes.edits.stateful_set import stateful_set_name
-from replace_etcd.kubernetes.pods import trial_pod
+from replace_etcd.kubernetes.pods import gate, trial_pod
 from replace_etcd.kubernetes.pods.gated_pod import pod_with_utility_container
 from replace_etcd.kubernetes.pods.utility_pod import (
     CONTAINER,
@@ -132,6 +132,8 @@ class DataDirectoryActivities(Activities):
         """Fail if the member is still listed. A member that somebody added is allowed until it starts or has data."""
         members = await self._survivors.members(input.target)
         added = input.target.added_member_id
+        if input.target.has_one_pod:  # that Pod outlives the addition, which a reset run may have forgotten
+            volume_must_have_no_member(members, input.target)
         must_leave_no_member(members, input.target)
         if is_listed(members, added) and belongs_to_member(await self._beginning_of_log(input), added):
             raise PreconditionFailed(f"the directory has data of member {added}: nothing was deleted")
@@ -176,6 +178,9 @@ class DataDirectoryActivities(Activities):
         if all(pod["metadata"]["uid"] != input.utility_uid for pod in pods):
             name = pod_with_utility_container(target, self._tools.settings)
             raise UtilityPodGone(f"pod {name}, uid {input.utility_uid}, was deleted")
+        utility = next(pod for pod in pods if pod["metadata"]["uid"] == input.utility_uid)
+        if target.has_one_pod and not gate.is_unused(utility):
+            raise UtilityPodGone(f"the utility container of pod {utility['metadata']['name']} has ended")
 
 
 def belongs_to_member(log: bytes, member_id: str) -> bool:

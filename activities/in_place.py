@@ -55,7 +55,7 @@ class InPlaceActivities(Activities):
         async with fenced(self._tools, input, defer=True) as attempt:
             await publish_all_pods(self._tools, attempt, target)
             if target.is_removed:
-                await self._must_have_no_member(target)
+                removal.volume_must_have_no_member(await self._survivors.members(target), target)
                 if not target.has_one_pod:  # otherwise the Pod keeps its room on the node, if it is unused
                     await self._learner(attempt, target).delete()
             else:
@@ -197,13 +197,6 @@ class InPlaceActivities(Activities):
         members = await self._survivors.members_by_any(target)
         voters = [each for each in members if each.started and not each.learner]
         return any(each.name == target.member_name and each.id != target.member_id for each in voters)
-
-    async def _must_have_no_member(self, target: ReplacementTarget) -> None:
-        members = await self._survivors.members(target)
-        try:
-            removal.must_leave_no_member(members, target)
-        except PreconditionFailed as error:
-            raise VolumeTaken(error.failure) from error
 
     async def _hold(self, attempt: Attempt, target: ReplacementTarget) -> None:
         pod = await self._tools.cluster.get(POD, target.replica, target.user_cluster)

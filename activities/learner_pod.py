@@ -16,6 +16,7 @@ from replace_etcd.errors import (
     VolumeTaken,
 )
 from replace_etcd.etcd.learner import Learner
+from replace_etcd.etcd.removal import volume_must_have_no_member
 from replace_etcd.kubernetes.edits.flag_copy import ensure_flag_copy
 from replace_etcd.kubernetes.edits.held_pod import is_held
 from replace_etcd.kubernetes.edits.stateful_set import read_stateful_set
@@ -101,6 +102,8 @@ class LearnerPodActivities(Activities):
         pod = await learner.find()
         if pod is None or (is_ours(pod, input) and not is_left_over(pod, input) and gate.is_unused(pod)):
             return pod
+        if target.is_removed:  # a reset run may have forgotten the member that runs in this Pod
+            volume_must_have_no_member(await self._survivors.members(target), target)
         await learner.delete()
         return None
 

@@ -7,7 +7,7 @@ import asyncio
 import time
 from enum import StrEnum
 
-from replace_etcd.errors import NotSent, OutcomeUnknown, PreconditionFailed, ReplacementError
+from replace_etcd.errors import NotSent, OutcomeUnknown, PreconditionFailed, ReplacementError, VolumeTaken
 from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.etcdctl import same_member
 from replace_etcd.etcd.survivors import Survivors
@@ -40,6 +40,14 @@ def must_have_no_successor(members: list[Member], target: ReplacementTarget) -> 
     for member in members:
         if member.id != target.member_id and same_member(member, target.member_name, target.peer_urls):
             raise PreconditionFailed(f"member {member.id} has the name or a peer URL of {target.member_id}")
+
+
+def volume_must_have_no_member(members: list[Member], target: ReplacementTarget) -> None:
+    """Like `must_leave_no_member`, but `VolumeTaken` lets the run plan again, and so learn of that member."""
+    try:
+        must_leave_no_member(members, target)
+    except PreconditionFailed as error:
+        raise VolumeTaken(error.failure) from error
 
 
 def must_leave_no_member(members: list[Member], target: ReplacementTarget) -> None:
