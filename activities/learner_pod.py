@@ -24,13 +24,16 @@ from replace_etcd.kubernetes.placement.resources import fits_quota_without, has_
 from replace_etcd.kubernetes.pods import gate, gated_pod
 from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name, with_flag_copy
 from replace_etcd.kubernetes.pods.new_pod import as_admitted
+from replace_etcd.kubernetes.pods.trial_pod import why_failed
 from replace_etcd.kubernetes.pods.utility_pod import obstacle_of, utility_pod_name
 from replace_etcd.kubernetes.waits import wait_for
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.steps import LeftInPlace, StepInput, UtilityPodReady
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.models.way_out import WayOut
+from replace_etcd.preflight.storage.volume import ANOTHER_IMAGE
 from replace_etcd.preflight.trials.learner_pod import differences_from_own_pod, must_reach_survivors
+from replace_etcd.preflight.trials.utility_pod import missing_tools
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import FIRST, step
@@ -73,6 +76,8 @@ class LearnerPodActivities(Activities):
             admitted = await as_admitted(cluster, own)  # while a quota has room for the dry run
             pod = pod or await self._create(attempt, input, own, held)
             pod = await self._wait_at_gate(target, pod, own)
+            if missing := await missing_tools(self._tools, pod):
+                raise _unusable_image(target, Failure(cause=f"it has no {', '.join(missing)}"))
 
             differences, ready, _ = await gather(
                 differences_from_own_pod(self._tools, target, pod, own=own, admitted=admitted, held=held),
@@ -145,7 +150,8 @@ class LearnerPodActivities(Activities):
             if found is None or is_gone(found) or has_ended(found):
                 return True
             is_wrong = gate.failed_containers(found) or gate.containers_past_the_gate(found)
-            return bool(is_wrong) or not gate.awaited_containers(found, own)
+            has_failed = is_wrong or gate.end_of_utility_container(found)
+            return bool(has_failed) or not gate.awaited_containers(found, own)
 
         try:
             await wait_for(self._tools, place, has_node, f"{name} is scheduled", SCHEDULED_SECONDS, after=pod)
@@ -160,10 +166,17 @@ class LearnerPodActivities(Activities):
             raise _final(
                 target, Failure(cause=f"nothing keeps container {started[0]} of {name} from starting")
             )
+        if ended := gate.end_of_utility_container(found):
+            raise _unusable_image(target, Failure(cause="it does not run", said=why_failed(ended)))
         if failed := gate.failed_containers(found):
             cannot_start = f"container {failed[0]} of {name} cannot start"
             raise _final(target, obstacle_of(found, failed[0]).prefixed(cannot_start))
         return found
+
+
+def _unusable_image(target: ReplacementTarget, why: Failure) -> ReplacementError:
+    unusable = why.prefixed("the image of the utility container is not usable")
+    return _final(target, unusable.with_remedies(WayOut.of(ANOTHER_IMAGE)))
 
 
 def _final(target: ReplacementTarget, failure: Failure) -> ReplacementError:

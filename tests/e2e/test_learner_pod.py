@@ -124,3 +124,18 @@ async def test_a_missing_image_rolls_back_and_a_refused_second_container_becomes
         assert pod["spec"]["initContainers"][-1]["name"] == CONTAINER
         removal.release()
         replaced(await product.result(handle), await product.judgement())
+
+
+@pytest.mark.tier("all")
+@pytest.mark.parametrize(
+    ("image", "words"),
+    [("quay.io/coreos/etcd:v3.6.0", "StartError"), ("registry.k8s.io/etcd:3.5.21-0", "it has no mv")],
+)
+async def test_an_image_without_the_tools_rolls_back_at_once(tmp_path, image, words):
+    options = LabOptions(kubernetes="simulated")
+    async with product_behind_proxy(tmp_path, options, REPLACE_ETCD_UTILITY_IMAGE=image) as product:
+        await product.destroy()
+        result = await product.result(await product.start(procedure="in-place"))
+    assert (result.outcome, result.left) == ("rolled_back", []), result.reason
+    assert words in result.reason
+    assert "set REPLACE_ETCD_UTILITY_IMAGE" in result.reason

@@ -1,4 +1,4 @@
-"""A start tries the image of the utility Pod in its preflight, on the node that will need it."""
+"""With the runbook, a start tries the image of the utility Pod in its preflight, on the node that will need it."""
 
 import pytest
 
@@ -30,7 +30,7 @@ async def test_an_image_that_cannot_be_used_is_refused_before_any_change(monkeyp
             return {pod["metadata"]["name"] for pod in await harness.cluster.find(POD, NAMESPACE)}
 
         async def tried(image, **fields):
-            plan = await harness.plan({"utility_image": image}, **fields)
+            plan = await harness.plan({"utility_image": image}, procedure="runbook", **fields)
             (check,) = [each for each in plan.checks if each.name == IMAGE]
             assert (plan.target is None) == (check.verdict == "refuse")
             return check

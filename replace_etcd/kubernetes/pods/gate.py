@@ -55,11 +55,7 @@ def opening(pod: Object, new: Member, members: list[Member]) -> Patch:
 
 def is_unused(pod: Object) -> bool:
     """Whether the Pod can still do the utility Pod's work: its utility container has never ended."""
-    status = statuses_of(pod).get(CONTAINER, {})
-    has_stopped = (
-        status.get("restartCount") or status.get("lastState") or "terminated" in status.get("state", {})
-    )
-    is_over = has_stopped or has_ended(pod) or "deletionTimestamp" in pod["metadata"]
+    is_over = end_of_utility_container(pod) or has_ended(pod) or "deletionTimestamp" in pod["metadata"]
     return is_closed(pod) and not is_over
 
 
@@ -93,6 +89,13 @@ def failed_containers(pod: Object) -> list[str]:
         if crashes or (reason in START_FAILURES and not _is_at_gate(status)):
             failed.append(name)
     return failed
+
+
+def end_of_utility_container(pod: Object) -> Object:
+    """Return how the utility container has last ended, as it does in an image without a shell; empty if it has not."""
+    status = statuses_of(pod).get(CONTAINER, {})
+    ended: Object = status.get("state", {}).get("terminated") or status.get("lastState", {}).get("terminated")
+    return ended or {}
 
 
 def containers_past_the_gate(pod: Object) -> list[str]:

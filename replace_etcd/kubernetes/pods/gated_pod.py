@@ -130,6 +130,8 @@ class GatedPod:
                 spec["volumes"].append(sources[mount["name"]] | renamed)
                 mounts.append(mount | renamed)
         fields = utility_pod.common_container_fields(target, self.settings)
+        if fields["image"] == etcd["image"] and "imagePullPolicy" in etcd:
+            fields["imagePullPolicy"] = etcd["imagePullPolicy"]
         return {
             "name": CONTAINER,
             **fields,

@@ -205,6 +205,7 @@ def common_container_fields(target: Target, settings: Settings) -> Object:
         context = context | {"runAsUser": target.image_user}
     return {
         "image": target.utility_image or settings.utility_image,
+        "imagePullPolicy": "IfNotPresent",  # the default for the tag `latest` would need a registry that etcd does not
         "command": ["/bin/sh", "-c", SLEEP_UNTIL_TERM],
         **unused_probes(),
         **({"securityContext": context} if context else {}),

@@ -55,7 +55,7 @@ async def try_utility_pod(tools: Toolbox, target: ReplacementTarget, *, sees_nod
                 is_not_pulled = failure.get("reason") in trial_pod.NOT_PULLED
                 way_out = where_to_copy(image) if is_not_pulled else ANOTHER_IMAGE
                 checks.append(Check.refuse(IMAGE, f"{tried}: {trial_pod.why_failed(failure)}", way_out))
-            elif missing := await _missing_tools(tools, pod):
+            elif missing := await missing_tools(tools, pod):
                 checks.append(Check.refuse(IMAGE, f"{tried}: it has no {', '.join(missing)}", ANOTHER_IMAGE))
             else:
                 checks.append(Check.ok(IMAGE, f"{tried} starts, and has the tools"))
@@ -68,7 +68,8 @@ async def try_utility_pod(tools: Toolbox, target: ReplacementTarget, *, sees_nod
     return checks
 
 
-async def _missing_tools(tools: Toolbox, pod: Object) -> list[str]:
+async def missing_tools(tools: Toolbox, pod: Object) -> list[str]:
+    """Return the programs that the image of the Pod's utility container lacks."""
     answer = await _execute(tools, pod, CONTAINER, ["/bin/sh", "-c", FIND_TOOLS, "sh", *TOOLS, "etcdctl"])
     return answer.stdout.split()
 

@@ -549,6 +549,8 @@ def _pod_status(running: Running, *, ready: bool) -> Json:
         }
     }
     is_closed = gate.is_closed(running.pod)
+    if is_closed and running.restarts:
+        last = {"lastState": {"terminated": {"exitCode": 0}}}
     return {
         "phase": "Running",
         "conditions": [

@@ -66,6 +66,13 @@ def test_no_arrangement_needs_more_room_on_the_node_than_the_member():
     assert demands(before, "limits") == demands(own, "limits"), "an exact quota of limits admits the second"
 
 
+def test_an_image_that_etcd_does_not_pull_again_is_not_pulled_for_the_utility_container():
+    own = own_pod()
+    own["spec"]["containers"][0] |= {"image": "etcd:latest", "imagePullPolicy": "Never"}
+    for image, policy in (("etcd:latest", "Never"), ("tools:latest", "IfNotPresent")):
+        assert manifests(own, utility_image=image)[0]["spec"]["containers"][-1]["imagePullPolicy"] == policy
+
+
 def test_a_limit_range_that_demands_requests_leaves_only_the_init_container():
     (pod,) = manifests(own_pod(), resources={"requests": {"memory": "64Mi"}})
     assert names(pod) == ["etcd"]
