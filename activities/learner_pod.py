@@ -70,7 +70,8 @@ class LearnerPodActivities(Activities):
                 self._reusable_pod(attempt, input),
             )
             if held is None or not is_held(held):
-                raise VolumeTaken(f"somebody has let pod {target.replica} start again")
+                error = VolumeTaken if target.is_removed else PreconditionFailed
+                raise error(f"somebody has let pod {target.replica} start again")
             own = with_flag_copy(stateful_set, target)
             await ensure_flag_copy(self._tools, attempt, target)
             admitted = await as_admitted(cluster, own)  # while a quota has room for the dry run

@@ -9,6 +9,7 @@ from lab.fixture.names import CONTAINER as ETCD
 from lab.options import LabOptions
 from replace_etcd.cluster import POD
 from replace_etcd.errors import Invalid
+from replace_etcd.kubernetes.edits.patches import added
 from replace_etcd.kubernetes.pods.utility_pod import CONTAINER, statuses_of
 from replace_etcd.kubernetes.pods.wipe import Mode, wipe_command
 from replace_etcd.models.steps import UtilityPodInput
@@ -124,6 +125,21 @@ async def test_a_missing_image_rolls_back_and_a_refused_second_container_becomes
         assert pod["spec"]["initContainers"][-1]["name"] == CONTAINER
         removal.release()
         replaced(await product.result(handle), await product.judgement())
+
+
+@pytest.mark.tier("all")
+async def test_a_pod_that_somebody_releases_before_ours_is_created_rolls_back(tmp_path):
+    async with product_behind_proxy(tmp_path, LabOptions(kubernetes="simulated")) as product:
+        await product.destroy()
+        first_request = Held()
+        product.set_proxy_rules(Rule(lambda call: call.activity == "create_learner_pod", first_request))
+        handle = await product.start(procedure="in-place")
+        await asyncio.wait_for(first_request.arrived.wait(), 300)
+        await product.cluster.patch(POD, FAILED, NAMESPACE, [added("/metadata/finalizers", [])])
+        first_request.lose()
+        result = await product.result(handle)
+    assert (result.outcome, result.left) == ("rolled_back", []), result.reason
+    assert f"somebody has let pod {FAILED} start again" in result.reason
 
 
 @pytest.mark.tier("all")

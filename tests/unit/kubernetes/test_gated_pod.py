@@ -195,7 +195,7 @@ def test_every_container_that_mounts_the_data_waits_and_no_other_has_to_be_ready
     no_secret = {"waiting": {"reason": "CreateContainerConfigError", "message": 'secret "gone" not found'}}
     assert gate.failed_containers(reported(pod, **states | {"etcd": no_secret})) == ["etcd"]
     assert gate.containers_past_the_gate(reported(pod, **states | {"backup": RUNNING})) == ["backup"]
-    assert not gate.is_unused(reported(pod, **states | {"etcd_utility": {"terminated": {}}}))
+    assert not gate.is_unused(reported(pod, **states | {"etcd_utility": {"terminated": {"exitCode": 0}}}))
 
 
 def test_one_patch_opens_the_gate():
