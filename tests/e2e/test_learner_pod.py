@@ -132,7 +132,7 @@ async def test_a_pod_that_somebody_releases_before_ours_is_created_rolls_back(tm
     async with product_behind_proxy(tmp_path, LabOptions(kubernetes="simulated")) as product:
         await product.destroy()
         first_request = Held()
-        product.set_proxy_rules(Rule(lambda call: call.activity == "create_learner_pod", first_request))
+        product.set_proxy_rules(Rule(on("create_learner_pod"), first_request))
         handle = await product.start(procedure="in-place")
         await asyncio.wait_for(first_request.arrived.wait(), 300)
         await product.cluster.patch(POD, FAILED, NAMESPACE, [added("/metadata/finalizers", [])])
