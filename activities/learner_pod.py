@@ -9,7 +9,6 @@ from replace_etcd.cluster import POD, Object, gone
 from replace_etcd.errors import (
     Forbidden,
     Invalid,
-    NoProgress,
     NotYet,
     PreconditionFailed,
     ReplacementError,
@@ -37,7 +36,7 @@ from replace_etcd.preflight.trials.utility_pod import missing_tools
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import FIRST, step
-from replace_etcd.utility.examination import Examination
+from replace_etcd.utility.examination import Examination, final_error
 from replace_etcd.utility.pod_of_run import delete_pod, delete_pod_of_run, is_left_over, is_ours
 
 SCHEDULED_SECONDS = 20.0
@@ -88,7 +87,9 @@ class LearnerPodActivities(Activities):
             if differences:
                 differs = f"pod {pod['metadata']['name']} does not get what {target.replica} gets"
                 failure = Failure.of(*differences).prefixed(differs)
-                raise _final(target, failure if target.is_removed else failure.with_remedies(OTHER_PROCEDURE))
+                raise final_error(
+                    target, failure if target.is_removed else failure.with_remedies(OTHER_PROCEDURE)
+                )
         return ready
 
     @step("delete the new member's Pod", attempt=120, total=900, waits=True, gives_back=True, priority=FIRST)
@@ -157,29 +158,24 @@ class LearnerPodActivities(Activities):
         try:
             await wait_for(self._tools, place, has_node, f"{name} is scheduled", SCHEDULED_SECONDS, after=pod)
         except NotYet as error:
-            raise _final(target, error.failure.prefixed("the new member could not start")) from error
+            raise final_error(target, error.failure.prefixed("the new member could not start")) from error
         found = await wait_for(
             self._tools, place, is_decided, f"{name} has started", STARTED_SECONDS, after=pod
         )
         if found is None or is_gone(found) or has_ended(found):  # the retry creates the Pod again
             raise NotYet(Failure.of(f"pod {name} has ended", obstacle_of(found)))
         if started := gate.containers_past_the_gate(found):
-            raise _final(
+            raise final_error(
                 target, Failure(cause=f"nothing keeps container {started[0]} of {name} from starting")
             )
         if ended := gate.end_of_utility_container(found):
             raise _unusable_image(target, Failure(cause="it does not run", said=why_failed(ended)))
         if failed := gate.failed_containers(found):
             cannot_start = f"container {failed[0]} of {name} cannot start"
-            raise _final(target, obstacle_of(found, failed[0]).prefixed(cannot_start))
+            raise final_error(target, obstacle_of(found, failed[0]).prefixed(cannot_start))
         return found
 
 
 def _unusable_image(target: ReplacementTarget, why: Failure) -> ReplacementError:
     unusable = why.prefixed("the image of the utility container is not usable")
-    return _final(target, unusable.with_remedies(WayOut.of(ANOTHER_IMAGE)))
-
-
-def _final(target: ReplacementTarget, failure: Failure) -> ReplacementError:
-    """Return the error that rolls the run back, or after the removal holds the run."""
-    return NoProgress(failure) if target.is_removed else PreconditionFailed(failure)
+    return final_error(target, unusable.with_remedies(WayOut.of(ANOTHER_IMAGE)))

@@ -5,7 +5,7 @@ The member's own pod and its volume are not touched, so a rollback has only the 
 
 from activities import Activities
 from replace_etcd.cluster import CLAIM, NODE, POD, VOLUME, Object
-from replace_etcd.errors import Forbidden, Invalid, NoProgress, NotYet, PreconditionFailed, ReplacementError
+from replace_etcd.errors import Forbidden, Invalid, NotYet, PreconditionFailed
 from replace_etcd.etcd.client import output_of
 from replace_etcd.kubernetes.edits.stateful_set import read_stateful_set
 from replace_etcd.kubernetes.placement.resources import has_ended
@@ -33,6 +33,7 @@ from replace_etcd.record.fence import fenced
 from replace_etcd.runs.situations import failure_of_checks
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import FIRST, report_progress, step
+from replace_etcd.utility.examination import final_error
 
 MOUNTED_SECONDS = 90.0
 NO_ROOM = ("Insufficient ", "didn't have free ports")
@@ -68,7 +69,9 @@ class NewVolumeActivities(Activities):
             places = places_for(admitted, nodes, pods)
             own_claim = claim_from_template(stateful_set, target.replica, target.claim)
             if not places or own_claim is None:
-                raise _unusable(target, Failure(cause=f"no node can take {target.replica} with a new claim"))
+                raise final_error(
+                    target, Failure(cause=f"no node can take {target.replica} with a new claim")
+                )
 
             await self._delete_broken(trial)
             await trial.borrow_reserved()
@@ -85,7 +88,7 @@ class NewVolumeActivities(Activities):
             owner = trial_pod.owner_of_trial(target.trial_claim, claim["metadata"]["uid"], "", "")
             fields = {name: value for name, value in target if name != "user_cluster"}
             if problems := await try_images(self._tools, planned, fields, node, owner):
-                raise _unusable(
+                raise final_error(
                     target, Failure.of(*problems).prefixed(f"the template does not start on {node}")
                 )
         return StepResult(note=f"PersistentVolume {volume['metadata']['name']} is mounted on {node}")
@@ -176,13 +179,13 @@ class NewVolumeActivities(Activities):
         found = await try_volume(self._tools.cluster, on_trial_claim(target), pod, trial_pod.RUN)
         name = f"the new PersistentVolume {volume['metadata']['name']}"
         if refusals := [check for check in found.checks if check.verdict is Verdict.REFUSE]:
-            raise _unusable(target, failure_of_checks(refusals).prefixed(f"{name} is not usable"))
+            raise final_error(target, failure_of_checks(refusals).prefixed(f"{name} is not usable"))
         if found.member_inode:
             remedy = WayOut.of("empty that volume if nobody needs its data, or provide another one")
             failure = Failure(
                 cause=f"{name} has the data of an etcd member", remedies=[remedy.then_start_again()]
             )
-            raise _unusable(target, failure)
+            raise final_error(target, failure)
 
 
 def _runbook_must_keep_pod_off(target: ReplacementTarget, volume: Object, places: list[Object]) -> None:
@@ -193,8 +196,3 @@ def _runbook_must_keep_pod_off(target: ReplacementTarget, volume: Object, places
             f"the new volume can be used on {', '.join(users)}, so the runbook's cordon would not keep the pod off it",
             remedies=[WayOut.of(IN_PLACE_INSTEAD)],
         )
-
-
-def _unusable(target: ReplacementTarget, failure: Failure) -> ReplacementError:
-    """Return the error that no retry follows: after the removal, only `NoProgress` is such an error."""
-    return (NoProgress if target.is_removed else PreconditionFailed)(failure)

@@ -17,14 +17,12 @@ from replace_etcd.kubernetes.ordinals import first_ordinal, is_below_partition, 
 from replace_etcd.kubernetes.placement.resources import has_ended
 from replace_etcd.kubernetes.placement.storage import claims_of
 from replace_etcd.kubernetes.pods.member_pods import pod_names
-from replace_etcd.kubernetes.pods.new_pod import new_pod
+from replace_etcd.kubernetes.pods.new_pod import ADMITTED_SCC, REQUIRED_SCC, new_pod
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.failure import Failure
 from replace_etcd.toolbox import Toolbox
 
 REVISION = Kind("apps/v1", "controllerrevisions", "ControllerRevision")
-ADMITTED_SCC = "openshift.io/scc"
-REQUIRED_SCC = "openshift.io/required-scc"
 
 
 @dataclass(frozen=True)

@@ -1,7 +1,14 @@
 """What a run finds out in its utility container before the removal: the volume, the certificates, the credentials."""
 
 from replace_etcd.cluster import POD, Object
-from replace_etcd.errors import CommandFailed, Forbidden, NoProgress, NotYet, PreconditionFailed
+from replace_etcd.errors import (
+    CommandFailed,
+    Forbidden,
+    NoProgress,
+    NotYet,
+    PreconditionFailed,
+    ReplacementError,
+)
 from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.command_results import OutcomeKind, kind_of
 from replace_etcd.etcd.histories import Relation
@@ -13,7 +20,7 @@ from replace_etcd.kubernetes.pods.utility_pod import (
 )
 from replace_etcd.kubernetes.shapes.etcdctl_access import credentials_of
 from replace_etcd.kubernetes.shapes.pod_template import NotFound
-from replace_etcd.models.failure import as_line
+from replace_etcd.models.failure import Failure, as_line
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.steps import UtilityPodReady
 from replace_etcd.models.target import ReplacementTarget
@@ -137,8 +144,13 @@ class Examination:
         if not mounts_data(target):  # the Pod has an emptyDir instead, so only its tools matter
             trial = VolumeTrial([check for check in trial.checks if check.name == WIPE and _refuses(check)])
         if refusals := [check for check in trial.checks if _refuses(check)]:
-            raise (NoProgress if target.is_removed else PreconditionFailed)(failure_of_checks(refusals))
+            raise final_error(target, failure_of_checks(refusals))
         return trial
+
+
+def final_error(target: ReplacementTarget, failure: Failure) -> ReplacementError:
+    """Return the error that no retry follows: it rolls the run back, or after the removal holds the run."""
+    return NoProgress(failure) if target.is_removed else PreconditionFailed(failure)
 
 
 def _refuses(check: Check) -> bool:

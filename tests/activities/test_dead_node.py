@@ -15,6 +15,7 @@ from replace_etcd.kubernetes.edits.out_of_service import KEY, OUR_TAINT, TAINT_P
 from replace_etcd.kubernetes.placement.nodes import NODE_LEASES
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.steps import NodeDownInput, StepInput, StepResult, UncordonInput
+from replace_etcd.utility import pod_of_run
 from tests.support.activity_harness import ActivityHarness
 from tests.support.lab.scratch_namespace import ScratchNamespace
 
@@ -141,7 +142,7 @@ async def test_utility_pod_on_a_dead_node_is_left_behind_only_in_a_rollback(
     dead: ActivityHarness, scratch: ScratchNamespace, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A rollback would otherwise never end or notify anybody; going forward, a new member must not start beside it."""
-    monkeypatch.setattr(utility_pod, "GONE_SECONDS", 0.5)
+    monkeypatch.setattr(pod_of_run, "GONE_SECONDS", 0.5)
     steps = utility_pod.UtilityPodActivities(dead.tools)
     pod = await scratch.pod(steps.name(dead.target), nodeName=dead.target.node)
     dead.target = dead.target.model_copy(update={"stray_utility_uid": pod["metadata"]["uid"]})

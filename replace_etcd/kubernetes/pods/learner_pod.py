@@ -11,7 +11,7 @@ import re
 
 from replace_etcd.cluster import POD, Object
 from replace_etcd.kubernetes.placement.resources import has_ended
-from replace_etcd.kubernetes.pods.new_pod import all_containers, new_pod
+from replace_etcd.kubernetes.pods.new_pod import ADMITTED_SCC, REQUIRED_SCC, all_containers, new_pod
 from replace_etcd.kubernetes.pods.utility_pod import NEVER, node_affinity, pod_manifest
 from replace_etcd.kubernetes.shapes.known_shapes import MEMBER_ID_FILE, RUN_ETCD
 from replace_etcd.kubernetes.shapes.pod_template import container_in, option, owner_reference, write_pointer
@@ -24,8 +24,6 @@ LABEL = "replace-etcd/learner"
 OWN_NAME = '"fieldPath": "metadata.name"'
 MEMBERS_NAME = '''"fieldPath": "metadata.labels['statefulset.kubernetes.io/pod-name']"'''
 REVISION = "controller-revision-hash"
-GIVEN_SCC = "openshift.io/scc"
-REQUIRED_SCC = "openshift.io/required-scc"
 ON_CORDONED_NODE = {"key": "node.kubernetes.io/unschedulable", "operator": "Exists", "effect": "NoSchedule"}
 WITHOUT_SCRIPTS = (
     f'mkdir -p -m 700 "$ETCD_DATA_DIR"; echo "$1" >"$ETCD_DATA_DIR{MEMBER_ID_FILE}";'
@@ -97,7 +95,7 @@ def copy_of_member(
     annotations = dict(own["metadata"]["annotations"])
     if has_same_template(own, held):
         _copy_security_contexts(spec, held["spec"])
-    if constraint := (held["metadata"].get("annotations") or {}).get(GIVEN_SCC):
+    if constraint := (held["metadata"].get("annotations") or {}).get(ADMITTED_SCC):
         annotations.setdefault(REQUIRED_SCC, constraint)
     labels = {key: value for key, value in own["metadata"]["labels"].items() if key != REVISION}
     return pod_manifest(

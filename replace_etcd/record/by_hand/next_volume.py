@@ -5,8 +5,6 @@ from replace_etcd.kubernetes.pods.volume_trial import volume_trial_name
 from replace_etcd.record.by_hand.shell import Step, as_json, quote
 from replace_etcd.record.by_hand.steps import Steps
 
-UID = """$(field pv "$volume" '{.spec.claimRef.uid}')"""
-
 
 def pass_on(steps: Steps) -> list[str]:
     """Return the commands that reserve the trial's volume for the member's next claim, and delete the trial."""
@@ -24,10 +22,11 @@ def discard(steps: Steps) -> list[Step]:
         return []
     delete_with_claim = _patch({"spec": {"persistentVolumeReclaimPolicy": "Delete"}})
     keep = _patch(_reserved_for(target.trial_claim) | {"metadata": {}})
-    prepare = f'uid={UID}\ncase $volume in\n*"${{uid:-/}}"*) {delete_with_claim} ;;\n*) {keep} ;;\nesac'
+    uid = """$(field pv "$volume" '{.spec.claimRef.uid}')"""
+    prepare = f'uid={uid}\ncase $volume in\n*"${{uid:-/}}"*) {delete_with_claim} ;;\n*) {keep} ;;\nesac'
     was_reserved = f"""field pv "$volume" '{{.metadata.annotations.{WAS_RESERVED}}}'"""
     free = (
-        f'[ -z "{UID}" ] || continue\n'
+        f'[ -z "{uid}" ] || continue\n'
         f'if [ -n "$({was_reserved})" ]; then\n  {_patch(_reserved_for(target.claim))}\n'
         f"else\n  {_patch({'spec': {'claimRef': None}})}\nfi"
     )

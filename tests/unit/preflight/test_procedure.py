@@ -1,16 +1,21 @@
 """Which procedure a plan chooses, and which appliers the plan of the runbook names."""
 
+import posixpath
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
 from replace_etcd.models.plan import Verdict
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.observation.permissions import InPlaceLimits
+from replace_etcd.preflight.credentials.certificates import find_certificate_volumes
 from replace_etcd.preflight.facts import Product, Unfinished
 from replace_etcd.preflight.procedures.choice import choose_by_limits, choose_by_manifest
 from replace_etcd.preflight.procedures.in_place import PlannedInPlace
 from replace_etcd.preflight.procedures.runbook import PlannedRunbook
+from replace_etcd.preflight.stages.certificates import find_certificates
+from replace_etcd.settings import Settings
 from tests.support.planning import not_ok, planning
 
 
@@ -43,6 +48,27 @@ def other_product():
 def test_an_option_of_the_runbook_selects_the_runbook(fields, in_place):
     is_in_place, check = chosen(other_product(), **fields)
     assert (check.verdict, is_in_place) == (Verdict.OK, in_place)
+
+
+def test_in_place_is_refused_on_fargate():
+    manifest = other_product()
+    manifest.pods["kube-etcd-1"]["metadata"]["labels"]["eks.amazonaws.com/fargate-profile"] = "default"
+    is_in_place, check = chosen(manifest, procedure="in-place")
+    assert (check.verdict, is_in_place) == (Verdict.REFUSE, False)
+    assert "on Fargate a node ends with its pod" in check.evidence
+
+
+async def test_only_a_pod_with_the_members_mounts_can_use_certificates_of_a_csi_driver():
+    situation = planning()
+    files = posixpath.dirname(situation.members.observed.etcdctl.cert)
+    spec = situation.failed_pod["spec"]
+    spec["volumes"].append({"name": "tls", "csi": {"driver": "csi.cert-manager.io"}})
+    spec["containers"][0]["volumeMounts"].append({"name": "tls", "mountPath": files})
+    arguments = (situation.manifest, situation.members, situation.failure.replica)
+    assert find_certificate_volumes(*arguments) is None
+    tools = SimpleNamespace(settings=Settings())
+    _, (check,) = await find_certificates(tools, *arguments, has_same_mounts=True)
+    assert (check.verdict, "the volume tls" in check.evidence) == (Verdict.OK, True)
 
 
 @pytest.mark.parametrize(("procedure", "verdict"), [("auto", Verdict.OK), ("in-place", Verdict.REFUSE)])
