@@ -91,6 +91,7 @@ def recovery_pod(
         "volumeMounts": mounts,
         "resources": target.etcd_resources,
     }
+    del own_image["readinessProbe"]  # etcd's image may have no shell
     data = {"name": "data", **(source or volume_source(member, settings))}
     volumes = [data, {"name": "snapshot", "emptyDir": {}}]
     spec = {

@@ -35,6 +35,7 @@ LEFT_ALONE = {
 SLEEP_UNTIL_TERM = "trap 'exit 0' TERM; while :; do sleep 5 & wait $!; done"
 NEVER = 2**31 - 1
 """The initial delay of a probe that only satisfies admission policies."""
+SHELL_ANSWERS = {"exec": {"command": ["/bin/sh", "-c", ":"]}, "timeoutSeconds": 5}
 
 
 def utility_pod_name(target: ReplacementTarget, settings: Settings) -> str:
@@ -167,8 +168,9 @@ def has_started(pod: Object | None) -> bool:
 
 
 def _has_started(container: Object, status: Object) -> bool:
-    is_never_probed = (container.get("readinessProbe") or {}).get("initialDelaySeconds") == NEVER
-    return "running" in (status.get("state") or {}) if is_never_probed else bool(status.get("ready"))
+    """A container of ours can be used before its first probe; an injected proxy has to be ready."""
+    is_ours = (container.get("livenessProbe") or {}).get("initialDelaySeconds") == NEVER
+    return "running" in (status.get("state") or {}) if is_ours else bool(status.get("ready"))
 
 
 def statuses_of(pod: Object) -> dict[str, Object]:
@@ -182,7 +184,7 @@ def unused_probes() -> Object:
     """Return probes that never run, for policies that want probes in every container, and no two alike."""
     return {
         "livenessProbe": {"exec": {"command": ["/bin/sh", "-c", "true"]}, "initialDelaySeconds": NEVER},
-        "readinessProbe": {"exec": {"command": ["/bin/sh", "-c", ":"]}, "initialDelaySeconds": NEVER},
+        "readinessProbe": SHELL_ANSWERS | {"initialDelaySeconds": NEVER},
     }
 
 
@@ -208,6 +210,7 @@ def common_container_fields(target: Target, settings: Settings) -> Object:
         "imagePullPolicy": "IfNotPresent",  # the default for the tag `latest` would need a registry that etcd does not
         "command": ["/bin/sh", "-c", SLEEP_UNTIL_TERM],
         **unused_probes(),
+        "readinessProbe": SHELL_ANSWERS,  # the script by hand and workers of 0.4.0 wait for ContainersReady
         **({"securityContext": context} if context else {}),
         **({"resources": target.resources} if target.resources else {}),
     }

@@ -464,7 +464,9 @@ class Nodes(Generic[C]):
         return {STDOUT: output, STDERR: errors, STATUS: status}
 
     async def _run(self, cluster: C, running: Running, command: list[str]) -> Answer:
-        if running.name.startswith(UTILITY) or running.name.endswith(LEARNER):
+        is_of_etcd = command[0] in ("etcdctl", "cat") or command[:3] == in_one_command([])[:3]
+        is_beside_etcd = running.pod["metadata"]["name"].endswith(LEARNER) and not is_of_etcd
+        if running.name.startswith(UTILITY) or running.name.endswith(LEARNER) or is_beside_etcd:
             return await self._run_in_utility_container(cluster, running, command)
         if command[0] == "etcdctl":
             return await cluster.ctl(running.name, command[1:])
@@ -478,7 +480,7 @@ class Nodes(Generic[C]):
 
     async def _run_in_utility_container(self, cluster: C, running: Running, command: list[str]) -> Answer:
         if command[-1] == END_UTILITY_CONTAINER:
-            running.restarts += 1
+            running.restarts += gate.is_closed(running.pod)
             await self._report(cluster.namespace, running)
             return Answer()
         if command[0] == "etcdctl":
