@@ -22,7 +22,10 @@ CLUSTER_WIDE = (
 )
 OWNERS = ("statefulsets", "deployments", "daemonsets")
 OWNED = ("pods", "persistentvolumeclaims")
-AT_ONCE = {"gracePeriodSeconds": 0, "propagationPolicy": "Background"}
+AT_ONCE = "?gracePeriodSeconds=0&propagationPolicy=Background"
+"""Kubernetes 1.25 does not understand these options in the body of a request that deletes a collection."""
+SERVICES = "services"
+"""Kubernetes 1.22 deletes these only one by one."""
 
 
 async def delete_workloads(client: KubeClient) -> None:
@@ -45,7 +48,8 @@ async def _namespaced_collections(client: KubeClient) -> list[str]:
         f"{prefix}/namespaces/{{}}/{resource['name']}"
         for prefix, listed in zip(prefixes, served, strict=True)
         for resource in listed["resources"]
-        if resource["namespaced"] and "deletecollection" in resource["verbs"]
+        if resource["namespaced"]
+        and ("deletecollection" in resource["verbs"] or resource["name"] == SERVICES)
         if not prefix.startswith("/apis/events.k8s.io")  # the same Events as in /api/v1
     ]
 
@@ -79,7 +83,9 @@ async def _delete_all(client: KubeClient, path: str) -> None:
         raise
     doomed = {item["metadata"]["uid"] for item in left}
     while left:
-        await _request_ignoring_404(client, "DELETE", path, AT_ONCE)
+        one_by_one = [f"{path}/{item['metadata']['name']}" for item in left]
+        for each in one_by_one if path.endswith(f"/{SERVICES}") else [path]:
+            await _request_ignoring_404(client, "DELETE", each + AT_ONCE)
         for metadata in (item["metadata"] for item in left if item["metadata"].get("finalizers")):
             await _request_ignoring_404(
                 client, "PATCH", f"{path}/{metadata['name']}", {"metadata": {"finalizers": None}}
@@ -89,7 +95,7 @@ async def _delete_all(client: KubeClient, path: str) -> None:
         ]
 
 
-async def _request_ignoring_404(client: KubeClient, method: str, path: str, body: Json) -> None:
+async def _request_ignoring_404(client: KubeClient, method: str, path: str, body: Json | None = None) -> None:
     content_type = MERGE_PATCH if method == "PATCH" else "application/json"
     try:
         await client.request(method, path, body=body, content_type=content_type)

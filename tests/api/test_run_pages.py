@@ -212,7 +212,7 @@ async def test_machine_is_confirmed_to_be_off(client, api, script, user_cluster)
 
 async def test_plan_starts_one_replacement_that_waits_for_a_second_person(client, api, script, user_cluster):
     async with working(client, script):
-        plan = await started(api, user_cluster, ENDED, dry_run=True, incident="INC-77", new_volume=True)
+        plan = await started(api, user_cluster, ENDED, dry_run=True, incident="INC-77", force_drain=True)
         ann, bob = await signed_in(api, "ann"), await signed_in(api, "bob")
         hers, his = await ann.open(plan), await bob.open(plan)
         path = (await bob.press(his, START)).path
@@ -225,7 +225,7 @@ async def test_plan_starts_one_replacement_that_waits_for_a_second_person(client
                 "node": None,
                 "requested_by": "bob",
                 "incident": "INC-77",
-                "new_volume": True,
+                "force_drain": True,
                 "dry_run": False,
                 "require_approval": True,
             }
@@ -243,6 +243,20 @@ async def test_plan_starts_one_replacement_that_waits_for_a_second_person(client
         run = client.get_workflow_handle(f"replace-etcd.{user_cluster}")
         assert (await asyncio.wait_for(run.result(), 60))["approved_by"] == "bob"
         assert (await ann.open(plan)).offers == set()
+
+
+async def test_plan_with_a_new_volume_names_no_member_that_would_move_after_it_has_recovered(
+    client, api, script, user_cluster
+):
+    async with working(client, script):
+        plan = await started(api, user_cluster, ENDED, dry_run=True, new_volume=True)
+        ann = await signed_in(api, "ann")
+        path = (await ann.press(await ann.open(plan), START)).path
+        waiting = await ann.sees(path, "waiting for approval")
+        request = script.inputs["preflight"]
+        assert (request["new_volume"], request["failed_replica"]) == (True, None)
+        await ann.press(waiting, "Decline")
+        await standing(api, id_of(path), running=False)
 
 
 @pytest.mark.tier("all")
