@@ -76,7 +76,7 @@ async def _is_gone(client: KubeClient, namespace: str) -> bool:
 async def _delete_all(client: KubeClient, path: str) -> None:
     """Delete the objects that a collection has now; controllers recreate some, such as the default ServiceAccount."""
     try:
-        left: list[Json] = (await client.request("GET", path))["items"]
+        left = await _items(client, path)
     except ApiError as error:
         if error.code == 404:  # an older Kubernetes has no admission policies
             return
@@ -90,9 +90,12 @@ async def _delete_all(client: KubeClient, path: str) -> None:
             await _request_ignoring_404(
                 client, "PATCH", f"{path}/{metadata['name']}", {"metadata": {"finalizers": None}}
             )
-        left = [
-            item for item in (await client.request("GET", path))["items"] if item["metadata"]["uid"] in doomed
-        ]
+        left = [item for item in await _items(client, path) if item["metadata"]["uid"] in doomed]
+
+
+async def _items(client: KubeClient, path: str) -> list[Json]:
+    """Kubernetes 1.30 omits the field from an empty list of admission policies."""
+    return (await client.request("GET", path)).get("items") or []
 
 
 async def _request_ignoring_404(client: KubeClient, method: str, path: str, body: Json | None = None) -> None:

@@ -1,6 +1,8 @@
 """A member moves to a new volume while its node works, on a real API server and real etcd."""
 
 import json
+import re
+import shlex
 
 import pytest
 
@@ -12,9 +14,11 @@ from replace_etcd.cluster import CLAIM, NODE, POD, VOLUME
 from replace_etcd.kubernetes.edits.patches import added
 from replace_etcd.kubernetes.placement.storage import KEPT_FOR
 from replace_etcd.models.plan import NOTHING_TO_REPLACE
-from tests.support.diagnosing import diagnosed_when
+from tests.support.diagnosing import diagnosed_when, is_healthy
+from tests.support.local_mode import person
 from tests.support.product import NAMESPACE, as_before, product_in_lab, until
 from tests.support.replay import replay
+from tests.support.way_out import carries_out, paste
 
 pytestmark = pytest.mark.timeout(600)
 MOVER, OWN_NODE = "kube-etcd-1", "node-2"
@@ -115,18 +119,38 @@ async def test_healthy_leader_moves_on_request_and_a_rollback_leaves_it_alone(tm
     await replay(history)
 
 
+async def drained(product):
+    """Drain the member's node, and return the diagnosis."""
+    await product.cluster.patch(NODE, OWN_NODE, None, [added("/spec/unschedulable", True)])
+    pod = await product.cluster.get(POD, MOVER, NAMESPACE)
+    await product.cluster.delete(POD, MOVER, NAMESPACE, uid=pod["metadata"]["uid"], grace=1)
+    return await diagnosed_when(
+        product.backend.worker_kubeconfig, NAMESPACE, lambda etcd: '"unschedulable"' in json.dumps(etcd)
+    )
+
+
+@pytest.mark.tier("all")
+@pytest.mark.needs("kubectl")
+@carries_out("diagnosis.move.with_offer")
+async def test_the_commands_that_diagnose_prints_cure_a_drained_member(tmp_path):
+    async with product_in_lab(LabOptions.model_validate(ROOM_ELSEWHERE), tmp_path) as product:
+        kubeconfig = product.lab.kubeconfig
+        diagnosed = await drained(product)
+        await paste(diagnosed["next"]["commands"], kubeconfig, tmp_path)
+        offer = re.search(r"replace-etcd (start [^`\"]* --new-volume)", json.dumps(diagnosed))
+        async with person(tmp_path, kubeconfig) as ann:
+            await ann.runs(*shlex.split(offer[1]), "--yes")
+        await diagnosed_when(kubeconfig, NAMESPACE, is_healthy)
+        assert (await product.cluster.get(CLAIM, claim_of(MOVER), NAMESPACE))["spec"]["volumeName"] == SPARE
+
+
 @pytest.mark.tier("all")
 @pytest.mark.parametrize("procedure", ["in-place", "runbook"])
 async def test_member_of_a_drained_node_moves_and_the_node_stays_cordoned(tmp_path, procedure):
     async with product_in_lab(LabOptions.model_validate(ROOM_ELSEWHERE), tmp_path) as product:
         await product.cluster.patch(VOLUME, OLD, None, DELETE_WITH_CLAIM)
         await product.lab.start_traffic()
-        await product.cluster.patch(NODE, OWN_NODE, None, [added("/spec/unschedulable", True)])
-        pod = await product.cluster.get(POD, MOVER, NAMESPACE)
-        await product.cluster.delete(POD, MOVER, NAMESPACE, uid=pod["metadata"]["uid"], grace=1)
-        diagnosed = await diagnosed_when(
-            product.backend.worker_kubeconfig, NAMESPACE, lambda etcd: '"unschedulable"' in json.dumps(etcd)
-        )
+        diagnosed = await drained(product)
         assert f"--replica {MOVER} --new-volume" in json.dumps(diagnosed)
 
         result = await product.result(await product.start(new_volume=True, procedure=procedure))
