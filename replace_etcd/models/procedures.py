@@ -33,6 +33,8 @@ class _Target(Protocol):
     @property
     def node_is_deleted(self) -> bool: ...
     @property
+    def trial_claim(self) -> str: ...
+    @property
     def volume_to_leave(self) -> str: ...
     @property
     def leaves_ready_node(self) -> bool: ...
@@ -158,7 +160,9 @@ class InPlace:
             return ["the new member is a voter", f"until the hand-over, a finalizer keeps {held} stopped"]
         member = "the member is removed" if removed else "nobody can tell whether the member is removed"
         if target.volume_to_leave:
-            return [member, f"the old data stays on PersistentVolume {target.volume_to_leave}"]
+            stays = [member, f"the old data stays on PersistentVolume {target.volume_to_leave}"]
+            kept = f"claim {target.trial_claim}, if it exists, keeps the new volume for {target.replica}"
+            return [*stays, kept] if target.trial_claim else stays
         return [
             member,
             f"until its successor is a voter, a finalizer keeps {', '.join(target.replicas)} stopped",

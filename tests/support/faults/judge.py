@@ -60,6 +60,8 @@ class ClusterState:
     utility_pods: tuple[str, ...] = ()
     held: tuple[str, ...] = ()
     """The pods with a finalizer, and the learner Pod."""
+    trial: tuple[str, ...] = ()
+    """The claim and the volume of a move's trial. Like a held pod, they stay only for an unfinished replacement."""
     recorded: str | None = None
     """The reason in the record; None if there is no record, and empty if the record has no reason."""
 
@@ -95,6 +97,7 @@ def judge(scenario: ObservedScenario) -> list[str]:
     else:
         found += _at_rest(scenario)
     found += [f"pod {name} is left from the procedure in place" for name in scenario.after.held]
+    found += [f"the trial of a new volume is left: {name}" for name in scenario.after.trial]
     return found
 
 

@@ -200,7 +200,8 @@ async def read_cluster_state(
         unschedulable=bool(node["spec"].get("unschedulable")),
         members=tuple(members),
         on_disk=frozenset(on_disk),
-        marks=(*sorted(f"{what}: {key}" for what, obj in found for key in _marks(obj)), *of_trial),
+        marks=tuple(sorted(f"{what}: {key}" for what, obj in found for key in _marks(obj))),
+        trial=tuple(of_trial),
         utility_pods=tuple(p["metadata"]["name"] for p in pods if p["metadata"]["name"].startswith(UTILITY)),
         held=tuple(
             p["metadata"]["name"]
