@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+from contextlib import AsyncExitStack
 
 import pytest
 
@@ -13,9 +14,11 @@ from replace_etcd.kubernetes.edits.patches import added
 from replace_etcd.kubernetes.pods.utility_pod import CONTAINER, statuses_of
 from replace_etcd.kubernetes.pods.wipe import Mode, wipe_command
 from replace_etcd.models.steps import UtilityPodInput
+from tests.support.backends.lab import proxied_lab_backend
 from tests.support.faults.proxy import Held, Rule, on
+from tests.support.faults.workers import instrumented_worker
 from tests.support.lab.kubectl import Kubectl
-from tests.support.product import FAILED, NAMESPACE, product_behind_proxy, replaced, until
+from tests.support.product import FAILED, NAMESPACE, product_behind_proxy, replaced, running_product, until
 
 pytestmark = [pytest.mark.tier("ci"), pytest.mark.needs("kubectl"), pytest.mark.timeout(900)]
 LEARNER = f"{FAILED}-learner"
@@ -129,7 +132,11 @@ async def test_a_missing_image_rolls_back_and_a_refused_second_container_becomes
 
 @pytest.mark.tier("all")
 async def test_a_pod_that_somebody_releases_before_ours_is_created_rolls_back(tmp_path):
-    async with product_behind_proxy(tmp_path, LabOptions(kubernetes="simulated")) as product:
+    backend = proxied_lab_backend(LabOptions(kubernetes="simulated"), tmp_path)
+    async with running_product(backend, tmp_path) as product, AsyncExitStack() as stack:
+        product.worker = instrumented_worker(tmp_path, "worker", product.proxy, product.temporal, hurry=True)
+        await product.worker.start()
+        stack.push_async_callback(product.worker.kill)
         await product.destroy()
         first_request = Held()
         product.set_proxy_rules(Rule(on("create_learner_pod"), first_request))
