@@ -1,6 +1,6 @@
 """`RecoverEtcd`: examine the data, wait for approval, restore, and roll back or hold when a step fails.
 
-The steps of its four procedures are in `recovery/`.
+The steps of its procedures are in `recovery/`.
 """
 
 from types import MappingProxyType
@@ -24,7 +24,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.ending import Refusal
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.phase import IRREVERSIBLE, Phase
-    from replace_etcd.models.recovery import Action, RecoveryApproval, RecoveryRequest
+    from replace_etcd.models.recovery import Procedure, RecoveryApproval, RecoveryRequest
     from replace_etcd.models.result import Outcome, ReplacementResult
     from replace_etcd.recovery.actions import actions_of
 
@@ -34,10 +34,11 @@ class _Procedure(Protocol):
     async def carry_out(self, run: Run) -> Failure | str: ...
 
 
-_PROCEDURES: dict[Action, _Procedure] = {
-    Action.RESTORE: restore,
-    Action.UNDO: undo,
-    Action.DELETE_OLD_DATA: delete,
+_PROCEDURES: dict[Procedure, _Procedure] = {
+    Procedure.RESTORE: restore,
+    Procedure.UNDO: undo,
+    Procedure.DELETE_OLD_DATA: delete,
+    Procedure.ADD_MEMBERS: add_members,
 }
 
 
@@ -71,7 +72,7 @@ class RecoverEtcd(RunWorkflow):
 
     @property
     def _procedure(self) -> _Procedure:
-        return add_members if self._run.target.addition else _PROCEDURES[self._run.target.action]
+        return _PROCEDURES[self._run.target.procedure]
 
     async def _plan(self) -> None:
         """Make the plan. An earlier run is rolled back first; past its switch, the plan is to finish that run."""
@@ -84,7 +85,7 @@ class RecoverEtcd(RunWorkflow):
             run.steps.enter(Phase.PREFLIGHT)
             await self._plan_from_objects()
         examined = None
-        # Newer data turns an addition into a restore.
+        # What the volumes show may change the procedure: newer data turns an addition into a restore.
         while not run.plan.resume and examined is not self._procedure:
             examined = self._procedure
             run.steps.enter(Phase.EXAMINING)
@@ -136,5 +137,5 @@ class RecoverEtcd(RunWorkflow):
         if isinstance(answer, RecoveryApproval):
             wanted = self._run.target.stateful_set
             if answer.confirm.strip() not in (wanted, f"{self._run.target.user_cluster}/{wanted}"):
-                does = "changes the members" if self._run.target.addition else "may lose writes"
+                does = "may lose writes" if self._run.target.procedure.touches_data else "changes the members"
                 raise ApplicationError(f"a recovery {does}: to approve it, set confirm to {wanted}")

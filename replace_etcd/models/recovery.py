@@ -1,6 +1,6 @@
 """The input, the target and the plan of `RecoverEtcd`, which recovers an etcd cluster that has lost its quorum."""
 
-from enum import StrEnum
+from enum import Enum, StrEnum, auto
 from typing import Annotated, Any, Self
 
 from pydantic import Field, StringConstraints, model_validator
@@ -74,6 +74,29 @@ class Action(StrEnum):
     UNDO = "undo"
     """Return to the data that the last restore has kept."""
     DELETE_OLD_DATA = "delete_old_data"
+
+
+class Procedure(Enum):
+    """How a recovery carries out its action. The value is derived from the target, and is never stored.
+
+    A new procedure needs a field of the target, and a row in the tables of `recover_etcd.py`, `rollback.py` and
+    `actions.py`.
+    """
+
+    RESTORE = auto()
+    UNDO = auto()
+    DELETE_OLD_DATA = auto()
+    ADD_MEMBERS = auto()
+
+    @property
+    def switches_data(self) -> bool:
+        """Whether the members start on other data, so that writes may be lost and clients have to restart."""
+        return self in (Procedure.RESTORE, Procedure.UNDO)
+
+    @property
+    def touches_data(self) -> bool:
+        """Whether data is switched or deleted."""
+        return self.switches_data or self is Procedure.DELETE_OLD_DATA
 
 
 class RecoveryRequest(Input):
@@ -360,6 +383,14 @@ class RecoveryTarget(UtilityPodPart, CredentialsPart):
     """The source's snapshot on the worker."""
     addition: IfSet[Addition | None] = None
     """Set if the remaining members have a quorum, so that the others are added and nothing is restored."""
+
+    @property
+    def procedure(self) -> Procedure:
+        """The least that helps, as far as the plan has found. The first field that is set decides."""
+        lesser = {
+            Procedure.ADD_MEMBERS: self.addition,
+        }
+        return next((procedure for procedure, found in lesser.items() if found), Procedure[self.action.name])
 
     @property
     def voters(self) -> int:

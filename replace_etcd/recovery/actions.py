@@ -1,40 +1,60 @@
 """What a recovery will do, as the clauses of its plan; each follows the word "will". No I/O."""
 
-from replace_etcd.models.recovery import Action, Addition, Loss, RecoveryTarget
+from replace_etcd.models.recovery import Loss, Procedure, RecoveryTarget
 from replace_etcd.recovery.choice import describe
 
 
 def actions_of(target: RecoveryTarget) -> list[str]:
     """Return the plan of an examined target."""
-    name = f"{target.user_cluster}/{target.stateful_set}"
-    if target.action is Action.DELETE_OLD_DATA:
-        return [
-            f"delete the data that recoveries have kept on the volumes of {name}; --undo is impossible afterwards",
-            "lose no write of the present data",
-        ]
-    if addition := target.addition:
-        return _additions(target, addition)
-    clients = ", ".join(map(str, target.clients))
-    first = f"the clients {clients}, then " if clients else ""
-    stop = f"stop {first}every member of {name}"
-    start = f"start the members{', then the clients' if clients else ''}"
-    if target.action is Action.UNDO:
-        undo = f"return to the data from before the recovery {target.token}, and keep the present data"
-        return [stop, undo, start]
+    clauses = {
+        Procedure.RESTORE: _restore,
+        Procedure.UNDO: _undo,
+        Procedure.DELETE_OLD_DATA: _deletion,
+        Procedure.ADD_MEMBERS: _additions,
+    }
+    return clauses[target.procedure](target)
+
+
+def _name(target: RecoveryTarget) -> str:
+    return f"{target.user_cluster}/{target.stateful_set}"
+
+
+def _stop(target: RecoveryTarget) -> str:
+    clients = f"the clients {', '.join(map(str, target.clients))}, then " if target.clients else ""
+    return f"stop {clients}every member of {_name(target)}"
+
+
+def _start(target: RecoveryTarget) -> str:
+    return f"start the members{', then the clients' if target.clients else ''}"
+
+
+def _deletion(target: RecoveryTarget) -> list[str]:
+    kept = f"the data that recoveries have kept on the volumes of {_name(target)}"
+    return [f"delete {kept}; --undo is impossible afterwards", "lose no write of the present data"]
+
+
+def _undo(target: RecoveryTarget) -> list[str]:
+    undo = f"return to the data from before the recovery {target.token}, and keep the present data"
+    return [_stop(target), undo, _start(target)]
+
+
+def _restore(target: RecoveryTarget) -> list[str]:
     source = target.source.name if target.source else None
     source_first = sorted(target.candidates, key=lambda each: each.name != source)
     return [
         *(f"{'restore' if each.name == source else 'not use'} {describe(each)}" for each in source_first),
         *(["lose no write that any volume has"] if target.loss == Loss() else []),  # else a warning
-        stop,
+        _stop(target),
         *(["read the volumes again, and restore what they have by then"] if target.is_provisional else []),
         *_new_volumes(target),
         _switch(target),
-        f"{start}, and verify the cluster",
+        f"{_start(target)}, and verify the cluster",
     ]
 
 
-def _additions(target: RecoveryTarget, addition: Addition) -> list[str]:
+def _additions(target: RecoveryTarget) -> list[str]:
+    addition = target.addition
+    assert addition is not None  # noqa: S101 - the addition selects this procedure
     scripts = ", without the image's start scripts" if addition.skips_scripts else ""
     return [
         f"restore nothing, and lose no write: {', '.join(addition.voters)} and the clients keep running",

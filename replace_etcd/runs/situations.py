@@ -55,7 +55,7 @@ def _with_statement(situation: Situation, statement: Failure | str) -> Situation
 
 def after_recovery(situation: Situation, target: RecoveryTarget) -> Situation:
     """Name the restored data. After every switch of the data, a client may have cached what etcd no longer has."""
-    if target.addition or target.action is Action.DELETE_OLD_DATA:
+    if not target.procedure.switches_data:
         return situation
     source = target.source if target.action is Action.RESTORE else None
     restored = f"the data of {source.name} is restored at revision {source.revision}" if source else ""

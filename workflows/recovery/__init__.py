@@ -1,4 +1,4 @@
-"""The four procedures of `RecoverEtcd`: `restore`, `undo`, `delete` and `add_members`.
+"""The procedures of `RecoverEtcd`, one module for each value of `Procedure`.
 
 Each has `examine`, which reads the volumes for the plan, and `carry_out`, which follows the approval. A step that fails
 raises. `run.py` has what the procedures share, `rollback.py` what follows a failure before the point of no return, and

@@ -16,7 +16,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.ending import Statement, reason_fields
     from replace_etcd.models.janitor import RecoveryTakenOver
     from replace_etcd.models.phase import IRREVERSIBLE, Phase
-    from replace_etcd.models.recovery import Action, RecoveryRequest
+    from replace_etcd.models.recovery import Action, Procedure, RecoveryRequest
     from replace_etcd.models.request import Limits
     from replace_etcd.models.result import Outcome, ReplacementResult
 
@@ -33,6 +33,12 @@ OF_AN_ADDITION = (
     Departed.release_departed_pods,
     Record.delete_recovery_record,
 )
+COMPENSATIONS = {
+    Procedure.RESTORE: OF_A_SWITCH,
+    Procedure.UNDO: OF_A_SWITCH,
+    Procedure.DELETE_OLD_DATA: OF_A_SWITCH,
+    Procedure.ADD_MEMBERS: OF_AN_ADDITION,
+}
 UNCHANGED = "etcd and its data were not changed"
 PARTLY_DELETED = "etcd was not changed, but the old data may be deleted already, on some or all volumes"
 
@@ -48,7 +54,7 @@ async def roll_back(run: Run, *, after: Phase | None = None) -> None:
     if run.target.addition:
         due = due | {"delete_recovery_pods", "delete_recovery_record"}
         everything = after is Phase.ADDING_MEMBERS
-    for compensation in OF_AN_ADDITION if run.target.addition else OF_A_SWITCH:
+    for compensation in COMPENSATIONS[run.target.procedure]:
         if not (everything or compensation.__name__ in due):
             continue
         if compensation is not Data.discard_restored_data:
@@ -100,5 +106,5 @@ async def roll_back_or_close(steps: Steps, taken: RecoveryTakenOver, ended: str)
     await roll_back(run, after=taken.furthest)
     if taken.target.action is Action.DELETE_OLD_DATA and taken.furthest is Phase.PREPARING:
         return [ended, PARTLY_DELETED]
-    is_restore = taken.target.action is Action.RESTORE and not taken.target.addition
+    is_restore = taken.target.procedure is Procedure.RESTORE
     return [ended, steps.restoration, "the quorum is not recovered" if is_restore else ""]
