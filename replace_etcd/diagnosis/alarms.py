@@ -5,23 +5,28 @@ The order for a full database is etcd's own: https://etcd.io/docs/v3.5/op-guide/
 
 import shlex
 from collections.abc import Mapping
+from dataclasses import replace
 
-from replace_etcd.etcd.etcdctl import MemberStatus, etcdctl
+from replace_etcd.diagnosis import service
+from replace_etcd.diagnosis.changes import MEBIBYTE, Change, of_container
+from replace_etcd.diagnosis.quota import higher_quota, quota_change
+from replace_etcd.diagnosis.repairs import joined, way_to_roll
+from replace_etcd.diagnosis.restarts import in_pod, is_ordered
+from replace_etcd.etcd.etcdctl import MemberStatus
+from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.pod_template import option
-from replace_etcd.models.commands import Command, EtcdctlInPod, ShellLine, in_sequence
+from replace_etcd.models.commands import Command, ShellLine, in_sequence
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.value import Observation
 
 Statuses = Mapping[str, MemberStatus]
-MEBIBYTE = 2**20
 DEFAULT_QUOTA = 2 * 2**30
-FULL = 0.9
+FULL = 0.8
 """Above this share of the quota, the alarm would return after a few writes."""
-LIVE = 0.85
+LIVE = 0.75
 """Below this share of live data, a defragmented database is smaller than `FULL`."""
 ROOMY = 0.5
 """Below this share of the quota, a defragmentation is not worth blocking a member."""
-COMMAND_SECONDS = 600
 DISARM = ["alarm", "disarm"]
 IN_WORDS = "the database is full: compact it, defragment one member at a time, then disarm the alarm"
 
@@ -44,15 +49,8 @@ def way_to_free_space(observed: Observation, members: Statuses) -> WayOut:
     compacted = any(each.compact_revision >= revision for each in (observed.majority.hashes or {}).values())
     live = min(status.db_size_in_use for status in members.values())
     if compacted and live >= LIVE * quota:
-        keys = in_pod(observed, first, ["get", "", "--prefix", "--keys-only"])
-        return WayOut.of(
-            f"live data fills the database ({in_mebibytes(live)} of {of_quota}), so neither a compaction"
-            " nor a defragmentation helps. Delete keys through the application that owns them, or raise"
-            " --quota-backend-bytes and restart one member at a time while all members run. These prefixes have the"
-            " most keys",
-            ShellLine(parts=[keys, " | grep . | cut -d/ -f1-3 | sort | uniq -c | sort -rn | head"]),
-            afterwards="then diagnose again",
-        )
+        full = f"live data fills the database ({in_mebibytes(live)} of {of_quota}), so no compaction helps"
+        return way_to_raise_quota(observed, members, quota, full)
     has_shrunk = _is_smaller_than(observed, last, int(FULL * quota))
     is_short = len(members) < len(observed.members)
     return WayOut.of(
@@ -64,6 +62,49 @@ def way_to_free_space(observed: Observation, members: Statuses) -> WayOut:
         *(in_pod(observed, pod, ["defrag"]) for pod in leader_last),
         in_sequence(has_shrunk, in_pod(observed, last, DISARM)),
         afterwards="the last command disarms the alarm only if the database has shrunk; then diagnose again",
+    )
+
+
+def way_to_raise_quota(observed: Observation, members: Statuses, quota: int, full: str) -> WayOut:
+    """Return the remedy for a database that is `full` of live data: a higher quota, if every member can restart."""
+    leader_last = sorted(members, key=lambda pod: members[pod].member_id == members[pod].leader_id)
+    higher = higher_quota(observed, quota)
+    if not higher or len(members) < len(observed.members):
+        keys = in_pod(observed, leader_last[0], ["get", "", "--prefix", "--keys-only"])
+        first = "cure the failed member" if higher else "expand the volumes"
+        return WayOut.of(
+            f"{full}. Delete keys through the application that owns them, or {first} so that the quota can be raised."
+            " These prefixes have the most keys",
+            ShellLine(parts=[keys, " | grep . | cut -d/ -f1-3 | sort | uniq -c | sort -rn | head"]),
+            afterwards="then diagnose again",
+        )
+    sentence = f"{full}. Raise the quota to {in_mebibytes(higher)}, and disarm the alarm"
+    change = _with_patient_probes(observed, quota_change(observed, higher, sentence))
+    pods = [each.name for each in observed.members] if is_ordered(observed.stateful_set) else leader_last
+    way_out = way_to_roll(observed, change, pods, in_pod(observed, pods[-1], DISARM))
+    if service.hides_unready_pods(observed):
+        publish = "the alarm makes the pods unready, so first let the Service publish them"
+        return joined([WayOut.of(publish, service.correction(observed)), way_out])
+    return way_out
+
+
+def _with_patient_probes(observed: Observation, change: Change) -> Change:
+    """The alarm lasts until the last restart. No probe may kill a member until then, or hold back the next pod."""
+    container = observed.container
+    holds_back = is_ordered(observed.stateful_set) and len(observed.members) > 1
+    names = [probes.LIVENESS, probes.STARTUP, *([probes.READINESS] if holds_back else [])]
+    patient = {
+        name: probes.ignoring_alarm(container, name)
+        for name in names
+        if probes.fails_during_alarm(container, name)
+    }
+    if not patient:
+        return change
+    (edited,) = (change.pod_spec or of_container(container["name"]))["containers"]
+    return replace(
+        change,
+        sentence=f"{change.sentence}. The patch also makes the {' and the '.join(patient)} ignore the alarm",
+        pod_spec={"containers": [edited | patient]},
     )
 
 
@@ -96,18 +137,3 @@ def _is_smaller_than(observed: Observation, pod: str, size: int) -> Command:
     program = f'/"DBSize"/ {{print "bytes:", $3, "limit:", {size}; ok = $3 < {size}}} END {{exit !ok}}'
     status = in_pod(observed, pod, ["endpoint", "status", "-w", "fields"])
     return ShellLine(parts=[status, f" | awk {shlex.quote(program)}"])
-
-
-def in_pod(
-    observed: Observation, pod: str, arguments: list[str], *, seconds: int = COMMAND_SECONDS
-) -> EtcdctlInPod:
-    """Return the command with which a person runs `etcdctl` in a pod."""
-    access = observed.etcdctl
-    assert access is not None  # noqa: S101 - the callers give no commands otherwise
-    command = etcdctl(arguments, access, endpoint=access.endpoint_in(pod), seconds=seconds)
-    return EtcdctlInPod(
-        namespace=observed.namespace,
-        pod=observed.learner_pods.get(pod, pod),
-        container=observed.container["name"],
-        words=command,
-    )

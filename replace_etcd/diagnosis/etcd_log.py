@@ -8,7 +8,7 @@ import json
 import re
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
-from functools import cache
+from functools import cache, lru_cache
 from itertools import takewhile
 
 from replace_etcd.diagnosis import etcd_messages as messages
@@ -42,6 +42,7 @@ _AFTER_CRASH = re.compile(r"goroutine \d+ |runtime stack:|Usage:$")
 _FRAME = re.compile(
     r"\t|created by |main\.main\b|runtime\.\w|panic\(|[a-z0-9]{2,6} +0x[0-9a-f]+$|[a-z.]{3,40}/[\w./@-]{1,200}\.[\w(]"
 )
+_LOOKUP = re.compile(r"lookup ([\w.-]{1,253})(?: on \S+)?: (?:no such host|server misbehaving)")
 _COLOUR = re.compile(r"\x1b\[[0-9;]{0,20}[A-Za-z]")
 
 
@@ -64,6 +65,8 @@ class _Entry:
     error: str = ""
     source: str = ""
     member_id: str = ""
+    peer_id: str = ""
+    peer_urls: str = ""
     stack: list[str] = field(default_factory=list)
     """The frames of the goroutine that crashed."""
     crash: bool = False
@@ -105,6 +108,30 @@ def read_log(text: str) -> LogFinding | None:
 def slow_syncs(text: str) -> list[str]:
     """Return the warnings that the disk has taken more than a second to store the write-ahead log."""
     return [entry.message for entry in _entries_starting_with(_parse(text), messages.SLOW_SYNCS)]
+
+
+def peer_errors(text: str) -> list[str]:
+    """Return the errors of the last connections to peers that have failed."""
+    entries = _entries_starting_with(_parse(text)[-_CURRENT_ENTRIES:], messages.PEER_WARNINGS)
+    return list(dict.fromkeys(entry.text for entry in entries))
+
+
+def unresolved_hosts(text: str) -> list[str]:
+    """Return the host names of peers that the DNS did not know."""
+    return list(dict.fromkeys(host for error in peer_errors(text) for host in _LOOKUP.findall(error)))
+
+
+def logged_peer_urls(text: str) -> list[str]:
+    """Return the URLs of the other members in the member list; none unless the log reaches back to etcd's start."""
+    peers = {}
+    for entry in _entries_starting_with(_parse(text), messages.PEER_CHANGES):
+        peers[entry.peer_id] = "" if entry.message.startswith("removed") else entry.peer_urls
+    return [url for urls in peers.values() for url in urls.split(",") if url]
+
+
+def has_failed_for_alarm(text: str) -> bool:
+    """Whether etcd has reported itself unhealthy to a probe because of an alarm."""
+    return bool(_entries_starting_with(_parse(text), messages.UNHEALTHY_FOR_ALARM))
 
 
 def is_etcd_log(text: str) -> bool:
@@ -218,7 +245,9 @@ def _shorten(text: str) -> str:
     return line if len(line) <= _WIDTH else f"{line[:80]} ... {line[85 - _WIDTH :]}"
 
 
+@lru_cache(maxsize=16)
 def _parse(text: str) -> list[_Entry]:
+    """Parse a log. A diagnosis asks several questions of each log, and no caller changes the result."""
     # Not splitlines(): that also splits at characters which a key may contain unescaped.
     lines = [line for raw in text.split("\n") if (line := raw.rstrip())]
     if lines and lines[0].endswith("}") and not _parse_logger_line(lines[0]):
@@ -269,7 +298,8 @@ def _parse_logger_line(line: str) -> _Entry | None:
 
 def _zap_entry(fields: dict[str, str]) -> _Entry:
     error, source, member_id = (fields.get(name, "") for name in ("error", "caller", "local-member-id"))
-    return _Entry(fields["msg"], fields["level"], error, source, member_id)
+    peer_id, peer_urls = (fields.get(name, "") for name in ("remote-peer-id", "remote-peer-urls"))
+    return _Entry(fields["msg"], fields["level"], error, source, member_id, peer_id, peer_urls)
 
 
 def _json_strings(text: str) -> dict[str, str]:
@@ -277,4 +307,8 @@ def _json_strings(text: str) -> dict[str, str]:
         fields = json.loads(text)
     except (ValueError, RecursionError):
         return {}
-    return {k: v for k, v in fields.items() if isinstance(v, str)} if isinstance(fields, dict) else {}
+    if not isinstance(fields, dict):
+        return {}
+    lists = {name: ",".join(map(str, value)) for name, value in fields.items() if isinstance(value, list)}
+    strings = {name: value for name, value in fields.items() if isinstance(value, str)}
+    return lists | strings

@@ -50,6 +50,9 @@ CURED_BY_REPLACEMENT = frozenset(
     }
 )
 
+OF_PEERS = frozenset({Trouble.NAME_RESOLUTION, Trouble.PEERS_UNREACHABLE})
+"""A sound member logs these whenever a peer is down."""
+
 
 @dataclass(frozen=True)
 class Message:
@@ -377,6 +380,11 @@ RUNNING = (
     ),
 )
 """Prefixes of the lines with which a running member reports a problem. Healthy members log most of them about peers."""
+
+PEER_CHANGES = ("added remote peer", "updated remote peer", "removed remote peer")
+"""At its start, a member logs its member list with these messages."""
+
+UNHEALTHY_FOR_ALARM = ("serving /health false due to an alarm", "/health error due to an alarm")
 
 CLOCK_WARNINGS = ("prober found high clock drift", "the clock difference against peer")
 

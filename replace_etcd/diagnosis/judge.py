@@ -12,23 +12,25 @@ from replace_etcd.diagnosis import membership, unfinished
 from replace_etcd.diagnosis.alarms import Statuses, way_to_end_corrupt_alarm, way_to_free_space
 from replace_etcd.diagnosis.doubts import doubts_about
 from replace_etcd.diagnosis.expiry import expired_certificates
+from replace_etcd.diagnosis.members import findings_of, may_regain_quorum
 from replace_etcd.diagnosis.never_formed import NEVER_FORMED, has_no_history, way_to_form
-from replace_etcd.diagnosis.pod import Finding, why_not_started
-from replace_etcd.diagnosis.process import why_silent, why_without_leader
+from replace_etcd.diagnosis.pod import Finding
 from replace_etcd.diagnosis.quoting import quoted, without_passwords
-from replace_etcd.diagnosis.remedies import safe_without_quorum, way_out_of
+from replace_etcd.diagnosis.repairs import way_out_of, way_to_repair
+from replace_etcd.diagnosis.root_causes import root_cause_of
 from replace_etcd.diagnosis.whose_data import way_to_decide
-from replace_etcd.etcd.etcdctl import ALL_MEMBERS, CORRUPT, NOBODY, Alarm, MemberStatus, alarms_in, belongs_to
+from replace_etcd.etcd.etcdctl import ALL_MEMBERS, CORRUPT, NOBODY, Alarm, alarms_in
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
 from replace_etcd.models.commands import ours
-from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis, Problem
+from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis, Problem, RootCause
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.value import MemberEvidence, Observation
 
 NO_QUORUM = "a member cannot be replaced without a quorum"
 RECOVER = "If no failed member can be brought back, recover the cluster"
+UNTIL_CURED = "Until this is cured, etcd has no quorum."
 NO_LEADER = (
-    "Repair the network between the members, or start the member that was added and counts toward the quorum"
+    "repair the network between the members, or start the member that was added and counts toward the quorum"
 )
 WHOSE_DATA = (
     "do not replace a member, because the new member could copy corrupt data. Decide whose data is right, and"
@@ -37,6 +39,8 @@ WHOSE_DATA = (
 NUMBERS = ("no", "one", "two", "three", "four", "five", "six", "seven", "eight", "nine")
 WITHOUT_DATA = (Cause.DAMAGED_DATA, Cause.LOST_DATA, Cause.OTHER_CLUSTER, Cause.REMOVED, Cause.NODE_DOWN)
 """A member that has failed for one of these causes would not return to a quorum with a new certificate."""
+OF_A_ROOT_CAUSE = (Cause.PROBE, Cause.HANGS, Cause.NETWORK)
+"""A sound member that waits for a quorum may also look like one that has failed for one of these causes."""
 CONCLUSIONS = {
     Cure.REPLACE: "A replacement cures this.",
     Cure.REPAIR: "A replacement does not cure this.",
@@ -54,7 +58,13 @@ CONCLUSIONS_BY_CAUSE = {
 
 def diagnose(observed: Observation) -> EtcdDiagnosis:
     """Return which members of an etcd cluster have failed, why, and whether a replacement cures the cluster."""
-    found = _by_members(observed)
+    findings = findings_of(observed)
+    found = _by_members(observed, findings)
+    explained = root_cause_of(observed)
+    if (
+        explained and explained[0] is RootCause.OTHER_LEADER
+    ):  # any other remedy could change that other cluster
+        return _by_root_cause(found, findings, *explained)
     if found.cure is Cure.RESTORE and observed.claims_without_replica:
         text, way_out = membership.way_to_scale_back(observed)
         summary = f"{found.summary} {text}. That data may be newer, so a restore could lose writes."
@@ -67,110 +77,85 @@ def diagnose(observed: Observation) -> EtcdDiagnosis:
     if found.cure is Cure.RESTORE and all(map(has_no_history, observed.members)):
         sentences = [NEVER_FORMED, *_sentences(found.failed)]
         return _repair(Problem.NEVER_FORMED, sentences, way_to_form(observed, found.failed), found.failed)
-    return found
+    return _by_root_cause(found, findings, *explained) if explained else found
 
 
-def _by_members(observed: Observation) -> EtcdDiagnosis:
+def _by_root_cause(
+    found: EtcdDiagnosis, findings: Mapping[str, Finding], cause: RootCause, text: str, way_out: WayOut
+) -> EtcdDiagnosis:
+    """The summary has the cause and the members' own failures, but not the symptoms that the cause explains."""
+    symptoms = [
+        pod for pod, each in findings.items() if not each.is_own_cause or each.cause in OF_A_ROOT_CAUSE
+    ]
+    failed = [
+        each.model_copy(update={"way_out": way_out}) if each.pod in symptoms else each
+        for each in found.failed
+    ]
+    is_lost = found.cure is Cure.RESTORE and cause is not RootCause.OTHER_LEADER
+    own = [each for each in failed if each.pod not in symptoms]
+    return EtcdDiagnosis(
+        cure=Cure.RESTORE if is_lost else Cure.REPAIR,
+        summary=" ".join([text, *_sentences(own), UNTIL_CURED if is_lost else CONCLUSIONS[Cure.REPAIR]]),
+        failed=failed,
+        way_out=way_out,
+        problem=found.problem,
+        root_cause=cause,
+    )
+
+
+def _by_members(observed: Observation, findings: Mapping[str, Finding]) -> EtcdDiagnosis:
     if left := membership.pods_that_left(observed, observed.following):
         return membership.after_members_left(observed, left)
     if not observed.has_majority:
-        return _without_majority(observed)
+        return _without_majority(observed, findings)
     wrong = _members_with_wrong_data(observed)
-    failed = [
-        _diagnose_in(observed, finding, member)
-        for member in observed.members
-        if (finding := wrong.get(member.name) or _why_failed(member, observed))
-    ]
-    failed = _with_choices(observed, failed)
+    failed = _with_choices(observed, _diagnoses(observed, {**findings, **wrong}))
     if problem := _problem_of_survivors(observed, wrong):
         kind, text, way_out = problem
         return _repair(kind, [*_sentences(failed), text], way_out, failed)
     if observed.members_without_pod:
         text, way_out = membership.after_pods_left(observed)
         return _repair(None, [*_sentences(failed), f"{text[0].upper()}{text[1:]}."], way_out, failed)
-    return _with_majority(observed, failed)
-
-
-def _why_failed(member: MemberEvidence, observed: Observation) -> Finding | None:
-    if status := member.status:
-        if member.name not in observed.following:
-            return _why_outside(member, status, observed)
-        where = f" in Pod {member.runs_in}" if member.learner_pod else ""
-        return (
-            Finding(Cause.NOT_PROMOTED, f"is a learner{where} that was not promoted")
-            if status.learner
-            else None
-        )
-    if member.is_only_ready:
-        return None
-    # Its log may warn of the failed member, which is not its problem.
-    if member.answer and member.denies_status:
-        said = quoted(member.answer.words)
-        return Finding(Cause.NOT_ASKED, f"runs, but denies its status to etcdctl ({said})")
-    return _why_without_answer(member, observed)
-
-
-def _why_without_answer(member: MemberEvidence, observed: Observation) -> Finding:
-    finding = (
-        unfinished.why_stopped(member, observed)
-        or why_not_started(member)
-        or _why_started_member_is_silent(member, observed)
-    )
-    # A pod whose member was removed fails in many ways. Network and probe failures need not affect a new member.
-    could_start = finding.cause.cure is not Cure.REPAIR or finding.cause in (Cause.NETWORK, Cause.PROBE)
-    if _is_removed(member, observed) and could_start and finding.cause is not Cause.NODE_DOWN:
-        held = f", and {finding.text}" if member.is_held else ""
-        return Finding(Cause.REMOVED, f"has no member: it was removed from the cluster{held}")
-    listed = observed.majority.members or []
-    if finding.cause is Cause.REMOVED and any(
-        each.started and belongs_to(each, member.name) for each in listed
+    diagnosis = _with_majority(observed, failed)
+    if (
+        any(each.cause is Cause.NEWER_DATA for each in failed)
+        or observed.unfinished_replacement
+        or observed.held
     ):
-        # The data may belong to an earlier member of this name, but etcd also logs a proxy's 403 as a removal.
-        text = f"{finding.text}, although it is still in the majority's member list"
-        return Finding(Cause.UNKNOWN_ERROR, text)
-    return finding
-
-
-def _why_started_member_is_silent(member: MemberEvidence, observed: Observation) -> Finding:
-    if member.is_database_locked:
-        return Finding(Cause.BUSY, "gives no status: its database is locked, as during a defragmentation")
-    finding = why_silent(member, observed.now)
-    if finding.cause is Cause.HANGS and member.could_not_be_asked:
-        said = f" ({quoted(member.answer.words)})" if member.answer else ""
-        return Finding(Cause.NOT_ASKED, f"could not be asked{said}")
-    return finding
-
-
-def _is_removed(member: MemberEvidence, observed: Observation) -> bool:
-    """Whether the pod's member was removed: the member list has fewer entries than there are pods, and none for it."""
-    listed = observed.majority.members
-    if listed is None or len(listed) >= len(observed.members):
-        return False
-    answering = {status.member_id for status in observed.following.values()}
-    return not any(belongs_to(each, member.name) for each in listed if each.id not in answering)
+        return diagnosis
+    repairs = {
+        pod: each for pod, each in findings.items() if each.is_own_cause or each.cause is Cause.NETWORK
+    }
+    return diagnosis.model_copy(update={"way_out": way_to_repair(observed, repairs) or diagnosis.way_out})
 
 
 def diagnose_member(finding: Finding, member: MemberEvidence, stateful_set: Object) -> MemberDiagnosis:
-    """Return the diagnosis of one member: the finding, with the remedy for its cause."""
-    return MemberDiagnosis(
-        pod=member.name,
-        cause=finding.cause,
-        finding=finding.text,
-        way_out=way_out_of(finding.cause, member, stateful_set),
-        log=[without_passwords(line) for line in finding.log],
-    )
+    """Return the diagnosis of one member of a cluster that has a quorum: the finding, with the remedy for its cause."""
+    return _diagnosis_of(member.name, finding, way_out_of(finding, member, stateful_set))
 
 
-def _diagnose_in(observed: Observation, finding: Finding, member: MemberEvidence) -> MemberDiagnosis:
+def _diagnosis_of(pod: str, finding: Finding, way_out: WayOut | None) -> MemberDiagnosis:
+    log = [without_passwords(line) for line in finding.log]
+    return MemberDiagnosis(pod=pod, cause=finding.cause, finding=finding.text, way_out=way_out, log=log)
+
+
+def _diagnoses(observed: Observation, findings: Mapping[str, Finding]) -> list[MemberDiagnosis]:
+    return [
+        _diagnosis_of(member.name, findings[member.name], _remedy_in(observed, findings[member.name], member))
+        for member in observed.members
+        if member.name in findings
+    ]
+
+
+def _remedy_in(observed: Observation, finding: Finding, member: MemberEvidence) -> WayOut | None:
     """The usual remedy does not apply to a pod that a replacement has stopped, holds back, or has just started."""
-    found = diagnose_member(finding, member, observed.stateful_set)
     record = observed.unfinished_replacement
-    way_out = found.way_out
+    way_out = way_to_repair(observed, {member.name: finding})
     if way_out and unfinished.why_stopped(member, observed):
-        way_out = unfinished.continuation(observed)
-    elif member.is_held or (record and record.replica == member.name and record.new_member_id):
-        way_out = unfinished.way_past_stale_dns(finding.cause) or way_out
-    return found.model_copy(update={"way_out": way_out})
+        return unfinished.continuation(observed)
+    if member.is_held or (record and record.replica == member.name and record.new_member_id):
+        return unfinished.way_past_stale_dns(finding.cause) or way_out
+    return way_out
 
 
 def _with_majority(observed: Observation, failed: list[MemberDiagnosis]) -> EtcdDiagnosis:
@@ -200,21 +185,22 @@ def _with_majority(observed: Observation, failed: list[MemberDiagnosis]) -> Etcd
     return EtcdDiagnosis(cure=cure, summary=summary, failed=failed, way_out=worst.way_out, doubts=doubts)
 
 
-def _without_majority(observed: Observation) -> EtcdDiagnosis:
+def _without_majority(observed: Observation, findings: Mapping[str, Finding]) -> EtcdDiagnosis:
     """Diagnose a cluster in which no majority was seen to follow one leader.
 
     The quorum counts as lost only if the members that could not be queried are too few to complete a majority.
     """
-    failed = [
-        _diagnose_in(observed, finding, member)
-        for member in observed.members
-        # Without a majority there is no reference, so a member that answers is not counted as failed.
-        if not member.status and (finding := _why_failed(member, observed))
-    ]
-    not_asked = sum(member.could_not_be_asked or member.is_only_ready for member in observed.members)
+    failed = _diagnoses(observed, findings)
+    causes_first = sorted(failed, key=lambda each: not findings[each.pod].is_own_cause)
+    not_asked = sum(_may_serve(member, findings.get(member.name)) for member in observed.members)
     if len(observed.following) + not_asked >= observed.quorum or observed.is_led_from_outside:
-        summary = " ".join([*_sentences(failed), "It is not known whether a majority follows one leader."])
-        return EtcdDiagnosis(cure=Cure.UNKNOWN, summary=summary, failed=failed)
+        summary = " ".join(
+            [*_sentences(causes_first), "It is not known whether a majority follows one leader."]
+        )
+        known = {pod: each for pod, each in findings.items() if each.is_own_cause}
+        return EtcdDiagnosis(
+            cure=Cure.UNKNOWN, summary=summary, failed=failed, way_out=way_to_repair(observed, known)
+        )
     lost = f"No majority of the {_number(observed.voters)} members follows one leader: the quorum is lost."
     if observed.voters == 1:
         lost = "The only member does not serve: the quorum is lost."
@@ -222,42 +208,30 @@ def _without_majority(observed: Observation) -> EtcdDiagnosis:
         f"PersistentVolume {each['metadata']['name']} may have the data of {each['spec']['claimRef']['name']}."
         for each in observed.released_volumes
     ]
-    summary = " ".join([lost, *_sentences(failed), *released])
-    failed = [_with_safe_remedy(each, observed) for each in failed]
-    may_be_repaired = may_regain_quorum(observed, failed)
+    summary = " ".join([*_sentences(causes_first), lost, *released])
+    may_be_repaired = may_regain_quorum(observed, findings)
     way_out = (
-        way_to_regain_quorum(observed, failed) if may_be_repaired else recover_instead(observed.stateful_set)
+        way_to_regain_quorum(observed, findings)
+        if may_be_repaired
+        else recover_instead(observed.stateful_set)
     )
     return EtcdDiagnosis(cure=Cure.RESTORE, summary=summary, failed=failed, way_out=way_out)
 
 
-def _with_safe_remedy(failed: MemberDiagnosis, observed: Observation) -> MemberDiagnosis:
-    remedy = failed.way_out and safe_without_quorum(failed.way_out, observed.member(failed.pod), observed)
-    return failed.model_copy(update={"way_out": remedy})
+def _may_serve(member: MemberEvidence, finding: Finding | None) -> bool:
+    """Whether a member without a status may be healthy. A crash loop also shows in a failed exec, but has its cause."""
+    is_crashing = finding is not None and finding.is_own_cause and member.may_have_just_crashed
+    return member.is_only_ready or (member.could_not_be_asked and not is_crashing)
 
 
-def may_regain_quorum(observed: Observation, failed: list[MemberDiagnosis]) -> bool:
-    """Whether the voters of one cluster that answer, and those whose failure has a remedy, would be a quorum."""
-    clusters = Counter(status.cluster_id for status in observed.statuses.values() if not status.learner)
-    answering = max(clusters.values(), default=0)
-    return answering + sum(member.way_out is not None for member in failed) >= observed.quorum
-
-
-def way_to_regain_quorum(observed: Observation, failed: list[MemberDiagnosis]) -> WayOut:
-    """Return the remedy of each failed member, and the recovery as the last resort."""
-    repairs = {each.pod: each.way_out for each in failed if each.way_out}
-    steps = [part for pod, repair in repairs.items() for part in (f"{pod}: ", *repair.sentence_parts, ". ")]
-    commands = {str(command): command for repair in repairs.values() for command in repair.typed_commands}
-    last_resort = f"{RECOVER} with the last command" if commands else RECOVER
+def way_to_regain_quorum(observed: Observation, findings: Mapping[str, Finding]) -> WayOut:
+    """Return the remedies of the failed members. The recovery is only quoted, because it would refuse as things are."""
+    repair = way_to_repair(observed, findings) or WayOut.of(NO_LEADER)
+    before = [*repair.afterwards_parts, ". "] if repair.afterwards else []
     return WayOut.of(
-        [
-            "the data may be intact, so try this before a restore. ",
-            *(steps or [f"{NO_LEADER}. "]),
-            last_resort,
-        ],
-        *commands.values(),
-        *recover_instead(observed.stateful_set).typed_commands,
-        afterwards=", ".join(dict.fromkeys(each.afterwards for each in repairs.values() if each.afterwards)),
+        ["the data may be intact, so restore nothing: ", *repair.sentence_parts],
+        *repair.typed_commands,
+        afterwards=[*before, f"{RECOVER}: ", *recover_instead(observed.stateful_set).typed_commands],
     )
 
 
@@ -318,32 +292,6 @@ def _sentences(failed: list[MemberDiagnosis]) -> list[str]:
 
 def _number(count: int) -> str:
     return NUMBERS[count] if count < len(NUMBERS) else str(count)
-
-
-def _why_outside(member: MemberEvidence, status: MemberStatus, observed: Observation) -> Finding:
-    """Return why a member that answers does not follow the leader of the majority."""
-    theirs = next(iter(observed.following.values()), None)
-    if theirs is None:
-        return why_without_leader(member)
-    comparison = member.compared.comparison if member.compared else None
-    has_more = comparison is not None and comparison.has_more(member.name)
-    if status.cluster_id != theirs.cluster_id:
-        text = f"belongs to another cluster ({status.cluster_id}, while the majority has {theirs.cluster_id})"
-    elif status.leader_id == status.member_id:
-        text = "leads a cluster of its own, as after --force-new-cluster"
-    elif has_more:
-        text = "does not follow the majority's leader"
-    else:
-        return why_without_leader(member)
-    cause = Cause.OTHER_CLUSTER if member.name in observed.given_up else Cause.NEWER_DATA
-    if comparison is None:
-        return Finding(cause, f"{text}, and its data has not been compared with the majority's")
-    if comparison.is_one_history and not has_more:
-        return Finding(Cause.OTHER_CLUSTER, f"{text}; the majority has all its data ({comparison.why})")
-    verdict = (
-        "has data that the majority lacks" if has_more else "its data cannot be compared with the majority's"
-    )
-    return Finding(cause, f"{text}, and {verdict} ({comparison.why})")
 
 
 def _with_choices(observed: Observation, failed: list[MemberDiagnosis]) -> list[MemberDiagnosis]:

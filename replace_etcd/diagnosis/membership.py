@@ -8,7 +8,7 @@ a restore, which loses writes.
 from collections.abc import Mapping
 
 from replace_etcd.cluster import Object
-from replace_etcd.diagnosis.alarms import in_pod
+from replace_etcd.diagnosis.restarts import in_pod
 from replace_etcd.etcd.etcdctl import NOBODY, MemberStatus, belongs_to
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.kubectl_commands import kubectl

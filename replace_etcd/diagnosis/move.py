@@ -26,7 +26,12 @@ def with_offer(
 ) -> WayOut:
     """Add the command that moves the only member that has a problem. `which` names this etcd to a command."""
     troubled = [*(each.pod for each in diagnosis.failed), *(each.pod for each in diagnosis.doubts)]
-    if len(troubled) != 1 or diagnosis.problem or diagnosis.cure in (Cure.RESTORE, Cure.UNKNOWN):
+    if (
+        len(troubled) != 1
+        or diagnosis.problem
+        or diagnosis.root_cause
+        or diagnosis.cure in (Cure.RESTORE, Cure.UNKNOWN)
+    ):
         return way_out
     member = observed.member(troubled[0])
     is_busy = observed.unfinished_replacement or observed.unfinished_recovery

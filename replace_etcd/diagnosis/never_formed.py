@@ -6,10 +6,15 @@ remedies would be wrong for a cluster that has some.
 
 import re
 
-from replace_etcd.diagnosis.pod import seconds_running
+from replace_etcd.diagnosis.changes import Change, of_container
+from replace_etcd.diagnosis.pod import has_failed_probes
+from replace_etcd.diagnosis.repairs import way_to_edit
+from replace_etcd.diagnosis.restarts import is_ordered
+from replace_etcd.diagnosis.root_causes import unpublished_names
 from replace_etcd.kubernetes import kubectl_commands as kubectl
 from replace_etcd.kubernetes.edits.patches import replaced, tested
-from replace_etcd.kubernetes.shapes.pod_template import FLAG, NotFound, find_flag, is_ready, option
+from replace_etcd.kubernetes.shapes import probes
+from replace_etcd.kubernetes.shapes.pod_template import FLAG, NotFound, find_flag, option
 from replace_etcd.models.commands import Command
 from replace_etcd.models.etcd_diagnosis import MemberDiagnosis
 from replace_etcd.models.way_out import WayOut
@@ -19,12 +24,10 @@ NEVER_FORMED = (
     "The cluster has never formed: no member has data, and none has ever followed a leader. If it did hold data, every"
     " member has lost its copy, and only a snapshot brings it back, with recover --from-snapshot."
 )
-BLOCKING_PROBES = ("readinessProbe", "startupProbe")
 _ELECTION = re.compile(r"\[logterm: (\d+), index: \d+\] sent Msg(?:Pre)?Vote request")
 """The entries of the bootstrap have term 1, and the first leader appends an entry of a higher term."""
 _WITHOUT_DATA = '"member-initialized":false'
 _HAS_SERVED = re.compile(r"elected leader|became leader|ready to serve client requests")
-_NOT_RESOLVED = re.compile(r"no such host|failed to resolve")
 
 
 def has_no_history(member: MemberEvidence) -> bool:
@@ -40,29 +43,26 @@ def has_no_history(member: MemberEvidence) -> bool:
 
 def way_to_form(observed: Observation, failed: list[MemberDiagnosis]) -> WayOut:
     """Return the remedy for the first obstacle; the next diagnosis shows any further obstacle."""
-    stateful_set, spec = observed.stateful_set, observed.stateful_set["spec"]
     started = [member for member in observed.members if member.logs.current]
     if started and option(observed.container, FLAG.lstrip("-")) == "existing":
         sentence = f"the members wait for a cluster that does not exist: set {FLAG} to new"
-        return way_to_restart_all(sentence, _flag_to_new(observed), observed)
-    is_ordered = spec.get("podManagementPolicy", "OrderedReady") == "OrderedReady"
-    waits_for_pods = is_ordered and any(member.pod is None for member in observed.members)
-    probes = [name for name in BLOCKING_PROBES if observed.container.get(name)]
-    if waits_for_pods and any(_fails_probes(member, probes, observed) for member in started):
+        return way_to_restart_all(Change(sentence, commands=_flag_to_new(observed)), observed)
+    waits_for_pods = is_ordered(observed.stateful_set) and any(
+        member.pod is None for member in observed.members
+    )
+    if waits_for_pods and any(has_failed_probes(member, observed.now) for member in started):
+        names = [name for name in probes.BLOCKING if observed.container.get(name)]
         sentence = (
             "the StatefulSet creates the next pod only when this pod is Ready, and this pod waits for a quorum: remove"
-            f" the {' and the '.join(probes)} until the cluster has formed"
+            f" the {' and the '.join(names)} until the cluster has formed"
         )
-        edit = kubectl.edit_container(stateful_set, observed.container["name"], **dict.fromkeys(probes))
-        return way_to_restart_all(sentence, [edit], observed)
-    is_unresolved = any(_NOT_RESOLVED.search(member.logs.recent or member.logs.current) for member in started)
-    if is_unresolved and spec.get("serviceName") and not any(is_ready(each.pod) for each in observed.members):
-        publish = {"spec": {"publishNotReadyAddresses": True}}
+        change = Change(sentence, of_container(observed.container["name"], **dict.fromkeys(names)))
+        return way_to_restart_all(change, observed)
+    if unpublished := unpublished_names(observed):
+        text, way_out = unpublished
         return WayOut.of(
-            "the members cannot resolve each other's names: the headless Service must exist, and publish"
-            " pods that are not Ready",
-            kubectl.patch(observed.namespace, "service", spec["serviceName"], publish),
-            afterwards="if it does already, compare --initial-cluster with the names of the pods and the Service",
+            [f"{text[0].lower()}{text[1:-1]}. To cure this, ", *way_out.sentence_parts],
+            *way_out.typed_commands,
         )
     pods = {member.name for member in observed.members if member.pod}
     for member in sorted(failed, key=lambda each: each.pod not in pods):
@@ -71,30 +71,23 @@ def way_to_form(observed: Observation, failed: list[MemberDiagnosis]) -> WayOut:
     return WayOut.of("make the members reach each other at the URLs in --initial-cluster")
 
 
-def _fails_probes(member: MemberEvidence, probes: list[str], observed: Observation) -> bool:
-    """Whether the pod is not Ready although each probe has had its turn."""
-    timings = [observed.container[name] for name in probes]
-    turns = [each.get("initialDelaySeconds", 0) + each.get("periodSeconds", 10) for each in timings]
-    has_run = member.is_running and seconds_running(member, observed.now) > sum(turns)
-    return bool(probes) and has_run and not is_ready(member.pod)
-
-
 def _flag_to_new(observed: Observation) -> list[Command]:
     """Return the commands that set the flag: a patch if its text is unambiguous, otherwise an edit by hand."""
     stateful_set = observed.stateful_set
     try:
         flag = find_flag(stateful_set["spec"]["template"]["spec"], observed.container["name"])
     except NotFound:
-        return kubectl.edit_by_hand(stateful_set)
+        return [kubectl.editor(stateful_set)]
     if flag.original.count("existing") != 1:
-        return kubectl.edit_by_hand(stateful_set)
+        return [kubectl.editor(stateful_set)]
     change = replaced(flag.path, flag.original.replace("existing", "new"))
     return [kubectl.edit_template(stateful_set, [tested(flag.path, flag.original), change])]
 
 
-def way_to_restart_all(sentence: str, edit: list[Command], observed: Observation) -> WayOut:
+def way_to_restart_all(change: Change, observed: Observation) -> WayOut:
     """Return the edit, and the deletion of all pods, which is safe because no member has data or a vote that counts."""
     pods = [member.name for member in observed.members if member.pod]
     restart = kubectl.kubectl(observed.namespace, "delete", "pod", *pods)
-    afterwards = kubectl.afterwards(observed.stateful_set)
-    return WayOut.of(sentence, *edit, restart, afterwards=afterwards)
+    return way_to_edit(
+        observed.stateful_set, observed.container["name"], [change], [restart], is_every_pod=True
+    )

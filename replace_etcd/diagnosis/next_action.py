@@ -6,7 +6,9 @@ The command that is advised accepts the same observation, and every other comman
 from collections.abc import Mapping
 
 from replace_etcd.diagnosis.alarms import way_to_free_space
-from replace_etcd.diagnosis.judge import diagnose, may_regain_quorum
+from replace_etcd.diagnosis.changes import change_for
+from replace_etcd.diagnosis.judge import diagnose
+from replace_etcd.diagnosis.members import findings_of, may_regain_quorum
 from replace_etcd.diagnosis.membership import (
     add_by_recovery,
     initial_cluster_of,
@@ -15,7 +17,9 @@ from replace_etcd.diagnosis.membership import (
     way_to_scale_back,
 )
 from replace_etcd.diagnosis.move import with_offer
+from replace_etcd.diagnosis.pod import Finding, last_termination
 from replace_etcd.diagnosis.remedies import way_to_ask, way_to_create
+from replace_etcd.diagnosis.repairs import templates_of, way_to_repair, way_to_roll
 from replace_etcd.diagnosis.unfinished import continuation, held_back_by_replacement
 from replace_etcd.etcd.etcdctl import belongs_to
 from replace_etcd.etcd.health import CLOSE_RAFT_INDEXES, ClusterHealth
@@ -28,7 +32,15 @@ from replace_etcd.kubernetes.shapes.hosted_etcd import (
 )
 from replace_etcd.kubernetes.shapes.known_shapes import accepts_learners
 from replace_etcd.models.commands import Command, OurCommand, ours
-from replace_etcd.models.etcd_diagnosis import ActionKind, Cause, Cure, EtcdDiagnosis, NextAction, Problem
+from replace_etcd.models.etcd_diagnosis import (
+    ActionKind,
+    Cause,
+    Cure,
+    EtcdDiagnosis,
+    NextAction,
+    Problem,
+    RootCause,
+)
 from replace_etcd.models.plan import NOTHING_TO_REPLACE, Member
 from replace_etcd.models.procedures import InPlace, ReplacementProcedure, Runbook
 from replace_etcd.models.way_out import Sentence, WayOut
@@ -96,6 +108,9 @@ def next_action(  # noqa: PLR0911
             if observed.claims_without_replica
             else stopped
         )
+    if diagnosis.root_cause and way_out:
+        is_decision = diagnosis.root_cause is RootCause.OTHER_LEADER and not way_out.commands
+        return ActionKind.DECIDE if is_decision else ActionKind.REPAIR, way_out
     go_on = continuation(observed)
     if go_on and held_back_by_replacement(observed):  # these pods may be all that the quorum lacks
         return ActionKind.REPAIR, go_on
@@ -113,9 +128,7 @@ def next_action(  # noqa: PLR0911
     if way_out:
         return _remedy(observed, diagnosis, way_out)
     if diagnosis.cure is Cure.NONE_NEEDED and diagnosis.doubts:
-        pod = diagnosis.doubts[0].pod
-        sentence = f"replace nothing; check the disk, the node and the limits of {pod}"
-        return ActionKind.REPAIR, advise(sentence, kubectl(observed.namespace, "describe", "pod", pod))
+        return ActionKind.REPAIR, _after_doubts(observed, [each.pod for each in diagnosis.doubts])
     said = [fact.why for fact in observed.unread if fact.what == STATUS]
     is_confirmed = not said and all(status.is_healthy_voter for status in observed.statuses.values())
     if diagnosis.cure is Cure.NONE_NEEDED and is_confirmed:
@@ -125,16 +138,37 @@ def next_action(  # noqa: PLR0911
 
 
 def _after_lost_quorum(observed: Observation, diagnosis: EtcdDiagnosis, way_out: WayOut) -> Advice:
-    lasting = [member for member in diagnosis.failed if member.cause in OUTLAST_A_RESTORE]
-    if lasting and lasting[0].way_out and len(observed.members) - len(lasting) < observed.quorum:
-        return _remedy(observed, diagnosis, lasting[0].way_out)
-    return ActionKind.REPAIR if may_regain_quorum(observed, diagnosis.failed) else ActionKind.RESTORE, way_out
+    findings = findings_of(observed)
+    if may_regain_quorum(observed, findings):
+        is_starting = findings and all(
+            each.cause.cure is Cure.WAIT or each.is_waiting for each in findings.values()
+        )
+        return ActionKind.WAIT if is_starting else ActionKind.REPAIR, way_out
+    lasting = {pod: each for pod, each in findings.items() if each.cause in OUTLAST_A_RESTORE}
+    if len(observed.members) - len(lasting) < observed.quorum and (
+        repair := way_to_repair(observed, lasting)
+    ):
+        return _remedy(observed, diagnosis, repair)
+    return ActionKind.RESTORE, way_out
+
+
+def _after_doubts(observed: Observation, pods: list[str]) -> WayOut:
+    """Every member answers. A member that is killed again and again for lack of memory needs a higher limit, too."""
+    members = [observed.member(pod) for pod in pods]
+    killed = [
+        each for each in members if last_termination(each.container_status).get("reason") == "OOMKilled"
+    ]
+    finding = Finding(Cause.OUT_OF_MEMORY, "runs out of memory")
+    if killed and observed.etcdctl and (change := change_for(finding, killed[0], templates_of(observed))):
+        return way_to_roll(observed, change, [each.name for each in killed])
+    sentence = f"replace nothing; check the disk, the node and the limits of {pods[0]}"
+    return advise(sentence, kubectl(observed.namespace, "describe", "pod", pods[0]))
 
 
 def _remedy(observed: Observation, diagnosis: EtcdDiagnosis, way_out: WayOut) -> Advice:
     """Return the diagnosis's own remedy; one without commands gets a command that shows more."""
-    members = [each for each in diagnosis.failed if each.way_out == way_out]
-    kind = ActionKind.WAIT if diagnosis.cure is Cure.WAIT else ActionKind.REPAIR
+    members = [each for each in diagnosis.failed if each.way_out and not diagnosis.problem]
+    kind = ActionKind.WAIT if diagnosis.cure is Cure.WAIT and not way_out.commands else ActionKind.REPAIR
     if diagnosis.problem is Problem.DATA_DIFFERS or any(each.cause is Cause.NEWER_DATA for each in members):
         kind = ActionKind.DECIDE
     if way_out.commands:

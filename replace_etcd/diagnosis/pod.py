@@ -10,8 +10,11 @@ from typing import Self
 
 from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.etcd_log import last_lines
+from replace_etcd.diagnosis.etcd_messages import OF_PEERS, Trouble
 from replace_etcd.diagnosis.quoting import quoted
-from replace_etcd.models.etcd_diagnosis import Cause
+from replace_etcd.kubernetes.shapes.pod_template import container_in, is_ready
+from replace_etcd.kubernetes.shapes.probes import seconds_until_ready
+from replace_etcd.models.etcd_diagnosis import Cause, Cure
 from replace_etcd.models.failure import Failure, as_line
 from replace_etcd.observation.replica import BACK_OFF
 from replace_etcd.observation.value import MemberEvidence
@@ -42,6 +45,16 @@ class Finding:
     log: tuple[str, ...] = ()
     parts: Failure | None = field(default=None, compare=False)
     """What `text` was rendered from, if it quotes Kubernetes or etcd."""
+    trouble: Trouble | None = None
+    """The message of etcd's log that has shown the cause."""
+    is_waiting: bool = False
+    """Whether nothing is known against the member itself, which only waits for other members."""
+
+    @property
+    def is_own_cause(self) -> bool:
+        """Whether the member has failed for a reason of its own, which would outlast the return of its peers."""
+        is_symptom = self.is_waiting or self.trouble in OF_PEERS
+        return self.cause.cure in (Cure.REPAIR, Cure.REPLACE) and not is_symptom
 
     @classmethod
     def quoting(cls, cause: Cause, clause: str, quote: str, *more: str, log: tuple[str, ...] = ()) -> Self:
@@ -179,6 +192,20 @@ def describe_exit(terminated: Object) -> str:
     reason = terminated.get("reason", "")
     code = f"exit code {terminated.get('exitCode')}"
     return code if reason in ("", "Error", "Completed") else f"{reason}, {code}"
+
+
+def seconds_since_exit(member: MemberEvidence, now: datetime) -> float:
+    """Return how long ago the etcd container has last ended; infinity if it has never ended."""
+    ended = last_termination(member.container_status).get("finishedAt")
+    return (now - datetime.fromisoformat(ended)).total_seconds() if ended else float("inf")
+
+
+def has_failed_probes(member: MemberEvidence, now: datetime) -> bool:
+    """Whether the pod is not Ready although each probe has had its turn."""
+    if member.pod is None or not member.is_running or is_ready(member.pod):
+        return False
+    turns = seconds_until_ready(container_in(member.pod["spec"], member.container))
+    return 0 < turns < seconds_running(member, now)
 
 
 def seconds_running(member: MemberEvidence, now: datetime) -> float:

@@ -6,7 +6,7 @@ from datetime import datetime
 
 from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.etcd_log import LogFinding, is_etcd_log, last_error, last_lines, read_log
-from replace_etcd.diagnosis.etcd_messages import Trouble
+from replace_etcd.diagnosis.etcd_messages import OF_PEERS, Trouble
 from replace_etcd.diagnosis.pod import Finding, describe_exit, last_termination, seconds_running
 from replace_etcd.diagnosis.quoting import quoted
 from replace_etcd.kubernetes.shapes.known_shapes import BEFORE_HIDDEN_START
@@ -40,6 +40,7 @@ STARTUP_SECONDS = 30.0
 """For this long after its start, a container that does not answer may still be opening its data."""
 CRASH_LOOP_SECONDS = 600.0
 """The kubelet resets the crash back-off of a container that has run for this long."""
+LOOPING_RESTARTS = 2
 SERVING = "ready to serve client requests"
 NOT_STARTED = ("StartError", "ContainerCannotRun")
 SIGNALS = (137, 143)
@@ -48,14 +49,20 @@ _FAILED_PROBE = re.compile(r"failed (liveness|startup) probe")
 _CERTIFICATE_ERROR = re.compile(r"x509:|remote error: tls:")
 
 
-def why_silent(member: MemberEvidence, now: datetime) -> Finding:
-    """Return why a member does not answer although its container is running or has run."""
+def why_silent(member: MemberEvidence, now: datetime, *, ignores_peers: bool = False) -> Finding:
+    """Return why a member does not answer although its container is running or has run.
+
+    With `ignores_peers`, warnings about peers that cannot be reached are no evidence, because those peers are down.
+    """
     if not member.is_running and _previous_log_is_more_informative(member.logs):
         member = replace(member, logs=replace(member.logs, current=member.logs.previous))
     logged = read_log(member.logs.current)
     if logged and logged.fatal:
         return _finding_from_log("crashes", logged)
-    return _diagnose_running(member, now) if member.is_running else _diagnose_exited(member, logged)
+    logged = read_log(member.logs.recent) if member.is_running else logged
+    if logged and ignores_peers and logged.trouble in OF_PEERS:
+        logged = None
+    return _diagnose_running(member, logged, now) if member.is_running else _diagnose_exited(member, logged)
 
 
 def why_without_leader(member: MemberEvidence) -> Finding:
@@ -86,17 +93,32 @@ def _previous_log_is_more_informative(logs: Logs) -> bool:
 
 def _finding_from_log(symptom: str, logged: LogFinding) -> Finding:
     cause, text = TROUBLES[logged.trouble]
-    return Finding.quoting(cause, f"{symptom}: {text}", quoted(logged.quote))
+    return replace(Finding.quoting(cause, f"{symptom}: {text}", quoted(logged.quote)), trouble=logged.trouble)
 
 
-def _diagnose_running(member: MemberEvidence, now: datetime) -> Finding:
+def _diagnose_running(member: MemberEvidence, logged: LogFinding | None, now: datetime) -> Finding:
     symptom, logs = "runs, but does not answer", member.logs
     said = member.answer.words if member.answer else ""
     if _CERTIFICATE_ERROR.search(said):
         return Finding.quoting(Cause.CERTIFICATE, f"{symptom}: a certificate is not usable", quoted(said))
-    if logged := read_log(logs.recent):
+    if logged:
         return _finding_from_log(symptom, logged)
+    if crash := _repeated_crash(member, now):
+        return crash
     return Finding(Cause.HANGS, symptom) if logs.unread else _hangs_or_starts(member, now)
+
+
+def _repeated_crash(member: MemberEvidence, now: datetime) -> Finding | None:
+    """Return why the previous run ended, if the container of a crash loop has only just been started again."""
+    is_looping = member.container_status.get("restartCount", 0) >= LOOPING_RESTARTS
+    if not is_looping or seconds_running(member, now) >= STARTUP_SECONDS:
+        return None
+    ended, logged = last_termination(member.container_status), read_log(member.logs.previous)
+    if logged and logged.fatal and TROUBLES[logged.trouble][0].cure is Cure.REPAIR:
+        return _finding_from_log("crashes", logged)  # damaged data has to show in the present run
+    return (
+        _diagnose_kill(member, ended) if ended.get("reason") == "OOMKilled" or failed_probe(member) else None
+    )
 
 
 def _hangs_or_starts(member: MemberEvidence, now: datetime) -> Finding:

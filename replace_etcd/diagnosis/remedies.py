@@ -1,27 +1,25 @@
-"""The remedy for each cause of failure that a replacement would not cure, and for members that cannot be asked.
-
-Every command affects only the failed pod: an edit of the pod template sets `OnDelete` in the same patch. No I/O.
-"""
+"""The remedies for causes of failure outside the pod template, and for members that cannot be asked. No I/O."""
 
 import math
 from collections.abc import Collection
 
 from replace_etcd.cluster import Object
-from replace_etcd.diagnosis.alarms import MEBIBYTE
-from replace_etcd.diagnosis.process import failed_probe
+from replace_etcd.diagnosis.etcd_messages import Trouble
+from replace_etcd.diagnosis.pod import Finding
+from replace_etcd.diagnosis.restarts import has_pre_stop_hook, is_ordered, why_not_deleted
 from replace_etcd.etcd.command_results import denial_in
 from replace_etcd.kubernetes import kubectl_commands as kubectl
+from replace_etcd.kubernetes.placement.scheduling import CORDON
 from replace_etcd.kubernetes.quantity import quantity
-from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
-from replace_etcd.kubernetes.shapes.pod_template import container_index, is_ready
 from replace_etcd.models.commands import Command, ShellLine, ours
 from replace_etcd.models.etcd_diagnosis import Cause
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.access import NO_ENV, OF_VARIABLES
-from replace_etcd.observation.value import MemberEvidence, Observation
+from replace_etcd.observation.value import MemberEvidence
 
-LEAST_MEMORY = 512 * MEBIBYTE
-"""The lowest memory limit that is suggested, because doubling a limit that is far too low does not help."""
+GIBIBYTE = 2**30
+FREE_SPACE = "delete the files on the volume that are not etcd's"
+NO_DNS = "check the cluster's DNS, and that the pod may reach it"
 REMEDIES = {
     Cause.UNSCHEDULABLE: (
         "fix the problem with the node or the volume that the scheduler reports; the pod then starts automatically"
@@ -37,6 +35,7 @@ REMEDIES = {
     Cause.VOLUME_FULL: (
         "expand the claim, or delete files on the volume that are not etcd's; the kubelet retries automatically"
     ),
+    Cause.CONFIGURATION: "correct the option, without restarting the running pods",
     Cause.OUT_OF_MEMORY: "free memory on the node; the kubelet retries automatically",
     Cause.CERTIFICATE: "renew the certificate in the Secret that the pod mounts; etcd reloads it for each connection",
     Cause.NETWORK: "repair the pod's network (NetworkPolicies, the node's network plug-in, the cluster's DNS)",
@@ -108,80 +107,53 @@ def way_to_ask(said: Collection[str]) -> WayOut:
     return WayOut.of(next((each for sign, each in WAYS_OUT if sign in text), FIX_ACCESS))
 
 
-def way_out_of(cause: Cause, member: MemberEvidence, stateful_set: Object) -> WayOut | None:
-    """Return the remedy for the cause of a member's failure; None if there is none, as when a replacement cures it."""
-    namespace = stateful_set["metadata"]["namespace"]
+def way_outside_template(  # noqa: PLR0911
+    finding: Finding, member: MemberEvidence, stateful_set: Object, *, has_quorum: bool
+) -> WayOut | None:
+    """Return the remedy for a cause that is not in the pod template; None if a replacement cures the cause."""
+    namespace, cause = stateful_set["metadata"]["namespace"], finding.cause
+    if finding.is_waiting:
+        return WayOut.of("wait until the other members run")
     if cause is Cause.NO_POD:
         return way_to_create(namespace, member.name)
-    if cause is Cause.CONFIGURATION:
-        sentence = "correct the option in the pod template, without restarting the running pods"
-        return way_to_edit_and_restart(sentence, kubectl.edit_by_hand(stateful_set), member, stateful_set)
-    if cause is Cause.PROBE:
-        probe = failed_probe(member)
-        edit = kubectl.edit_container(stateful_set, member.container, **{probe: None})
-        return way_to_edit_and_restart(
-            f"remove the {probe} so that the member can start", [edit], member, stateful_set
+    if cause is Cause.UNSCHEDULABLE and member.node and any(CORDON in each for each in member.node.taints):
+        sentence = f"the node {member.node.name} is cordoned: if its maintenance is over, uncordon it"
+        return WayOut.of(sentence, kubectl.kubectl("", "uncordon", member.node.name))
+    if cause is Cause.VOLUME_FULL and (expansion := _expansion(member, namespace)):
+        return WayOut.of(
+            f"expand the volume, if its storage class allows that. Otherwise {FREE_SPACE}", *expansion
         )
-    if cause is Cause.OUT_OF_MEMORY and (limit := _higher_limit(member)):
-        edit = kubectl.edit_container(stateful_set, member.container, resources={"limits": {"memory": limit}})
-        return way_to_edit_and_restart(
-            f"raise the memory limit, for example to {limit}", [edit], member, stateful_set
-        )
-    if cause is Cause.NETWORK and (restart := _restart(member, namespace)):
-        return WayOut.of(f"{REMEDIES[cause]}; a new pod gets a new network interface", *restart)
+    if finding.trouble is Trouble.NAME_RESOLUTION:
+        return WayOut.of(NO_DNS, kubectl.kubectl("kube-system", "get", "pods", "--selector=k8s-app=kube-dns"))
+    if (
+        cause is Cause.NETWORK
+        and not why_not_deleted(member)
+        and (has_quorum or _returns_safely(member, stateful_set))
+    ):
+        sentence = f"{REMEDIES[cause]}; a new pod gets a new network interface"
+        return WayOut.of(sentence, kubectl.delete_pod(namespace, member.name))
     return WayOut.of(REMEDIES[cause]) if cause in REMEDIES else None
 
 
-def way_to_edit_and_restart(
-    sentence: str, edit: list[Command], member: MemberEvidence, stateful_set: Object
-) -> WayOut:
-    """Return the edit of the pod template, and the restart that gives the failed pod the new template."""
-    restart = _restart(member, stateful_set["metadata"]["namespace"])
-    return WayOut.of(sentence, *edit, *restart, afterwards=kubectl.afterwards(stateful_set))
+def _returns_safely(member: MemberEvidence, stateful_set: Object) -> bool:
+    """Whether a running pod may be deleted without a quorum: it has no hook, and nothing holds it back."""
+    return not has_pre_stop_hook(member.pod) and not is_ordered(stateful_set)
 
 
-def _restart(member: MemberEvidence, namespace: str) -> list[Command]:
-    """Return the command that deletes the pod; no command if deleting the pod would also delete its data."""
-    loses_claim = any(claim["metadata"].get("deletionTimestamp") for claim in member.claims)
-    keeps_data = member.claims and not loses_claim
-    return [kubectl.delete_pod(namespace, member.name)] if keeps_data else []
-
-
-def safe_without_quorum(way_out: WayOut, member: MemberEvidence, observed: Observation) -> WayOut:
-    """Return a member's remedy, but without the deletion of its pod if that deletion would do harm without a quorum."""
-    restart = kubectl.delete_pod(observed.namespace, member.name)
-    if restart not in way_out.typed_commands or not (why := _why_not_deleted(member, observed)):
-        return way_out
-    kept = [command for command in way_out.typed_commands if command != restart]
-    sentence = [*way_out.sentence_parts, f"; but do not delete the pod without a quorum, because {why}"]
-    words = WayOut.of(sentence, afterwards=way_out.afterwards_parts)
-    return words.model_copy(update={"commands": [*map(str, kept)], "typed_commands": kept})
-
-
-def _why_not_deleted(member: MemberEvidence, observed: Observation) -> str:
-    """Return why a failed pod has to stay while its data may be the newest; empty if the pod may be deleted."""
-    containers = (member.pod or {})["spec"]["containers"]
-    if data_ends_with_pod(member.pod, member.container):
-        return "its data would be deleted with it"
-    if any("preStop" in (each.get("lifecycle") or {}) for each in containers):
-        return "its preStop hook may remove the member, or mark its data for deletion"
-    if observed.stateful_set["spec"].get("podManagementPolicy") == "Parallel":
-        return ""
-    earlier = observed.members[: observed.members.index(member)]
-    has_probe = any(
-        "readinessProbe" in each for each in containers
-    )  # it fails without a quorum, if not at once
-    if any(has_probe or not is_ready(each.pod) for each in earlier):
-        return "the StatefulSet creates it again only when the pods before it are Ready"
-    return ""
-
-
-def _higher_limit(member: MemberEvidence) -> str:
-    """Return twice the container's memory limit; empty without a limit, in which case the node ran out of memory."""
-    spec = (member.pod or {})["spec"]
-    resources = spec["containers"][container_index(spec, member.container)].get("resources") or {}
-    limit = (resources.get("limits") or {}).get("memory")
-    return f"{math.ceil(max(2 * int(quantity(limit)), LEAST_MEMORY) / MEBIBYTE)}Mi" if limit else ""
+def _expansion(member: MemberEvidence, namespace: str) -> list[Command]:
+    """Return the commands that double the member's claims. Only a CSI driver expands a volume."""
+    commands = []
+    for claim in member.claims:
+        name, size = (
+            claim["metadata"]["name"],
+            ((claim.get("status") or {}).get("capacity") or {}).get("storage"),
+        )
+        if size and "csi" in member.volumes.get(name, {}).get("spec", {}):
+            requests = {"storage": f"{math.ceil(2 * int(quantity(size)) / GIBIBYTE)}Gi"}
+            commands.append(
+                kubectl.patch(namespace, "pvc", name, {"spec": {"resources": {"requests": requests}}})
+            )
+    return commands
 
 
 def way_to_create(namespace: str, pod: str) -> WayOut:

@@ -47,7 +47,7 @@ def held_back_by_replacement(observed: Observation) -> dict[str, str]:
     return {
         pod: awaited
         for pod, awaited in held_back(observed.stateful_set, observed.pods).items()
-        if not (target and pod in target.replicas) and _has_claims(observed, observed.member(pod))
+        if not (target and pod in target.replicas) and has_claims(observed, observed.member(pod))
     }
 
 
@@ -74,7 +74,8 @@ def way_past_stale_dns(cause: Cause) -> WayOut | None:
     return WayOut.of(f"{DNS_CACHES}; if this lasts for minutes, check {lasting}")
 
 
-def _has_claims(observed: Observation, member: MemberEvidence) -> bool:
+def has_claims(observed: Observation, member: MemberEvidence) -> bool:
+    """Whether the member's claims exist and last, or may not be read."""
     if any(fact.what == STORAGE for fact in member.unread):
         return True
     lasting = {

@@ -16,6 +16,8 @@ from replace_etcd.errors import ClusterError, CommandFailed, NotStarted, Replace
 
 T = TypeVar("T")
 LONGEST = 500
+HARMLESS = "unrecognized environment variable"
+"""etcdctl 3.6 warns of ETCDCTL_API, which many charts set, and goes on."""
 _DESCRIPTION = re.compile(r".*\bdesc = ", re.DOTALL)
 _NOT_REACHED = re.compile(
     r"deadline exceeded|timed out|i/o timeout|connection refused|connection reset|no route to host"
@@ -123,5 +125,7 @@ def _log_entry(line: str) -> dict[str, object] | None:
 def _cause(entry: dict[str, object]) -> str:
     if error := entry.get("error"):
         return _DESCRIPTION.sub("", str(error)).strip('"')
+    if entry["msg"] == HARMLESS:
+        return ""
     variable = entry.get("environment-variable")
     return f"{entry['msg']}: {variable}" if variable else str(entry["msg"])

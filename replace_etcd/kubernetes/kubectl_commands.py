@@ -69,8 +69,13 @@ def stop_rollouts(stateful_set: Object) -> Command:
 
 def edit_by_hand(stateful_set: Object) -> list[Command]:
     """Return the commands for an edit of the pod template that only a person can make."""
+    return [stop_rollouts(stateful_set), editor(stateful_set)]
+
+
+def editor(stateful_set: Object) -> Command:
+    """Return the command that opens the StatefulSet in an editor."""
     namespace, name = _names(stateful_set)
-    return [stop_rollouts(stateful_set), kubectl(namespace, "edit", "statefulset", name)]
+    return kubectl(namespace, "edit", "statefulset", name)
 
 
 def return_to_template_of(stateful_set: Object, pod: Object) -> list[Command]:

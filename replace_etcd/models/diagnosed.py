@@ -53,7 +53,9 @@ class DiagnosedEtcd(Message):
     replacement: Replacement
     diagnosis: EtcdDiagnosis | None = None
     next: WayOut | None = None
-    """None if nothing has to be done."""
+    """None if nothing has to be done. A healthy etcd may still need the last step of a remedy."""
+    cautions: IfSet[list[str]] = []
+    """Why etcd would not come back after a restart of all its pods."""
     kept: IfSet[list[KeptData]] = []
     kept_not_listed: IfSet[dict[str, str]] = {}
     """By pod, why its volume may have kept data that is not in `kept`."""

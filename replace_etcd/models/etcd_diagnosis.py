@@ -90,6 +90,24 @@ class Problem(StrEnum):
     MEMBERS_LEFT = "members_left"
 
 
+class RootCause(StrEnum):
+    """A cause of the whole etcd, of which the failures of its members are symptoms."""
+
+    OTHER_LEADER = "other_leader"
+    """The members follow a leader outside this StatefulSet."""
+    RENAMED = "renamed"
+    """The member list has peer URLs that the pods no longer have."""
+    WRONG_PASSWORD = "wrong_password"  # noqa: S105
+    """etcd has another password for root than the Secret."""
+    SCALED_UP = "scaled_up"
+    """The StatefulSet has more replicas, and nobody has added their members."""
+    PROBE_DURING_ALARM = "probe_during_alarm"
+    UNPUBLISHED_NAMES = "unpublished_names"
+    """The headless Service does not give the pods their names."""
+    HELD_BACK = "held_back"
+    """With OrderedReady, the StatefulSet does not create the pods that etcd needs."""
+
+
 class MemberDiagnosis(Message):
     """Why the member of one pod has failed."""
 
@@ -144,6 +162,8 @@ class EtcdDiagnosis(Message):
     way_out: WayOut | None = None
     """The remedy, if the cure is not a replacement."""
     problem: IfSet[Problem | None] = None
+    root_cause: IfSet[RootCause | None] = None
+    """A field of its own, because earlier releases do not know further values of `problem`."""
     doubts: IfSet[list[Doubt]] = []
     next: IfSet[NextAction | None] = None
     """None in a diagnosis of release 0.3.0 or older."""

@@ -30,6 +30,7 @@ from replace_etcd.observation.learner_pods import with_learner_pods
 from replace_etcd.observation.namespace import read_options
 from replace_etcd.observation.outsiders import with_comparisons
 from replace_etcd.observation.value import MajorityView, MemberEvidence, Observation, of_objects
+from replace_etcd.observation.whole_etcd import with_service_and_templates
 from replace_etcd.runtime.gather import gather
 from replace_etcd.toolbox import Toolbox
 
@@ -202,7 +203,7 @@ async def _with_cause(cluster: AdminCluster, asked: Observation, member: MemberE
 
 
 async def _with_the_rest(cluster: AdminCluster, observed: Observation) -> Observation:
-    """Add the volumes and logs of the members that serve, and the volumes that no pod uses."""
+    """Add the volumes and logs of the members that serve, the volumes that no pod uses, and the objects around them."""
 
     async def completed(member: MemberEvidence) -> MemberEvidence:
         if member.name not in observed.following:
@@ -216,7 +217,7 @@ async def _with_the_rest(cluster: AdminCluster, observed: Observation) -> Observ
     members, observed = await gather(
         gather(*map(completed, observed.members)), replica.with_unused_volumes(cluster, observed)
     )
-    return replace(observed, members=list(members))
+    return await with_service_and_templates(cluster, replace(observed, members=list(members)))
 
 
 async def with_majority_of_others(tools: Toolbox, observed: Observation, pod: str) -> Observation:

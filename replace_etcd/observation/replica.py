@@ -110,7 +110,11 @@ async def with_node(
     if node is None:
         return replace(member, node=NodeEvidence(name, is_ready=False, is_deleted=True))
     taints = tuple(f"{taint['key']}:{taint['effect']}" for taint in node["spec"].get("taints") or [])
-    return replace(member, node=NodeEvidence(name, is_ready=node_is_ready(node), taints=taints))
+    cached = [
+        image for each in (node.get("status") or {}).get("images") or [] for image in each.get("names") or []
+    ]
+    images = tuple(image for image in cached if "etcd" in image)
+    return replace(member, node=NodeEvidence(name, node_is_ready(node), taints=taints, images=images))
 
 
 async def with_unused_volumes(cluster: AdminCluster, observed: Observation) -> Observation:

@@ -39,6 +39,9 @@ class Unread:
     why: str
 
 
+NOT_NEEDED = Unread("the headless Service", "it is read only if the members cannot find each other")
+
+
 @dataclass(frozen=True)
 class FailedRead(Unread):
     """An unread fact that keeps its error, whose class decides between a refusal and a retry."""
@@ -61,6 +64,8 @@ class NodeEvidence:
     is_ready: bool = True
     is_deleted: bool = False
     taints: tuple[str, ...] = ()
+    images: tuple[str, ...] = ()
+    """The images of etcd that the node has."""
 
 
 @dataclass(frozen=True)
@@ -139,6 +144,11 @@ class MemberEvidence:
     def is_running(self) -> bool:
         """Whether the etcd container runs."""
         return "running" in (self.container_status.get("state") or {})
+
+    @property
+    def is_in_back_off(self) -> bool:
+        """Whether the container has ended, and waits for up to five minutes until the kubelet starts it again."""
+        return bool(self.container_status.get("restartCount")) and not self.is_running
 
     @property
     def is_only_ready(self) -> bool:
@@ -231,6 +241,10 @@ class Observation:
     """The certificate files of each pod in which a certificate has expired."""
     certificates_in_pods: CertificatesInPods = CertificatesInPods()
     config_maps: ConfigMaps = field(default_factory=ConfigMaps)
+    service: Object | Unread | None = NOT_NEEDED
+    """The headless Service; None if it does not exist."""
+    revisions: list[Object] = field(default_factory=list)
+    """The ControllerRevisions, the newest first. They are read if a member does not serve."""
     former: list[MemberEvidence] = field(default_factory=list)
     """The replicas beyond `spec.replicas` that still have a claim or a pod."""
     released_volumes: list[Object] = field(default_factory=list)

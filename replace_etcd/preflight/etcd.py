@@ -85,13 +85,18 @@ def refuse_needed_learner_pod(observed: Observation) -> Check | None:
     return Check.refuse("hand-over", [evidence, *map(str, failed)], way_out.then_start_again())
 
 
+def refuse_for_whole_etcd(members: Members, diagnosis: EtcdDiagnosis) -> Check:
+    """Return the refusal for a cause that lies in no single member."""
+    return Check.refuse(CAUSE, diagnosis.summary, members.advice)
+
+
 def refuse_without_majority(members: Members, diagnosis: EtcdDiagnosis) -> Check:
     """Return the refusal. It reports a lost quorum only if the members were asked, and have not answered."""
     observed = members.observed
     health = observed.health
     evidence = f"{len(health.statuses)} of {observed.voters} members answer"
-    if diagnosis.cure is Cure.REPAIR:  # expired certificates, a cluster that never formed, or a scale-down
-        return Check.refuse(CAUSE, diagnosis.summary, members.advice)
+    if diagnosis.cure is Cure.REPAIR or diagnosis.root_cause:
+        return refuse_for_whole_etcd(members, diagnosis)
     if diagnosis.cure is Cure.RESTORE and len(health.statuses) >= observed.quorum:
         return Check.refuse("leader", _without_leader(observed), members.advice)
     if diagnosis.cure is Cure.RESTORE:

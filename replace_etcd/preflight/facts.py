@@ -5,7 +5,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any, Self
 
 from replace_etcd.cluster import Object
-from replace_etcd.diagnosis.alarms import in_pod
+from replace_etcd.diagnosis.restarts import in_pod
 from replace_etcd.etcd.client import BY_HAND_SECONDS
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.kubernetes.kubectl_commands import afterwards

@@ -7,9 +7,10 @@ from datetime import UTC, datetime
 from typing import cast
 
 from replace_etcd.cluster import STATEFUL_SET, Object
+from replace_etcd.diagnosis.cautions import cautions_about
 from replace_etcd.diagnosis.quoting import quoted, without_passwords
 from replace_etcd.diagnosis.remedies import FIX_ACCESS
-from replace_etcd.diagnosis.unfinished import held_back_by_replacement
+from replace_etcd.diagnosis.update_strategy import way_back
 from replace_etcd.diagnosis.whose_data import way_to_bring_back
 from replace_etcd.errors import Forbidden, ReplacementError
 from replace_etcd.etcd.etcdctl import NOBODY, MemberStatus
@@ -27,6 +28,7 @@ from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.kept_data import Kept, find_kept_data
 from replace_etcd.observation.reading import if_permitted
 from replace_etcd.observation.value import Observation
+from replace_etcd.observation.whole_etcd import with_service
 from replace_etcd.runtime.gather import gather
 from replace_etcd.runtime.token_bucket import TokenBucket
 from replace_etcd.settings import Settings
@@ -108,8 +110,9 @@ async def _survey(tools: Toolbox, namespace: str | None, describe: Describe) -> 
     )
     in_detail = is_thorough(namespace, len(etcds), trusts_ready=False)
     kept = await gather(*(_kept_data(tools, each, in_detail=in_detail) for each in etcds))
+    cautions = await gather(*(_cautions(tools, each.evidence if in_detail else None) for each in etcds))
     result = Diagnosed(
-        etcds=[*map(_diagnosed, etcds, kept)],
+        etcds=[*map(_diagnosed, etcds, kept, cautions)],
         not_seen=[without_passwords(each) for each in not_seen],
         not_read=[without_passwords(each) for each in found.not_read],
         made_at=datetime.now(UTC),
@@ -137,6 +140,10 @@ async def _kept_data(tools: Toolbox, found: ExaminedEtcd, *, in_detail: bool) ->
     return {member.name: kept for member, kept in zip(observed.members, answers, strict=True)}
 
 
+async def _cautions(tools: Toolbox, observed: Observation | None) -> list[str]:
+    return cautions_about(await with_service(tools.cluster, observed)) if observed else []
+
+
 def _state(found: ExaminedEtcd) -> State:
     if found.recovery:
         return State.UNHEALTHY
@@ -151,7 +158,7 @@ def _state(found: ExaminedEtcd) -> State:
     return State.HEALTHY if is_proved else State.UNKNOWN
 
 
-def _diagnosed(found: ExaminedEtcd, kept: dict[str, Kept]) -> DiagnosedEtcd:
+def _diagnosed(found: ExaminedEtcd, kept: dict[str, Kept], cautions: list[str]) -> DiagnosedEtcd:
     surveyed, state = found.surveyed, _state(found)
     statuses = found.evidence.statuses if found.evidence else {}
     return DiagnosedEtcd(
@@ -162,7 +169,8 @@ def _diagnosed(found: ExaminedEtcd, kept: dict[str, Kept]) -> DiagnosedEtcd:
         members=[_member(each, statuses.get(each.pod)) for each in surveyed.members],
         replacement=surveyed.replacement,
         diagnosis=surveyed.diagnosis,
-        next=next_step(found) if state in (State.UNHEALTHY, State.UNKNOWN) else None,
+        next=next_step(found) if state in (State.UNHEALTHY, State.UNKNOWN) else _last_step(found, state),
+        cautions=cautions,
         kept=[
             KeptData(
                 pod=pod,
@@ -179,7 +187,7 @@ def _diagnosed(found: ExaminedEtcd, kept: dict[str, Kept]) -> DiagnosedEtcd:
 
 
 def next_step(found: ExaminedEtcd) -> WayOut:
-    """Return the next action with a command. Before a lost quorum is touched, its evidence is saved."""
+    """Return the next action with a command. Before a restore, its evidence is saved."""
     again = ours("diagnose", user_cluster=found.etcd.namespace)
     diagnosis = found.diagnosis
     if found.recovery:
@@ -189,14 +197,17 @@ def next_step(found: ExaminedEtcd) -> WayOut:
     step = diagnosis.next.way_out
     sentence = [without_passwords(each) if isinstance(each, str) else each for each in step.sentence_parts]
     commands = step.typed_commands or [again]
-    only_lacks_pods = found.evidence and (found.evidence.deletion or held_back_by_replacement(found.evidence))
-    if diagnosis.cure is Cure.RESTORE and not only_lacks_pods:
+    if diagnosis.cure is Cure.RESTORE and diagnosis.next.kind is ActionKind.RESTORE:
         sentence.append(". Save the evidence before anything is restarted")
         commands = [
             ours("diagnose", user_cluster=found.etcd.namespace, report="etcd-report.json"),
             *step.typed_commands,
         ]
     return WayOut.of(sentence, *commands, afterwards=step.afterwards_parts)
+
+
+def _last_step(found: ExaminedEtcd, state: State) -> WayOut | None:
+    return way_back(found.evidence.stateful_set) if found.evidence and state is State.HEALTHY else None
 
 
 def _summary(found: ExaminedEtcd, state: State) -> str:

@@ -51,8 +51,8 @@ rules:
     resources: [services, configmaps]
     verbs: [get]
   - apiGroups: [apps]
-    resources: [controllerrevisions]  # a survivor's pod that OrderedReady holds back gets its former template
-    verbs: [get]
+    resources: [controllerrevisions]  # earlier pod templates: for a pod that OrderedReady holds back, and for remedies
+    verbs: [get, list]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

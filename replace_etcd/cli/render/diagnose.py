@@ -77,7 +77,9 @@ def _block(etcd: DiagnosedEtcd) -> list[str]:
     rows = [("POD", "NODE", "STATE", "ROLE", "VERSION", "DATABASE"), *map(_row, etcd.members)]
     lines = [f"{etcd.namespace}/{etcd.name}: {state}"]
     lines += [f"  {line}" for line in _table(rows) if etcd.members]
-    lines += [*_wrapped(etcd.summary), *_kept_data(etcd)]
+    lines += _wrapped(etcd.summary)
+    lines += [line for caution in etcd.cautions for line in _wrapped(f"Caution: {caution}")]
+    lines += _kept_data(etcd)
     if etcd.next:
         step = spelled(etcd.next)
         lines += [*_wrapped(f"Next: {step.sentence}:"), *(f"  {printable(each)}" for each in step.commands)]
@@ -113,7 +115,9 @@ def _in_short(etcd: DiagnosedEtcd) -> str:
         return IN_WORDS[etcd.state]
     failed = ", ".join(f"{each.pod}: {each.cause}" for each in etcd.diagnosis.failed)
     doubts = ", ".join(f"{each.pod}: serves, but is not healthy" for each in etcd.diagnosis.doubts)
-    return (etcd.diagnosis.problem or failed or doubts or etcd.diagnosis.cure).replace("_", " ")
+    return (
+        etcd.diagnosis.root_cause or etcd.diagnosis.problem or failed or doubts or etcd.diagnosis.cure
+    ).replace("_", " ")
 
 
 def _table(rows: Sequence[Sequence[str]]) -> list[str]:

@@ -8,7 +8,7 @@ from replace_etcd.diagnosis.judge import diagnose
 from replace_etcd.diagnosis.membership import pods_that_left, recovery_adds_members
 from replace_etcd.errors import ReplacementError
 from replace_etcd.etcd.client_pod import TrialClient
-from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis
+from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, RootCause
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.plan import Check, Resume, Verdict
 from replace_etcd.observation.files import has_known_scripts
@@ -169,6 +169,8 @@ async def judge_members(
     diagnosis = diagnose(members.observed)
     checks = [observed.why_no_trial_client] if observed.why_no_trial_client else []
     checks += check_certificates(members, required_validity(request))
+    if diagnosis.root_cause is RootCause.OTHER_LEADER:
+        return Unidentified([*checks, etcd.refuse_for_whole_etcd(members, diagnosis)], members)
     if observed.why_no_trial_client and diagnosis.cure is not Cure.RESTORE:
         return Unidentified(checks, members)
     if not (request.new_volume and move.only_slow_disk_is_locked(observed)):

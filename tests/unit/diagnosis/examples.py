@@ -14,7 +14,10 @@ from replace_etcd.observation.value import Compared, Logs, MajorityView, MemberE
 
 NOW = datetime(2026, 1, 1, 3, tzinfo=UTC)
 NAMES = [f"etcd-{ordinal}" for ordinal in range(3)]
-STATEFUL_SET = {"metadata": {"name": "etcd", "namespace": "tenant"}, "spec": {"replicas": 3}}
+STATEFUL_SET = {
+    "metadata": {"name": "etcd", "namespace": "tenant"},
+    "spec": {"replicas": 3, "template": {"spec": {"containers": [{"name": "etcd"}]}}},
+}
 LISTED = [
     Member(id=f"a{n}", name=name, peer_urls=[f"https://{name}.etcd:2380"]) for n, name in enumerate(NAMES)
 ]

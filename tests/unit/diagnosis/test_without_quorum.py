@@ -35,7 +35,7 @@ def without_quorum(fates, policy="Parallel", volume=ON_CLAIM, **container):
         members.append(replace(member, pod=pod, claims=[{"metadata": {"name": "data"}}]))
     spec = {"podManagementPolicy": policy, "updateStrategy": {"type": "RollingUpdate"}}
     stateful_set = {**ex.STATEFUL_SET, "spec": observed.stateful_set["spec"] | spec}
-    return replace(observed, members=members, stateful_set=stateful_set)
+    return replace(observed, members=members, stateful_set=stateful_set, container=etcd)
 
 
 def deleted_pods(way_out):
@@ -43,15 +43,16 @@ def deleted_pods(way_out):
     return [pod for pod in pods if delete_pod("tenant", pod) in way_out.typed_commands]
 
 
-def test_advice_has_the_whole_remedy_and_then_the_recovery():
+def test_advice_has_the_whole_remedy_and_only_quotes_the_recovery():
     diagnosis = assess(without_quorum(["healthy", "out of memory", "damaged"]))
     remedy = diagnosis.of("etcd-1").way_out
     advice = diagnosis.next.way_out
     assert (diagnosis.cure, diagnosis.next.kind) == (Cure.RESTORE, ActionKind.REPAIR)
-    assert advice.commands == [*remedy.commands, RECOVER]
-    assert f"etcd-1: {remedy.sentence}." in advice.sentence
-    assert advice.sentence.endswith("recover the cluster with the last command")
-    assert advice.afterwards == "then set updateStrategy back to RollingUpdate once every member is healthy"
+    assert diagnosis.summary.startswith("etcd-1 is killed because it runs out of memory")
+    assert advice.commands == remedy.commands
+    assert remedy.sentence in advice.sentence
+    assert "set updateStrategy back to RollingUpdate: `kubectl -n tenant patch" in advice.afterwards
+    assert advice.afterwards.endswith(f"recover the cluster: `{RECOVER}`")
     assert deleted_pods(advice) == ["etcd-1"]
 
 
@@ -62,40 +63,44 @@ def test_edit_that_two_members_need_is_made_once_and_starts_no_rollout():
     assert [*map(str, others)] == [
         "kubectl -n tenant delete pod etcd-1",
         "kubectl -n tenant delete pod etcd-2",
-        RECOVER,
     ]
 
 
-def test_remedy_without_commands_leaves_only_the_recovery():
-    advice = assess(without_quorum(["healthy", "image", "damaged"])).next.way_out
-    assert (advice.commands, advice.afterwards) == ([RECOVER], "")
-    assert advice.sentence.endswith("recover the cluster")
+@pytest.mark.parametrize("size", [1, 3])
+def test_update_strategy_is_restored_at_once_if_every_pod_is_restarted(size):
+    advice = assess(without_quorum(["out of memory"] * size)).next.way_out
+    edit, *deletions, back = advice.typed_commands
+    assert edit.change["spec"]["template"]["spec"]["containers"][0]["resources"]["limits"] == {
+        "memory": "2048Mi"
+    }
+    assert len(deletions) == len(deleted_pods(advice)) == size
+    assert back.change["spec"] == {"updateStrategy": {"type": "RollingUpdate"}}
+
+
+def test_pod_with_a_hook_is_deleted_only_while_its_container_has_ended():
+    advice = assess(without_quorum(["healthy", "out of memory", "damaged"], **HOOK)).next.way_out
+    assert deleted_pods(advice) == []
+    wait, delete = advice.commands[-1].split(" && ")
+    assert wait.startswith("kubectl -n tenant wait pod/etcd-1")
+    assert ("CrashLoopBackOff" in wait, delete) == (True, "kubectl -n tenant delete pod etcd-1")
+
+
+def test_pod_is_not_deleted_if_its_data_would_be_deleted_with_it():
+    advice = assess(
+        without_quorum(["healthy", "out of memory", "damaged"], volume={"emptyDir": {}})
+    ).next.way_out
+    assert "do not delete etcd-1, because its data would be deleted" in advice.sentence
+    assert [each.kind for each in advice.typed_commands] == ["patch"]
 
 
 @pytest.mark.parametrize(
-    ("shape", "why"),
+    ("fates", "container", "is_recovered"),
     [
-        (HOOK, "its preStop hook"),
-        ({"volume": {"emptyDir": {}}}, "its data would be deleted"),
-        ({"policy": "OrderedReady", **PROBE}, "only when the pods before it are Ready"),
+        (["out of memory", "healthy", "out of memory"], PROBE, True),
+        (["out of memory", "healthy", "damaged"], PROBE, False),
+        (["healthy", "out of memory", "out of memory"], {}, False),
     ],
 )
-def test_pod_is_not_deleted_if_its_data_or_its_return_is_at_risk(shape, why):
-    diagnosis = assess(without_quorum(["healthy", "out of memory", "damaged"], **shape))
-    advice = diagnosis.next.way_out
-    assert deleted_pods(advice) == deleted_pods(diagnosis.of("etcd-1").way_out) == []
-    assert why in advice.sentence
-    assert advice.commands == [*map(str, advice.typed_commands)]
-    assert [each.kind for each in advice.typed_commands] == ["patch", "ours"]
-
-
-@pytest.mark.parametrize(
-    ("fates", "container", "deleted"),
-    [
-        (["out of memory", "healthy", "out of memory"], PROBE, ["etcd-0"]),
-        (["healthy", "out of memory", "out of memory"], {}, ["etcd-1"]),
-    ],
-)
-def test_ordered_pod_is_deleted_only_if_the_stateful_set_creates_it_again(fates, container, deleted):
+def test_recovery_follows_if_ordered_ready_will_hold_a_deleted_pod_back(fates, container, is_recovered):
     advice = assess(without_quorum(fates, "OrderedReady", **container)).next.way_out
-    assert deleted_pods(advice) == deleted
+    assert advice.commands[-1].endswith(RECOVER) == is_recovered

@@ -1,0 +1,47 @@
+"""Says why an etcd would not come back if all its pods were restarted, as by an upgrade of the nodes. No I/O."""
+
+from collections.abc import Iterator
+
+from replace_etcd.diagnosis import service
+from replace_etcd.diagnosis.restarts import has_pre_stop_hook, waits_in_order
+from replace_etcd.kubernetes.pods.new_pod import new_pod
+from replace_etcd.kubernetes.shapes import probes
+from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
+from replace_etcd.kubernetes.shapes.known_shapes import has_start_scripts
+from replace_etcd.observation.value import Observation
+
+WOULD_NOT = "etcd would not come back by itself after a restart of all pods"
+
+
+def cautions_about(observed: Observation) -> list[str]:
+    """Return a sentence for each reason."""
+    return (
+        [f"{WOULD_NOT}: {why}." for why in _reasons(observed)]
+        if observed.container and observed.members
+        else []
+    )
+
+
+def _reasons(observed: Observation) -> Iterator[str]:
+    container = observed.container
+    waiting = probes.that_wait_for_quorum(container)
+    if waits_in_order(observed):
+        yield (
+            f"with OrderedReady the other pods wait until the first is Ready, and its {waiting[0]} needs a quorum. Use"
+            " podManagementPolicy Parallel, or a probe that passes without a quorum"
+        )
+    if why := service.why_no_names(observed):
+        yield why
+    elif waiting and service.hides_unready_pods(observed):
+        yield (
+            f"the headless Service publishes only pods that are Ready, and the {waiting[0]} needs a quorum. Set"
+            " publishNotReadyAddresses on the Service"
+        )
+    pod = new_pod(observed.stateful_set, observed.members[0].name)
+    if data_ends_with_pod(pod, container["name"]):
+        yield "the data is in an emptyDir, and is deleted with each pod"
+    elif len(observed.members) > 1 and has_start_scripts(container) and has_pre_stop_hook(pod):
+        yield (
+            "the preStop hook removes each member from the cluster. In the chart, set"
+            " removeMemberOnContainerTermination=false"
+        )

@@ -1,0 +1,57 @@
+"""Finds the image that a member needs: the new place of one that has moved, or the release of its data. No I/O."""
+
+import re
+from collections.abc import Sequence
+
+from replace_etcd.cluster import Object
+
+_BITNAMI = re.compile(r"(^|/)bitnami/(?=[^/]+$)")
+"""Since August 2025, the versioned tags are only in bitnamilegacy: https://github.com/bitnami/charts/issues/35164"""
+_RELEASE_OF_DATA = re.compile(
+    r'"determined-cluster-version": ?"(\d+\.\d+)|lower than determined cluster version: (\d+\.\d+)'
+    r'|version \\?"(\d+\.\d+)\.\d+\\?" is not supported'
+)
+_RELEASE_IN_TAG = re.compile(r"v?(\d+\.\d+)")
+
+
+def successors(pod_spec: Object) -> Object:
+    """Return the patch that gives each container of the pod the new place of its image; empty if none has moved."""
+    patch = {
+        kind: [
+            {"name": each["name"], "image": _BITNAMI.sub(r"\1bitnamilegacy/", each["image"])}
+            for each in pod_spec.get(kind) or []
+            if _BITNAMI.search(each.get("image", ""))
+        ]
+        for kind in ("containers", "initContainers")
+    }
+    return {kind: containers for kind, containers in patch.items() if containers}
+
+
+def release_of_data(log: str) -> str:
+    """Return the minor release that has written the data, as etcd names it when it refuses that data."""
+    found = _RELEASE_OF_DATA.search(log)
+    return next(filter(None, found.groups())) if found else ""
+
+
+def image_for_data(failing: str, release: str, have_run: Sequence[str], on_node: Sequence[str]) -> str | None:
+    """Return an image of that release: one that this etcd has run, or else one of the same repository on its node."""
+    others = [each for each in have_run if each != failing]
+    repository = repository_and_tag(failing)[0]
+    cached = [each for each in on_node if repository_and_tag(each)[0] == repository]
+    of_release = [each for each in (*others, *cached) if release and _release_of(each) == release]
+    not_known = [each for each in others if not (release and _release_of(each))]
+    return next(iter([*of_release, *not_known]), None)
+
+
+def repository_and_tag(image: str) -> tuple[str, str]:
+    """Split the name of an image, without its registry and digest, as a chart's values do."""
+    name = image.partition("@")[0]
+    first, slash, rest = name.partition("/")
+    is_registry = slash and (first == "localhost" or "." in first or ":" in first)
+    repository, _, tag = (rest if is_registry else name).partition(":")
+    return repository, tag
+
+
+def _release_of(image: str) -> str:
+    found = _RELEASE_IN_TAG.match(repository_and_tag(image)[1])
+    return found[1] if found else ""

@@ -1,0 +1,130 @@
+"""Compares the peer URLs in the member list with the names that the pods have now. No I/O.
+
+The member list is part of etcd's data. So volumes that are used under another name, or are copied, bring the former
+URLs with them. If nothing answers there, the members wait for ever. If the former cluster still runs, they follow its
+leader, and every change of membership through them would change that cluster.
+"""
+
+import re
+from urllib.parse import urlsplit
+
+from replace_etcd.diagnosis.etcd_log import logged_peer_urls, unresolved_hosts
+from replace_etcd.diagnosis.membership import initial_cluster_of
+from replace_etcd.diagnosis.repairs import by_recovery
+from replace_etcd.etcd.etcdctl import NOBODY, belongs_to
+from replace_etcd.models.way_out import WayOut
+from replace_etcd.observation.value import Observation
+
+_POD = re.compile(r"(.+)-\d+")
+NEW_URLS = "A recovery gives the members new peer URLs, and keeps every write that their volumes have"
+
+
+def other_leader(observed: Observation) -> tuple[str, WayOut] | None:
+    """Return the evidence that the members belong to a cluster outside this StatefulSet, and the remedy."""
+    led = [pod for pod, status in observed.statuses.items() if status.leader_id != NOBODY]
+    leaders = {observed.statuses[pod].leader_id for pod in led}
+    leads_here = any(each.member_id == each.leader_id for each in observed.statuses.values())
+    if not led or leads_here:
+        return None
+    listed = observed.majority.members or []
+    own_ids = {observed.statuses[pod].member_id for pod in led}
+    own_urls = [url for each in listed if each.id in own_ids for url in each.peer_urls]
+    urls = (
+        own_urls
+        if listed
+        else [url for pod in led for url in logged_peer_urls(observed.member(pod).logs.current)]
+    )
+    follow = (
+        f"{' and '.join(led)} {'follows' if len(led) == 1 else 'follow'} a leader outside this StatefulSet"
+    )
+    if elsewhere := [url for url in urls if _is_elsewhere(url, observed)]:
+        text = (
+            f"{follow}: their member list has the peer URLs of another cluster, such as {elsewhere[0]}, as on"
+            " volumes that were copied. A write to these pods goes to that cluster."
+        )
+        sentence = f"change no member through these pods. {NEW_URLS}; it does not change the other cluster"
+        return text, by_recovery(observed, sentence)
+    pods = [*(each.name for each in observed.members), *observed.pods]
+    leader = next((each for each in listed if each.id in leaders), None)
+    if leader is None or any(belongs_to(leader, pod) for pod in pods):
+        return None
+    if len(observed.statuses) < len(observed.members) and not any(
+        _is_elsewhere(url, observed) for url in leader.peer_urls
+    ):
+        return None  # a member need not have the name of its pod, so a silent pod may lead
+    text = f"{follow}: {leader.name or leader.id} at {', '.join(leader.peer_urls)}."
+    return text, WayOut.of(
+        "these pods are part of a larger cluster, which replace-etcd does not change. If they were added to migrate the"
+        " data, move the leadership here with `etcdctl move-leader`, and remove the other members"
+    )
+
+
+def renamed(observed: Observation) -> tuple[str, WayOut] | None:
+    """Return the evidence that the members look for each other under former names, and the remedy."""
+    if observed.has_majority:
+        return None
+    for member in observed.members:
+        log = member.logs.current + member.logs.recent
+        unresolved = unresolved_hosts(log)
+        known = logged_peer_urls(log) or [f"//{host}" for host in unresolved]
+        if former := [url for url in known if _is_former(url, observed, unresolved)]:
+            present = _advertised(observed, _label(former[0])) or _advertised(observed, member.name)
+            now = (
+                f", but the pods now have names such as {present[0]}"
+                if present
+                else ", which is none of these pods"
+            )
+            text = f"The peer URLs have changed: the member list has {former[0].removeprefix('//')}{now}."
+            return text, by_recovery(observed, f"the data is not the cause. {NEW_URLS}")
+    return None
+
+
+def _is_former(url: str, observed: Observation, unresolved: list[str]) -> bool:
+    """Whether the URL cannot reach a pod of this StatefulSet. Another spelling of the same name still can."""
+    if _is_elsewhere(url, observed):
+        return True
+    former = urlsplit(url)
+    present = [urlsplit(each) for each in _advertised(observed, _label(url))]
+    if not present or former.hostname is None:
+        return False
+    if former.scheme and (former.scheme, _port(url)) not in {
+        (each.scheme, _port(each.geturl())) for each in present
+    }:
+        return True
+    is_same_name = any(f"{each.hostname}.".startswith(f"{former.hostname}.") for each in present)
+    is_longer_name = any(
+        former.hostname.startswith(f"{each.hostname}.{observed.namespace}.") for each in present
+    )
+    return former.hostname in unresolved and not (is_same_name or is_longer_name)
+
+
+def _is_elsewhere(url: str, observed: Observation) -> bool:
+    """Whether the URL has a name of the cluster's DNS that belongs to another namespace or another StatefulSet."""
+    host = urlsplit(url).hostname or ""
+    stated = [each for member in observed.members for each in _advertised(observed, member.name)]
+    if host in {urlsplit(each).hostname for each in stated}:
+        return False
+    labels = host.split(".")
+    if "svc" in labels[2:] and labels[labels.index("svc", 2) - 1] != observed.namespace:
+        return True
+    pod = _POD.fullmatch(labels[0])
+    is_name_of_pod = len(labels) == 2 or labels[3:4] == ["svc"] or labels[2:] == [observed.namespace]
+    return bool(pod and pod[1] != observed.name and is_name_of_pod and labels[1] != observed.namespace)
+
+
+def _advertised(observed: Observation, pod: str) -> list[str]:
+    """Return the peer URLs that the template gives one of its pods; none if a script computes them."""
+    if pod not in {member.name for member in observed.members}:
+        return []
+    text = observed.option_of(pod, "initial-advertise-peer-urls")
+    if text and "$" not in text:
+        return text.split(",")
+    return [url for _, url in initial_cluster_of(observed, pod) if _label(url) == pod]
+
+
+def _label(url: str) -> str:
+    return (urlsplit(url).hostname or "").partition(".")[0]
+
+
+def _port(url: str) -> str:
+    return urlsplit(url).netloc.rpartition(":")[2]

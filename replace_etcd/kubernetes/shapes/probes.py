@@ -1,0 +1,72 @@
+"""Says when a probe of etcd's container fails although the member is sound. No I/O.
+
+Measured on etcd 3.5 to 3.7: a member that has started serves nothing on its client port until it has seen a leader.
+Only the metrics port answers before that. During an alarm, `/health` and `etcdctl endpoint health` fail.
+"""
+
+import re
+from urllib.parse import urlsplit
+
+from replace_etcd.cluster import Object
+from replace_etcd.kubernetes.shapes.pod_template import option
+
+LIVENESS, READINESS, STARTUP = "livenessProbe", "readinessProbe", "startupProbe"
+BLOCKING = (READINESS, STARTUP)
+"""A pod is Ready only when these probes pass."""
+CLIENT_PORT = 2379
+_ASKS_A_MEMBER = re.compile(r"\betcdctl\b|healthcheck\.sh|/health\b|/readyz\b")
+_ASKS_FOR_HEALTH = re.compile(r"endpoint\s+health|healthcheck\.sh|/health\b")
+_PORT = re.compile(r":(\d+)$")
+
+
+def needs_quorum(container: Object, name: str) -> bool:
+    """Whether the probe fails on a member that has started, and has not found a quorum."""
+    probe = container.get(name) or {}
+    if request := probe.get("httpGet") or probe.get("grpc"):
+        url = urlsplit(request.get("path", ""))
+        is_linearizable = url.path == "/readyz" or (
+            url.path == "/health" and "serializable=true" not in url.query
+        )
+        return is_linearizable or _port_of(container, request) == client_port(container)
+    return bool(_ASKS_A_MEMBER.search(_text_of(probe)))
+
+
+def fails_during_alarm(container: Object, name: str) -> bool:
+    """Whether the probe fails while the database is full."""
+    text = _text_of(container.get(name) or {})
+    return bool(_ASKS_FOR_HEALTH.search(text)) and "exclude=NOSPACE" not in text
+
+
+def that_wait_for_quorum(container: Object) -> list[str]:
+    """Return the probes because of which a pod that has started is not Ready without a quorum."""
+    return [name for name in BLOCKING if needs_quorum(container, name)]
+
+
+def seconds_until_ready(container: Object) -> float:
+    """Return after how many seconds each probe that makes the pod Ready has had its turn."""
+    probes = [container[name] for name in BLOCKING if container.get(name)]
+    return float(sum(each.get("initialDelaySeconds", 0) + each.get("periodSeconds", 10) for each in probes))
+
+
+def ignoring_alarm(container: Object, name: str) -> Object:
+    """Return the strategic merge patch after which the probe passes while the database is full."""
+    if request := container[name].get("httpGet"):
+        separator = "&" if "?" in request["path"] else "?"
+        return {"httpGet": {"path": f"{request['path']}{separator}exclude=NOSPACE"}}
+    return {"exec": None, "tcpSocket": {"port": client_port(container)}}
+
+
+def client_port(container: Object) -> int:
+    """Return the first port on which etcd listens for clients."""
+    found = _PORT.search((option(container, "listen-client-urls") or "").split(",")[0])
+    return int(found[1]) if found else CLIENT_PORT
+
+
+def _port_of(container: Object, request: Object) -> object:
+    named = {each.get("name"): each["containerPort"] for each in container.get("ports") or []}
+    return named.get(request["port"], request["port"])
+
+
+def _text_of(probe: Object) -> str:
+    words = (probe.get("exec") or {}).get("command") or []
+    return " ".join([(probe.get("httpGet") or {}).get("path", ""), *words])

@@ -1,0 +1,38 @@
+"""Reads the objects in which a cause of the whole etcd may lie: the headless Service, and earlier pod templates."""
+
+from dataclasses import replace
+
+from replace_etcd.cluster import SERVICE, AdminCluster
+from replace_etcd.errors import Forbidden
+from replace_etcd.kubernetes.held_back_pods import REVISION
+from replace_etcd.observation.reading import if_permitted, or_unread
+from replace_etcd.observation.value import NOT_NEEDED, Observation
+
+NOT_RESOLVED = "no such host"
+
+
+async def with_service_and_templates(cluster: AdminCluster, observed: Observation) -> Observation:
+    """Add these objects if they could explain why a member does not serve. A healthy etcd costs no request."""
+    failed = [each for each in observed.members if each.name not in observed.following]
+    has_alarm = any(status.errors for status in observed.statuses.values())
+    if has_alarm or not observed.has_majority or any(NOT_RESOLVED in each.logs.current for each in failed):
+        observed = await with_service(cluster, observed)
+    metadata = observed.stateful_set["metadata"]
+    if not failed or metadata.get("generation", 1) == 1:
+        return observed
+    found = await if_permitted(cluster.find(REVISION, observed.namespace)) or []
+    own = [
+        each
+        for each in found
+        if any(owner["uid"] == metadata["uid"] for owner in each["metadata"].get("ownerReferences") or [])
+    ]
+    return replace(observed, revisions=sorted(own, key=lambda each: each["revision"], reverse=True))
+
+
+async def with_service(cluster: AdminCluster, observed: Observation) -> Observation:
+    """Add the headless Service, unless it has been read."""
+    name = observed.stateful_set["spec"].get("serviceName")
+    if not name or observed.service is not NOT_NEEDED:
+        return observed
+    read = cluster.get(SERVICE, name, observed.namespace)
+    return replace(observed, service=await or_unread(f"Service {name}", read, Forbidden))
