@@ -10,13 +10,13 @@ from dataclasses import dataclass, field
 
 from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.etcd_messages import Trouble
-from replace_etcd.diagnosis.images import image_for_data, release_of_data, repository_and_tag, successors
+from replace_etcd.diagnosis.images import image_for_data, release_of_data, repository_and_tag
 from replace_etcd.diagnosis.pod import Finding
 from replace_etcd.diagnosis.process import failed_probe
 from replace_etcd.kubernetes import kubectl_commands as kubectl
 from replace_etcd.kubernetes.quantity import quantity
 from replace_etcd.kubernetes.shapes import probes
-from replace_etcd.kubernetes.shapes.charts import Setting
+from replace_etcd.kubernetes.shapes.charts import MOVED, Setting, successors
 from replace_etcd.kubernetes.shapes.pod_template import container_in
 from replace_etcd.models.commands import Command, Kubectl
 from replace_etcd.models.etcd_diagnosis import Cause
@@ -67,8 +67,7 @@ class Templates:
     stateful_set: Object
     revisions: Sequence[Object] = ()
     """The ControllerRevisions, the newest first; empty if they were not read."""
-    serving: Sequence[Object] = ()
-    """The pods whose members serve."""
+    serving: Sequence[MemberEvidence] = ()
 
     @property
     def spec(self) -> Object:
@@ -100,11 +99,7 @@ def without_probe(probe: str, member: MemberEvidence, templates: Templates) -> C
     """Return the removal of a probe that restarts a sound member."""
     wanted = container_in(templates.spec, member.container).get(probe)
     pod = member.pod
-    if (
-        pod
-        and _is_outdated(pod, templates)
-        and wanted != container_in(pod["spec"], member.container).get(probe)
-    ):
+    if pod and _is_outdated(pod, templates) and wanted != member.own_container.get(probe):
         return ALREADY_MADE
     return Change(
         f"remove the {probe} so that the member can start",
@@ -115,7 +110,7 @@ def without_probe(probe: str, member: MemberEvidence, templates: Templates) -> C
 
 def _more_memory(member: MemberEvidence, pod: Object, templates: Templates) -> Change | None:
     """Without a limit it is the node that has run out of memory. A request keeps the pod schedulable where it is."""
-    own = container_in(pod["spec"], member.container)
+    own = member.own_container
     if not (limit := _memory_limit(own)):
         return None
     wanted = container_in(templates.spec, member.container)
@@ -139,10 +134,10 @@ def _memory_limit(container: Object) -> int:
 
 def _release_for_data(member: MemberEvidence, pod: Object, templates: Templates) -> Change:
     """etcd does not open the data of a later minor release, so a rollback of the image stops every member."""
-    own = container_in(pod["spec"], member.container).get("image", "")
+    own = member.own_container.get("image", "")
     if _is_outdated(pod, templates) and container_in(templates.spec, member.container).get("image") != own:
         return ALREADY_MADE
-    serving = [container_in(each["spec"], member.container) for each in templates.serving]
+    serving = [each.own_container for each in templates.serving if each.own_container]
     have_run = [
         each.get("image", "") for each in (*serving, *_earlier_containers(member.container, templates))
     ]
@@ -181,7 +176,9 @@ def _earlier_template(finding: Finding, pod: Object, templates: Templates) -> Ch
         return None
     own = revision_of(pod)
     status = templates.stateful_set.get("status") or {}
-    worked = [revision_of(each) for each in templates.serving] or [status.get("currentRevision", "")]
+    worked = [revision_of(each.pod) for each in templates.serving if each.pod] or [
+        status.get("currentRevision", "")
+    ]
     if _is_outdated(pod, templates) and (finding.cause in OF_THE_START or own not in worked):
         return ALREADY_MADE
     by_name = {each["metadata"]["name"]: each for each in templates.revisions}
@@ -195,11 +192,9 @@ def _earlier_template(finding: Finding, pod: Object, templates: Templates) -> Ch
         finding.cause is Cause.IMAGE and own in by_name and _has_same_images(found, by_name[own])
     ):
         return None
-    metadata, number = templates.stateful_set["metadata"], found["revision"]
-    undo = ["rollout", "undo", "statefulset", metadata["name"], f"--to-revision={number}"]
     return Change(
-        f"the pod has failed since a change of the pod template: roll back to revision {number}",
-        commands=[kubectl.kubectl(metadata["namespace"], *undo)],
+        f"the pod has failed since a change of the pod template: roll back to revision {found['revision']}",
+        commands=[kubectl.roll_back(templates.stateful_set, found["revision"])],
     )
 
 
@@ -225,8 +220,7 @@ def _moved_images(member: MemberEvidence, templates: Templates) -> Change | None
     moved = {each["name"]: each["image"] for containers in patch.values() for each in containers}
     own = moved.get(member.container)
     return Change(
-        "Bitnami has moved its images to the repository bitnamilegacy, where they get no updates:"
-        f" use {' and '.join(dict.fromkeys(moved.values()))}",
+        f"{MOVED}: use {' and '.join(dict.fromkeys(moved.values()))}",
         patch,
         settings={Setting.IMAGE_REPOSITORY: repository_and_tag(own)[0]} if own else {},
     )

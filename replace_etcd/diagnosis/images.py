@@ -1,30 +1,13 @@
-"""Finds the image that a member needs: the new place of one that has moved, or the release of its data. No I/O."""
+"""Finds an image of the etcd release that has written a member's data. No I/O."""
 
 import re
 from collections.abc import Sequence
 
-from replace_etcd.cluster import Object
-
-_BITNAMI = re.compile(r"(^|/)bitnami/(?=[^/]+$)")
-"""Since August 2025, the versioned tags are only in bitnamilegacy: https://github.com/bitnami/charts/issues/35164"""
 _RELEASE_OF_DATA = re.compile(
     r'"determined-cluster-version": ?"(\d+\.\d+)|lower than determined cluster version: (\d+\.\d+)'
     r'|version \\?"(\d+\.\d+)\.\d+\\?" is not supported'
 )
 _RELEASE_IN_TAG = re.compile(r"v?(\d+\.\d+)")
-
-
-def successors(pod_spec: Object) -> Object:
-    """Return the patch that gives each container of the pod the new place of its image; empty if none has moved."""
-    patch = {
-        kind: [
-            {"name": each["name"], "image": _BITNAMI.sub(r"\1bitnamilegacy/", each["image"])}
-            for each in pod_spec.get(kind) or []
-            if _BITNAMI.search(each.get("image", ""))
-        ]
-        for kind in ("containers", "initContainers")
-    }
-    return {kind: containers for kind, containers in patch.items() if containers}
 
 
 def release_of_data(log: str) -> str:

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 
 from replace_etcd.diagnosis import unfinished
 from replace_etcd.diagnosis.peers import reconsidered
-from replace_etcd.diagnosis.pod import Finding, why_not_started
+from replace_etcd.diagnosis.pod import Finding, has_failed_probes, why_not_started
 from replace_etcd.diagnosis.process import why_silent, why_without_leader
 from replace_etcd.diagnosis.quoting import quoted
 from replace_etcd.etcd.etcdctl import MemberStatus, belongs_to
@@ -44,8 +44,8 @@ def pods_held_back(observed: Observation) -> dict[str, str]:
 def _why_held_back(member: MemberEvidence, observed: Observation) -> Finding | None:
     if member.pod or not (awaited := held_back(observed.stateful_set, observed.pods).get(member.name)):
         return None
-    if member.events and awaited in observed.following:  # the controller has tried to create the pod
-        return None
+    if awaited in observed.following and not has_failed_probes(observed.member(awaited), observed.now):
+        return None  # that pod is about to become Ready
     text = f"has no pod: with OrderedReady the StatefulSet waits until {awaited} is Ready"
     return Finding(Cause.NO_POD, text, is_waiting=True)
 

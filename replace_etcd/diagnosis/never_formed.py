@@ -60,10 +60,7 @@ def way_to_form(observed: Observation, failed: list[MemberDiagnosis]) -> WayOut:
         return way_to_restart_all(change, observed)
     if unpublished := unpublished_names(observed):
         text, way_out = unpublished
-        return WayOut.of(
-            [f"{text[0].lower()}{text[1:-1]}. To cure this, ", *way_out.sentence_parts],
-            *way_out.typed_commands,
-        )
+        return way_out.introduced(f"{text[0].lower()}{text[1:-1]}. To cure this, ")
     pods = {member.name for member in observed.members if member.pod}
     for member in sorted(failed, key=lambda each: each.pod not in pods):
         if member.way_out:

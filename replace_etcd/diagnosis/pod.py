@@ -12,7 +12,7 @@ from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.etcd_log import last_lines
 from replace_etcd.diagnosis.etcd_messages import OF_PEERS, Trouble
 from replace_etcd.diagnosis.quoting import quoted
-from replace_etcd.kubernetes.shapes.pod_template import container_in, is_ready
+from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.kubernetes.shapes.probes import seconds_until_ready
 from replace_etcd.models.etcd_diagnosis import Cause, Cure
 from replace_etcd.models.failure import Failure, as_line
@@ -202,9 +202,9 @@ def seconds_since_exit(member: MemberEvidence, now: datetime) -> float:
 
 def has_failed_probes(member: MemberEvidence, now: datetime) -> bool:
     """Whether the pod is not Ready although each probe has had its turn."""
-    if member.pod is None or not member.is_running or is_ready(member.pod):
+    if not member.is_running or is_ready(member.pod):
         return False
-    turns = seconds_until_ready(container_in(member.pod["spec"], member.container))
+    turns = seconds_until_ready(member.own_container)
     return 0 < turns < seconds_running(member, now)
 
 

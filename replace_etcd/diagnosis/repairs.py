@@ -24,8 +24,8 @@ STARTS_HELD_BACK = "the recovery then starts the pods that OrderedReady holds ba
 
 def templates_of(observed: Observation) -> Templates:
     """Return the StatefulSet with its earlier templates, and the pods that serve."""
-    serving = [each.pod for each in observed.members if each.name in observed.following or each.is_only_ready]
-    return Templates(observed.stateful_set, observed.revisions, [each for each in serving if each])
+    serving = [each for each in observed.members if each.name in observed.following or each.is_only_ready]
+    return Templates(observed.stateful_set, observed.revisions, serving)
 
 
 def way_out_of(finding: Finding, member: MemberEvidence, stateful_set: Object) -> WayOut | None:
@@ -48,9 +48,7 @@ def way_to_repair(observed: Observation, findings: Mapping[str, Finding]) -> Way
             others[pod] = way_out
     # A member that only waits for the others needs no advice of its own.
     needed = {pod: each for pod, each in others.items() if not findings[pod].is_waiting}
-    remedies = [
-        _for(pods, each, len(findings)) for each, pods in _grouped(needed if changes or needed else others)
-    ]
+    remedies = _by_sentence(needed if changes or needed else others, names_pods=len(findings) > 1)
     if changes:
         in_back_off = [
             pod for pod, each in findings.items() if each.is_waiting and observed.member(pod).is_in_back_off
@@ -158,13 +156,14 @@ def by_recovery(observed: Observation, sentence: str) -> WayOut:
 
 
 def joined(remedies: Sequence[WayOut]) -> WayOut:
-    """Return several remedies as one, in their order, with each command once."""
+    """Return several remedies as one, in their order, with each sentence and each command once."""
     if len(remedies) == 1:
         return remedies[0]
+    sentences = {each.sentence: each.sentence_parts for each in remedies}
     commands = {str(command): command for each in remedies for command in each.typed_commands}
     afterwards = {each.afterwards: each.afterwards_parts for each in remedies if each.afterwards}
     return WayOut.of(
-        _separated([each.sentence_parts for each in remedies]),
+        _separated(list(sentences.values())),
         *commands.values(),
         afterwards=_separated(list(afterwards.values())),
     )
@@ -174,26 +173,13 @@ def _separated(clauses: Sequence[Parts]) -> Parts:
     return [part for clause in clauses for part in ("; ", *clause)][1:]
 
 
-def _grouped(by_pod: Mapping[str, WayOut]) -> list[tuple[WayOut, list[str]]]:
+def _by_sentence(by_pod: Mapping[str, WayOut], *, names_pods: bool) -> list[WayOut]:
     """Return each sentence once, with the pods for which it holds and all their commands."""
     groups: dict[str, list[str]] = {}
     for pod, way_out in by_pod.items():
         groups.setdefault(way_out.sentence, []).append(pod)
-    return [
-        (
-            WayOut.of(
-                by_pod[pods[0]].sentence_parts, *(each for pod in pods for each in by_pod[pod].typed_commands)
-            ),
-            pods,
-        )
-        for pods in groups.values()
-    ]
-
-
-def _for(pods: list[str], way_out: WayOut, failed: int) -> WayOut:
-    if failed == 1:
-        return way_out
-    return WayOut.of([f"for {' and '.join(pods)}, ", *way_out.sentence_parts], *way_out.typed_commands)
+    merged = [(pods, joined([by_pod[pod] for pod in pods])) for pods in groups.values()]
+    return [each.introduced(f"for {' and '.join(pods)}, ") if names_pods else each for pods, each in merged]
 
 
 def _edits(stateful_set: Object, changes: Sequence[Change]) -> list[Command]:

@@ -20,7 +20,7 @@ def why_not_deleted(member: MemberEvidence) -> str:
     """Return why the member's pod has to stay; empty if its data outlives the pod."""
     if any(claim["metadata"].get("deletionTimestamp") for claim in member.claims):
         return "its claim is being deleted"
-    if not member.claims or data_ends_with_pod(member.pod, member.container):
+    if not member.claims or (member.own_container and data_ends_with_pod(member.pod, member.container)):
         return "its data would be deleted with it"
     return ""
 

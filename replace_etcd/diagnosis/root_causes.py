@@ -21,7 +21,7 @@ from replace_etcd.diagnosis.repairs import (
 from replace_etcd.diagnosis.restarts import restart_of_failed, why_not_deleted
 from replace_etcd.etcd.etcdctl import NOSPACE, alarms_in
 from replace_etcd.kubernetes.shapes import probes
-from replace_etcd.kubernetes.shapes.pod_template import container_in, is_ready
+from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, RootCause
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.replica import RECENTLY
@@ -61,8 +61,7 @@ def probe_during_alarm(observed: Observation) -> Explanation | None:
 
 
 def _fails_during_alarm(member: MemberEvidence) -> bool:
-    container = container_in(member.pod["spec"], member.container) if member.pod else {}
-    return probes.fails_during_alarm(container, probes.LIVENESS)
+    return probes.fails_during_alarm(member.own_container, probes.LIVENESS)
 
 
 def _is_killed_for_alarm(member: MemberEvidence, observed: Observation) -> bool:

@@ -58,6 +58,10 @@ class WayOut(Message):
         """The same for what remains to be done."""
         return self.typed_afterwards or [self.afterwards]
 
+    def introduced(self, words: str) -> Self:
+        """Return the remedy with these words before its sentence."""
+        return self.model_copy(update=_fields([words, *self.sentence_parts], self.afterwards_parts))
+
     def then_start_again(self) -> Self:
         """Return the remedy with its last step: a new run, or the retry of the run that is held."""
         parts = self.sentence_parts

@@ -135,6 +135,12 @@ class MemberEvidence:
         return self.answer.value if self.answer else None
 
     @property
+    def own_container(self) -> Object:
+        """The etcd container of the pod; empty without a pod, and for a Ready pod of which a survey keeps no spec."""
+        containers = (self.pod or {}).get("spec", {}).get("containers") or []
+        return next((each for each in containers if each["name"] == self.container), {})
+
+    @property
     def container_status(self) -> Object:
         """The etcd container's entry in `containerStatuses`; empty before the kubelet has seen the pod."""
         statuses = self._pod_status.get("containerStatuses") or []

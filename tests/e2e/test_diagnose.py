@@ -208,7 +208,7 @@ class TestOnOneLab:
         await own.when(is_healthy)
         assert (await own.etcdctl("get", "kept")).split() == ["kept", "value"]
 
-    @carries_out("diagnosis.never_formed.way_to_restart_all")
+    @carries_out("diagnosis.repairs.way_to_edit")
     async def test_a_cluster_that_never_formed_for_its_flag_and_its_probe(self, backend, tmp_path):
         own = OwnEtcd(backend, "ordered", tmp_path)
         own.set_flag("initial-cluster-state", "existing")
@@ -221,7 +221,7 @@ class TestOnOneLab:
         await own.carry_out(etcd)
         await own.when(is_healthy)
 
-    @carries_out("diagnosis.never_formed.way_to_form")
+    @carries_out("diagnosis.root_causes.unpublished_names")
     async def test_a_cluster_that_never_formed_for_its_service(self, backend, tmp_path):
         own = OwnEtcd(backend, "new", tmp_path)
         own.service["spec"]["publishNotReadyAddresses"] = False

@@ -254,7 +254,7 @@ def planned(name, produce, *words, group=IN_TURN, **more):
 
 FAILING_SCRIPT = ["sh", "-c", "echo cannot read the settings >&2; exit 1"]
 MISSING_KEY = {"name": "LEVEL", "valueFrom": {"configMapKeyRef": {"name": "absent", "key": "level"}}}
-AFTER_AN_EDIT = (carries_out("diagnosis.remedies.way_to_edit_and_restart"),)
+AFTER_AN_EDIT = (carries_out("diagnosis.repairs.way_to_edit"),)
 
 OF_A_RUNNING_MEMBER = [
     refused("database-is-full", database_is_full, f"NOSPACE of {FAILED}", repair=disarm),
@@ -264,7 +264,7 @@ OF_A_RUNNING_MEMBER = [
         cut_off_from_its_peers,
         f"{FAILED} runs, but is cut off",
         repair=by_the_diagnosis,
-        marks=(carries_out("diagnosis.remedies.way_out_of"),),
+        marks=(carries_out("diagnosis.remedies.way_outside_template"),),
     ),
 ]
 WITH_INTACT_DATA = [

@@ -1,11 +1,16 @@
-"""The Helm charts whose values are known, so that a remedy can name the value that makes its change last. No I/O."""
+"""What is known of Helm charts: the value that makes a change last, and where their images have moved. No I/O."""
 
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import Enum, auto
 
 from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.shapes.known_shapes import BITNAMI, recognise
+
+MOVED = "Bitnami has moved its images to the repository bitnamilegacy, where they get no updates"
+_BITNAMI = re.compile(r"(^|/)bitnami/(?=[^/]+$)")
+"""Since August 2025, the versioned tags are only in bitnamilegacy: https://github.com/bitnami/charts/issues/35164"""
 
 
 class Setting(Enum):
@@ -70,3 +75,16 @@ def helm_release_of(stateful_set: Object) -> str:
         return str(name)
     is_of_helm = "Helm" in (labels.get("app.kubernetes.io/managed-by"), labels.get("heritage"))
     return str(labels.get("app.kubernetes.io/instance") or labels.get("release") or "") if is_of_helm else ""
+
+
+def successors(pod_spec: Object) -> Object:
+    """Return the patch that gives each container of the pod the new place of its image; empty if none has moved."""
+    patch = {
+        kind: [
+            {"name": each["name"], "image": _BITNAMI.sub(r"\1bitnamilegacy/", each["image"])}
+            for each in pod_spec.get(kind) or []
+            if _BITNAMI.search(each.get("image", ""))
+        ]
+        for kind in ("containers", "initContainers")
+    }
+    return {kind: containers for kind, containers in patch.items() if containers}

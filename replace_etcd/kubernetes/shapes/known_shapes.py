@@ -1,8 +1,8 @@
 """The products known to run etcd in a StatefulSet, each recognised by a unique feature of its manifest. No I/O.
 
-Only this module, and the commands that start a lab, name these products. The product determines whether replace-etcd
-must refuse, because something else would replace the member at the same time, and whether the image adds the new
-member.
+Only this module, `charts.py`, and the commands that start a lab name these products. The product determines whether
+replace-etcd must refuse, because something else would replace the member at the same time, and whether the image adds
+the new member.
 
 Three images add a new member by themselves. A replacement leaves that to the image if the template enables it:
 

@@ -19,7 +19,7 @@ def test_activities_has_only_classes_of_activities() -> None:
         assert [name for name in classes if not name.endswith("Activities")] == [], file
 
 
-def test_one_module_knows_the_names_of_products() -> None:
+def test_only_two_modules_know_the_names_of_products() -> None:
     """kubeception is exempt, because its names are the defaults of the settings."""
     names = {re.match(r"etcd\S+|\w+", each.name)[0] for each in SHAPES if each.name != KUBECEPTION}  # type: ignore[index]
     knows = re.compile("|".join(names), re.IGNORECASE)
@@ -27,7 +27,7 @@ def test_one_module_knows_the_names_of_products() -> None:
     files = [ROOT / "worker.py", *(file for folder in folders for file in folder.rglob("*.py"))]
     found = {str(file.relative_to(ROOT)) for file in files if knows.search(file.read_text())}
     found -= {name for name in found if name.startswith(OF_THE_LAB)}
-    assert found == {"replace_etcd/kubernetes/shapes/known_shapes.py"}
+    assert found == {f"replace_etcd/kubernetes/shapes/{name}.py" for name in ("known_shapes", "charts")}
 
 
 def files_with(pattern: str, *folders: str) -> set[str]:
