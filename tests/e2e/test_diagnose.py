@@ -20,7 +20,15 @@ from replace_etcd.observation import kept_data
 from replace_etcd.survey import many_etcds
 from tests.support.activity_harness import ActivityHarness
 from tests.support.backends.lab import lab_backend
-from tests.support.diagnosing import ETCDCTL, OwnEtcd, diagnose, diagnosed_when, has_problem, is_healthy
+from tests.support.diagnosing import (
+    ETCDCTL,
+    OwnEtcd,
+    advises,
+    diagnose,
+    diagnosed_when,
+    has_problem,
+    is_healthy,
+)
 from tests.support.lab.kubectl import KubectlError
 from tests.support.product import product_in_lab, replaced
 from tests.support.way_out import carries_out, paste
@@ -128,7 +136,7 @@ async def fill_with_live_data(own):
     "release",
     ["", pytest.param("3.5", marks=[pytest.mark.tier("all"), pytest.mark.needs("etcd-3.5")])],
 )
-@carries_out("diagnosis.alarms.way_to_free_space")
+@carries_out("diagnosis.alarms.way_to_free_space", "diagnosis.repairs.way_to_roll")
 async def test_a_full_database(tmp_path, release):
     folders = [each for each in etcd_assets() if each.name.startswith(release)]
     async with lab_backend(LabOptions(etcd=folders[-1] if folders else None)) as backend:
@@ -153,11 +161,12 @@ async def test_a_full_database(tmp_path, release):
 
         with pytest.raises(KubectlError, match="alarm disarm\nbytes: "):
             await fill_with_live_data(own)
-        await own.carry_out(await own.when(has_problem("database_full", "live data fills")))
-        await own.etcdctl("del", "--prefix", "/registry/events/")
-        await own.carry_out(await own.when(has_problem("database_full", "Discard its history")))
-        await own.etcdctl("put", "again", "value")
         assert await own.restarts() == before
+        await own.carry_out(await own.when(has_problem("database_full", "Raise the quota to 8.0 MiB")))
+        await own.etcdctl("put", "again", "value")
+        assert (await own.etcdctl("get", "kept")).split() == ["kept", "value"]
+        assert (await own.when(is_healthy))["next"] is None
+        assert (await own.update_strategy())["type"] == "RollingUpdate"
 
 
 @pytest_asyncio.fixture(scope="class", loop_scope="class")
@@ -221,11 +230,59 @@ class TestOnOneLab:
         await own.carry_out(etcd)
         await own.when(is_healthy)
 
+    @carries_out("diagnosis.alarms.way_to_raise_quota")
+    async def test_live_data_on_volumes_without_room_for_a_higher_quota(self, backend, tmp_path):
+        own = OwnEtcd(backend, "small", tmp_path)
+        own.set_flag("quota-backend-bytes", QUOTA)
+        own.stateful_set["spec"]["volumeClaimTemplates"][0]["spec"]["resources"]["requests"]["storage"] = (
+            "10Mi"
+        )
+        await own.create()
+        await own.when(is_healthy)
+        with pytest.raises(KubectlError, match="alarm disarm\nbytes: "):
+            await fill_with_live_data(own)
+        await own.carry_out(await own.when(has_problem("database_full", "expand the volumes")))
+        await own.etcdctl("del", "--prefix", "/registry/events/")
+        await own.carry_out(await own.when(has_problem("database_full", "Discard its history")))
+        await own.etcdctl("put", "again", "value")
+
+    @carries_out("diagnosis.update_strategy.way_back")
+    async def test_rollout_of_a_wrong_option_is_rolled_back_to_the_update_strategy(self, backend, tmp_path):
+        own = OwnEtcd(backend, "rollout", tmp_path)
+        await own.create()
+        await own.when(is_healthy)
+        await own.add_flag("--no-such-option")
+        etcd = await own.when(advises("roll back to revision 1"))
+        survivors = await own.restarts(but=REPLICAS[2])
+        await own.carry_out(etcd)
+        await own.carry_out(await own.when(lambda etcd: is_healthy(etcd) and etcd["next"]))
+        assert (await own.update_strategy())["type"] == "RollingUpdate"
+        assert (await own.when(is_healthy))["next"] is None
+        assert await own.restarts(but=REPLICAS[2]) == survivors
+
+    @carries_out(
+        "diagnosis.repairs.way_to_restart", "diagnosis.repairs.joined", "diagnosis.repairs.by_recovery"
+    )
+    async def test_first_pod_that_cannot_start_holds_back_the_others(self, backend, tmp_path):
+        own = OwnEtcd(backend, "held", tmp_path)
+        await own.create()
+        await own.when(is_healthy)
+        await own.etcdctl("put", "kept", "value")
+        await own.kubectl("delete", "statefulset", "kube-etcd", "--cascade=foreground")
+        own.stateful_set["spec"]["podManagementPolicy"] = "OrderedReady"
+        own.container["readinessProbe"]["httpGet"]["path"] = "/health"
+        own.set_flag("no-such-option", "true")
+        await own.kube.create("statefulsets", own.stateful_set, own.namespace)
+        await own.carry_out(await own.when(advises("remove --no-such-option")))
+        etcd = await own.when(is_healthy)
+        assert (await own.etcdctl("get", "kept")).split() == ["kept", "value"]
+        assert "with OrderedReady the other pods wait" in etcd["cautions"][0]
+
     @carries_out("diagnosis.root_causes.unpublished_names")
     async def test_a_cluster_that_never_formed_for_its_service(self, backend, tmp_path):
         own = OwnEtcd(backend, "new", tmp_path)
         own.service["spec"]["publishNotReadyAddresses"] = False
         own.container["readinessProbe"]["httpGet"]["path"] = "/health"
         await own.create()
-        await own.carry_out(await own.when(has_problem("never_formed", "publish pods that are not Ready")))
+        await own.carry_out(await own.when(has_problem("never_formed", "publish every pod")))
         await own.when(is_healthy)

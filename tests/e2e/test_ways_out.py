@@ -300,9 +300,10 @@ async def test_remedy_of_a_member_brings_a_lost_quorum_back_without_a_restore(tm
         await context.lab.destroy("kube-etcd-2", "corrupt-wal")
         await unknown_option(context)
         advice = (await context.harness.plan()).diagnosis.next.way_out
-        *repair, last_resort = advice.commands
-        assert last_resort.startswith("replace-etcd recover"), advice
-        await paste(repair, context.lab.kubeconfig, tmp_path, KUBE_EDITOR="sed -i '/- --no-such-option/d'")
+        assert "`replace-etcd recover" in advice.afterwards, advice
+        await paste(
+            advice.commands, context.lab.kubeconfig, tmp_path, KUBE_EDITOR="sed -i '/- --no-such-option/d'"
+        )
 
         async def has_quorum():
             return (await context.harness.plan()).diagnosis.cure is Cure.REPLACE

@@ -17,6 +17,7 @@ from tests.support.waiting import until
 from tests.support.way_out import paste
 
 WITHIN = 180
+APPROVED_RECOVERY = "replace-etcd --local recover --confirm kube-etcd"
 NAMES = (*LOOPBACK, *(f"{pod}.{SERVICE}" for pod in REPLICAS))
 ETCDCTL = (
     *("etcdctl", "--endpoints=https://127.0.0.1:2379", "--cacert=/etcd.local.config/certificates/etcdCA.crt"),
@@ -53,6 +54,10 @@ def has_problem(problem, words=""):
     return lambda etcd: (
         (etcd["diagnosis"] or {}).get("problem") == problem and words in etcd["next"]["sentence"]
     )
+
+
+def advises(words):
+    return lambda etcd: words in (etcd["next"] or {}).get("sentence", "")
 
 
 class OwnEtcd:
@@ -115,12 +120,22 @@ class OwnEtcd:
 
     async def carry_out(self, etcd) -> None:
         """Paste the commands of a diagnosis into a shell, in `home`."""
-        commands = [f"cd {self.home} && {each}" for each in etcd["next"]["commands"]]
+        approved = [
+            each.replace("replace-etcd recover", APPROVED_RECOVERY) for each in etcd["next"]["commands"]
+        ]
+        commands = [f"cd {self.home} && {each}" for each in approved]
         await paste(commands, self.kubeconfig, self.home)
 
     async def etcdctl(self, *words: str) -> str:
         return await self.kubectl("exec", REPLICAS[0], "--", *ETCDCTL, *words)
 
-    async def restarts(self):
-        pods = await self.kube.list("pods", self.namespace)
+    async def add_flag(self, flag: str) -> None:
+        added = {"op": "add", "path": "/spec/template/spec/containers/0/args/-", "value": flag}
+        await self.kube.patch("statefulsets", "kube-etcd", [added], self.namespace)
+
+    async def update_strategy(self):
+        return (await self.kube.get("statefulsets", "kube-etcd", self.namespace))["spec"]["updateStrategy"]
+
+    async def restarts(self, but=""):
+        pods = [pod for pod in await self.kube.list("pods", self.namespace) if pod["metadata"]["name"] != but]
         return {pod["metadata"]["uid"]: pod["status"]["containerStatuses"][0]["restartCount"] for pod in pods}

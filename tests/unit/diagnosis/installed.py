@@ -1,0 +1,140 @@
+"""Builds the observation of an etcd as a chart installs it, with pods, a Service and earlier templates."""
+
+import json
+from copy import deepcopy
+from dataclasses import replace
+from datetime import timedelta
+
+from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps
+from replace_etcd.observation.value import Logs, MajorityView, MemberEvidence, of_objects
+from tests.unit.diagnosis import examples as ex
+from tests.unit.diagnosis.observations import ACCESS
+
+RECOVER = "replace-etcd recover --user-cluster tenant --stateful-set etcd"
+NEEDS_QUORUM = {"httpGet": {"path": "/health", "port": 2379}}
+ADVERTISED = "http://$(POD).etcd.tenant.svc.cluster.local:2380"
+CONTAINER = {
+    "name": "etcd",
+    "image": "registry.example/etcd:3.5.1",
+    "args": ["--data-dir=/data/etcd", f"--initial-advertise-peer-urls={ADVERTISED}"],
+    "env": [{"name": "POD", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}}],
+    "volumeMounts": [{"name": "data", "mountPath": "/data"}],
+}
+PUBLISHING = {"spec": {"selector": {"app": "etcd"}, "publishNotReadyAddresses": True}}
+KILLED = [ex.event("Killing", "Container etcd failed liveness probe, will be restarted")]
+
+
+def unreachable(error):
+    return ex.line("warn", "prober detected unhealthy status", error, "rafthttp/probing_status.go:68")
+
+
+def unresolved(host):
+    return unreachable(f"dial tcp: lookup {host} on 10.96.0.10:53: no such host")
+
+
+def peer_added(number, url):
+    return (
+        json.dumps(
+            {
+                "level": "info",
+                "msg": "added remote peer",
+                "remote-peer-id": f"a{number}",
+                "remote-peer-urls": [url],
+            }
+        )
+        + "\n"
+    )
+
+
+def waits(log, seconds=300):
+    """A member that runs, does not answer, and has logged this."""
+    return {"state": ex.running(seconds), "logs": Logs(log, recent=log)}
+
+
+def crashes(log="", reason="Error", events=()):
+    ended = {"exitCode": 1, "reason": reason, "finishedAt": (ex.NOW - timedelta(seconds=5)).isoformat()}
+    return {"state": ex.BACK_OFF, "ended": ended, "logs": Logs(log), "events": [*events]}
+
+
+def serves(**status):
+    return {"state": ex.running(), "status": status}
+
+
+class Installed:
+    """Edit `stateful_set`, `spec` and `container`, then ask for the `diagnosis` of some members' states."""
+
+    def __init__(self, policy="Parallel", **container):
+        self.container = deepcopy(CONTAINER) | container
+        self.spec = {"containers": [self.container]}
+        self.service, self.revisions, self.config_maps = deepcopy(PUBLISHING), [], ConfigMaps()
+        self.stateful_set = {
+            "metadata": {"name": "etcd", "namespace": "tenant"},
+            "spec": {
+                "serviceName": "etcd",
+                "podManagementPolicy": policy,
+                "updateStrategy": {"type": "RollingUpdate"},
+                "selector": {"matchLabels": {"app": "etcd"}},
+                "template": {"metadata": {"labels": {"app": "etcd"}}, "spec": self.spec},
+                "volumeClaimTemplates": [{"metadata": {"name": "data"}}],
+            },
+            "status": {"currentRevision": "r1", "updateRevision": "r1"},
+        }
+        self._remember()
+
+    def change(self, *, is_rolled_out=False, **container):
+        """Edit the container in a new revision."""
+        self.container.update(container)
+        name = self._remember()
+        self.stateful_set["status"] |= {"updateRevision": name} | (
+            {"currentRevision": name} if is_rolled_out else {}
+        )
+        return self
+
+    def observation(self, *states, majority=None):
+        """A state is None for a missing pod. Its pod is of the newest revision, unless the state has a `revision`."""
+        self.stateful_set["spec"]["replicas"] = len(states)
+        members = [self._member(number, state) for number, state in enumerate(states)]
+        return replace(
+            of_objects(self.stateful_set, "etcd", self.config_maps, {}),
+            members=members,
+            now=ex.NOW,
+            etcdctl=ACCESS,
+            service=self.service,
+            revisions=self.revisions,
+            majority=majority or MajorityView(),
+        )
+
+    def diagnosis(self, *states, majority=None):
+        return assess(self.observation(*states, majority=majority))
+
+    def _remember(self):
+        number = len(self.revisions) + 1
+        data = {"spec": {"template": {"spec": deepcopy(self.spec)}}}
+        self.revisions.insert(0, {"metadata": {"name": f"r{number}"}, "revision": number, "data": data})
+        return f"r{number}"
+
+    def _member(self, number, state):
+        name = f"etcd-{number}"
+        claims = [{"metadata": {"name": f"data-{name}"}, "status": {"capacity": {"storage": "8Gi"}}}]
+        if state is None:
+            return MemberEvidence(name, "etcd", None, claims=claims)
+        revision = self.revisions[-state.get("revision", len(self.revisions))]
+        metadata = {"name": name, "labels": {"controller-revision-hash": revision["metadata"]["name"]}}
+        ready = [{"type": "Ready", "status": str("status" in state)}]
+        restarts = state.get("restarts", 3 * ("ended" in state))
+        pod = ex.pod(
+            state["state"],
+            state.get("ended"),
+            metadata=metadata,
+            restarts=restarts,
+            conditions=ready,
+            podIP=f"10.0.0.{number}",
+        )
+        volumes = [{"name": "data", "persistentVolumeClaim": {"claimName": f"data-{name}"}}]
+        pod["spec"] |= revision["data"]["spec"]["template"]["spec"] | {"volumes": volumes}
+        answer = ex.NO_ANSWER
+        if "status" in state:
+            answer = ex.answering(0, **{"member_id": f"a{number}"} | state["status"]).answer
+        evidence = {key: state[key] for key in ("logs", "events", "node") if key in state}
+        return MemberEvidence(name, "etcd", pod, state.get("answer", answer), claims=claims, **evidence)
