@@ -27,6 +27,7 @@ LIVE = 0.75
 """Below this share of live data, a defragmented database is smaller than `FULL`."""
 ROOMY = 0.5
 """Below this share of the quota, a defragmentation is not worth blocking a member."""
+RETENTION = "auto-compaction-retention"
 DISARM = ["alarm", "disarm"]
 IN_WORDS = "the database is full: compact it, defragment one member at a time, then disarm the alarm"
 
@@ -38,19 +39,17 @@ def way_to_free_space(observed: Observation, members: Statuses) -> WayOut:
         return WayOut.of(f"a member is joining, so defragment nothing yet. Once it is a voter: {IN_WORDS}")
     if observed.etcdctl is None:
         return WayOut.of(IN_WORDS)
-    leader_last = sorted(members, key=lambda pod: members[pod].member_id == members[pod].leader_id)
+    leader_last = _leader_last(members)
     first, last = leader_last[0], leader_last[-1]
     quota, of_quota = _quota(observed, members)
     size = max(status.db_size for status in members.values())
     if size < ROOMY * quota:
         sentence = f"the database has room again ({in_mebibytes(size)} of {of_quota}): disarm the alarm"
         return WayOut.of(sentence, in_pod(observed, last, DISARM))
+    if for_live_data := way_for_live_data(observed, members):
+        return for_live_data
     revision = min(status.revision for status in members.values())
-    compacted = any(each.compact_revision >= revision for each in (observed.majority.hashes or {}).values())
-    live = min(status.db_size_in_use for status in members.values())
-    if compacted and live >= LIVE * quota:
-        full = f"live data fills the database ({in_mebibytes(live)} of {of_quota}), so no compaction helps"
-        return way_to_raise_quota(observed, members, quota, full)
+    compacted = _is_compacted(observed, members)
     has_shrunk = _is_smaller_than(observed, last, int(FULL * quota))
     is_short = len(members) < len(observed.members)
     return WayOut.of(
@@ -61,21 +60,36 @@ def way_to_free_space(observed: Observation, members: Statuses) -> WayOut:
         *([] if compacted else [in_pod(observed, first, ["compact", str(revision), "--physical"])]),
         *(in_pod(observed, pod, ["defrag"]) for pod in leader_last),
         in_sequence(has_shrunk, in_pod(observed, last, DISARM)),
-        afterwards="the last command disarms the alarm only if the database has shrunk; then diagnose again",
+        afterwards="the last command disarms the alarm only if the database has shrunk; then diagnose again"
+        + (
+            ""
+            if option(observed.container, RETENTION)
+            else f". Unless a client compacts etcd, set --{RETENTION}"
+        ),
     )
 
 
-def way_to_raise_quota(observed: Observation, members: Statuses, quota: int, full: str) -> WayOut:
-    """Return the remedy for a database that is `full` of live data: a higher quota, if every member can restart."""
-    leader_last = sorted(members, key=lambda pod: members[pod].member_id == members[pod].leader_id)
-    higher = higher_quota(observed, quota)
-    if not higher or len(members) < len(observed.members):
+def way_for_live_data(observed: Observation, members: Statuses) -> WayOut | None:
+    """Return the remedy for a database that is still full after a compaction; None for any other database."""
+    quota, of_quota = _quota(observed, members)
+    live = min((status.db_size_in_use for status in members.values()), default=0)
+    if live < LIVE * quota or not _is_compacted(observed, members) or observed.etcdctl is None:
+        return None
+    full = f"live data fills the database ({in_mebibytes(live)} of {of_quota}), so no compaction helps"
+    leader_last = _leader_last(members)
+    if not (higher := higher_quota(observed, quota)):
         keys = in_pod(observed, leader_last[0], ["get", "", "--prefix", "--keys-only"])
-        first = "cure the failed member" if higher else "expand the volumes"
         return WayOut.of(
-            f"{full}. Delete keys through the application that owns them, or {first} so that the quota can be raised."
-            " These prefixes have the most keys",
+            f"{full}. Delete keys through the application that owns them, or expand the volumes so that the quota can"
+            " be raised. These prefixes have the most keys",
             ShellLine(parts=[keys, " | grep . | cut -d/ -f1-3 | sort | uniq -c | sort -rn | head"]),
+            afterwards="then diagnose again",
+        )
+    if len(members) < len(observed.members):
+        return WayOut.of(
+            f"{full}. A higher quota needs a restart of each member, so the failed member has to be cured first. Stop"
+            " the clients that write, because a write would raise the alarm again, and disarm the alarm",
+            in_pod(observed, leader_last[-1], DISARM),
             afterwards="then diagnose again",
         )
     sentence = f"{full}. Raise the quota to {in_mebibytes(higher)}, and disarm the alarm"
@@ -86,6 +100,15 @@ def way_to_raise_quota(observed: Observation, members: Statuses, quota: int, ful
         publish = "the alarm makes the pods unready, so first let the Service publish them"
         return joined([WayOut.of(publish, service.correction(observed)), way_out])
     return way_out
+
+
+def _leader_last(members: Statuses) -> list[str]:
+    return sorted(members, key=lambda pod: members[pod].member_id == members[pod].leader_id)
+
+
+def _is_compacted(observed: Observation, members: Statuses) -> bool:
+    revision = min(status.revision for status in members.values())
+    return any(each.compact_revision >= revision for each in (observed.majority.hashes or {}).values())
 
 
 def _with_patient_probes(observed: Observation, change: Change) -> Change:

@@ -42,9 +42,10 @@ def _behind_symptom(finding: Finding, member: MemberEvidence, observed: Observat
 
 
 def _behind_probe(finding: Finding, member: MemberEvidence, observed: Observation) -> Finding:
-    """A probe that needs the quorum is not the cause while something else keeps the quorum away."""
+    """A probe that needs the quorum is not the cause, if etcd has come as far as to look for its peers."""
     probe = failed_probe(member)
-    if finding.cause is Cause.PROBE and probes.needs_quorum(observed.container, probe):
+    has_looked = peer_errors(member.logs.current) or peer_errors(member.logs.previous)
+    if finding.cause is Cause.PROBE and has_looked and probes.needs_quorum(observed.container, probe):
         return _waiting(f"is restarted by its {probe}, which needs a quorum", member, observed)
     return finding
 

@@ -7,6 +7,7 @@ from datetime import UTC, datetime
 from typing import cast
 
 from replace_etcd.cluster import STATEFUL_SET, Object
+from replace_etcd.diagnosis.alarms import way_for_live_data
 from replace_etcd.diagnosis.cautions import cautions_about
 from replace_etcd.diagnosis.quoting import quoted, without_passwords
 from replace_etcd.diagnosis.remedies import FIX_ACCESS
@@ -207,7 +208,10 @@ def next_step(found: ExaminedEtcd) -> WayOut:
 
 
 def _last_step(found: ExaminedEtcd, state: State) -> WayOut | None:
-    return way_back(found.evidence.stateful_set) if found.evidence and state is State.HEALTHY else None
+    """Return what a remedy has left to do until every member is healthy again."""
+    if (observed := found.evidence) is None or state is not State.HEALTHY:
+        return None
+    return way_for_live_data(observed, observed.following) or way_back(observed.stateful_set)
 
 
 def _summary(found: ExaminedEtcd, state: State) -> str:

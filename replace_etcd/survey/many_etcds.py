@@ -103,7 +103,7 @@ class EtcdSurvey:
             observed = await self._observed(
                 etcd, stateful_set, thoroughly=thoroughly, trusts_ready=trusts_ready
             )
-            diagnosis = assess(observed, obstacle=etcd.why_not or rollout, is_alone=is_alone)
+            diagnosis = assess(observed, obstacle=etcd.why_not, is_alone=is_alone)
             members = [
                 conclusions.as_diagnosed(
                     conclusions.member_of(each.name, pods.get(each.name), self._nodes), each, diagnosis
@@ -128,7 +128,7 @@ class EtcdSurvey:
             observed = replace(
                 await with_unfinished_replacement(self._tools, observed), unfinished_recovery=way_out
             )
-            diagnosis = assess(observed, obstacle=etcd.why_not or rollout, is_alone=is_alone)
+            diagnosis = assess(observed, obstacle=etcd.why_not, is_alone=is_alone)
         surveyed = SurveyedEtcd(
             namespace=etcd.namespace,
             name=etcd.name,

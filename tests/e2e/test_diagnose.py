@@ -230,7 +230,7 @@ class TestOnOneLab:
         await own.carry_out(etcd)
         await own.when(is_healthy)
 
-    @carries_out("diagnosis.alarms.way_to_raise_quota")
+    @carries_out("diagnosis.alarms.way_for_live_data")
     async def test_live_data_on_volumes_without_room_for_a_higher_quota(self, backend, tmp_path):
         own = OwnEtcd(backend, "small", tmp_path)
         own.set_flag("quota-backend-bytes", QUOTA)

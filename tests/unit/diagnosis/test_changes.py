@@ -128,11 +128,11 @@ def test_pod_that_its_node_does_not_take(taint, words):
     assert words in assess(observed).next.way_out.commands[0]
 
 
-def full_of_live_data(etcd):
+def full_of_live_data(etcd, *failed):
     status = {"db_size": QUOTA, "db_size_in_use": QUOTA, "db_size_quota": QUOTA, "leader_id": "a1"}
     hashes = dict.fromkeys(ex.NAMES, HashKv(hash=1, compact_revision=5))
     majority = MajorityView(ex.LISTED, [Alarm(member_id="a0", alarm="NOSPACE")], hashes)
-    return etcd.diagnosis(*[serves(**status)] * 3, majority=majority).next.way_out
+    return etcd.diagnosis(*[serves(**status)] * (3 - len(failed)), *failed, majority=majority).next.way_out
 
 
 def with_config_file(text):
@@ -169,6 +169,11 @@ def test_quota_is_raised_where_the_members_read_it(etcd, words):
         *(f"kubectl -n tenant {verb} etcd-{n}" for n in (0, 2, 1) for verb in ("delete pod", "exec")),
         "kubectl -n tenant exec etcd-1",
     ]
+
+
+def test_no_survivor_is_restarted_for_the_quota_while_a_member_is_down():
+    (only,) = full_of_live_data(Installed(), crashes(ex.DAMAGED)).commands
+    assert only.endswith("alarm disarm")
 
 
 def test_script_with_a_password_is_not_printed():

@@ -138,9 +138,17 @@ def test_probe_that_kills_the_members_during_an_alarm_is_removed_first(states):
 
 def test_probe_that_needs_the_quorum_stays_if_other_members_are_the_cause():
     etcd = Installed(livenessProbe=NEEDS_QUORUM, resources={"limits": {"memory": "64Mi"}})
-    diagnosis = etcd.diagnosis(crashes(events=KILLED), *[crashes(reason="OOMKilled")] * 2)
+    diagnosis = etcd.diagnosis(
+        crashes(unresolved(OWN_NAME), events=KILLED), *[crashes(reason="OOMKilled")] * 2
+    )
     assert "livenessProbe" not in str(diagnosis.next.way_out)
     assert "kubectl -n tenant delete pod etcd-0" in diagnosis.next.way_out.commands  # to end its back-off
+
+
+def test_probe_that_kills_etcd_before_it_looks_for_its_peers_is_the_cause():
+    etcd = Installed("OrderedReady", livenessProbe=NEEDS_QUORUM)
+    diagnosis = etcd.diagnosis(crashes(ex.OPENING, events=KILLED), None, None)
+    assert (diagnosis.root_cause, "remove the livenessProbe" in said(diagnosis)) == (None, True)
 
 
 def test_known_cause_is_not_hidden_by_members_that_could_not_be_asked():
