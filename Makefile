@@ -9,7 +9,7 @@ JOBS ?= 4
 # Dozens of processes import the same modules, and so does each sandbox of a workflow: compiled once.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: setup demo test tests test-all explore screenshots lint lock clean programs optional-programs lock-programs
+.PHONY: setup demo test tests test-all explore on-call screenshots lint lock clean programs optional-programs lock-programs
 .PHONY: bench bench-replacement bench-fleet bench-node bench-history bench-requests bench-startup bench-diagnose bench-local bench-recovery bench-in-place bench-report
 
 # Programs from conda-forge go into the user's cache. Set-up goes on without one that cannot be fetched, and does not
@@ -78,6 +78,10 @@ test-all: setup
 SEEDS ?= 10
 explore: setup
 	$(BIN)/python -m tests.robustness.explorer $(if $(SEED),--seed $(SEED),--seeds $(SEEDS)) $(ARGS)
+
+# Incidents on real nodes, and a person who types only what is printed; as root: `make on-call SEEDS=60`, or SEED=7.
+on-call: setup
+	$(BIN)/python -m tests.nodes.on_call --seeds $(or $(SEED),1-$(SEEDS)) $(ARGS)
 
 # The documents' pictures of the Web UI and of our pages, by the system's Chromium.
 screenshots: setup

@@ -39,6 +39,12 @@ async def delete_workloads(client: KubeClient) -> None:
     await _delete_all(client, path_of("persistentvolumes"))
 
 
+async def empty_namespace(client: KubeClient, name: str) -> None:
+    """Delete every object of one namespace, in spite of finalizers; its volumes stay."""
+    namespace = await client.get("namespaces", name)
+    await _empty(client, namespace["metadata"], await _namespaced_collections(client))
+
+
 async def _namespaced_collections(client: KubeClient) -> list[str]:
     """Return the URL path of every namespaced resource, with `{}` as the placeholder for the namespace."""
     groups = (await client.request("GET", "/apis"))["groups"]
