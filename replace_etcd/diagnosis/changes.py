@@ -17,6 +17,7 @@ from replace_etcd.kubernetes import kubectl_commands as kubectl
 from replace_etcd.kubernetes.quantity import quantity
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.charts import MOVED, Setting, successors
+from replace_etcd.kubernetes.shapes.hosted_etcd import has_config_file
 from replace_etcd.kubernetes.shapes.pod_template import container_in
 from replace_etcd.models.commands import Command, Kubectl
 from replace_etcd.models.etcd_diagnosis import Cause
@@ -27,7 +28,6 @@ LEAST_MEMORY = 1024 * MEBIBYTE
 """The lowest memory limit that is suggested, because doubling a limit that is far too low does not help."""
 REVISION = "controller-revision-hash"
 OF_THE_START = (Cause.CONFIGURATION, Cause.CONTAINER, Cause.INIT_CONTAINER)
-"""With these causes a pod can never have run, so an earlier template is the likely cure."""
 MAY_BE_OF_THE_TEMPLATE = (*OF_THE_START, Cause.IMAGE, Cause.UNSCHEDULABLE, Cause.VOLUME, Cause.CERTIFICATE)
 OF_THE_DISK = (Trouble.DISK_ERROR, Trouble.DATA_LOCKED, Trouble.READ_ONLY_VOLUME)
 SYSTEM_TAINTS = ("node.kubernetes.io/", "node.cloudprovider.kubernetes.io/")
@@ -183,7 +183,10 @@ def _earlier_template(finding: Finding, pod: Object, templates: Templates) -> Ch
         return ALREADY_MADE
     by_name = {each["metadata"]["name"]: each for each in templates.revisions}
     found = None if own in worked else by_name.get(worked[0])
-    if found is None and finding.cause in OF_THE_START and not templates.serving and own in by_name:
+    has_never_run = finding.cause is Cause.CONFIGURATION and not any(
+        map(has_config_file, pod["spec"]["containers"])
+    )
+    if found is None and has_never_run and not templates.serving and own in by_name:
         # Without a readiness probe, a rollout also completes with pods that crash.
         found = next(
             (each for each in templates.revisions if _start_of(each) != _start_of(by_name[own])), None

@@ -2,16 +2,20 @@
 
 from collections import Counter
 from collections.abc import Mapping
+from dataclasses import replace
 
 from replace_etcd.diagnosis import unfinished
 from replace_etcd.diagnosis.peers import reconsidered
-from replace_etcd.diagnosis.pod import Finding, has_failed_probes, why_not_started
+from replace_etcd.diagnosis.pod import Finding, has_failed_probes, seconds_running, why_not_started
 from replace_etcd.diagnosis.process import why_silent, why_without_leader
 from replace_etcd.diagnosis.quoting import quoted
 from replace_etcd.etcd.etcdctl import MemberStatus, belongs_to
 from replace_etcd.kubernetes.held_back_pods import held_back
 from replace_etcd.models.etcd_diagnosis import Cause, Cure
 from replace_etcd.observation.value import MemberEvidence, Observation
+
+SCRIPT_SECONDS = 60.0
+"""A start script that has not started etcd after this long waits for something."""
 
 
 def findings_of(observed: Observation) -> dict[str, Finding]:
@@ -21,7 +25,17 @@ def findings_of(observed: Observation) -> dict[str, Finding]:
     """
     members = [each for each in observed.members if observed.has_majority or not each.status]
     findings = {each.name: finding for each in members if (finding := _why_failed(each, observed))}
-    return reconsidered(findings, observed)
+    findings = reconsidered(findings, observed)
+    if observed.has_majority:
+        return findings
+    return {pod: _unless_stuck(each, observed.member(pod), observed) for pod, each in findings.items()}
+
+
+def _unless_stuck(finding: Finding, member: MemberEvidence, observed: Observation) -> Finding:
+    """A start script may wait for a quorum because its volume is empty. Only a recovery can look at that volume."""
+    has_lasted = member.is_running and seconds_running(member, observed.now) >= SCRIPT_SECONDS
+    is_stuck = finding.cause is Cause.STARTING and finding.log and has_lasted
+    return replace(finding, cause=Cause.UNEXPLAINED) if is_stuck else finding
 
 
 def may_regain_quorum(observed: Observation, findings: Mapping[str, Finding]) -> bool:

@@ -3,12 +3,12 @@
 from collections.abc import Callable
 
 from replace_etcd.diagnosis import service
-from replace_etcd.diagnosis.changes import without_probe
+from replace_etcd.diagnosis.changes import change_for, without_probe
 from replace_etcd.diagnosis.etcd_log import has_failed_for_alarm
 from replace_etcd.diagnosis.etcd_messages import Trouble
 from replace_etcd.diagnosis.members import findings_of, may_regain_quorum, pods_held_back
 from replace_etcd.diagnosis.peer_urls import other_leader, renamed
-from replace_etcd.diagnosis.pod import has_failed_probes, seconds_since_exit
+from replace_etcd.diagnosis.pod import Finding, has_failed_probes, seconds_since_exit
 from replace_etcd.diagnosis.process import failed_probe
 from replace_etcd.diagnosis.repairs import (
     STARTS_HELD_BACK,
@@ -128,9 +128,12 @@ def held_back(observed: Observation) -> Explanation | None:
     finding = findings_of(observed).get(awaited.name)
     pods = " and ".join(waiting)
     are_held = f"The StatefulSet has OrderedReady, and holds back {pods} until {awaited.name} is Ready."
-    if finding and finding.cause.cure is Cure.REPLACE:
+    if finding and finding.is_own_cause:
+        is_repaired_first = observed.has_majority and finding.cause.cure is Cure.REPAIR
+        if is_repaired_first or _would_stop_every_pod(finding, awaited, observed):
+            return None
         text = are_held
-    elif observed.has_majority or (finding and finding.is_own_cause) or awaited.pod is None:
+    elif observed.has_majority:
         return None
     elif names := probes.that_wait_for_quorum(observed.container):
         text = f"{are_held} But the {names[0]} of that pod passes only with a quorum."
@@ -140,6 +143,12 @@ def held_back(observed: Observation) -> Explanation | None:
         return None
     sentence = "a recovery starts the pods that OrderedReady holds back, each with its own data, and restores nothing"
     return text, by_recovery(observed, sentence)
+
+
+def _would_stop_every_pod(finding: Finding, member: MemberEvidence, observed: Observation) -> bool:
+    """Whether the cause is in what all pods share, so that it has to be cured before further pods are started."""
+    is_shared = finding.cause in (Cause.NO_POD, Cause.IMAGE)
+    return is_shared or change_for(finding, member, templates_of(observed)) is not None
 
 
 ROOT_CAUSES: tuple[tuple[RootCause, Callable[[Observation], Explanation | None]], ...] = (

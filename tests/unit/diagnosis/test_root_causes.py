@@ -30,7 +30,13 @@ def said(diagnosis):
 
 
 @pytest.mark.parametrize(
-    "first", [waits(unresolved(OWN_NAME)), crashes(unresolved(OWN_NAME), events=KILLED), crashes(ex.DAMAGED)]
+    "first",
+    [
+        waits(unresolved(OWN_NAME)),
+        crashes(unresolved(OWN_NAME), events=KILLED),
+        crashes(ex.DAMAGED),
+        crashes("the peers have no addresses\n"),
+    ],
 )
 @pytest.mark.parametrize("size", [3, 5])
 def test_pods_that_ordered_ready_holds_back_are_started_by_the_recovery(first, size):
@@ -149,6 +155,12 @@ def test_probe_that_kills_etcd_before_it_looks_for_its_peers_is_the_cause():
     etcd = Installed("OrderedReady", livenessProbe=NEEDS_QUORUM)
     diagnosis = etcd.diagnosis(crashes(ex.OPENING, events=KILLED), None, None)
     assert (diagnosis.root_cause, "remove the livenessProbe" in said(diagnosis)) == (None, True)
+
+
+@pytest.mark.parametrize(("seconds", "kind"), [(20, ActionKind.WAIT), (300, ActionKind.RESTORE)])
+def test_start_scripts_that_wait_for_a_quorum_are_not_awaited_for_ever(seconds, kind):
+    script = waits("the cluster is not healthy, trying again\n", seconds)
+    assert Installed().diagnosis(waits(unreachable("EOF"), 20), script, script).next.kind is kind
 
 
 def test_known_cause_is_not_hidden_by_members_that_could_not_be_asked():
