@@ -16,11 +16,10 @@ from replace_etcd.etcd.learner import Learner
 from replace_etcd.etcd.progress import Progress, wait_until
 from replace_etcd.etcd.survivors import GONE_PROBE_SECONDS, LAST_PROBE_SECONDS
 from replace_etcd.kubernetes.edits import held_pod
-from replace_etcd.kubernetes.edits.flag_copy import ensure_flag_copy
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods, restore_headless_service
 from replace_etcd.kubernetes.edits.stateful_set import read_stateful_set
 from replace_etcd.kubernetes.held_back_pods import Creation, create_held_back_pods
-from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name, with_flag_copy
+from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
 from replace_etcd.models.commands import ours
 from replace_etcd.models.steps import HandOverInput, NewMemberInput, StepInput, StepResult, WatchInput
 from replace_etcd.models.target import ReplacementTarget
@@ -100,13 +99,12 @@ class InPlaceActivities(Activities):
         target, new_id = input.target, input.new_member_id
         async with fenced(self._tools, input) as attempt:
             learner = self._learner(attempt, target)
-            own = with_flag_copy(await read_stateful_set(self._tools, target), target)
+            own = await learner.own_pod(await read_stateful_set(self._tools, target))
 
             async def votes(progress: Progress) -> bool:
-                members, *_ = await gather(
+                members, _ = await gather(
                     self._survivors.members_by_any(target),
                     publish_all_pods(self._tools, attempt, target),
-                    ensure_flag_copy(self._tools, attempt, target),
                 )
                 if (new := next((each for each in members if each.id == new_id), None)) is None:
                     raise NoProgress(f"somebody has removed the new member {new_id}")

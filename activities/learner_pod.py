@@ -16,12 +16,11 @@ from replace_etcd.errors import (
 )
 from replace_etcd.etcd.learner import Learner
 from replace_etcd.etcd.removal import volume_must_have_no_member
-from replace_etcd.kubernetes.edits.flag_copy import ensure_flag_copy
 from replace_etcd.kubernetes.edits.held_pod import is_held
 from replace_etcd.kubernetes.edits.stateful_set import read_stateful_set
 from replace_etcd.kubernetes.placement.resources import fits_quota_without, has_ended
 from replace_etcd.kubernetes.pods import gate, gated_pod
-from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name, with_flag_copy
+from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
 from replace_etcd.kubernetes.pods.new_pod import as_admitted
 from replace_etcd.kubernetes.pods.trial_pod import why_failed
 from replace_etcd.kubernetes.pods.utility_pod import obstacle_of, utility_pod_name
@@ -71,8 +70,7 @@ class LearnerPodActivities(Activities):
             if held is None or not is_held(held):
                 error = VolumeTaken if target.is_removed else PreconditionFailed
                 raise error(f"somebody has let pod {target.replica} start again")
-            own = with_flag_copy(stateful_set, target)
-            await ensure_flag_copy(self._tools, attempt, target)
+            own = await Learner(self._tools, attempt, target, target.replica).own_pod(stateful_set)
             admitted = await as_admitted(cluster, own)  # while a quota has room for the dry run
             pod = pod or await self._create(attempt, input, own, held)
             pod = await self._wait_at_gate(target, pod, own)

@@ -37,7 +37,6 @@ from replace_etcd.etcd.running_member import RunningMember
 from replace_etcd.kubernetes.edits import held_pod
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods, restore_headless_service
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
-from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.pods.utility_pod import DATA
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.failure import Failure
@@ -388,8 +387,8 @@ class RecoveryLearnerActivities(RecoveryActivities):
         tools, target = self._tools, voters.target
         if (new := voters.member_of(pod)) is None:
             raise NoProgress(f"the learner of {pod} was removed")
-        own = new_pod(await read_stateful_set(tools, target), pod)
         learner = Learner(tools, attempt, target, pod, target.member(pod).name)
+        own = await learner.own_pod(await read_stateful_set(tools, target))
         return await learner.start(own, new, voters.members, has_scripts=addition_of(target).skips_scripts)
 
     async def _remove_second_voter(self, attempt: Attempt, target: RecoveryTarget) -> None:

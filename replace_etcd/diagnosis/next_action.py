@@ -25,7 +25,6 @@ from replace_etcd.etcd.etcdctl import belongs_to
 from replace_etcd.etcd.health import CLOSE_RAFT_INDEXES, ClusterHealth
 from replace_etcd.kubernetes.kubectl_commands import kubectl
 from replace_etcd.kubernetes.shapes.hosted_etcd import (
-    has_config_file,
     is_of_runbook,
     read_etcd,
     why_not_in_place,
@@ -210,8 +209,7 @@ def _replacement(
 
 def runs_learners(observed: Observation) -> bool:
     """Whether a learner Pod would run the new member, with the present members as its `--initial-cluster`."""
-    container = observed.container
-    return accepts_learners(observed.stateful_set, container) and not has_config_file(container)
+    return accepts_learners(observed.stateful_set, observed.container)
 
 
 def are_replaced_together(observed: Observation, diagnosis: EtcdDiagnosis, leaving: list[Member]) -> bool:

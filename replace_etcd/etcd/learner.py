@@ -13,8 +13,11 @@ from replace_etcd.kubernetes.edits import held_pod
 from replace_etcd.kubernetes.edits.patches import ChangePermit, guarded_delete, guarded_patch
 from replace_etcd.kubernetes.placement.resources import has_ended
 from replace_etcd.kubernetes.pods import gate, gated_pod
+from replace_etcd.kubernetes.pods.joining_config_file import has_fixed_members
 from replace_etcd.kubernetes.pods.learner_pod import learner_pod, learner_pod_name
+from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.pods.utility_pod import CONTAINER, statuses_of
+from replace_etcd.kubernetes.shapes.config_maps import read_config_maps, with_visible_config_file
 from replace_etcd.kubernetes.shapes.etcdctl_access import documented_access
 from replace_etcd.kubernetes.waits import until_gone, wait_for
 from replace_etcd.models.plan import Member
@@ -48,6 +51,15 @@ class Learner:
         """Read the learner Pod."""
         return await self.tools.cluster.get(POD, self.name, self.target.user_cluster)
 
+    async def own_pod(self, stateful_set: Object) -> Object:
+        """Return the replica's next pod, from which the learner Pod is made."""
+        own = new_pod(stateful_set, self.replica)
+        container, namespace = self.target.container, self.target.user_cluster
+        config_maps = await read_config_maps(
+            self.tools.cluster, namespace, [own["spec"]], container, first_pod=self.replica
+        )
+        return with_visible_config_file(own, container, config_maps)
+
     async def start(self, own: Object, new: Member, members: list[Member], *, has_scripts: bool) -> str:
         """Open the gate of the learner Pod, or create the Pod; return the name of the pod that runs the `new` member.
 
@@ -65,6 +77,9 @@ class Learner:
             raise NotYet(
                 f"pod {self.name} has ended", said=found["status"].get("message") or "no reason given"
             )
+        if found is not None and gate.is_closed(found) and has_fixed_members(found):
+            await self.delete()
+            found = None
         named = [each.model_copy(update={"name": each.name or self.member_name}) for each in members]
         if found is None:
             manifest = learner_pod(

@@ -33,8 +33,10 @@ def edit_config_map(stateful_set: Object, name: str, change: Object | Patch | No
     """Return the commands that change a ConfigMap of etcd, with a patch or, if none is given, in an editor.
 
     The first command stops rollouts, because controllers such as Reloader change the pod template when a ConfigMap
-    changes.
+    changes. Without a `name`, the text to change is in a script of the pod template.
     """
+    if not name:
+        return edit_by_hand(stateful_set)
     namespace, _ = _names(stateful_set)
     by_hand = kubectl(namespace, "edit", "configmap", name)
     edit = patch(namespace, "configmap", name, change) if change else by_hand

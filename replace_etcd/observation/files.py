@@ -13,7 +13,7 @@ from replace_etcd.kubernetes.pods.wipe import TOOLS
 from replace_etcd.kubernetes.shapes.config_maps import in_template
 from replace_etcd.kubernetes.shapes.hosted_etcd import is_of_runbook
 from replace_etcd.kubernetes.shapes.known_shapes import ENTRYPOINT, RECOVERY_MARKER, expects_entrypoint, is_on
-from replace_etcd.kubernetes.shapes.pod_template import expand, option, without_comments
+from replace_etcd.kubernetes.shapes.pod_template import SHELLS, expand, option, without_comments
 from replace_etcd.models.advice_text import printable
 from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.observation.reading import or_unread
@@ -50,7 +50,6 @@ _HAS_TOOLS = (
     'for tool; do command -v "$tool" || exit; done; command -v etcdutl || etcdctl version | grep " 3.[45]."'
 )
 _SCRIPT = re.compile(r"(?<![\w./$-])/(?!(?:usr/)?s?bin/)[\w./-]*(?:\.sh\b|(?i:pre-?stop)[\w.-]*)")
-_SHELLS = ("sh", "bash", "ash", "dash")
 Text = str | FailedRead
 
 
@@ -147,7 +146,7 @@ def containers_with_hook(stateful_set: Object) -> Iterator[tuple[str, Object]]:
 
 def _without_shell(words: list[str]) -> str:
     """Return what a command runs, without a leading `sh -c`."""
-    if words and posixpath.basename(words[0]) in _SHELLS:
+    if words and posixpath.basename(words[0]) in SHELLS:
         words = [word for word in words[1:] if not word.startswith("-")]
     return " ".join(without_comments(word) for word in words)
 

@@ -11,13 +11,14 @@ import re
 
 from replace_etcd.cluster import POD, Object
 from replace_etcd.kubernetes.placement.resources import has_ended
-from replace_etcd.kubernetes.pods.new_pod import ADMITTED_SCC, REQUIRED_SCC, all_containers, new_pod
+from replace_etcd.kubernetes.pods.joining_config_file import join_with_config_file
+from replace_etcd.kubernetes.pods.new_pod import ADMITTED_SCC, REQUIRED_SCC, all_containers
 from replace_etcd.kubernetes.pods.utility_pod import NEVER, node_affinity, pod_manifest
+from replace_etcd.kubernetes.shapes.config_maps import config_file_in
 from replace_etcd.kubernetes.shapes.known_shapes import MEMBER_ID_FILE, RUN_ETCD
-from replace_etcd.kubernetes.shapes.pod_template import container_in, option, owner_reference, write_pointer
+from replace_etcd.kubernetes.shapes.pod_template import container_in, option, owner_reference
 from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import Target
-from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.settings import Settings
 
 LABEL = "replace-etcd/learner"
@@ -25,11 +26,12 @@ OWN_NAME = '"fieldPath": "metadata.name"'
 MEMBERS_NAME = '''"fieldPath": "metadata.labels['statefulset.kubernetes.io/pod-name']"'''
 REVISION = "controller-revision-hash"
 ON_CORDONED_NODE = {"key": "node.kubernetes.io/unschedulable", "operator": "Exists", "effect": "NoSchedule"}
-WITHOUT_SCRIPTS = (
+_LEAVE_ID = (
     f'mkdir -p -m 700 "$ETCD_DATA_DIR"; echo "$1" >"$ETCD_DATA_DIR{MEMBER_ID_FILE}";'
-    ' echo "ETCD_INITIAL_CLUSTER=$ETCD_INITIAL_CLUSTER" >"$ETCD_DATA_DIR/new_member_envs";'  # else run.sh guesses
-    f" [ ! -x {RUN_ETCD} ] || exec {RUN_ETCD}; unset ETCD_ROOT_PASSWORD; exec etcd"
+    ' echo "ETCD_INITIAL_CLUSTER=$ETCD_INITIAL_CLUSTER" >"$ETCD_DATA_DIR/new_member_envs"'  # else run.sh guesses
 )
+_RUN_ETCD = "unset ETCD_ROOT_PASSWORD; exec etcd"
+WITHOUT_SCRIPTS = f"{_LEAVE_ID}; [ ! -x {RUN_ETCD} ] || exec {RUN_ETCD}; {_RUN_ETCD}"
 """Replaces an image's start scripts, which would add, update or restart the member. They need its ID later."""
 _POD_NAME = re.compile(r"\$\{POD_NAME\}|\$POD_NAME\b")
 """What cert-manager's CSI driver expands in a volume's attributes."""
@@ -40,17 +42,6 @@ _VALUE = rf"""(?:"(?:{_COMPUTED}|[^"\n])*"|'[^'\n]*'|(?:{_COMPUTED}|[^\s"';&|])+
 def learner_pod_name(replica: str) -> str:
     """Return the Pod's name. It does not end with a number, so no StatefulSet adopts the Pod."""
     return f"{replica}-learner"
-
-
-def with_flag_copy(stateful_set: Object, target: ReplacementTarget) -> Object:
-    """Return the replica's next pod, which mounts the copy of its config file if the flag is in such a file.
-
-    The flag's pointer holds only in the template: a pod has the volumes of its claims before the others.
-    """
-    edited = copy.deepcopy(stateful_set)
-    if target.flag.original != target.flag.existing:
-        write_pointer(edited, target.flag.path, target.flag.existing)
-    return new_pod(edited, target.replica)
 
 
 def initial_cluster(members: list[Member]) -> str:
@@ -85,11 +76,15 @@ def copy_of_member(
     spec = _with_name_of_member(own["spec"], name)
     etcd = container_in(spec, target.container)
     _disarm_probes_and_hooks(spec, etcd)
+    has_config_file = bool(config_file_in(etcd))
     if script_id:
-        etcd |= {"command": ["bash", "-c", WITHOUT_SCRIPTS, "bash", script_id], "args": []}
+        script = f"{_LEAVE_ID}; {_RUN_ETCD}" if has_config_file else WITHOUT_SCRIPTS
+        etcd |= {"command": ["bash", "-c", script, "bash", script_id], "args": []}
     _set_option(etcd, "initial-cluster-state", "existing")
     if not option(etcd, "discovery-srv"):
         _set_option(etcd, "initial-cluster", members)
+    if has_config_file:
+        join_with_config_file(spec, etcd, members, target, settings)
     _place_on_node(spec, held)
 
     annotations = dict(own["metadata"]["annotations"])

@@ -1,8 +1,9 @@
 """Reads the ConfigMaps that configure etcd's container, and resolves the options that the container starts with.
 
 The container takes variables through `envFrom` and `configMapKeyRef`. It may also take all options from a file in a
-volume, named by `--config-file`; etcd then ignores every other flag and variable. `as_started` returns a copy of the
-spec with all of these options in `env`. That copy is only for reading: its indices differ from the template's.
+volume, named by `--config-file`, or from a file that a script of the pod renders; etcd then ignores every other flag
+and variable. `as_started` returns a copy of the spec with all of these options in `env`. That copy is only for reading:
+its indices differ from the template's.
 """
 
 import posixpath
@@ -16,26 +17,44 @@ import yaml
 from replace_etcd.cluster import CONFIG_MAP, AdminCluster, Object
 from replace_etcd.errors import Forbidden
 from replace_etcd.kubernetes.shapes.etcdctl_access import ROOT_PASSWORD
+from replace_etcd.kubernetes.shapes.known_shapes import (
+    CONFIG_FILE_OF_SCRIPTS,
+    VARIABLES_OF_SCRIPTS,
+    has_start_scripts,
+)
 from replace_etcd.kubernetes.shapes.pod_template import (
+    ETCD_IN_SCRIPT,
+    SHELLS,
+    arguments,
     container_in,
     container_index,
     expand,
     mount_of_file,
     option,
+    script_with_etcd,
 )
+from replace_etcd.kubernetes.shapes.rendering import Script
 
 CONFIG_FILE = "config-file"
+CONFIG_FILE_VARIABLE = "ETCD_CONFIG_FILE"
 ORIGIN = "origin"
 _OPTIONS = re.compile(r"(?<!\S)--?[a-z][\w-]*(?:=\S*|\s+(?!-)\S+)?")
 _SECURITY = {"client-transport-security": "", "peer-transport-security": "peer-"}
 _OF_METADATA = re.compile(r"metadata\.(annotations|labels)\['(.+)'\]")
 _POD_NAME_LABEL = "statefulset.kubernetes.io/pod-name"
 _NAMES_OF_ALL = "ETCD_INITIAL_CLUSTER"
+_OF_ETCD = re.compile(r"ETCD_(NAME|DATA_DIR|WAL_DIR|(INITIAL|LISTEN|ADVERTISE)_\w+|\w*CERT_FILE)")
+_PLACEHOLDER = re.compile(r"[A-Z]{3}|__|[{%@<]")
+_EXPORTED = re.compile(rf"\b{CONFIG_FILE_VARIABLE}=[\"']?([^\s;&]+)")
+_INTERPRETER = re.compile(r"#!\s*(?:/usr/bin/env\s+)?(\S+)")
 
 
 @dataclass(frozen=True)
 class Origin:
-    """The source of a variable: the JSON pointer to the ConfigMap's name in the template, that name, and the key."""
+    """The source of a variable: the JSON pointer to the ConfigMap's name in the template, that name, and the key.
+
+    A config file whose text is in a script of the template has no ConfigMap, and `key` is the container's name.
+    """
 
     pointer: str
     config_map: str
@@ -43,6 +62,8 @@ class Origin:
     is_file: bool = False
 
     def __str__(self) -> str:
+        if not self.config_map:
+            return f"the config file that container {self.key} writes"
         return f"key {self.key} of ConfigMap {self.config_map}"
 
 
@@ -57,6 +78,7 @@ class ConfigMaps:
     unread: dict[str, str] = field(default_factory=dict)
     forbidden: set[str] = field(default_factory=set)
     first_pod: str = ""
+    namespace: str = ""
 
     def data(self, name: str) -> Mapping[str, str] | None:
         """Return the data of a ConfigMap; None if the ConfigMap was not read."""
@@ -90,20 +112,26 @@ async def read_config_maps(
     known: ConfigMaps | None = None,
 ) -> ConfigMaps:
     """Read the ConfigMaps that the container names in the specs of a template and its pods, except the `known` ones."""
-    config_maps = replace(known or ConfigMaps(), first_pod=first_pod)
+    config_maps = replace(known or ConfigMaps(), first_pod=first_pod, namespace=namespace)
     for spec in specs:
         if not any(each["name"] == container for each in spec["containers"]):
             continue
         await config_maps.read(cluster, namespace, names_in(spec, container, volumes=False))
-        started = as_started(spec, container, config_maps)
-        if option(container_in(started, container), CONFIG_FILE):
-            await config_maps.read(cluster, namespace, names_in(spec, container))
+        if script := _script_file(spec, container_in(spec, container)):
+            await config_maps.read(cluster, namespace, [script.config_map])
+        etcd = _with_variables(_with_script(spec, container_in(spec, container), config_maps), 0, config_maps)
+        if path := _path_of_config_file(etcd):
+            for each in [etcd, *_init_containers_beside(spec, etcd, path)]:
+                await config_maps.read(cluster, namespace, _names_of(spec, each, volumes=True))
     return config_maps
 
 
 def names_in(spec: Object, container: str, *, volumes: bool = True) -> list[str]:
     """Return the names of the ConfigMaps that a container uses, in a template or a pod."""
-    part = container_in(spec, container)
+    return _names_of(spec, container_in(spec, container), volumes=volumes)
+
+
+def _names_of(spec: Object, part: Object, *, volumes: bool) -> list[str]:
     sources = [source.get("configMapRef") for source in part.get("envFrom") or []]
     sources += [(entry.get("valueFrom") or {}).get("configMapKeyRef") for entry in part.get("env") or []]
     if volumes:
@@ -116,8 +144,25 @@ def as_started(spec: Object, name: str, config_maps: ConfigMaps, pod: str = "") 
     """Return a copy of the spec of a template, or of a `pod`, with all known options in the container's `env`."""
     index = container_index(spec, name)
     container = _with_variables(spec["containers"][index], index, config_maps)
-    if path := option(container, CONFIG_FILE):
-        container = _with_config_file(spec, container, path, config_maps, pod)
+    return _with_container(spec, index, _with_config_file(spec, container, config_maps, pod))
+
+
+def with_visible_config_file(pod: Object, name: str, config_maps: ConfigMaps) -> Object:
+    """Return a pod that does the same, and whose spec alone shows whether and how etcd gets a config file."""
+    spec = pod["spec"]
+    index = container_index(spec, name)
+    etcd = _with_script(spec, spec["containers"][index], config_maps)
+    resolved = _with_variables(etcd, index, config_maps)
+    if not (config_file_in(resolved) or _config_file(spec, resolved, config_maps, pod["metadata"]["name"])):
+        return pod
+    if not config_file_in(etcd):
+        others = [each for each in etcd.get("env") or [] if each["name"] != CONFIG_FILE_VARIABLE]
+        variable = {"name": CONFIG_FILE_VARIABLE, "value": _path_of_config_file(resolved)}
+        etcd = etcd | {"env": [*others, variable]}
+    return pod | {"spec": _with_container(spec, index, etcd)}
+
+
+def _with_container(spec: Object, index: int, container: Object) -> Object:
     return {**spec, "containers": [*spec["containers"][:index], container, *spec["containers"][index + 1 :]]}
 
 
@@ -173,31 +218,125 @@ def _with_variables(container: Object, index: int, config_maps: ConfigMaps) -> O
     return {**container, "envFrom": unread, "env": list(variables.values())}
 
 
-def _with_config_file(
-    spec: Object, container: Object, path: str, config_maps: ConfigMaps, pod: str
-) -> Object:
-    """Replace all options with those of the config file, unless the file is in no ConfigMap that was read."""
+def _with_config_file(spec: Object, container: Object, config_maps: ConfigMaps, pod: str) -> Object:
+    """Replace all options with those of the config file, unless there is none, or its text is not known."""
     of_pod = pod or config_maps.first_pod
-    found = _file(spec, container, expand(path, container, of_pod, ""), of_pod)
-    text = (config_maps.data(found.config_map) or {}).get(found.key) if found else None
-    if found is None or text is None:
+    found = _config_file(spec, _with_script(spec, container, config_maps), config_maps, of_pod)
+    if found is None:
         return container
-    env = container["env"]
-    others = [each for each in env if not each["name"].startswith("ETCD_") or each["name"] in ROOT_PASSWORD]
+    origin, in_file = found
+    kept = (*ROOT_PASSWORD, *VARIABLES_OF_SCRIPTS)
+    others = [
+        each for each in container["env"] if not each["name"].startswith("ETCD_") or each["name"] in kept
+    ]
     options = [
         # Each pod's file is assumed to equal the first pod's, except for the pod's name.
         {
             "name": name,
             "value": value if pod or name == _NAMES_OF_ALL else value.replace(of_pod, "$(HOSTNAME)"),
         }
-        for name, value in options_of(text).items()
+        for name, value in in_file.items()
     ]
     words: Object = {
         part: [_OPTIONS.sub("", word) for word in container[part]]
         for part in ("command", "args")
         if part in container
     }
-    return {**container, **words, "env": [*others, *({**each, ORIGIN: found} for each in options)]}
+    return {**container, **words, "env": [*others, *({**each, ORIGIN: origin} for each in options)]}
+
+
+def config_file_in(container: Object) -> str:
+    """Return the path of the config file that the container's command line or variables name; empty if none."""
+    exported = _EXPORTED.search(" ".join(arguments(container)))
+    return (option(container, CONFIG_FILE) or (exported[1] if exported else "")).rstrip(";&\"'")
+
+
+def _path_of_config_file(container: Object) -> str:
+    has_default = has_start_scripts(container) and mount_of_file(container, CONFIG_FILE_OF_SCRIPTS)
+    return config_file_in(container) or (CONFIG_FILE_OF_SCRIPTS if has_default else "")
+
+
+def _config_file(
+    spec: Object, etcd: Object, config_maps: ConfigMaps, pod: str
+) -> tuple[Origin, dict[str, str]] | None:
+    """Return the origin and the options of etcd's config file, from a ConfigMap or else as a script renders it."""
+    if not (path := _path_of_config_file(etcd)):
+        return None
+    origin = _file(spec, etcd, expand(path, etcd, pod, ""), pod)
+    if origin and (text := _text_of(origin, config_maps)) is not None:
+        return origin, options_of(text)
+    scripts = [
+        _with_variables(_with_script(spec, each, config_maps), 0, config_maps)
+        for each in _init_containers_beside(spec, etcd, path)
+    ]
+    scripts += [etcd] if script_with_etcd(etcd) else []
+    return _rendered(
+        spec, [Script.of(each, pod, config_maps.namespace) for each in scripts], config_maps, pod
+    )
+
+
+def _init_containers_beside(spec: Object, etcd: Object, path: str) -> list[Object]:
+    """Return the init containers that mount the volume on which etcd has this file."""
+    mount = mount_of_file(etcd, path)
+    return [
+        each
+        for each in spec.get("initContainers") or []
+        if mount and any(own["name"] == mount["name"] for own in each.get("volumeMounts") or [])
+    ]
+
+
+def _rendered(
+    spec: Object, scripts: list[Script], config_maps: ConfigMaps, pod: str
+) -> tuple[Origin, dict[str, str]] | None:
+    """Return the options that the scripts write, one after the other; None unless the result is plausible."""
+    texts: list[tuple[Origin, str]] = []
+    for script in scripts:
+        files = filter(None, (_file(spec, script.container, path, pod) for path in script.paths))
+        texts += [(each, _text_of(each, config_maps) or "") for each in files]
+        in_script = Origin("", "", script.container["name"], is_file=True)
+        texts += [(in_script, text) for text in script.own_texts]
+        texts = [(origin, script.rendered(text)) for origin, text in texts]
+    parts = [(origin, options_of(text)) for origin, text in texts]
+    parts = [(origin, part) for origin, part in parts if any(map(_OF_ETCD.fullmatch, part))]
+    options: dict[str, str] = {}
+    for name, value in (each for _, part in parts for each in part.items()):
+        # Two values are the branches of a condition, or a default and its replacement.
+        options[name] = value if options.get(name, value) == value else f"${name}"
+    return (parts[0][0], options) if _is_plausible(options, pod) else None
+
+
+def _is_plausible(options: Mapping[str, str], pod: str) -> bool:
+    """A placeholder that is left shows a tool whose work is not understood. The data directory must not be a guess."""
+    directories = [options.get(name, "").replace(pod, "") for name in ("ETCD_DATA_DIR", "ETCD_WAL_DIR")]
+    own = options.get("ETCD_NAME", "") + options.get("ETCD_INITIAL_ADVERTISE_PEER_URLS", "")
+    is_known = directories[0].startswith("/") and not any(
+        "$" in each or _PLACEHOLDER.search(each) for each in directories
+    )
+    return is_known and (pod in own or "$" in own)
+
+
+def _script_file(spec: Object, container: Object) -> Origin | None:
+    """Return the file of a ConfigMap that the container runs without arguments, by itself or with a shell."""
+    *shell, path = arguments(container) or [""]
+    has_only_a_shell = all(posixpath.basename(word) in SHELLS or word == "-c" for word in shell)
+    return _file(spec, container, path, "") if has_only_a_shell and re.fullmatch(r"/[\w./-]+", path) else None
+
+
+def _with_script(spec: Object, container: Object, config_maps: ConfigMaps) -> Object:
+    """Return the container with the text of its script file in its command, if that script may render a config file."""
+    origin = _script_file(spec, container)
+    text = (origin and _text_of(origin, config_maps)) or ""
+    first = arguments(container)[0] if text else ""
+    interpreter = _INTERPRETER.match(text)
+    shell = interpreter[1] if interpreter else first
+    starts_with_flags = ETCD_IN_SCRIPT.search(text) and not (CONFIG_FILE in text or config_file_in(container))
+    if posixpath.basename(shell) not in SHELLS or starts_with_flags:
+        return container
+    return container | {"command": [shell, "-c", re.sub(r"\$(?=[$(])|(?<=\$)\$", "$$", text)], "args": []}
+
+
+def _text_of(origin: Origin, config_maps: ConfigMaps) -> str | None:
+    return (config_maps.data(origin.config_map) or {}).get(origin.key)
 
 
 def _file(spec: Object, container: Object, path: str, pod: str) -> Origin | None:

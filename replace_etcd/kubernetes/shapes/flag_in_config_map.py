@@ -68,6 +68,9 @@ def find_flag_anywhere(spec: Object, container: str, config_maps: ConfigMaps, co
     started = as_started(spec, container, config_maps)
     part = container_in(started, container)
     entry: Object = next((each for each in part["env"] if each["name"] == VARIABLE), {})
+    origins = [each[ORIGIN] for each in part["env"] if each.get(ORIGIN)]
+    if in_script := next((each for each in origins if not each.config_map), None):
+        raise NotFound(f"the state is in {in_script}, which cannot be edited")
     if isinstance(origin := entry.get(ORIGIN), Origin) and entry["value"] not in STATES:
         wrong = f"{origin} has {entry['value']!r} as the initial cluster state"
         raise WrongConfigMap(wrong, origin.config_map)

@@ -10,7 +10,7 @@ from dataclasses import replace
 
 from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.ordinals import first_pod
-from replace_etcd.kubernetes.shapes.config_maps import ORIGIN, ConfigMaps, spec_as_started
+from replace_etcd.kubernetes.shapes.config_maps import ORIGIN, ConfigMaps, config_file_in, spec_as_started
 from replace_etcd.kubernetes.shapes.data_directory import locate_data, must_be_of_one_replica
 from replace_etcd.kubernetes.shapes.etcdctl_access import option_in_any_pod
 from replace_etcd.kubernetes.shapes.flag_in_config_map import find_flag_anywhere
@@ -102,12 +102,19 @@ def why_not_in_place(stateful_set: Object, name: str, config_maps: ConfigMaps) -
         return f"the data is in {data.volume}, which no other Pod can mount"
     if not accepts_learners(stateful_set, container) or has_start_scripts(container):
         return ""
+    if has_config_file(container):
+        path = config_file_in(container)
+        return (
+            f"the text of the config file {path} is neither in a ConfigMap nor in a script of the pod"
+            if path
+            else ""
+        )
     try:
         find_flag_anywhere(template["spec"], name, config_maps, "")
     except NotFound as error:
         words = " ".join(map(without_comments, arguments(container))).split()
         runs_etcd = not words or words[0].startswith("-") or "etcd" in map(posixpath.basename, words)
-        if not runs_etcd or has_config_file(container):
+        if not runs_etcd:
             return f"a Pod of ours could not set the state to existing: {error}"
     return ""
 

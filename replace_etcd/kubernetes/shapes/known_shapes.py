@@ -37,6 +37,9 @@ ENTRYPOINT = (
     RUN_ETCD,
     f"{SCRIPTS}/etcd/healthcheck.sh",
 )
+CONFIG_FILE_OF_SCRIPTS = "/opt/bitnami/etcd/conf/etcd.yaml"
+"""The scripts start etcd with this file if it exists."""
+VARIABLES_OF_SCRIPTS = ("ETCD_ON_K8S", "ETCD_DISASTER_RECOVERY", "ETCD_START_FROM_SNAPSHOT")
 REMOVAL_MARKER = "member_removal.log"
 """The preStop hook writes this file next to the data directory. The next start with data then deletes that data."""
 MEMBER_ID_FILE = "/member_id"

@@ -27,6 +27,13 @@ _LITERAL = re.compile(rf"(?P<head>{_GIVES})(?P<value>new|existing)(?![\w-])")
 _BY_NAME = re.compile(rf"{_GIVES}\$[({{]?(?P<name>\w+)")
 _COMMENT = re.compile(r"(?:^|(?<=\s))#.*", re.MULTILINE)
 _REFERENCE = re.compile(r"\$(?:\((\w+)\)|\{(\w+)\}|(\w+))")
+_PROGRAM = r"(?:[\w./-]*/)?etcd"
+ETCD_IN_SCRIPT = re.compile(
+    rf"(?P<before>(?:^|[;&|]|(?<!\\)\n|\b(?:exec|then|else|do)\s)\s*|\s(?={_PROGRAM}[\s\\]+--?config-file))"
+    rf"(?P<etcd>{_PROGRAM})(?=[\s;&]|$)(?!\s+--version)"
+)
+"""Where a shell script starts etcd."""
+SHELLS = ("sh", "bash", "ash", "dash")
 
 
 class NotFound(ValueError):
@@ -229,6 +236,17 @@ def expand(text: str, container: Object, pod: str, namespace: str) -> str:
 def arguments(container: Object) -> list[str]:
     """Return the command line of a container."""
     return [*(container.get("command") or []), *(container.get("args") or [])]
+
+
+def script_with_etcd(container: Object) -> tuple[str, int] | None:
+    """Return the field and the position of the shell script in the command line that starts etcd."""
+    has_shell = False
+    for field in ("command", "args"):
+        for position, word in enumerate(container.get(field) or []):
+            if has_shell and " " in word.strip() and ETCD_IN_SCRIPT.search(word):
+                return field, position
+            has_shell = has_shell or posixpath.basename(word) in SHELLS
+    return None
 
 
 def option(container: Object, name: str) -> str | None:

@@ -16,8 +16,6 @@ from replace_etcd.kubernetes.placement.resources import fits_quota_without
 from replace_etcd.kubernetes.placement.scheduling import labels_of
 from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
 from replace_etcd.kubernetes.pods.new_pod import new_pod
-from replace_etcd.kubernetes.shapes.flag_in_config_map import needs_copy
-from replace_etcd.kubernetes.shapes.hosted_etcd import has_config_file
 from replace_etcd.kubernetes.shapes.known_shapes import accepts_learners
 from replace_etcd.kubernetes.shapes.pod_template import nothing_to_edit
 from replace_etcd.models.data_volume import PodVolume
@@ -66,8 +64,6 @@ class PlannedInPlace(PlannedProcedure):
         return cls(product)
 
     def find_flag(self, manifest: Manifest, copy: str) -> Judged[FlagPlace]:
-        if has_config_file(manifest.etcd_container):  # the learner Pod needs an edited copy of that file
-            return objects.check_flag(manifest, self.joining, copy)
         evidence = "not edited: the new member starts in a Pod of ours, or its image adds it"
         return Judged(
             nothing_to_edit(manifest.pod_spec, manifest.container), [Check.ok(objects.FLAG, evidence)]
@@ -237,7 +233,6 @@ def _actions_on_same_volume(target: ReplacementTarget) -> list[Line]:
         actions.widening(target),
         f"check that {replica} still fails, then stop its pod ({target.pod_uid}), held by the finalizer {FINALIZER}",
         *(f"stop and hold pod {each.replica} ({each.pod_uid})" for each in others),
-        f"copy ConfigMap {target.flag.original}, with the flag existing" if needs_copy(target) else "",
         f"start pod {learner} from the pod template on {target.node}, with {target.data_volume}; its etcd waits",
         actions.removal(target),
         *(f"remove member {each.member_id} ({each.member_name})" for each in others if each.member_id),

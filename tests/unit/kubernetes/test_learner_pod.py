@@ -4,11 +4,10 @@ import subprocess
 
 import pytest
 
-from replace_etcd.kubernetes.pods.learner_pod import learner_pod, with_flag_copy
+from replace_etcd.kubernetes.pods.learner_pod import learner_pod
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.pods.utility_image import pod_labels
 from replace_etcd.kubernetes.pods.utility_pod import NEVER
-from replace_etcd.models.flag import FlagPlace
 from replace_etcd.settings import Settings
 from tests.support.script import TARGET, VOTERS
 from tests.support.stateful_sets import stateful_set
@@ -43,20 +42,6 @@ def test_etcd_gets_the_state_and_the_members_once_however_a_script_sets_them(tmp
     environment = {each["name"]: each.get("value", "") for each in etcd["env"]} | {"PATH": str(tmp_path)}
     said = subprocess.check_output(etcd["command"], env=environment, text=True, timeout=60)
     assert (said.count("existing"), said.count(LISTED), "new" in said, "a=b" in said) == (1, 1, False, False)
-
-
-def test_only_the_volume_of_the_config_file_gets_the_copy_although_claims_come_first():
-    made = stateful_set(command=["etcd"])
-    made["metadata"]["uid"] = "uid"
-    made["spec"]["volumeClaimTemplates"] = [{"metadata": {"name": "data"}}]
-    volumes = [{"name": name, "configMap": {"name": name}} for name in ("scripts", "options")]
-    made["spec"]["template"]["spec"]["volumes"] = volumes
-    pointer = "/spec/template/spec/volumes/1/configMap/name#etcd.yaml"
-    target = TARGET.model_copy(
-        update={"flag": FlagPlace(pointer=pointer, original="options", existing="copy")}
-    )
-    mounted = with_flag_copy(made, target)["spec"]["volumes"]
-    assert [each.get("configMap", {}).get("name") for each in mounted] == [None, "scripts", "copy"]
 
 
 def test_a_state_from_a_secret_is_replaced():
