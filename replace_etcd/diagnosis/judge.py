@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Hashable, Mapping
 
 from replace_etcd.cluster import Object
-from replace_etcd.diagnosis import membership, unfinished
+from replace_etcd.diagnosis import membership, scaled_up, unfinished
 from replace_etcd.diagnosis.alarms import Statuses, way_to_end_corrupt_alarm, way_to_free_space
 from replace_etcd.diagnosis.doubts import doubts_about
 from replace_etcd.diagnosis.expiry import expired_certificates
@@ -67,8 +67,16 @@ def diagnose(observed: Observation) -> EtcdDiagnosis:
         return _by_root_cause(found, findings, *explained)
     if found.cure is Cure.RESTORE and observed.claims_without_replica:
         text, way_out = membership.way_to_scale_back(observed)
-        summary = f"{found.summary} {text}. That data may be newer, so a restore could lose writes."
-        return EtcdDiagnosis(cure=Cure.REPAIR, summary=summary, failed=found.failed, way_out=way_out)
+        own = [each for each in found.failed if findings[each.pod].is_own_cause]
+        loss = "etcd has no quorum without those members. Their data may be newer, so a restore could lose writes."
+        summary = " ".join([f"StatefulSet {text}.", *_sentences(own), loss])
+        return EtcdDiagnosis(
+            cure=Cure.REPAIR,
+            summary=summary,
+            failed=found.failed,
+            way_out=way_out,
+            root_cause=RootCause.SCALED_DOWN,
+        )
     lost = [member for member in found.failed if member.cause in WITHOUT_DATA]
     can_have_quorum = observed.voters - len(lost) >= observed.quorum
     if can_have_quorum and (expired := expired_certificates(observed)):
@@ -77,6 +85,10 @@ def diagnose(observed: Observation) -> EtcdDiagnosis:
     if found.cure is Cure.RESTORE and all(map(has_no_history, observed.members)):
         sentences = [NEVER_FORMED, *_sentences(found.failed)]
         return _repair(Problem.NEVER_FORMED, sentences, way_to_form(observed, found.failed), found.failed)
+    if (not explained or explained[0] is RootCause.HELD_BACK) and (
+        scale_up := scaled_up.scale_up_of(observed)
+    ):
+        return scaled_up.explain(observed, scale_up, found)
     return _by_root_cause(found, findings, *explained) if explained else found
 
 

@@ -5,20 +5,27 @@ whole member list: it has a quorum and serves every acknowledged write. To call 
 a restore, which loses writes.
 """
 
+import re
 from collections.abc import Mapping
+from urllib.parse import urlsplit
 
 from replace_etcd.cluster import Object
-from replace_etcd.diagnosis.restarts import in_pod
+from replace_etcd.diagnosis.restarts import has_pre_stop_hook, in_pod, one_at_a_time, why_not_deleted
 from replace_etcd.etcd.etcdctl import NOBODY, MemberStatus, belongs_to
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.kubectl_commands import kubectl
+from replace_etcd.kubernetes.ordinals import first_ordinal, ordinal_of
+from replace_etcd.kubernetes.shapes.config_maps import spec_as_started
+from replace_etcd.kubernetes.shapes.etcdctl_access import LOOPBACK
 from replace_etcd.kubernetes.shapes.known_shapes import accepts_learners
+from replace_etcd.kubernetes.shapes.pod_template import container_in, option
 from replace_etcd.models.commands import ours
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis, Problem
 from replace_etcd.models.plan import Member
 from replace_etcd.models.way_out import RESOLVE_RETRY, START_AGAIN, Sentence, WayOut
 from replace_etcd.observation.value import Observation
 
+DEFAULT_PEER_URL = "http://localhost:2380"
 WHICH_DATA = (
     "restore nothing. If the remaining members were started anew or with --force-new-cluster, first make sure that"
     " they have the right data"
@@ -89,7 +96,8 @@ def way_to_scale_back(observed: Observation) -> tuple[str, WayOut]:
     """Return the evidence of a scale-down below the membership, and its remedy."""
     namespace, replicas, claims = observed.namespace, len(observed.members), observed.claims_without_replica
     evidence = f"{namespace}/{observed.name} was scaled down to {replicas}: no pod uses the data in"
-    scale = kubectl(namespace, "scale", "statefulset", observed.name, f"--replicas={replicas + len(claims)}")
+    size = max(ordinal_of(pod) for pod in claims) - first_ordinal(observed.stateful_set) + 1
+    scale = kubectl(namespace, "scale", "statefulset", observed.name, f"--replicas={size}")
     way_out = WayOut.of("scale it back, which restarts no pod", scale)
     return f"{evidence} {', '.join(claims.values())}", way_out
 
@@ -105,6 +113,8 @@ def after_pods_left(observed: Observation) -> tuple[str, WayOut]:
     evidence = (
         f"{named}: no pod of StatefulSet {observed.name} ({len(observed.members)} replicas) runs this member"
     )
+    if all(re.fullmatch(rf"{observed.name}-\d+", each.name) for each in members):
+        evidence = f"the StatefulSet was scaled down, but etcd still lists {evidence}"
     if any(belongs_to(member, pod) for member in members for pod in observed.claims_without_replica):
         return evidence, way_to_scale_back(observed)[1]
     return evidence, way_to_remove(observed, members)
@@ -127,6 +137,34 @@ def way_to_remove(
     commands = [in_pod(observed, pod, each, seconds=8) for each in removals]
     way_out = WayOut.of(sentence or f"remove it, then {START_AGAIN}", *commands, afterwards=afterwards)
     return way_out if sentence else way_out.with_hold(sentence=f"remove it, then {RESOLVE_RETRY}")
+
+
+def way_to_be_reachable(observed: Observation, listed: list[Member]) -> WayOut | None:
+    """Return what the only member needs before another can join, if it has kept etcd's default peer URL, localhost."""
+    if len(listed) != 1 or not all(map(_is_loopback, listed[0].peer_urls)) or not observed.etcdctl:
+        return None
+    pod = next((pod for pod, each in observed.statuses.items() if each.member_id == listed[0].id), None)
+    urls = peer_urls_of(observed, pod, listed[0].name, []) if pod else []
+    if pod is None or not urls or any(map(_is_loopback, urls)):
+        return None
+    member, running = observed.member(pod), observed.pods[pod]
+    update = in_pod(
+        observed, pod, ["member", "update", listed[0].id, f"--peer-urls={','.join(urls)}"], seconds=8
+    )
+    sentence = f"first give {pod} a peer URL that other pods reach, instead of {listed[0].peer_urls[0]}"
+    etcd = container_in(
+        spec_as_started(running, member.container, observed.config_maps, pod), member.container
+    )
+    listens = (option(etcd, "listen-peer-urls") or DEFAULT_PEER_URL).split(",")
+    if not all(map(_is_loopback, listens)) or why_not_deleted(member) or has_pre_stop_hook(running):
+        return WayOut.of(sentence, update)
+    return WayOut.of(
+        f"{sentence}, and restart the pod so that it listens there", update, one_at_a_time(observed, [pod])
+    )
+
+
+def _is_loopback(url: str) -> bool:
+    return urlsplit(url).hostname in LOOPBACK
 
 
 def peer_urls_of(observed: Observation, pod: str, name: str, listed: list[Member]) -> list[str]:

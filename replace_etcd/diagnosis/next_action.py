@@ -107,7 +107,7 @@ def next_action(  # noqa: PLR0911
             if observed.claims_without_replica
             else stopped
         )
-    if diagnosis.root_cause and way_out:
+    if diagnosis.root_cause not in (None, RootCause.SCALED_UP) and way_out:
         is_decision = diagnosis.root_cause is RootCause.OTHER_LEADER and not way_out.commands
         return ActionKind.DECIDE if is_decision else ActionKind.REPAIR, way_out
     go_on = continuation(observed)
@@ -121,9 +121,8 @@ def next_action(  # noqa: PLR0911
         by_learner = procedure.runs_learner_pod and runs_learners(observed)
         return _replacement(observed, diagnosis, which, obstacle, by_learner)
     if diagnosis.problem is Problem.MEMBERS_LEFT and way_out:
-        return ActionKind.ADD_MEMBERS, advise(
-            way_out.sentence_parts, *(way_out.typed_commands or [ours("plan", **which)])
-        )
+        by_plan = advise(way_out.sentence_parts, ours("plan", **which))
+        return ActionKind.ADD_MEMBERS, way_out if way_out.commands else by_plan
     if way_out:
         return _remedy(observed, diagnosis, way_out)
     if diagnosis.cure is Cure.NONE_NEEDED and diagnosis.doubts:

@@ -101,6 +101,8 @@ class RootCause(StrEnum):
     """etcd has another password for root than the Secret."""
     SCALED_UP = "scaled_up"
     """The StatefulSet has more replicas, and nobody has added their members."""
+    SCALED_DOWN = "scaled_down"
+    """The StatefulSet has too few replicas for a quorum, because nobody has removed the members of the others."""
     PROBE_DURING_ALARM = "probe_during_alarm"
     UNPUBLISHED_NAMES = "unpublished_names"
     """The headless Service does not give the pods their names."""

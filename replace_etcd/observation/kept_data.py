@@ -4,7 +4,6 @@ Only the volume outlasts a run's record and Events, and `diagnose` creates no Po
 its built-in commands. Many images have nothing but etcd's programs, whose errors still tell whether one path exists.
 """
 
-import hashlib
 import posixpath
 import re
 from collections.abc import Awaitable, Callable
@@ -12,7 +11,8 @@ from dataclasses import dataclass, field
 
 from replace_etcd.cluster import CommandResult
 from replace_etcd.errors import OutcomeUnknown, ReplacementError
-from replace_etcd.etcd.etcdctl import belongs_to, hexadecimal
+from replace_etcd.etcd.etcdctl import belongs_to
+from replace_etcd.etcd.first_ids import DEFAULT_TOKEN, first_member_id
 from replace_etcd.kubernetes.pods.wipe import HISTORY, LAST_HISTORY, OLD_DATA, compact
 from replace_etcd.kubernetes.shapes.config_maps import spec_as_started
 from replace_etcd.kubernetes.shapes.data_directory import data_directory_in_container, locate_data
@@ -24,7 +24,6 @@ from replace_etcd.toolbox import Toolbox
 
 RECOVERY = ".replace-etcd-recovery-"
 NO_SHELL = "the image has no shell to list the volume"
-DEFAULT_TOKEN = "etcd-cluster"  # noqa: S105
 # $1 the directory beside the data
 LIST = compact(
     rf"""
@@ -133,5 +132,4 @@ def _first_id(observed: Observation, member: MemberEvidence) -> str:
     listed = (each.peer_urls for each in observed.majority.members or [] if belongs_to(each, member.name))
     urls = next(listed, observed.option_of(member.name, "initial-advertise-peer-urls").split(","))
     token = observed.option_of(member.name, "initial-cluster-token") or DEFAULT_TOKEN
-    digest = hashlib.sha1("".join([*sorted(urls), token]).encode(), usedforsecurity=False).digest()
-    return hexadecimal(int.from_bytes(digest[:8]))
+    return first_member_id(urls, token)

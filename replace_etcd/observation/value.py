@@ -28,6 +28,7 @@ from replace_etcd.models.way_out import WayOut
 from replace_etcd.runtime.certificates import Certificate
 
 STATUS = "the status of a member"
+_LOOKED_UP = re.compile(r"dial tcp: lookup ([\w-]+)\.")
 T = TypeVar("T")
 
 
@@ -361,10 +362,16 @@ class Observation:
 
     @property
     def claims_without_replica(self) -> dict[str, str]:
-        """By pod, the claims of former replicas, unless `--initial-cluster` lists the members without that pod."""
+        """By pod, the claims of former replicas, unless `--initial-cluster` lists the members without that pod.
+
+        An upgrade to fewer replicas also shortens that flag. A member without a leader then still looks for the pod.
+        """
         entries = (option(self.container, "initial-cluster") or "").split(",") if self.former else []
         is_computed = not all("=" in entry and "$" not in entry.partition("=")[0] for entry in entries)
         stated = {word for entry in entries for word in re.findall(r"^[^=]+|(?<=//)[^.:]+", entry)}
+        if not self.following:
+            logs = [each.logs.recent if each.is_running else each.logs.current for each in self.members]
+            stated |= {*_LOOKED_UP.findall("".join(logs))}
         return {
             each.name: each.claims[0]["metadata"]["name"]
             for each in self.former

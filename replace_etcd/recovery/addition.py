@@ -5,6 +5,7 @@ from dataclasses import replace
 from replace_etcd.cluster import NODE, Object
 from replace_etcd.diagnosis import membership
 from replace_etcd.diagnosis.etcd_start import check_etcd_start
+from replace_etcd.diagnosis.scaled_up import scale_up_of
 from replace_etcd.errors import Forbidden, PreconditionFailed
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.etcdctl import LEARNERS_SINCE, belongs_to, is_address, joins_as_learner, version_tuple
@@ -39,11 +40,7 @@ def addition_of(target: RecoveryTarget) -> Addition:
 
 async def plan_addition(tools: Toolbox, observed: Observation, request: RecoveryRequest) -> Addition | None:
     """Return the members to add, if the others have a quorum and the request asks for no other data."""
-    # Pods that have lost their members and their data can form an empty cluster, which outnumbers the voters.
-    with_data = [each for each in observed.members if each.status and each.status.revision > EMPTY_REVISION]
-    if with_data:
-        members = [each if each in with_data else replace(each, answer=None) for each in observed.members]
-        observed = replace(observed, members=members)
+    observed = _without_new_clusters(observed, request.source)
     following = observed.following
     voters = [pod for pod, status in following.items() if not status.learner]
     asks_for_other_data = request.from_snapshot or request.source not in (None, *voters)
@@ -63,6 +60,17 @@ async def plan_addition(tools: Toolbox, observed: Observation, request: Recovery
         command=observed.container.get("command") or [],
         trusts_voters=request.source is not None,
     )
+
+
+def _without_new_clusters(observed: Observation, source: str | None) -> Observation:
+    """Pods without members can form a cluster that outnumbers the voters. Ignore it if it is empty, or is given up."""
+    staying = {pod for pod, status in observed.statuses.items() if status.revision > EMPTY_REVISION}
+    if (scale_up := scale_up_of(observed)) and source in scale_up.original:
+        staying -= scale_up.second.keys()
+    if not staying:
+        return observed
+    members = [each if each.name in staying else replace(each, answer=None) for each in observed.members]
+    return replace(observed, members=members)
 
 
 def with_comparison(candidate: Candidate, comparison: Comparison) -> Candidate:
@@ -118,6 +126,9 @@ async def check_learners(
         checks.append(
             Check.refuse("every member has a pod", evidence, membership.way_to_remove(observed, strangers))
         )
+    if first := membership.way_to_be_reachable(observed, health.members or []):
+        evidence = f"no learner could reach {addition.voters[0]}, whose peer URL is a loopback address"
+        checks.append(Check.refuse("peer URL", evidence, first.then_start_again()))
     for member in map(target.member, addition.departed):
         listed = health.members or []
         url = member.peer_url or ",".join(membership.peer_urls_of(observed, member.pod, member.name, listed))

@@ -42,6 +42,7 @@ _OPTIONS = re.compile(r"(?<!\S)--?[a-z][\w-]*(?:=\S*|\s+(?!-)\S+)?")
 _SECURITY = {"client-transport-security": "", "peer-transport-security": "peer-"}
 _OF_METADATA = re.compile(r"metadata\.(annotations|labels)\['(.+)'\]")
 _POD_NAME_LABEL = "statefulset.kubernetes.io/pod-name"
+_ANY_POD = "any-pod-0"
 _NAMES_OF_ALL = "ETCD_INITIAL_CLUSTER"
 _OF_ETCD = re.compile(r"ETCD_(NAME|DATA_DIR|WAL_DIR|(INITIAL|LISTEN|ADVERTISE)_\w+|\w*CERT_FILE)")
 _PLACEHOLDER = re.compile(r"[A-Z]{3}|__|[{%@<]")
@@ -220,7 +221,7 @@ def _with_variables(container: Object, index: int, config_maps: ConfigMaps) -> O
 
 def _with_config_file(spec: Object, container: Object, config_maps: ConfigMaps, pod: str) -> Object:
     """Replace all options with those of the config file, unless there is none, or its text is not known."""
-    of_pod = pod or config_maps.first_pod
+    of_pod = pod or config_maps.first_pod or _ANY_POD
     found = _config_file(spec, _with_script(spec, container, config_maps), config_maps, of_pod)
     if found is None:
         return container
@@ -238,7 +239,7 @@ def _with_config_file(spec: Object, container: Object, config_maps: ConfigMaps, 
         for name, value in in_file.items()
     ]
     words: Object = {
-        part: [_OPTIONS.sub("", word) for word in container[part]]
+        part: [_EXPORTED.sub("", _OPTIONS.sub("", word)) for word in container[part]]
         for part in ("command", "args")
         if part in container
     }

@@ -51,7 +51,7 @@ def read_etcd(stateful_set: Object, config_maps: ConfigMaps | None = None) -> Ho
     in_template = _etcd_container(stateful_set["spec"]["template"]["spec"]["containers"])
     if in_template is None:
         return None
-    config_maps = config_maps or ConfigMaps()
+    config_maps = config_maps or ConfigMaps(namespace=stateful_set["metadata"]["namespace"])
     as_written, template = stateful_set, stateful_set["spec"]["template"]
     spec = spec_as_started(template, in_template["name"], config_maps)
     stateful_set = {**as_written, "spec": {**as_written["spec"], "template": {**template, "spec": spec}}}

@@ -1,0 +1,211 @@
+"""Recognises a StatefulSet that was scaled up although nobody added the members to etcd. No I/O.
+
+The new pods look like members that were removed. If they are a majority and have the state `new`, they form a second,
+empty cluster, which looks like the real one. But a cluster's ID is a hash of its first members, and so shows who
+founded that cluster.
+"""
+
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from itertools import takewhile
+
+from replace_etcd.diagnosis.membership import pods_without_vote, recovery_adds_members, way_to_be_reachable
+from replace_etcd.diagnosis.pod import Finding, why_not_started
+from replace_etcd.diagnosis.process import why_silent
+from replace_etcd.diagnosis.repairs import by_recovery, joined, way_to_repair
+from replace_etcd.etcd.etcdctl import NOBODY, MemberStatus, belongs_to
+from replace_etcd.etcd.first_ids import DEFAULT_TOKEN, first_cluster_id, first_member_id
+from replace_etcd.etcd.health import largest_group_with_leader
+from replace_etcd.etcd.histories import EMPTY_REVISION
+from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
+from replace_etcd.kubernetes.shapes.pod_template import container_in, option
+from replace_etcd.models.commands import ours
+from replace_etcd.models.discovery import JoinMethod
+from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis, Problem, RootCause
+from replace_etcd.models.plan import Member
+from replace_etcd.models.way_out import WayOut
+from replace_etcd.observation.value import MemberEvidence, Observation
+
+NEVER_ADDED = Finding(Cause.REMOVED, "is a new replica, and was never a member")
+
+
+@dataclass(frozen=True)
+class ScaleUp:
+    """The pods from before and after a scale-up."""
+
+    original: Mapping[str, MemberStatus]
+    """The members of the original cluster that follow its leader, by pod."""
+    added: list[str]
+    second: Mapping[str, MemberStatus] = field(default_factory=dict)
+    """The new pods that serve a cluster of their own."""
+
+    @property
+    def second_has_writes(self) -> bool:
+        """Whether clients have written to the second cluster, so that a person has to give those writes up."""
+        return _has_data(self.second)
+
+
+def scale_up_of(observed: Observation) -> ScaleUp | None:
+    """Return the scale-up that the members show; None if nothing proves one."""
+    listed = observed.majority.members or []
+    is_listed = {each.member_id for each in observed.following.values()} <= {each.id for each in listed}
+    if not (observed.following and is_listed and observed.has_majority) or observed.unfinished_replacement:
+        return None
+    return _with_second_cluster(observed, listed) or _without_members(observed, listed)
+
+
+def explain(observed: Observation, scale_up: ScaleUp, found: EtcdDiagnosis) -> EtcdDiagnosis:
+    """Return the diagnosis with the scale-up as its cause. What else has failed is cured first, as `found` says."""
+    size = len(observed.members)
+    cause = (
+        f"StatefulSet {observed.name} was scaled up from {size - len(scale_up.added)} to {size} replicas, but nobody"
+        f" added {' and '.join(scale_up.added)} to etcd's members."
+    )
+    describe = _of_second_cluster if scale_up.second else _of_missing_members
+    found = describe(observed, scale_up, found)
+    return found.model_copy(update={"summary": f"{cause} {found.summary}", "root_cause": RootCause.SCALED_UP})
+
+
+def way_to_add(observed: Observation) -> WayOut:
+    """Return the remedy if the new pods have no data."""
+    addition = by_recovery(observed, "add the new members as learners, one at a time; nothing is restored")
+    first = way_to_be_reachable(observed, observed.majority.members or [])
+    return joined([first, addition]) if first else addition
+
+
+def way_to_keep_original(observed: Observation, scale_up: ScaleUp) -> WayOut:
+    """Return the remedy if clients have written to the second cluster. Only that for the original data is pasted."""
+    etcd = {"user_cluster": observed.namespace, "stateful_set": observed.name}
+    original, second = min(scale_up.original), min(scale_up.second)
+    return WayOut.of(
+        f"keep the original data of {original}, and add the new pods to its cluster; nothing is restored. What"
+        " clients have written to the second cluster is set aside on its volumes",
+        ours("recover", **etcd, source=original),
+        afterwards=[
+            "then restart the clients, which may have seen the second cluster. Only if you need the second"
+            " cluster's data instead of the original data: ",
+            ours("start", **etcd, source=second),
+        ],
+    )
+
+
+def _of_missing_members(observed: Observation, scale_up: ScaleUp, found: EtcdDiagnosis) -> EtcdDiagnosis:
+    obstacles = {
+        pod: each for pod in scale_up.added if (each := _obstacle_of(observed, observed.member(pod)))
+    }
+    findings = {pod: obstacles.get(pod, NEVER_ADDED) for pod in scale_up.added}
+    others = [each for each in found.failed if each.pod not in findings]
+    new = [MemberDiagnosis(pod=pod, cause=each.cause, finding=each.text) for pod, each in findings.items()]
+    sentences = [f"{each}." for each in (*others, *new) if each.pod in obstacles or each in others]
+    sentences.append(f"etcd has its quorum and its data in {' and '.join(scale_up.original)}.")
+    has_own_problem = found.problem not in (None, Problem.MEMBERS_LEFT)
+    summary = found.summary if has_own_problem else " ".join(sentences)
+    found = found.model_copy(update={"failed": [*others, *new], "summary": summary})
+    if others or has_own_problem:
+        return found
+    if obstacles:
+        cure = next(iter(obstacles.values())).cause.cure
+        return found.model_copy(
+            update={"cure": cure, "problem": None, "way_out": way_to_repair(observed, obstacles)}
+        )
+    have_all_answered = pods_without_vote(observed, scale_up.original, observed.majority.members or [])
+    if not (have_all_answered and recovery_adds_members(observed.stateful_set, observed.container)):
+        return found
+    return found.model_copy(
+        update={"cure": Cure.REPAIR, "problem": Problem.MEMBERS_LEFT, "way_out": way_to_add(observed)}
+    )
+
+
+def _of_second_cluster(observed: Observation, scale_up: ScaleUp, found: EtcdDiagnosis) -> EtcdDiagnosis:
+    """The members' findings stay relative to the majority, as a replacement needs them if a person chooses its data."""
+    compared = observed.member(min(scale_up.original)).compared
+    sides = f" Compare {compared.own} with {compared.majority}." if compared and compared.own else ""
+    writes = "Clients have written to it" if scale_up.second_has_writes else "Nothing was written to it yet"
+    summary = (
+        f"The new pods have formed a second, empty cluster, and a client may reach either cluster. {writes}."
+        f" The original data is in {' and '.join(scale_up.original)}.{sides}"
+    )
+    if not recovery_adds_members(observed.stateful_set, observed.container):
+        return found.model_copy(update={"summary": summary})
+    way_out = way_to_keep_original(observed, scale_up) if scale_up.second_has_writes else way_to_add(observed)
+    return found.model_copy(update={"summary": summary, "way_out": way_out, "problem": Problem.MEMBERS_LEFT})
+
+
+def _obstacle_of(observed: Observation, member: MemberEvidence) -> Finding | None:
+    """Adding the member does not help a pod that Kubernetes cannot start, and an image may be about to add it."""
+    if member.pod is None and not member.events:  # OrderedReady holds it back
+        return None
+    if (finding := why_not_started(member)) or not _adds_itself(observed):
+        return finding
+    finding = why_silent(member, observed.now)
+    return finding if finding.cause.cure is Cure.WAIT else None
+
+
+def _adds_itself(observed: Observation) -> bool:
+    etcd = read_etcd(observed.stateful_set, observed.config_maps)
+    return etcd is not None and etcd.join_method is JoinMethod.IMAGE
+
+
+def _with_second_cluster(observed: Observation, listed: list[Member]) -> ScaleUp | None:
+    """The majority is new if the first pods have never served in it, and lead a cluster that has data."""
+    second = observed.following
+    original = largest_group_with_leader(
+        {pod: each for pod, each in observed.statuses.items() if pod not in second}
+    )
+    pods = [each.name for each in observed.members]
+    old = [*takewhile(lambda pod: pod not in second, pods)]
+    never_served = [each for each in listed if not each.client_urls]
+    if (
+        not _has_data(original)
+        or not original.keys() <= {*old}
+        or _cluster_of(original) == _cluster_of(second)
+    ):
+        return None
+    if not all(any(belongs_to(each, pod) for each in never_served) for pod in original):
+        return None
+    last = max(map(pods.index, original))
+    return ScaleUp(original, pods[last + 1 :], second)
+
+
+def _without_members(observed: Observation, listed: list[Member]) -> ScaleUp | None:
+    def has_no_member(member: MemberEvidence) -> bool:
+        has_leader = member.status is not None and member.status.leader_id != NOBODY
+        return not has_leader and not any(belongs_to(each, member.name) for each in listed)
+
+    new = [*takewhile(has_no_member, reversed(observed.members))][::-1]
+    old = observed.members[: len(observed.members) - len(new)]
+    if not new or len(listed) > len(old) or any(_logs_its_removal(each, observed) for each in new):
+        return None
+    is_proved = _are_the_founders(observed, listed) or _has_started_without(observed, new)
+    return ScaleUp(observed.following, [each.name for each in new]) if is_proved else None
+
+
+def _logs_its_removal(member: MemberEvidence, observed: Observation) -> bool:
+    return not why_not_started(member) and why_silent(member, observed.now).cause is Cause.REMOVED
+
+
+def _are_the_founders(observed: Observation, listed: list[Member]) -> bool:
+    """Whether no other pods than those of the listed members have founded the cluster, even if some were replaced."""
+    cluster = _cluster_of(observed.following)
+    token = observed.option_of(min(observed.following), "initial-cluster-token") or DEFAULT_TOKEN
+    as_founders = [first_member_id(each.peer_urls, token) for each in listed]
+    return cluster in (first_cluster_id(each.id for each in listed), first_cluster_id(as_founders))
+
+
+def _has_started_without(observed: Observation, new: list[MemberEvidence]) -> bool:
+    """Whether a member runs with an `--initial-cluster` that names its own pod, and none of the new pods."""
+    for name in observed.following:
+        etcd = container_in(observed.pods[name]["spec"], observed.member(name).container)
+        stated = {*re.split(r"[,=/.:]", option(etcd, "initial-cluster") or "")}
+        if name in stated and stated.isdisjoint(each.name for each in new):
+            return True
+    return False
+
+
+def _cluster_of(group: Mapping[str, MemberStatus]) -> str:
+    return next(iter(group.values())).cluster_id
+
+
+def _has_data(group: Mapping[str, MemberStatus]) -> bool:
+    return any(each.revision > EMPTY_REVISION for each in group.values())
