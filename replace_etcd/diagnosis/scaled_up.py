@@ -162,7 +162,8 @@ def _with_second_cluster(observed: Observation, listed: list[Member]) -> ScaleUp
         or _cluster_of(original) == _cluster_of(second)
     ):
         return None
-    if not all(any(belongs_to(each, pod) for each in never_served) for pod in original):
+    absent = {pod for pod in pods if any(belongs_to(each, pod) for each in never_served)}
+    if not original.keys() <= absent or absent & second.keys():
         return None
     last = max(map(pods.index, original))
     return ScaleUp(original, pods[last + 1 :], second)

@@ -72,6 +72,14 @@ async def test_four_of_five_and_a_learner_of_an_earlier_try(tmp_path):
         assert await undisturbed(product, PODS[3]) == before
 
 
+@pytest.mark.parametrize("shape", ["config-file", "rendered-config-file"])
+async def test_each_learner_gets_the_present_members_in_spite_of_a_config_file(tmp_path, shape):
+    async with lab(tmp_path, shapes=(shape,)) as product:
+        await product.lab.start_traffic()
+        await leave(product, PODS[0], PODS[2], PODS[1])
+        await all_vote(product, await recover(product, "kube-etcd"))
+
+
 async def test_a_wiped_member_that_is_a_cluster_of_its_own_is_not_taken_for_the_members_left(tmp_path):
     async with lab(tmp_path, pod_management="Parallel", shapes=("on-delete",)) as product:
         for _ in range(30):

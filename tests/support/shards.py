@@ -4,7 +4,13 @@ The tests on real nodes run one after another, and mostly wait. So a shard has o
 """
 
 SHARDS = {
-    1: ("nodes/test_recovery.py", "e2e/test_recovery", "e2e/test_restore", "e2e/test_members_left"),
+    1: (
+        "nodes/test_recovery.py",
+        "e2e/test_recovery",
+        "e2e/test_restore",
+        "e2e/test_members_left",
+        "e2e/test_scaled_up",
+    ),
     2: (
         *("nodes/test_recovery.py::test_two_destroyed", "nodes/test_members_left"),
         *("attacks/test_etcd", "attacks/test_late", "attacks/test_nodes", "attacks/test_resume"),

@@ -85,6 +85,9 @@ VARIANTS = (
         ),
         kubernetes="simulated",
     ),
+    Variant(
+        "ci", "kube-etcd-1", "Parallel", ("rendered-config-file",), {"corrupt-db": IN_PLACE}, "", "simulated"
+    ),
     Variant("all", "kube-etcd-2", "OrderedReady", MANY_SHAPES, {"wipe": IN_PLACE}, "3.4", "simulated"),
     Variant("all", "kube-etcd-1", "Parallel", (), {"corrupt-db": KEEP}, kubernetes="simulated"),
 )

@@ -1,11 +1,13 @@
 """Volumes of members that a scale-down has left without a pod come before any restore."""
 
+from dataclasses import replace
+
 import pytest
 
 from replace_etcd.diagnosis.judge import diagnose
-from replace_etcd.models.etcd_diagnosis import Cure
-from replace_etcd.observation.value import MemberEvidence, Observation
-from tests.unit.diagnosis.examples import DAMAGED, NOW, STATEFUL_SET, answering, crashed
+from replace_etcd.models.etcd_diagnosis import Cure, RootCause
+from replace_etcd.observation.value import Logs, MemberEvidence, Observation
+from tests.unit.diagnosis.examples import DAMAGED, NOW, STATEFUL_SET, answering, crashed, line
 
 CLAIMS = {"etcd-1": "data-etcd-1", "etcd-2": "data-etcd-2"}
 FORMER = [
@@ -38,3 +40,15 @@ def test_a_claim_counts_unless_the_flags_show_that_its_member_is_gone(initial_cl
     assert (
         list(Observation(OF_ONE, [], NOW, container=container, former=FORMER).claims_without_replica) == pods
     )
+
+
+@pytest.mark.parametrize(("looks_for_peer", "cause"), [(True, RootCause.SCALED_DOWN), (False, None)])
+def test_a_member_that_looks_for_a_former_pod_shows_the_scale_down_in_spite_of_its_flags(
+    looks_for_peer, cause
+):
+    log = line("warn", "prober detected unhealthy status", "dial tcp: lookup etcd-2.etcd: no such host")
+    member = replace(answering(0, leader_id="0"), logs=Logs(log, recent=log * looks_for_peer))
+    container = {"name": "etcd", "args": ["--initial-cluster=etcd-0=https://etcd-0.etcd:2380"]}
+    diagnosis = diagnose(Observation(OF_ONE, [member], NOW, container=container, former=FORMER))
+    scales_back = "kubectl -n tenant scale statefulset etcd --replicas=3" in diagnosis.way_out.commands
+    assert (diagnosis.root_cause, scales_back) == (cause, looks_for_peer)

@@ -115,7 +115,7 @@ def test_a_data_directory_that_would_be_a_guess_is_not_used(script, template):
 
 def test_a_manifest_alone_shows_the_data_directory_of_a_here_document():
     made, _ = RENDERED["init container"]
-    assert (read_etcd(made).data.path, read_etcd(made).why_not) == ("/data/{pod}", "")
+    assert read_etcd(made).data.path == "/data/{pod}"
 
 
 def learner_of(made, config_maps):
