@@ -39,10 +39,10 @@ async def delete_workloads(client: KubeClient) -> None:
     await _delete_all(client, path_of("persistentvolumes"))
 
 
-async def empty_namespace(client: KubeClient, name: str) -> None:
-    """Delete every object of one namespace, in spite of finalizers; its volumes stay."""
+async def stop_namespace(client: KubeClient, name: str) -> None:
+    """Delete the workloads, the Services and the claims of one namespace, in spite of finalizers."""
     namespace = await client.get("namespaces", name)
-    await _empty(client, namespace["metadata"], await _namespaced_collections(client))
+    await _empty(client, namespace["metadata"], [path_of(SERVICES, "", name)])
 
 
 async def _namespaced_collections(client: KubeClient) -> list[str]:

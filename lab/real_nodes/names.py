@@ -21,17 +21,22 @@ class ClusterNames:
 
     def addresses(self, name: str, _asker: str) -> list[str] | None:
         """The addresses of a Service, or of one pod behind a headless Service."""
-        return [address for known, address, _ in self._records() if known == name] or None
+        return [address for known, address, _ in self._records(name) if known == name] or None
 
     def names(self, reverse_name: str, _asker: str) -> list[str] | None:
         """Answer a reverse lookup; etcd uses the names to verify a peer's wildcard certificate."""
         wanted = address_of_reverse_name(reverse_name)
         return [name for name, address, own in self._records() if own and address == wanted] or None
 
-    def _records(self) -> Iterator[tuple[str, str, bool]]:
-        """Yield each record as its name, its address, and whether the name belongs to this address alone."""
+    def _records(self, asked: str = "") -> Iterator[tuple[str, str, bool]]:
+        """Yield each record as its name, its address, and whether the name belongs to this address alone.
+
+        Only the Service of the `asked` name is read, because etcd asks for a missing peer many times a second.
+        """
         for (namespace, name), service in self._services.items():
             domain = f"{name}.{namespace}.svc.{CLUSTER_DOMAIN}"
+            if asked and not asked.endswith(domain):
+                continue
             address = service["spec"].get("clusterIP")
             if address == "None":
                 for hostname, each in self._endpoints(namespace, name):

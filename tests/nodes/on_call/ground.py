@@ -19,15 +19,16 @@ SLOW_ETCD = f'#!/bin/sh\n[ ! -e {MOUNT}/{SLOW} ] || sleep 10\nexec /opt/etcd/etc
 
 
 def releases():
-    """The folder of each version of etcd, oldest first."""
-    return {folder.name: folder for folder in etcd_assets()} or {"3.5.1": etcd_folder()}
+    """The folder of each version of etcd, oldest first. 3.4 has no serializable probe."""
+    folders = [folder for folder in etcd_assets() if not folder.name.startswith("3.4.")]
+    return {folder.name: folder for folder in folders} or {"3.5.1": etcd_folder()}
 
 
 class Ground:
-    def __init__(self, backend, directory):
+    def __init__(self, backend, kube, directory):
         self.backend = backend
         self.lab = backend.lab
-        self.kube = backend.kube
+        self.kube = kube
         self.directory = directory
         self._free_nodes = asyncio.Queue()
         self._publishing = asyncio.Lock()

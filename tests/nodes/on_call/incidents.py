@@ -195,13 +195,13 @@ async def image_has_moved(scene):
     return Truth({Cause.IMAGE}, spoilt={victim} if site.installation.scripts == "hook" else set())
 
 
-async def fill(scene, *, is_one_key):
+async def fill(scene, *, overwrites):
     """Old revisions or live keys fill the quota; a liveness probe on /health then kills every member.
 
     apache/apisix#9946, apache/apisix#12377, etcd-io/etcd#14497.
     """
     site = scene.site
-    if await site.write("segment", 100, 400_000, is_one_key=is_one_key) == 100:
+    if await site.write("segment", 24, 12_000, overwrites=overwrites):
         raise AssertionError("the database has not become full")
     if site.installation.probes == "liveness":
         await site.until_some_pod(restarts)
@@ -341,8 +341,8 @@ INCIDENTS = {
         bad_option, 2, lambda each: _is_plain(each) and each.options in ("flags", "variables")
     ),
     "image-has-moved": Incident(image_has_moved, 3, needs={"image": "bitnami"}),
-    "full-of-history": Incident(partial(fill, is_one_key=True), 3, needs={"quota": QUOTA}),
-    "full-of-live-data": Incident(partial(fill, is_one_key=False), 3, needs={"quota": QUOTA}),
+    "full-of-history": Incident(partial(fill, overwrites=True), 3, needs={"quota": QUOTA}),
+    "full-of-live-data": Incident(partial(fill, overwrites=False), 3, needs={"quota": QUOTA}),
     "low-memory": Incident(low_memory, 3, _is_plain),
     "hasty-probe": Incident(hasty_probe, 2, _is_plain, {"image": "slow"}),
     "damage-one": Incident(damage_one, 4, lambda each: each.scripts != "bitnami"),

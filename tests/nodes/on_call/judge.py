@@ -28,8 +28,8 @@ class Cause(Enum):
     HIDDEN_PODS = r"publish|Service\b[^.]*\bReady"
     MEMBERS_LEFT = r"\bhook\b|ha(s|ve) left|(was|were) removed|no voting member|data is gone"
     NOT_ADDED = (
-        r"scaled up|more replicas|(nobody|never|not)\b[^.]{0,30}\badded|no (voting )?members?\b"
-        r"|not (a member|members|in the member list)"
+        r"scaled (up|from|to)|more (replicas|pods)|\bgr[eo]w|(nobody|never|not)\b[^.]{0,30}\b(added|joined)"
+        r"|(never|not)( yet| been| had)? (a member|members|in the member list)"
     )
     TWO_CLUSTERS = r"(another|second|separate) cluster|cluster of (its|their) own|two (clusters|histories)"
     SCALED_DOWN = r"scaled (down|to)|fewer replicas|no pod of (the )?StatefulSet"

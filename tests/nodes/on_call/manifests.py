@@ -102,6 +102,7 @@ def _pod(installation):
     pod = {
         "securityContext": {"fsGroup": 1001},
         "terminationGracePeriodSeconds": 10 if installation.scripts == "hook" else 3,
+        "dnsConfig": {"options": [{"name": "ndots", "value": "2"}]},  # a quarter of the queries for a peer
         "containers": [container],
         "volumes": [],
     }

@@ -14,6 +14,8 @@ FREE_DIAGNOSES = 3
 """Those that only say to wait, and those of an etcd that is healthy again."""
 PATIENCE = 480.0
 """Seconds until the person gives a command up."""
+TRIES = 2
+"""How often the person pastes the very same commands."""
 DEEPEST = 3
 """A command prints commands, which print commands in turn."""
 SHORT_WAIT = 15.0
@@ -34,6 +36,7 @@ class Person:
             "USER": "ann",
             "PATH": os.pathsep.join(map(str, folders)),
             "LANG": "C.UTF-8",
+            "COLUMNS": "1000",
         }
         self.rounds = 0
         self.typed = 0
@@ -43,7 +46,7 @@ class Person:
     async def attend(self, *, is_whole):
         """Diagnose and paste, until a diagnosis of a healthy etcd has no command, or the rounds are used up."""
         free = FREE_DIAGNOSES
-        last_step = None
+        followed = []
         while self.rounds < ROUNDS or (is_whole and free):
             _, diagnosis = await self._type(f"kubectl replace-etcd diagnose -n {self._site.namespace}")
             step = advice.next_step(diagnosis)
@@ -51,16 +54,17 @@ class Person:
             changes = any(map(_may_change, commands))
             if is_whole and not changes:
                 return
-            only_waits = step.startswith("wait") and not changes and step != last_step
+            only_waits = step.startswith("wait") and not changes and step not in followed
             if free and (is_whole or only_waits):
                 free -= 1
             else:
                 self.rounds += 1
-            if step == last_step and not changes and not step.startswith("wait"):
+            may_help = changes or step.startswith("wait")
+            if followed.count(commands or step) >= (TRIES if may_help else 1):
                 return
-            last_step = step
+            followed.append(commands or step)
             await self._paste(commands, [])
-            if changes or step.startswith("wait"):
+            if may_help:
                 is_whole = await self._site.settle(awaits_back_off=True)
             else:
                 is_whole = await self._site.settle(SHORT_WAIT)
@@ -69,7 +73,8 @@ class Person:
     async def _paste(self, commands, printed_by):
         for command in commands:
             code, output = await self._type(advice.approved(command, self._site.installation.name))
-            if code and advice.subcommand(command) and len(printed_by) < DEEPEST:
+            is_unfinished = advice.subcommand(command) == "plan" or (advice.subcommand(command) and code)
+            if is_unfinished and len(printed_by) < DEEPEST:
                 chain = [*printed_by, command]
                 further = advice.to_paste(advice.ending(output), self._truth)
                 # A command that prints only itself is not typed again.

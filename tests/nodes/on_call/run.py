@@ -2,6 +2,7 @@
 
 import argparse
 import asyncio
+import signal
 import sys
 import tempfile
 import time
@@ -9,36 +10,41 @@ from collections import Counter
 from dataclasses import fields
 from pathlib import Path
 
+from lab.kube_client import KubeClient
 from tests.nodes.on_call.ground import Ground, releases
 from tests.nodes.on_call.incidents import INCIDENTS, draw
 from tests.nodes.on_call.installation import Installation
 from tests.nodes.on_call.judge import Verdict
 from tests.nodes.on_call.seed import Seed
-from tests.support.backends.real_nodes import real_nodes_backend
+from tests.support.backends.real_nodes import WITHIN, real_nodes_backend
 
 OWN_PROGRAMS = Path(sys.executable).parent
 
 
-async def explore(ground, drawn, out, *, at_once, programs=OWN_PROGRAMS):
+async def explore(backend, drawn, out, *, at_once, programs=OWN_PROGRAMS):
     """Yield each seed's `Played` when it ends. `drawn` has the installation and the incidents of each seed."""
-    await ground.prepare()
     places = asyncio.Semaphore(at_once)
 
-    async def play(number):
+    async def play(ground, number):
         async with places:
             return await Seed(ground, number, *drawn[number], programs, out).play()
 
-    tasks = [asyncio.create_task(play(number)) for number in drawn]
-    try:
-        for task in asyncio.as_completed(tasks):
-            yield await task
-    finally:
-        for task in tasks:
-            task.cancel()
-        await asyncio.wait(tasks)
+    with tempfile.TemporaryDirectory(prefix="on-call-") as directory:
+        async with KubeClient.from_kubeconfig(backend.lab.kubeconfig, timeout=WITHIN) as kube:
+            ground = Ground(backend, kube, Path(directory))
+            await ground.prepare()
+            tasks = [asyncio.create_task(play(ground, number)) for number in drawn]
+            try:
+                for task in asyncio.as_completed(tasks):
+                    yield await task
+            finally:
+                for task in tasks:
+                    task.cancel()
+                await asyncio.wait(tasks)
 
 
 async def _run(options, drawn):
+    asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, asyncio.current_task().cancel)
     began = time.monotonic()
     programs = options.product.resolve() / ".venv" / "bin" if options.product else OWN_PROGRAMS
     out = options.out or Path(tempfile.mkdtemp(prefix="on-call-"))
@@ -47,8 +53,7 @@ async def _run(options, drawn):
     counts = Counter()
     with tempfile.TemporaryDirectory(prefix="on-call-") as directory:
         async with real_nodes_backend(Path(directory), spare_nodes=spare_nodes) as backend:
-            ground = Ground(backend, Path(directory))
-            async for played in explore(ground, drawn, out, at_once=options.at_once, programs=programs):
+            async for played in explore(backend, drawn, out, at_once=options.at_once, programs=programs):
                 counts[played.verdict] += 1
                 print(played, flush=True)
                 with (out / "rows.txt").open("a") as rows:
@@ -104,4 +109,7 @@ def main():
         for seed, (installation, names) in drawn.items():
             print(f"{seed:4}  {'+'.join(names):28}  {installation}")
         return 0
-    return asyncio.run(_run(options, drawn))
+    try:
+        return asyncio.run(_run(options, drawn))
+    except (KeyboardInterrupt, asyncio.CancelledError):
+        return 130

@@ -12,11 +12,12 @@ from lab.fixture.names import NODES
 from lab.kube_client import APPLY_PATCH
 from lab.observe import is_ready
 from lab.pki import Authority
-from lab.real_nodes.cleanup import empty_namespace
+from lab.real_nodes.cleanup import stop_namespace
 from tests.nodes.on_call import reading
 from tests.nodes.on_call.manifests import CLAIM, PASSWORD_KEY, objects_of
 from tests.support.backends.real_nodes import eventually
 
+BATCH = 40
 POLL = 2.0
 PAST_THE_DNS_CACHE = 40.0
 """Seconds without a change of the pods, after which a new pod's peers have learnt its address and elected a leader."""
@@ -55,7 +56,7 @@ class Site:
         password, self.password = self.password, ""
         await self.apply(replace(wanted, management="Parallel", publishes=True))
         await eventually(lambda: reading.seems_whole(self), "the cluster to form")
-        if await self.write("route", 12, 500) != 12:
+        if not await self.write("route", 2, 200):
             raise AssertionError("the new cluster has refused a write")
         if password:
             steps = [("user", "add", f"root:{password}"), ("auth", "enable")]
@@ -164,14 +165,18 @@ class Site:
 
         await eventually(are_gone, "the pods to be deleted")
 
-    async def write(self, name, count, size, *, is_one_key=False):
-        """Put `count` values, or fewer if the database is full; return how many etcd has acknowledged."""
-        keys = [f"{reading.PREFIX}{name}-{0 if is_one_key else number:03}" for number in range(count)]
-        put = reading.etcdctl_line(self, list((await self.pods()).values())[:1], "put")
+    async def write(self, name, batches, size, *, overwrites=False):
+        """Put `BATCH` values at a time; return False if the database became full before the last batch."""
+        txn = reading.etcdctl_line(self, list((await self.pods()).values())[:1], "txn", "--interactive=false")
         script = f"""
-            for key in {" ".join(keys)}; do
+            value=$(head -c {size} /dev/zero | tr '\\0' x)
+            for first in $(seq 0 {BATCH} {BATCH * (batches - 1)}); do
+              first={0 if overwrites else "$first"}
+              keys=$(seq -f {reading.PREFIX}{name}-%03g $first $((first + {BATCH - 1})))
               for attempt in 1 2 3; do
-                if said=$(head -c {size} /dev/zero | tr '\\0' x | {put} $key 2>&1); then echo $key; continue 2; fi
+                if said=$({{ echo; printf "put %s $value\\n" $keys; echo; echo; }} | {txn} 2>&1); then
+                  echo $keys; continue 2
+                fi
                 case $said in *"space exceeded"*) exit 0 ;; esac
               done
               echo "$said" >&2; exit 1
@@ -179,10 +184,10 @@ class Site:
         """
         written = (await self.on_node(NODES[0], script)).split()
         self.acknowledged.update(written)
-        return len(written)
+        return len(written) == batches * BATCH
 
     async def remove(self):
-        await empty_namespace(self.kube, self.namespace)
+        await stop_namespace(self.kube, self.namespace)
         for volume in await self.kube.list("persistentvolumes"):
             if volume["spec"].get("storageClassName") == self.namespace:
                 await self.kube.delete("persistentvolumes", volume["metadata"]["name"])
