@@ -40,6 +40,8 @@ from activities.recovery_cluster import (
 )
 from activities.recovery_data import RecoveryDataActivities, RecoverySourceActivities
 from activities.recovery_departed import RecoveryDepartedActivities, RecoveryLearnerActivities
+from activities.recovery_peer_urls import RecoveryPeerUrlActivities
+from activities.recovery_pods import RecoveryPodActivities
 from activities.recovery_workloads import RecoveryWorkloadActivities
 from activities.replica_pod import ReplicaPodActivities
 from activities.restart import RestartActivities
@@ -104,6 +106,8 @@ STEPS = (
     RecoveryVerificationActivities,
     RecoveryDepartedActivities,
     RecoveryLearnerActivities,
+    RecoveryPodActivities,
+    RecoveryPeerUrlActivities,
     JanitorActivities,
     DoctorActivities,
     DiscoveryActivities,

@@ -45,9 +45,12 @@ from replace_etcd.observation.observe import observe, read_objects
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.record.unfinished_replacement import with_unfinished_replacement
 from replace_etcd.recovery import choice, identity, in_place
-from replace_etcd.recovery.answers import ask_running_members, read_stateful_set, with_quorum
+from replace_etcd.recovery.answers import ask_running_members, read_stateful_set, with_quorum, without_outside_leader
 from replace_etcd.recovery.examination import Examination
-from replace_etcd.recovery.findings import check_kept_source, check_need, check_v2_keys, with_learners
+from replace_etcd.recovery.findings import check_kept_source, check_need, check_v2_keys, least_cure, with_learners
+from replace_etcd.recovery.held_back import pods_to_start
+from replace_etcd.recovery.peer_urls import Names, check_hooks
+from replace_etcd.recovery.renaming import renaming_of_followers, renaming_of_volumes
 from replace_etcd.recovery.opened_copy import delete_copies
 from replace_etcd.recovery.pod import recovery_pod_name
 from replace_etcd.recovery.pods import mount, with_few_attempts
@@ -91,7 +94,7 @@ class RecoverySourceActivities(RecoveryActivities):
             (target, volumes), statuses = await gather(mounts, ask_running_members(tools, target))
             await gather(*(delete_copies(each, SOURCE, RUNNING) for each in volumes))
             report_progress("opening a copy of each member's data")
-            found = await self._examine(Reader(target, tools.settings, stack), input, volumes, statuses)
+            target, found = await self._examine(target, input, volumes, statuses, stack)
             unreadable = {
                 pod: files.problem
                 for pod, files in found.reader.files.items()
@@ -99,9 +102,14 @@ class RecoverySourceActivities(RecoveryActivities):
             }
             target, checks = await with_usable_volumes(tools, target, volumes, unreadable)
             target = await self._with_choice(target, input.request, found, is_planning=is_planning)
-            no_vote = with_learners(input.unsound, statuses)
+            # Members that are listed at stale peer URLs do not find each other, whatever their data.
+            no_vote = target.member_pods if target.renaming else with_learners(input.unsound, statuses)
+            if is_planning and not found.wanted and (lesser := await self._with_held_back(target, no_vote)):
+                await gather(*map(delete_copies, volumes))
+                return TargetUpdated(target=lesser, note="the pods that are held back have sound data")
             if not choice.is_kept(found.wanted or "") or found.wanted in found.candidates:
-                checks += check_need(target, input.request, no_vote, await self._next_action(target))
+                checks += check_need(target, input.request, no_vote, await self._next_action(target, no_vote))
+            checks += check_hooks(target, [*statuses]) if target.renaming else []
             if target.source is None:
                 kept = await gather(*(each.kept_directories() for each in volumes if each.has_data))
                 checks += check_kept_source(target, found.wanted, [one.name for each in kept for one in each])
@@ -193,22 +201,36 @@ class RecoverySourceActivities(RecoveryActivities):
 
     async def _examine(
         self,
-        reader: Reader,
+        target: RecoveryTarget,
         input: ExaminationInput,
         volumes: Sequence[MemberVolume],
         statuses: dict[str, MemberStatus],
-    ) -> Examination:
-        request, pods = input.request, [each.pod for each in input.target.members]
+        stack: AsyncExitStack,
+    ) -> tuple[RecoveryTarget, Examination]:
+        """Read the data, and return the target with the peer URLs that have changed."""
+        request, reader = input.request, Reader(target, self._tools.settings, stack)
+        names = Names.of(await read_stateful_set(self._tools, target))
+        renaming = target.renaming or await renaming_of_followers(self._survivors, target, names, statuses, volumes)
+        statuses = without_outside_leader(target.model_copy(update={"renaming": renaming}), statuses)
         wanted = THE_FILE if request.from_snapshot else request.source
-        has_served = input.target.overrides_quorum or wanted in with_quorum(statuses)
-        found = Examination(reader, pods, wanted, has_served=has_served)
+        has_served = target.overrides_quorum or wanted in with_quorum(statuses)
+        found = Examination(reader, target.member_pods, wanted, has_served=has_served)
         await found.read([each for each in volumes if each.has_data or each.member.pod in statuses], statuses)
+        renaming = renaming or renaming_of_volumes(target, names, found, input.unsound)
         if request.from_snapshot and volumes:
             file = await asyncio.to_thread(file_of, self._tools.settings, request.from_snapshot)
             found.candidates[THE_FILE] = await reader.read_file(volumes[0], *file)
-        elif not (wanted or reader.serving):
+        elif not (wanted or reader.serving or renaming):
             await found.confirm_soundness(input.unsound)
-        return found
+        return target.model_copy(update={"renaming": renaming}), found
+
+    async def _with_held_back(self, target: RecoveryTarget, unsound: Sequence[str]) -> RecoveryTarget | None:
+        """Return the target that only starts held-back pods; None if that does not help."""
+        stateful_set = await read_stateful_set(self._tools, target)
+        pods = {pod["metadata"]["name"]: pod for pod in await pods_of(self._tools, stateful_set)}
+        held_back = pods_to_start(target, stateful_set, pods, unsound)
+        without_restore = {"source": None, "loss": None, "clients": [], "is_provisional": False}
+        return target.model_copy(update={"held_back": held_back, **without_restore}) if held_back else None
 
     async def _with_choice(
         self, target: RecoveryTarget, request: RecoveryRequest, found: Examination, *, is_planning: bool
@@ -225,23 +247,27 @@ class RecoverySourceActivities(RecoveryActivities):
             choice.with_verdict(each, source, is_wanted=bool(found.wanted)) for each in read.values()
         ]
         is_in_use = any(each.is_exclusive for each in target.members) or (source and source.name in serving)
+        may_change = is_in_use or target.renaming  # the members may still get entries from another cluster
         update = {
             "candidates": candidates,
             "source": next((each for each in candidates if source and each.name == source.name), None),
             "loss": found.loss(source) if source else None,
             "serving_revision": max((status.revision for status in serving.values()), default=0),
             "overrides_quorum": bool(serving and found.wanted and not request.unless_quorum),
-            "is_provisional": bool(is_planning and is_in_use and found.wanted != THE_FILE),
+            "is_provisional": bool(is_planning and may_change and found.wanted != THE_FILE),
             "running_pod": "",
         }
         return target.model_copy(update=update)
 
-    async def _next_action(self, target: RecoveryTarget) -> NextAction | None:
-        if not target.serving_revision:
+    async def _next_action(self, target: RecoveryTarget, unsound: Sequence[str]) -> NextAction | None:
+        """Return what to do instead of a restore, for members that serve or have sound data."""
+        if not (target.serving_revision or choice.sound_majority(target.candidates, unsound, target.voters)):
             return None
         objects = await read_objects(self._tools, await read_stateful_set(self._tools, target))
         observed = await observe(self._tools, replace(objects, etcdctl=target.etcdctl))
-        return assess(await with_unfinished_replacement(self._tools, observed)).next
+        diagnosis = assess(await with_unfinished_replacement(self._tools, observed))
+        cure = least_cure(diagnosis)
+        return NextAction(kind=diagnosis.next.kind, way_out=cure) if diagnosis.next and cure else None
 
     async def _with_snapshots(
         self,
@@ -270,7 +296,8 @@ class RecoverySourceActivities(RecoveryActivities):
         ]
         target, of_source = await save_source(target, copy, others)
         checks += of_source
-        target = await with_peer_urls(target, copy, found.peer_urls)
+        new_urls = [each.new for each in target.renaming.changes] if target.renaming else []
+        target = await with_peer_urls(target, copy, [*new_urls, *found.peer_urls])
         await gather(*map(delete_copies, volumes))
         size = await copy.volume.size_of(SOURCE)
         checks += await check_room(target, [each for each in staying if each.has_data], size)

@@ -12,7 +12,7 @@ from temporalio.exceptions import ApplicationError
 from workflows.engine.answers import accept
 from workflows.engine.errors import StepFailed, Stopped
 from workflows.engine.run import RunWorkflow
-from workflows.recovery import add_members, delete, restore, undo
+from workflows.recovery import add_members, delete, restore, start_pods, undo, update_peer_urls
 from workflows.recovery.rollback import UNCHANGED, roll_back, roll_back_and_end
 from workflows.recovery.run import Ended, Run
 
@@ -39,6 +39,8 @@ _PROCEDURES: dict[Procedure, _Procedure] = {
     Procedure.UNDO: undo,
     Procedure.DELETE_OLD_DATA: delete,
     Procedure.ADD_MEMBERS: add_members,
+    Procedure.START_PODS: start_pods,
+    Procedure.UPDATE_PEER_URLS: update_peer_urls,
 }
 
 

@@ -125,7 +125,7 @@ RESTORE = Phases(
         Phase.PREFLIGHT: Meaning("", UNCHANGED),
         Phase.EXAMINING: Meaning("examines the data of each member", _EXAMINED),
         Phase.WAITING_FOR_APPROVAL: Meaning("", _EXAMINED),
-        Phase.PREPARING: Meaning("restores the data beside the old data", _PREPARED),
+        Phase.PREPARING: Meaning("begins its plan; no pod is stopped yet", _PREPARED),
         Phase.STOPPING: Meaning(
             "stops the clients and the members",
             _reversible("the clients and the members may be stopped; the members' data is untouched"),

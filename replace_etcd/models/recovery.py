@@ -67,6 +67,39 @@ class Addition(Message):
     """Whether the request names a remaining member as the source, whatever the other volumes hold."""
 
 
+class HeldBack(Message):
+    """The pods that `OrderedReady` holds back although their data is sound. A recovery starts them, and restores nothing."""
+
+    pods: list[str]
+    """The pod with the newest log comes first."""
+    awaited: str
+    """The pod that the StatefulSet waits for."""
+    sound: list[str]
+    """The pods with sound data, whether they exist or not."""
+    doubtful_voters: list[str] = []
+    """The pods that run without sound data, if their votes could elect a member that lacks writes."""
+
+
+class PeerUrlChange(Message):
+    """A member that is listed at other peer URLs than its pod advertises."""
+
+    pod: str
+    member_id: str
+    old: str
+    new: str
+
+    def __str__(self) -> str:
+        return f"{self.pod} from {self.old} to {self.new}"
+
+
+class Renaming(Message):
+    """The new peer URLs of the members, after a change of their namespace, names, port or scheme."""
+
+    changes: list[PeerUrlChange]
+    quorum_of: str = ""
+    """The cluster ID, if these pods have a quorum of their own. Otherwise only a restore changes the URLs."""
+
+
 class Action(StrEnum):
     """What a recovery does."""
 
@@ -87,6 +120,8 @@ class Procedure(Enum):
     UNDO = auto()
     DELETE_OLD_DATA = auto()
     ADD_MEMBERS = auto()
+    START_PODS = auto()
+    UPDATE_PEER_URLS = auto()
 
     @property
     def switches_data(self) -> bool:
@@ -383,14 +418,28 @@ class RecoveryTarget(UtilityPodPart, CredentialsPart):
     """The source's snapshot on the worker."""
     addition: IfSet[Addition | None] = None
     """Set if the remaining members have a quorum, so that the others are added and nothing is restored."""
+    held_back: IfSet[HeldBack | None] = None
+    renaming: IfSet[Renaming | None] = None
+    has_pre_stop_hook: IfSet[bool] = False
+    restart_obstacle: IfSet[str] = ""
+    """Why etcd would not come back by itself after a restart of all pods."""
 
     @property
     def procedure(self) -> Procedure:
         """The least that helps, as far as the plan has found. The first field that is set decides."""
         lesser = {
+            Procedure.UPDATE_PEER_URLS: self.renaming and self.renaming.quorum_of,
+            Procedure.START_PODS: self.held_back,
             Procedure.ADD_MEMBERS: self.addition,
         }
         return next((procedure for procedure, found in lesser.items() if found), Procedure[self.action.name])
+
+    @property
+    def pods_to_block(self) -> list[str]:
+        """The pods in which etcd has to end before a preStop hook can reach a cluster at the old peer URLs."""
+        is_needed = self.renaming and self.has_pre_stop_hook
+        mountable = [each for each in self.members if not (each.needs_volume or each.is_exclusive)]
+        return [each.pod for each in mountable if is_needed and each.has_pod]
 
     @property
     def voters(self) -> int:

@@ -1,6 +1,7 @@
 """The inputs and results of the steps of `RecoverEtcd`."""
 
 from replace_etcd.models import Message
+from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
 from replace_etcd.models.internal import Excerpt, Internal
 from replace_etcd.models.plan import Check, Member
 from replace_etcd.models.recovery import RecoveryMember, RecoveryRequest, RecoveryTarget
@@ -87,6 +88,13 @@ class MembersObserved(StepResult):
 class Verified(LeftInPlace):
     """The members of the recovered cluster."""
 
+    members: list[Member]
+
+
+class QuorumReached(StepResult):
+    """etcd as it is with the pods that were held back."""
+
+    diagnosis: EtcdDiagnosis
     members: list[Member]
 
 

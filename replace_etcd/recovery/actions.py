@@ -11,6 +11,8 @@ def actions_of(target: RecoveryTarget) -> list[str]:
         Procedure.UNDO: _undo,
         Procedure.DELETE_OLD_DATA: _deletion,
         Procedure.ADD_MEMBERS: _additions,
+        Procedure.START_PODS: _start_of_pods,
+        Procedure.UPDATE_PEER_URLS: _update,
     }
     return clauses[target.procedure](target)
 
@@ -42,6 +44,8 @@ def _restore(target: RecoveryTarget) -> list[str]:
     source = target.source.name if target.source else None
     source_first = sorted(target.candidates, key=lambda each: each.name != source)
     return [
+        *_new_peer_urls(target),
+        *(_separation(target) if target.renaming else []),
         *(f"{'restore' if each.name == source else 'not use'} {describe(each)}" for each in source_first),
         *(["lose no write that any volume has"] if target.loss == Loss() else []),  # else a warning
         _stop(target),
@@ -65,6 +69,38 @@ def _additions(target: RecoveryTarget) -> list[str]:
             for pod in addition.departed
         ),
         "verify the cluster, and let the members' own pods take over; the old data stays on each volume",
+    ]
+
+
+def _start_of_pods(target: RecoveryTarget) -> list[str]:
+    held = target.held_back
+    assert held is not None  # noqa: S101 - the held-back pods select this procedure
+    doubtful, service = ", ".join(held.doubtful_voters), target.service_to_widen
+    others = [each for each in target.candidates if each.name not in held.sound and each.problem]
+    return [
+        f"start the pods that OrderedReady holds back until {held.awaited} is Ready: {', '.join(held.pods)}",
+        f"restore nothing, wipe nothing, and lose no write: the data of {', '.join(held.sound)} is sound",
+        *([f"start the newest data first, because {doubtful} may vote without its data"] if doubtful else []),
+        *(f"leave {each.name} as it is: {each.problem}" for each in others),
+        *([f"let Service {service} publish pods that are not Ready, until they are"] if service else []),
+        "wait for the quorum, and say what is left to do",
+    ]
+
+
+def _update(target: RecoveryTarget) -> list[str]:
+    return [*_new_peer_urls(target), "restore nothing, stop no pod, and lose no write: etcd has a quorum"]
+
+
+def _new_peer_urls(target: RecoveryTarget) -> list[str]:
+    changes = target.renaming.changes if target.renaming else []
+    return [f"give the members new peer URLs: {', '.join(map(str, changes))}"] if changes else []
+
+
+def _separation(target: RecoveryTarget) -> list[str]:
+    hooks = ", and end etcd before the preStop hooks run" if target.pods_to_block else ""
+    return [
+        "do that with a restore, because etcd changes a peer URL only with a quorum of these pods",
+        f"change no cluster that still runs at the old peer URLs{hooks}; afterwards the two are separate",
     ]
 
 

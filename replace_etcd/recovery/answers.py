@@ -4,11 +4,12 @@ from collections.abc import Mapping
 
 from replace_etcd.cluster import STATEFUL_SET, Object
 from replace_etcd.errors import PreconditionFailed
-from replace_etcd.etcd.etcdctl import MemberStatus
+from replace_etcd.etcd.etcdctl import NOBODY, MemberStatus
 from replace_etcd.etcd.health import largest_group_with_leader, read_statuses
 from replace_etcd.etcd.survivors import Survivors, container_runs
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
 from replace_etcd.models.recovery import RecoveryTarget
+from replace_etcd.recovery import identity
 from replace_etcd.toolbox import Toolbox
 
 ANSWER_SECONDS = 3.0
@@ -29,7 +30,19 @@ async def ask_running_members(tools: Toolbox, target: RecoveryTarget) -> dict[st
     pods = await pods_of(tools, await read_stateful_set(tools, target))
     lost = {member.pod for member in target.members if member.lost_node}
     running = {pod["metadata"]["name"] for pod in pods if container_runs(pod, target.container)} - lost
-    return (await read_statuses(Survivors(tools), target, sorted(running), seconds=ANSWER_SECONDS)).statuses
+    health = await read_statuses(Survivors(tools), target, sorted(running), seconds=ANSWER_SECONDS)
+    return without_outside_leader(target, health.statuses)
+
+
+def without_outside_leader(target: RecoveryTarget, statuses: dict[str, MemberStatus]) -> dict[str, MemberStatus]:
+    """A leader at the old peer URLs is no quorum of these pods, so its followers count as members without a leader."""
+    if not target.renaming or target.renaming.quorum_of:
+        return statuses
+    restored = identity.cluster_id(target)
+    return {
+        pod: each if each.cluster_id == restored else each.model_copy(update={"leader_id": NOBODY})
+        for pod, each in statuses.items()
+    }
 
 
 def with_quorum(statuses: Mapping[str, MemberStatus]) -> dict[str, MemberStatus]:

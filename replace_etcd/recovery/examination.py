@@ -111,7 +111,7 @@ class Examination:
         of_databases = [
             url for each in files for database in each.databases[:1] for url in database.peer_urls
         ]
-        return [*of_databases, *(url for each in files for url in each.log.peer_urls)]
+        return [*of_databases, *(url for each in files for url in each.log.peer_urls.values())]
 
     def loss(self, source: Candidate) -> Loss:
         """Return what the volumes have, or may have, beyond this source."""

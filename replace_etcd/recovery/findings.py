@@ -7,7 +7,7 @@ from replace_etcd.diagnosis.next_action import OUTLAST_A_RESTORE
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.etcd.histories import EMPTY_REVISION, Relation
 from replace_etcd.kubernetes import kubectl_commands
-from replace_etcd.models.commands import OurCommand, ours
+from replace_etcd.models.commands import Command, OurCommand, ours
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cure, EtcdDiagnosis, NextAction, Problem
 from replace_etcd.models.plan import Check, introduced
 from replace_etcd.models.recovery import (
@@ -44,10 +44,11 @@ def check_next_action(
 def _check_before_restore(
     request: RecoveryRequest, observed: Observation, diagnosis: EtcdDiagnosis
 ) -> list[Check]:
-    advice = diagnosis.next.way_out if diagnosis.next else ""
+    advice = least_cure(diagnosis) or ""
     lasting = [member for member in diagnosis.failed if member.cause in OUTLAST_A_RESTORE]
     names_other_data = bool(request.from_snapshot) or choice.is_kept(request.source or "")
-    if diagnosis.cure is Cure.UNKNOWN:
+    # The member list shows whether that leader is another cluster's. If it is not, the examination refuses.
+    if diagnosis.cure is Cure.UNKNOWN and not observed.is_led_from_outside:
         return [Check.refuse(NEEDED, "it is not certain that the quorum is lost", advice)]
     if diagnosis.cure is Cure.NONE_NEEDED and not names_other_data:
         evidence = f"etcd still has a quorum. {diagnosis.summary}"
@@ -59,6 +60,29 @@ def _check_before_restore(
     if len(observed.members) - len(lasting) < observed.quorum:
         return [Check.refuse("start of the members", [*map(str, lasting)], advice)]
     return [Check.warn("start of the members", [*map(str, lasting)], lasting[0].way_out or "")]
+
+
+def least_cure(diagnosis: EtcdDiagnosis) -> WayOut | None:
+    """Return the diagnosis's remedy, but never the recovery that refuses with this remedy; None if there is no other."""
+    advised = diagnosis.next.way_out if diagnosis.next else None
+    if advised is None or not _leads_to_recovery(advised):
+        return advised
+    repairs = {each.pod: each.way_out for each in diagnosis.failed if each.way_out}
+    repairs = {pod: repair for pod, repair in repairs.items() if not _leads_to_recovery(repair)}
+    if not repairs:
+        return None
+    steps = [part for pod, repair in repairs.items() for part in (". ", f"{pod}: ", *repair.sentence_parts)]
+    commands = [each for each in advised.typed_commands if not _is_recovery(each)]
+    return WayOut.of(steps[1:], *commands, afterwards=advised.afterwards_parts)
+
+
+def _leads_to_recovery(way_out: WayOut) -> bool:
+    return any(map(_is_recovery, way_out.typed_commands))
+
+
+def _is_recovery(command: Command) -> bool:
+    """With a source, the command is another request."""
+    return isinstance(command, OurCommand) and command.name == "recover" and "--source" not in command.options
 
 
 def differs_from(target: RecoveryTarget, request: RecoveryRequest) -> bool:
@@ -79,7 +103,7 @@ def check_need(
     unsound: Collection[str],
     action: NextAction | None = None,
 ) -> list[Check]:
-    """Refuse if there is nothing to restore, or if less than a restore helps. `action` is for members that serve."""
+    """Refuse if there is nothing to restore, or if less than a restore helps. `action` has the `least_cure`."""
     source, found = target.source, choice.histories(target.candidates)
     serving = [each.name for each in target.candidates if each.reading is Reading.SERVING]
     is_named = bool(request.source or request.from_snapshot)
@@ -108,11 +132,8 @@ def check_need(
         evidence = (
             f"the data of {', '.join(sound)} is sound, and these members are a majority: restore nothing"
         )
-        way_out = (
-            "make their pods run; the diagnosis says what keeps them. If they run and still elect no leader,"
-            f" start again with --source {newest.name if newest else sound[0]}"
-        )
-        return [Check.refuse(NEEDED, _with_doubts(evidence, target), way_out)]
+        cure = _cure_of_sound_members(action, newest.name if newest else sound[0])
+        return [Check.refuse(NEEDED, _with_doubts(evidence, target), cure)]
     if source is None:
         way_out = "bring a lost node or volume back, or name a snapshot with --from-snapshot FILE"
         exclusive = [each.pod for each in target.members if each.is_exclusive]
@@ -121,6 +142,15 @@ def check_need(
         remedy = way_to_stop_members(target, exclusive) or way_out
         return [Check.refuse("source", introduced("no data can be restored", seen), remedy)]
     return [Check.ok(NEEDED, seen), *_warn_of_losses(target, source, serving)]
+
+
+def _cure_of_sound_members(action: NextAction | None, newest: str) -> WayOut:
+    last_resort = f"if the members run and still elect no leader, start again with --source {newest}"
+    if action is None:
+        return WayOut.of(f"restart the members that hang, and repair the network between them; {last_resort}")
+    cure = action.way_out
+    afterwards = [*cure.afterwards_parts, "; " if cure.afterwards else "", last_resort]
+    return WayOut.of(cure.sentence_parts, *cure.typed_commands, afterwards=afterwards)
 
 
 def _all_serve(question: choice.Question) -> bool:

@@ -45,6 +45,14 @@ async def describe_members(cluster: AdminCluster, observed: Observation) -> list
     return members
 
 
+def advertised_peer_urls(observed: Observation) -> dict[str, str]:
+    """Return, by pod, the peer URLs that the pod template shows; nothing if its data cannot be found either."""
+    try:
+        return {each.name: _from_template(observed, each.name).peer_url for each in observed.members}
+    except NotFound:
+        return {}
+
+
 def new_claim(stateful_set: Object, member: RecoveryMember) -> Object:
     """Return the member's claim as the StatefulSet controller would create it."""
     spec, name = stateful_set["spec"], str(member.volume)

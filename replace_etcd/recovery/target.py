@@ -34,6 +34,8 @@ from replace_etcd.observation.replica import visible_nodes
 from replace_etcd.observation.value import Observation
 from replace_etcd.recovery.clients import find_clients
 from replace_etcd.recovery.findings import check_v2_keys
+from replace_etcd.recovery.held_back import why_a_restart_would_stop
+from replace_etcd.recovery.peer_urls import check_advertised, has_pre_stop_hook
 from replace_etcd.recovery.in_place import UNKNOWN_DIGEST, stopped_pod
 from replace_etcd.recovery.members import describe_members
 from replace_etcd.recovery.pod import recovery_pod
@@ -75,6 +77,7 @@ async def plan_target(
         members=members,
         token=f"{datetime.now(UTC):%Y%m%dT%H%M%SZ}-{run_id[-8:]}",
         has_start_scripts=has_start_scripts(container),
+        has_pre_stop_hook=has_pre_stop_hook(observed),
         keeps_pods=_keeps_pods(observed, members),
         quota=_quota_of(container),
         tolerations=template.get("tolerations") or [],
@@ -101,6 +104,8 @@ async def plan_target(
         target, of_clients = await _with_clients(tools, observed, target)
         target, of_service = await _with_service(tools, observed, target)
         checks += [*of_stop, *of_clients, *of_service]
+        obstacle = why_a_restart_would_stop(observed, target.service_to_widen)
+        target = target.model_copy(update={"restart_obstacle": obstacle})
     target, of_pods = await _admitted(tools, observed, target)
     return Judged(target, [*checks, *of_pods])
 
@@ -186,6 +191,7 @@ def _check_start(observed: Observation, target: RecoveryTarget) -> list[Check]:
         checks += check_empty_dirs(observed, target)
     if target.action is Action.RESTORE:
         checks.append(check_force_new_cluster(observed))
+        checks += check_advertised(target, found)
         checks += check_v2_keys(["with --enable-v2, etcd"] if is_on(container, "enable-v2") else [])
     return checks
 

@@ -132,6 +132,19 @@ if [ -n "$marker" ] && [ -e "$work/new" ] && [ ! -e "$work/had-marker" ]; then r
 rm -rf "$work"
 rmdir "${work%/*}" 2>/dev/null || true
 """
+# etcd refuses a data directory that has both `member` and `proxy`.
+BLOCK = r"""
+[ -d "$data/member" ] && [ ! -e "$data/proxy/replace-etcd" ] || exit 0
+mkdir -p "$data/proxy"
+[ -z "$marker" ] || [ ! -e "$marker" ] || touch "$data/proxy/had-marker"
+touch "$data/proxy/replace-etcd"
+"""
+UNBLOCK = r"""
+[ -d "$data/proxy" ] || exit 0
+if [ -n "$marker" ] && [ -e "$data/proxy/replace-etcd" ] && [ ! -e "$data/proxy/had-marker" ]; then rm -f "$marker"; fi
+rm -f "$data/proxy/replace-etcd" "$data/proxy/had-marker"
+rmdir "$data/proxy"
+"""
 WRITABLE = r"""
 place=${work%/*}
 while [ ! -d "$place" ]; do place=${place%/*}; done
@@ -445,6 +458,14 @@ class MemberVolume:
             if error.exit_code == IN_USE:
                 raise PreconditionFailed(f"an etcd process has the data of {self.member.pod} open") from error
             raise
+
+    async def block(self) -> None:
+        """Keep etcd from starting on this volume. A running etcd is not disturbed, and no file of etcd changes."""
+        await self.shell("blocking the start of etcd", BLOCK)
+
+    async def unblock(self) -> None:
+        """Undo `block`, and delete a removal marker that a preStop hook has written since."""
+        await self.shell("unblocking the start of etcd", UNBLOCK)
 
     async def discard(self) -> None:
         """Delete the restored data that was never used, and a removal marker that our stop has caused."""

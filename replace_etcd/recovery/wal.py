@@ -67,8 +67,8 @@ class Log:
     stretches: list[Entries] = field(default_factory=list)
     member_id: str = ""
     cluster_id: str = ""
-    peer_urls: list[str] = field(default_factory=list)
-    """Of the members that the entries add."""
+    peer_urls: dict[str, str] = field(default_factory=dict)
+    """By ID, of the members that the entries add or update."""
     removals: dict[int, str] = field(default_factory=dict)
     """By index, the members that the entries remove."""
     committed: int = 0
@@ -161,7 +161,7 @@ class Log:
         if numbers.get(2) == _REMOVE_NODE:
             self.removals[entry.position] = f"{numbers.get(3, 0):x}"
         elif found := _PEER_URLS.match(entry.request):
-            self.peer_urls.append(found[1].decode(errors="replace").replace('"', ""))
+            self.peer_urls[f"{numbers.get(3, 0):x}"] = found[1].decode(errors="replace").replace('"', "")
 
     def end_at(self, index: int) -> None:
         """Forget the entries of the last stretch after this index, and that they were committed."""

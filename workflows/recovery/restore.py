@@ -13,6 +13,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.recovery_cluster import RecoveryVerificationActivities as Verification
     from activities.recovery_data import RecoveryDataActivities as Data
     from activities.recovery_data import RecoverySourceActivities as Source
+    from activities.recovery_peer_urls import RecoveryPeerUrlActivities as PeerUrls
     from activities.recovery_workloads import RecoveryWorkloadActivities as Workloads
     from replace_etcd.errors import PreconditionFailed
     from replace_etcd.models.etcd_diagnosis import Cause
@@ -53,7 +54,11 @@ async def _stop(run: Run) -> None:
     await run.step(Source.confirm_lost_quorum)
     run.steps.enter(Phase.STOPPING)
     await run.step(Workloads.stop_clients)
+    if blocked := run.target.pods_to_block:                                   # after a rename, with a preStop hook
+        await run.step(PeerUrls.block_etcd, pods=blocked)
     await run.step(Workloads.stop_members)
+    if blocked:
+        await run.step(PeerUrls.unblock_etcd, pods=blocked)
     if was_provisional := run.target.is_provisional:                          # the source has served until now
         await examine(run)
         await run.step(Data.keep_source_snapshot)

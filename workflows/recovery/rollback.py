@@ -11,6 +11,8 @@ with workflow.unsafe.imports_passed_through():
     from activities.recovery_data import RecoveryDataActivities as Data
     from activities.recovery_departed import RecoveryDepartedActivities as Departed
     from activities.recovery_departed import RecoveryLearnerActivities as Learners
+    from activities.recovery_peer_urls import RecoveryPeerUrlActivities as PeerUrls
+    from activities.recovery_pods import RecoveryPodActivities as Pods
     from activities.recovery_workloads import RecoveryWorkloadActivities as Workloads
     from replace_etcd.compat.stored_failures import failure_in
     from replace_etcd.models.ending import Statement, reason_fields
@@ -21,6 +23,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.result import Outcome, ReplacementResult
 
 OF_A_SWITCH = (
+    PeerUrls.unblock_etcd,
     Data.discard_restored_data,
     Workloads.delete_recovery_pods,
     Workloads.start_members,
@@ -33,12 +36,17 @@ OF_AN_ADDITION = (
     Departed.release_departed_pods,
     Record.delete_recovery_record,
 )
+OF_A_START = (Workloads.delete_recovery_pods, Pods.restore_service_of_members, Record.delete_recovery_record)
 COMPENSATIONS = {
     Procedure.RESTORE: OF_A_SWITCH,
     Procedure.UNDO: OF_A_SWITCH,
     Procedure.DELETE_OLD_DATA: OF_A_SWITCH,
     Procedure.ADD_MEMBERS: OF_AN_ADDITION,
+    Procedure.START_PODS: OF_A_START,
+    Procedure.UPDATE_PEER_URLS: (Record.delete_recovery_record,),
 }
+AFTER_A_CHANGE = {"discard_restored_data", "start_clients", "release_departed_pods", "restore_service_of_members"}
+"""The compensations that are due only once a run has changed more than its own record and Pods."""
 UNCHANGED = "etcd and its data were not changed"
 PARTLY_DELETED = "etcd was not changed, but the old data may be deleted already, on some or all volumes"
 
@@ -57,7 +65,10 @@ async def roll_back(run: Run, *, after: Phase | None = None) -> None:
     for compensation in COMPENSATIONS[run.target.procedure]:
         if not (everything or compensation.__name__ in due):
             continue
-        if compensation is not Data.discard_restored_data:
+        if compensation is PeerUrls.unblock_etcd:
+            if pods := run.target.pods_to_block:
+                await run.compensate(PeerUrls.unblock_etcd, pods=pods)
+        elif compensation is not Data.discard_restored_data:
             await run.compensate(compensation)
         elif run.target.snapshot_path:
             await run.compensate(Data.discard_restored_data, pods=run.mounted)
@@ -66,7 +77,8 @@ async def roll_back(run: Run, *, after: Phase | None = None) -> None:
 
 async def roll_back_and_end(run: Run, error: Ended | Stopped | StepFailed) -> ReplacementResult:
     """End a run that has switched no volume."""
-    has_begun = bool(run.steps.to_undo & {"discard_restored_data", "start_clients", "release_departed_pods"})
+    is_updating = run.steps.phase is Phase.PREPARING and run.target.procedure is Procedure.UPDATE_PEER_URLS
+    has_begun = bool(run.steps.to_undo & AFTER_A_CHANGE) or is_updating
     was_deleting = run.request.action is Action.DELETE_OLD_DATA and run.steps.phase is Phase.PREPARING
     if isinstance(error, StepFailed) and error.lost_lock:
         run.report.fail(Outcome.LEFT_INCOMPLETE if has_begun else Outcome.REFUSED, error.failure, GIVES_UP)

@@ -14,12 +14,16 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.ending import reason_from
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.phase import Phase
+    from replace_etcd.models.plan import Verdict
     from replace_etcd.models.recovery import RecoveryRequest, RecoveryTarget
     from replace_etcd.models.recovery_steps import MembersObserved, TargetUpdated
     from replace_etcd.models.result import EtcdNow, Outcome
     from replace_etcd.models.situation import Situation
     from replace_etcd.models.steps import StepResult
     from replace_etcd.runs.situations import after_recovery
+
+OF_EVERY_PROCEDURE = ("no running replacement", "fleet-wide stop", "not visible", "headless Service")
+"""The warnings of a plan that also apply if no pod is stopped."""
 
 
 class Ended(Exception):
@@ -91,6 +95,13 @@ class Run(BaseRun[RecoveryRequest, Steps, Report]):
         voters = self.target.voters
         states = dict.fromkeys(failed, "does not serve")
         self.steps.etcd = EtcdNow(voters=voters, healthy=voters - len(failed), failed=states)
+
+    def forget_warnings_about_a_restore(self) -> None:
+        """Leave the warnings about stopped pods and lost writes out of a plan that has neither."""
+        checks = [
+            each for each in self.plan.checks if each.verdict is not Verdict.WARN or each.name in OF_EVERY_PROCEDURE
+        ]
+        self.report.plan = self.plan.model_copy(update={"checks": checks})
 
     def forget_lost_nodes(self) -> None:
         """Once a volume is switched, a lost node may return, so only the nodes that still have a member count."""

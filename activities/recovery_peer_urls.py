@@ -1,0 +1,144 @@
+"""The steps that only a recovery after a rename has: `member update`, and a stop that no other cluster notices."""
+
+import asyncio
+import time
+
+from activities import RecoveryActivities
+from replace_etcd.cluster import POD
+from replace_etcd.diagnosis.remedies import ASK_FOR_SECRET
+from replace_etcd.errors import NoProgress, NotStarted, NotYet, OutcomeUnknown, PreconditionFailed, RecordGone
+from replace_etcd.etcd.client import output_of
+from replace_etcd.etcd.command_results import denial_in
+from replace_etcd.etcd.survivors import container_runs
+from replace_etcd.models.failure import Failure
+from replace_etcd.models.recovery import PeerUrlChange, RecoveryTarget
+from replace_etcd.models.recovery_steps import PodsInput, RecoveryInput, Verified
+from replace_etcd.models.steps import LeftInPlace, StepResult
+from replace_etcd.models.way_out import WayOut
+from replace_etcd.record.fence import Attempt, fenced
+from replace_etcd.recovery.answers import ask_running_members, with_quorum
+from replace_etcd.recovery.pods import mount
+from replace_etcd.runtime.gather import gather
+from replace_etcd.step import FIRST, report_progress, step
+
+END_SECONDS = 60.0
+PAUSE_SECONDS = 0.5
+# Prints the processes that it has signalled. A pod may share its process namespace, but never a container's mounts.
+END_ETCD = r"""
+for process in /proc/[0-9]*; do
+  read -r name 2>/dev/null <"$process/comm" || continue
+  [ "$name" = etcd ] && [ "$process/ns/mnt" -ef /proc/self/ns/mnt ] || continue
+  echo "${process#/proc/}"
+  kill "${process#/proc/}"
+done
+true
+"""
+
+
+class RecoveryPeerUrlActivities(RecoveryActivities):
+    """Steps for members that are listed at stale peer URLs."""
+
+    @step("give the members their new peer URLs", attempt=120, total=300)
+    async def update_peer_urls(self, input: RecoveryInput) -> Verified:
+        """Run `member update` through the leader. Idempotent: only a member that is listed at its old URL is changed."""
+        target = input.target
+        changes = target.renaming.changes if target.renaming else []
+        async with fenced(self._tools, input) as attempt:
+            for change in changes:
+                leader = await self._own_leader(target)
+                if await self._listed_at(target, leader, change) == change.old:
+                    await self._update(attempt, target, leader, change)
+                if (listed := await self._listed_at(target, leader, change)) != change.new:
+                    raise PreconditionFailed(f"member {change.member_id} is listed at {listed or 'no URL'} by now")
+            members = await self._survivors.members_by(_as_pods(target), await self._own_leader(target))
+        return Verified(members=members, note="; ".join(map(str, changes)))
+
+    @step(
+        "end etcd in its pods, before their preStop hooks run",
+        attempt=300,
+        total=600,
+        undo=("unblock_etcd",),
+    )
+    async def block_etcd(self, input: PodsInput) -> StepResult:
+        """Keep etcd from starting on each volume, and end its process. Idempotent: the block is a directory.
+
+        The kubelet runs a preStop hook whenever it stops a container, even after a deletion by force. A member would
+        forward the hook's `member remove` to its leader, which may be that of the cluster at the old peer URLs.
+        """
+        target = input.target
+        async with fenced(self._tools, input) as attempt:
+            volumes = await gather(*(mount(self._tools, attempt, target, pod) for pod in input.pods))
+            await attempt.check_before_change()
+            await gather(*(each.block() for each in volumes))
+            await gather(*(self._end_etcd(attempt, target, pod) for pod in input.pods))
+        return StepResult(note=", ".join(input.pods))
+
+    @step("let etcd start on its volumes again", attempt=300, gives_back=True, priority=FIRST)
+    async def unblock_etcd(self, input: PodsInput) -> LeftInPlace:
+        """Undo `block_etcd`. Idempotent. A volume that cannot be mounted must not keep the others blocked."""
+        async with fenced(self._tools, input) as attempt:
+
+            async def unblock(pod: str) -> Failure | None:
+                try:
+                    volume = await mount(self._tools, attempt, input.target, pod)
+                except RecordGone:
+                    raise
+                except (NoProgress, PreconditionFailed) as error:
+                    return error.failure.prefixed(f"{pod} starts only without `proxy` in its data directory")
+                await attempt.check_before_change()
+                await volume.unblock()
+                return None
+
+            left = await gather(*map(unblock, input.pods))
+        return LeftInPlace.of(*filter(None, left))
+
+    async def _own_leader(self, target: RecoveryTarget) -> str:
+        following = with_quorum(await ask_running_members(self._tools, _as_pods(target)))
+        leader = next((pod for pod, each in following.items() if each.leader_id == each.member_id), None)
+        if leader is None:
+            raise NotYet(f"no pod of {target.stateful_set} has the leader")
+        if not target.renaming or following[leader].cluster_id != target.renaming.quorum_of:
+            raise PreconditionFailed(f"{leader} leads another cluster by now, {following[leader].cluster_id}")
+        return leader
+
+    async def _listed_at(self, target: RecoveryTarget, pod: str, change: PeerUrlChange) -> str:
+        members = await self._survivors.members_by(_as_pods(target), pod)
+        urls = next((each.peer_urls for each in members if each.id == change.member_id), [])
+        return change.new if set(urls) == set(change.new.split(",")) else ",".join(urls)
+
+    async def _update(self, attempt: Attempt, target: RecoveryTarget, pod: str, change: PeerUrlChange) -> None:
+        """Root's Secret is used only if etcd denies the change to the pods."""
+        words = ["member", "update", change.member_id, f"--peer-urls={change.new}"]
+        for place in (_as_pods(target), *([target] if target.client_secret else [])):
+            await attempt.check_before_change()
+            answer = await self._survivors.run(place, pod, words)
+            if not (denial := denial_in(answer.stderr)):
+                output_of("etcdctl member update", answer)
+                attempt.settled()
+                return
+            attempt.settled()
+        raise PreconditionFailed("etcd denies `member update`", said=denial, remedies=[WayOut.of(ASK_FOR_SECRET)])
+
+    async def _end_etcd(self, attempt: Attempt, target: RecoveryTarget, name: str) -> None:
+        """The exec ends together with the container, so only the next look shows whether etcd has ended."""
+        cluster, namespace = self._tools.cluster, target.user_cluster
+        deadline, said = time.monotonic() + END_SECONDS, ""
+        while (pod := await cluster.get(POD, name, namespace)) and container_runs(pod, target.container):
+            if time.monotonic() > deadline:
+                raise NoProgress(f"etcd does not end in pod {name}", said=said)
+            await attempt.check_before_change()
+            try:
+                answer = await cluster.execute(namespace, name, target.container, ["sh", "-c", END_ETCD], seconds=15)
+            except (NotStarted, OutcomeUnknown) as error:
+                said = str(error)
+            else:
+                if answer.exit_code == 0 and not answer.stdout:
+                    return
+                said = answer.stderr.strip()
+            report_progress(f"waiting until etcd has ended in pod {name}")
+            await asyncio.sleep(PAUSE_SECONDS)
+
+
+def _as_pods(target: RecoveryTarget) -> RecoveryTarget:
+    """Return the target without root's Secret, which need not exist."""
+    return target.model_copy(update={"client_secret": "", "client_password_key": ""})

@@ -1,0 +1,123 @@
+"""The steps of a recovery that starts the pods that `OrderedReady` holds back. They touch no data, and stop no pod."""
+
+import asyncio
+import time
+from dataclasses import replace
+
+from activities import RecoveryActivities
+from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.errors import NoProgress, PreconditionFailed
+from replace_etcd.kubernetes.edits.headless_service import publish_all_pods, restore_headless_service
+from replace_etcd.kubernetes.held_back_pods import create_held_back_pods
+from replace_etcd.kubernetes.shapes.pod_template import is_ready
+from replace_etcd.models.failure import Failure
+from replace_etcd.models.recovery import HeldBack, RecoveryTarget
+from replace_etcd.models.recovery_steps import QuorumReached, RecoveryInput
+from replace_etcd.models.steps import StepResult
+from replace_etcd.observation.observe import BRIEFLY, observe, read_objects
+from replace_etcd.observation.value import Observation
+from replace_etcd.record.fence import Attempt, fenced
+from replace_etcd.recovery.answers import read_stateful_set
+from replace_etcd.recovery.findings import least_cure
+from replace_etcd.step import FIRST, report_progress, step
+
+AT_ONCE = replace(BRIEFLY, slow_answer=0.0, election=0.0)
+QUORUM_SECONDS = 300.0
+TURN_SECONDS = 90.0
+"""How long the newest members get to elect a leader, before a member with an older log joins them."""
+SETTLE_SECONDS = 120.0
+"""How long sound members get to become Ready once etcd has a quorum."""
+PAUSE_SECONDS = 1.0
+
+
+class RecoveryPodActivities(RecoveryActivities):
+    """Steps that start pods which the StatefulSet wants."""
+
+    @step(
+        "start the pods that OrderedReady holds back",
+        attempt=900,
+        total=1800,
+        interruptible=True,
+        undo=("restore_service_of_members",),
+    )
+    async def start_held_back_pods(self, input: RecoveryInput) -> QuorumReached:
+        """Create the pods, the newest log first, and wait for the quorum. Idempotent: a name exists only once.
+
+        A running voter that has lost its log votes for anybody. So while such a voter may exist, no member with an
+        older log starts before the newest members have had their chance to elect a leader.
+        """
+        target, planned = input.target, _held_back_of(input.target)
+        async with fenced(self._tools, input) as attempt:
+            await publish_all_pods(self._tools, attempt, target)
+            for pod in planned.pods:
+                await self._create(attempt, target, pod)
+                if planned.doubtful_voters and pod != planned.pods[-1]:
+                    await self._until_newest_have_voted(target)
+            observed = await self._until_settled(attempt, target)
+        diagnosis = assess(observed)
+        if not _has_quorum(observed):
+            remedies = [*filter(None, [least_cure(diagnosis)])]
+            cause = f"{', '.join(planned.pods)} were created, but etcd has no quorum"
+            raise NoProgress(Failure(cause=cause, findings=[diagnosis.summary], remedies=remedies))
+        return QuorumReached(diagnosis=diagnosis, members=observed.majority.members or [], note=diagnosis.summary)
+
+    @step("restore the Service of the members", attempt=90, gives_back=True, priority=FIRST)
+    async def restore_service_of_members(self, input: RecoveryInput) -> StepResult:
+        """Let the Service hide pods that are not Ready again. Idempotent: only an annotated Service is changed."""
+        async with fenced(self._tools, input) as attempt:
+            await restore_headless_service(self._tools, attempt, input.target)
+        return StepResult(note=input.target.service_to_widen or "it was not changed")
+
+    async def _create(self, attempt: Attempt, target: RecoveryTarget, *pods: str) -> None:
+        creation = await create_held_back_pods(
+            self._tools, attempt, target.user_cluster, target.stateful_set, among=pods, revisions={}
+        )
+        if creation.failures:
+            raise PreconditionFailed(Failure.of(*creation.failures))
+
+    async def _until_newest_have_voted(self, target: RecoveryTarget) -> None:
+        """Return once there is a leader, or too few pods exist for one, or the doubtful voters give no vote in time."""
+        deadline = time.monotonic() + QUORUM_SECONDS
+        while not _has_quorum(observed := await self._observe(target)) and len(observed.pods) >= observed.quorum:
+            started = [each for each in observed.members if each.pod and each.name in _held_back_of(target).pods]
+            if waiting := [each.name for each in started if not each.is_running]:
+                if time.monotonic() > deadline:
+                    raise NoProgress(f"{waiting[0]} has the newest data, and does not start")
+            else:
+                deadline = min(deadline, time.monotonic() + TURN_SECONDS)
+                if time.monotonic() > deadline:
+                    return
+            report_progress("waiting until the members with the newest data have elected a leader")
+            await asyncio.sleep(PAUSE_SECONDS)
+
+    async def _until_settled(self, attempt: Attempt, target: RecoveryTarget) -> Observation:
+        """Wait for the quorum, and then until every sound member is Ready, and so keeps its name in the Service."""
+        planned, deadline = _held_back_of(target), time.monotonic() + QUORUM_SECONDS
+        while True:
+            observed = await self._observe(target)
+            if _has_quorum(observed):
+                deadline = min(deadline, time.monotonic() + SETTLE_SECONDS)
+                sound = [*map(observed.member, planned.sound)]
+                if all(is_ready(each.pod) and (each.status or each.denies_status) for each in sound):
+                    return observed
+            if time.monotonic() > deadline:
+                return observed
+            await self._create(attempt, target, *planned.pods)  # a rollout may have deleted a pod again
+            report_progress(f"{len(observed.following)} of {len(target.members)} members follow a leader")
+            await asyncio.sleep(PAUSE_SECONDS)
+
+    async def _observe(self, target: RecoveryTarget) -> Observation:
+        objects = await read_objects(self._tools, await read_stateful_set(self._tools, target))
+        return await observe(self._tools, objects, AT_ONCE)
+
+
+def _held_back_of(target: RecoveryTarget) -> HeldBack:
+    if target.held_back is None:
+        raise PreconditionFailed("this recovery starts no held-back pod")
+    return target.held_back
+
+
+def _has_quorum(observed: Observation) -> bool:
+    """etcd checks a password only with a quorum, so a Ready member that rejects the password counts, too."""
+    denying = sum(each.denies_status and is_ready(each.pod) for each in observed.members)
+    return observed.has_majority or denying >= observed.quorum

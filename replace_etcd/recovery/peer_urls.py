@@ -1,0 +1,156 @@
+"""Finds the members that are listed at another peer URL than their pods advertise, as after a rename. No I/O.
+
+Such members dial the old names. If their volumes are copies, the original cluster answers there, under the same member
+IDs: a status cannot tell the two clusters apart, and a request to a copy may change the original. So `member update`
+is used only where the listed URLs show that the quorum is that of these pods. Everywhere else the data is restored.
+"""
+
+import posixpath
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Self
+from urllib.parse import urlsplit
+
+from replace_etcd.cluster import Object
+from replace_etcd.etcd.etcdctl import is_address
+from replace_etcd.etcd.quorum import quorum
+from replace_etcd.kubernetes.edits.stateful_set import has_other_revision
+from replace_etcd.models.plan import Check
+from replace_etcd.models.recovery import PeerUrlChange, RecoveryTarget, Renaming
+from replace_etcd.models.way_out import WayOut
+from replace_etcd.observation.value import Observation
+
+Listed = Mapping[str, tuple[str, str]]
+"""By pod, the ID of its member, and the peer URLs at which that member is listed."""
+
+
+@dataclass(frozen=True)
+class Names:
+    """The DNS names of a StatefulSet's pods: `POD.SERVICE.NAMESPACE.svc.DOMAIN`, or a beginning of that."""
+
+    service: str
+    namespace: str
+
+    @classmethod
+    def of(cls, stateful_set: Object) -> Self:
+        """Return the names that the pods have now."""
+        return cls(stateful_set["spec"].get("serviceName", ""), stateful_set["metadata"]["namespace"])
+
+    def is_same_host(self, one: str, other: str) -> bool:
+        """Whether two URLs spell one host, as a pod of this namespace resolves them."""
+        return all(a == b for a, b in zip(self._labels(one), self._labels(other), strict=False))
+
+    def reaches(self, listed: str, advertised: str) -> bool:
+        """Whether one of the listed URLs is one of the advertised URLs."""
+        pairs = ((old, new) for old in listed.split(",") for new in advertised.split(","))
+        return any(_listener(old) == _listener(new) and self.is_same_host(old, new) for old, new in pairs)
+
+    def is_of_other_pod(self, url: str, pod: str) -> bool:
+        """Whether the URL has the full name of a pod, and that is not this pod."""
+        labels = self._labels(url)
+        return labels[3:4] == ["svc"] and labels[:3] != [pod, self.service, self.namespace]
+
+    def moved_to(self, url: str, pod: str) -> str:
+        """Return a URL that names another pod with this pod's name; any other URL as it is."""
+        if not self.is_of_other_pod(url, pod):
+            return url
+        return url.replace(".".join(self._labels(url)[:3]), f"{pod}.{self.service}.{self.namespace}", 1)
+
+    def _labels(self, url: str) -> list[str]:
+        labels = (urlsplit(url.partition(",")[0]).hostname or "").rstrip(".").split(".")
+        return labels if len(labels) > 2 else [*labels, self.namespace]
+
+
+def _listener(url: str) -> tuple[str, str]:
+    parts = urlsplit(url)
+    return parts.scheme, parts.netloc.rpartition(":")[2]
+
+
+def changes_of(advertised: Mapping[str, str], listed: Listed, names: Names) -> list[PeerUrlChange]:
+    """Return the stale peer URLs. If a launcher hides the flags, only the name of another pod shows that."""
+    changes = []
+    for pod, (member_id, old) in listed.items():
+        new = advertised[pod] or ",".join(names.moved_to(url, pod) for url in old.split(","))
+        if not names.reaches(old, new):
+            changes.append(PeerUrlChange(pod=pod, member_id=member_id, old=old, new=new))
+    return changes
+
+
+def update_with_quorum(observed: Observation, advertised: Mapping[str, str]) -> Renaming | None:
+    """Return the changes that `member update` can make: the leader and a quorum of the listed hosts are these pods."""
+    names, following = Names.of(observed.stateful_set), observed.following
+    members = {each.id: each for each in observed.majority.members or []}
+    if not (following and members and advertised) or observed.is_led_from_outside:
+        return None
+    cluster_id = next(iter(following.values())).cluster_id
+    listed = {
+        pod: (status.member_id, ",".join(members[status.member_id].peer_urls))
+        for pod, status in observed.statuses.items()
+        if status.cluster_id == cluster_id and status.member_id in members
+    }
+    voters = [member_id for member_id, each in members.items() if not each.learner]
+    at_own_host = [
+        pod
+        for pod, (member_id, url) in listed.items()
+        if member_id in voters and names.is_same_host(url, advertised[pod])
+    ]
+    is_alone = len(members) == 1
+    if not is_alone and len(at_own_host) < quorum(len(voters)):
+        return None
+    changes = [
+        each
+        for each in changes_of(advertised, listed, names)
+        if _runs_at_new_url(each, observed) and (is_alone or _has_left_old_url(each, observed, names))
+    ]
+    return Renaming(changes=changes, quorum_of=cluster_id) if changes else None
+
+
+def _runs_at_new_url(change: PeerUrlChange, observed: Observation) -> bool:
+    """The new URL is that of the pod template, which the running pod may not have yet."""
+    is_local = is_address(change.new) or urlsplit(change.new).hostname == "localhost"
+    return not is_local and not has_other_revision(observed.pods[change.pod], observed.stateful_set)
+
+
+def _has_left_old_url(change: PeerUrlChange, observed: Observation, names: Names) -> bool:
+    """A member with data ignores the advertised URL, so that flag may be wrong while the listed URL works."""
+    listeners = [*map(_listener, observed.option_of(change.pod, "listen-peer-urls").split(","))]
+    old, new = (_listener(urls.partition(",")[0]) for urls in (change.old, change.new))
+    return new in listeners and (old not in listeners or names.is_of_other_pod(change.old, change.pod))
+
+
+def check_advertised(target: RecoveryTarget, stateful_set: Object) -> list[Check]:
+    """Refuse if the pod template still has the old names: the restored members would dial other pods, too."""
+    names = Names.of(stateful_set)
+    member = next((each for each in target.members if names.is_of_other_pod(each.peer_url, each.pod)), None)
+    if member is None:
+        return []
+    evidence = f"the pod template gives {member.pod} the peer URL {member.peer_url}, which names another pod"
+    way_out = WayOut.of(
+        "set updateStrategy to OnDelete, and correct --initial-cluster and the advertised URLs in the pod template,"
+        f" as in {names.moved_to(member.peer_url, member.pod)}; delete no pod"
+    )
+    return [Check.refuse("peer URLs", evidence, way_out.then_start_again())]
+
+
+def has_pre_stop_hook(observed: Observation) -> bool:
+    """Whether a pod runs a command before it stops, which may ask etcd to remove the member."""
+    specs = [pod["spec"] for pod in (observed.stateful_set["spec"]["template"], *observed.pods.values())]
+    containers = [each for spec in specs for each in (*spec["containers"], *spec.get("initContainers", []))]
+    hooks = [(each.get("lifecycle") or {}).get("preStop") or {} for each in containers]
+    commands = [(hook.get("exec") or {}).get("command") for hook in hooks]
+    return any(command and posixpath.basename(command[0]) != "sleep" for command in commands)
+
+
+def check_hooks(target: RecoveryTarget, running: list[str]) -> list[Check]:
+    """Refuse if a hook could reach another cluster through a member whose volume cannot be mounted to block it."""
+    exposed = [pod for pod in running if target.member(pod).is_exclusive]
+    if not (target.has_pre_stop_hook and exposed):
+        return []
+    evidence = (
+        f"the preStop hook of {', '.join(exposed)} may remove a member of the cluster at the old peer URLs, and the"
+        " volume cannot be mounted to keep etcd from starting first"
+    )
+    way_out = WayOut.of(
+        f"cut these pods off from the old peer URLs with a NetworkPolicy, and scale {target.stateful_set} to 0"
+    )
+    return [Check.refuse("preStop hook", evidence, way_out.then_start_again())]

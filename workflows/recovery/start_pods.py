@@ -1,0 +1,49 @@
+"""Starts the pods that `OrderedReady` holds back; nothing is restored, and no pod is stopped.
+
+There is no point of no return. A rollback leaves the created pods, because the StatefulSet wants them.
+"""
+
+from temporalio import workflow
+
+from workflows.recovery.rollback import UNCHANGED
+from workflows.recovery.run import Ended, Run
+
+with workflow.unsafe.imports_passed_through():
+    from activities.record import RecoveryRecordActivities as Record
+    from activities.recovery_data import RecoverySourceActivities as Source
+    from activities.recovery_pods import RecoveryPodActivities as Pods
+    from activities.recovery_workloads import RecoveryWorkloadActivities as Workloads
+    from replace_etcd.models.failure import Failure
+    from replace_etcd.models.phase import Phase
+    from replace_etcd.models.result import Outcome
+
+
+async def examine(run: Run) -> None:
+    """The examination for a restore has read the volumes already, and has chosen this procedure."""
+    run.forget_warnings_about_a_restore()
+
+
+# fmt: off
+async def carry_out(run: Run) -> Failure:
+    """Start the pods, and return what is left to do."""
+    pods = run.target.held_back.pods if run.target.held_back else []
+    run.steps.enter(Phase.PREPARING)
+    await _confirm_data(run, pods)
+    await run.step(Workloads.delete_recovery_pods)        # a volume may be attached to only one node
+    diagnosis = (reached := await run.step(Pods.start_held_back_pods)).diagnosis
+    await run.step(Pods.restore_service_of_members)
+    await run.step(Record.delete_recovery_record)
+    run.report.members = reached.members
+    run.note_verified([each.pod for each in diagnosis.failed])
+    done = f"etcd has a quorum with {', '.join(sorted(pods))}, which OrderedReady held back; nothing was restored"
+    left = [] if diagnosis.is_healthy or not diagnosis.next else [diagnosis.next.way_out]
+    return Failure(cause=done, findings=[diagnosis.summary] if left else [], remedies=left)
+# fmt: on
+
+
+async def _confirm_data(run: Run, pods: list[str]) -> None:
+    """The approval may be hours old, and a voter must not start without the data that was examined."""
+    logs = (await run.step(Source.confirm_source, pods=pods)).fingerprints
+    changed = [each.name for each in run.target.candidates if logs.get(each.name) not in (None, each.fingerprint)]
+    if changed:
+        raise Ended(Outcome.REFUSED, f"the data of {', '.join(changed)} has changed since the plan", UNCHANGED)

@@ -1,0 +1,27 @@
+"""Gives members that have a quorum of their own new peer URLs; nothing is restored, and no pod is stopped.
+
+There is no point of no return. A rollback leaves the new URLs, because the members run there.
+"""
+
+from temporalio import workflow
+
+from workflows.recovery.run import Run
+
+with workflow.unsafe.imports_passed_through():
+    from activities.record import RecoveryRecordActivities as Record
+    from activities.recovery_peer_urls import RecoveryPeerUrlActivities as PeerUrls
+    from replace_etcd.models.phase import Phase
+
+
+async def examine(run: Run) -> None:
+    """No volume is read: the member list of the quorum shows all that is needed."""
+    run.forget_warnings_about_a_restore()
+
+
+async def carry_out(run: Run) -> str:
+    """Update the members, and return the result in words."""
+    run.steps.enter(Phase.PREPARING)
+    updated = await run.step(PeerUrls.update_peer_urls)
+    run.report.members = updated.members
+    await run.step(Record.delete_recovery_record)
+    return f"the members have new peer URLs ({updated.note}); nothing was restored, and no write was lost"
