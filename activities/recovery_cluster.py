@@ -35,7 +35,14 @@ from replace_etcd.models.in_words import counted
 from replace_etcd.models.phase import IRREVERSIBLE, Phase
 from replace_etcd.models.plan import Check, Judged, Plan, Resume, any_refusal, summary_of
 from replace_etcd.models.record import Record
-from replace_etcd.models.recovery import Action, Renaming, LostNode, RecoveryMember, RecoveryRequest, RecoveryTarget
+from replace_etcd.models.recovery import (
+    Action,
+    LostNode,
+    RecoveryMember,
+    RecoveryRequest,
+    RecoveryTarget,
+    Renaming,
+)
 from replace_etcd.models.recovery_steps import MembersObserved, RecoveryInput, Verified
 from replace_etcd.models.steps import PreflightResult
 from replace_etcd.models.way_out import WayOut
@@ -43,6 +50,7 @@ from replace_etcd.observation.access import try_other_accesses
 from replace_etcd.observation.lookup import find_stateful_set
 from replace_etcd.observation.observe import BRIEFLY, observe, read_objects
 from replace_etcd.observation.replica import visible_nodes, with_unused_volumes
+from replace_etcd.observation.value import Observation
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.record.node_holders import read_record
 from replace_etcd.record.unfinished_replacement import with_unfinished_replacement
@@ -51,7 +59,13 @@ from replace_etcd.recovery.addition import plan_addition
 from replace_etcd.recovery.answers import ANSWER_SECONDS, ask_running_members, read_stateful_set, with_quorum
 from replace_etcd.recovery.choice import certain_revision
 from replace_etcd.recovery.findings import UNDO_LOSES, check_next_action, differs_from
-from replace_etcd.recovery.members import WITHOUT_VOLUME, advertised_peer_urls, can_move, lost_node_of, on_lost_node
+from replace_etcd.recovery.members import (
+    WITHOUT_VOLUME,
+    advertised_peer_urls,
+    can_move,
+    lost_node_of,
+    on_lost_node,
+)
 from replace_etcd.recovery.peer_urls import update_with_quorum
 from replace_etcd.recovery.pod import is_over, recovery_pod_name
 from replace_etcd.recovery.target import plan_target
@@ -106,9 +120,11 @@ class RecoveryPlanActivities:
         may_add = not is_replacing or diagnosis.problem is Problem.MEMBERS_LEFT
         may_add &= not observed.is_led_from_outside  # the request would go to that leader's cluster
         addition = await plan_addition(tools, observed, request) if may_add else None
-        renaming = self._renaming(observed, request)
+        renaming = _renaming(observed, request)
         checks += [] if renaming else check_next_action(request, with_learner_pods, diagnosis)
-        checks += await self._check_settings(restores=request.action is Action.RESTORE and not (addition or renaming))
+        checks += await self._check_settings(
+            restores=request.action is Action.RESTORE and not (addition or renaming)
+        )
         run_id = activity.info().workflow_run_id or ""
         if any_refusal(checks):
             return Judged(_plan(diagnosis=diagnosis), checks)
@@ -124,12 +140,6 @@ class RecoveryPlanActivities:
             evidence = f"{target.stateful_set} has no pod {request.source_pod}"
             checks.append(Check.refuse("source", evidence, "name one of its pods"))
         return Judged(_plan(diagnosis=diagnosis, recovery=None if any_refusal(checks) else target), checks)
-
-    def _renaming(self, observed: Observation, request: RecoveryRequest) -> Renaming | None:
-        """Return the peer URLs that the quorum can update, unless the request asks for other data."""
-        if request.action is not Action.RESTORE or request.source or request.from_snapshot:
-            return None
-        return update_with_quorum(observed, advertised_peer_urls(observed))
 
     async def _size_of(self, stateful_set: Object) -> int:
         """The number of members. If somebody has scaled the StatefulSet to 0, its claims show that number."""
@@ -202,6 +212,13 @@ class RecoveryPlanActivities:
             evidence = "REPLACE_ETCD_SNAPSHOT_DIR is not set, so no snapshot of the source can be kept"
             checks.append(Check.refuse("snapshot directory", evidence, "set it to a directory with room"))
         return checks
+
+
+def _renaming(observed: Observation, request: RecoveryRequest) -> Renaming | None:
+    """Return the peer URLs that the quorum can update, unless the request asks for other data."""
+    if request.action is not Action.RESTORE or request.source or request.from_snapshot:
+        return None
+    return update_with_quorum(observed, advertised_peer_urls(observed))
 
 
 def _undoes_a_finished_switch(record: Record, request: RecoveryRequest) -> bool:

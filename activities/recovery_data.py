@@ -9,7 +9,7 @@ from functools import partial
 from pathlib import Path
 
 from activities import RecoveryActivities
-from replace_etcd.cluster import POD
+from replace_etcd.cluster import POD, Object
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.errors import (
     NoProgress,
@@ -45,15 +45,26 @@ from replace_etcd.observation.observe import observe, read_objects
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.record.unfinished_replacement import with_unfinished_replacement
 from replace_etcd.recovery import choice, identity, in_place
-from replace_etcd.recovery.answers import ask_running_members, read_stateful_set, with_quorum, without_outside_leader
+from replace_etcd.recovery.answers import (
+    ask_running_members,
+    read_stateful_set,
+    with_quorum,
+    without_outside_leader,
+)
 from replace_etcd.recovery.examination import Examination
-from replace_etcd.recovery.findings import check_kept_source, check_need, check_v2_keys, least_cure, with_learners
+from replace_etcd.recovery.findings import (
+    check_kept_source,
+    check_need,
+    check_v2_keys,
+    least_cure,
+    with_learners,
+)
 from replace_etcd.recovery.held_back import pods_to_start
-from replace_etcd.recovery.peer_urls import Names, check_hooks
-from replace_etcd.recovery.renaming import renaming_of_followers, renaming_of_volumes
 from replace_etcd.recovery.opened_copy import delete_copies
+from replace_etcd.recovery.peer_urls import Names, check_hooks
 from replace_etcd.recovery.pod import recovery_pod_name
 from replace_etcd.recovery.pods import mount, with_few_attempts
+from replace_etcd.recovery.renaming import renaming_of_followers, renaming_of_volumes
 from replace_etcd.recovery.source import Reader, file_of
 from replace_etcd.recovery.source_snapshot import (
     check_room,
@@ -210,7 +221,9 @@ class RecoverySourceActivities(RecoveryActivities):
         """Read the data, and return the target with the peer URLs that have changed."""
         request, reader = input.request, Reader(target, self._tools.settings, stack)
         names = Names.of(await read_stateful_set(self._tools, target))
-        renaming = target.renaming or await renaming_of_followers(self._survivors, target, names, statuses, volumes)
+        renaming = target.renaming or await renaming_of_followers(
+            self._survivors, target, names, statuses, volumes
+        )
         statuses = without_outside_leader(target.model_copy(update={"renaming": renaming}), statuses)
         wanted = THE_FILE if request.from_snapshot else request.source
         has_served = target.overrides_quorum or wanted in with_quorum(statuses)
@@ -229,7 +242,7 @@ class RecoverySourceActivities(RecoveryActivities):
         stateful_set = await read_stateful_set(self._tools, target)
         pods = {pod["metadata"]["name"]: pod for pod in await pods_of(self._tools, stateful_set)}
         held_back = pods_to_start(target, stateful_set, pods, unsound)
-        without_restore = {"source": None, "loss": None, "clients": [], "is_provisional": False}
+        without_restore: Object = {"source": None, "loss": None, "clients": [], "is_provisional": False}
         return target.model_copy(update={"held_back": held_back, **without_restore}) if held_back else None
 
     async def _with_choice(

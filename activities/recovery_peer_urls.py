@@ -40,7 +40,7 @@ class RecoveryPeerUrlActivities(RecoveryActivities):
 
     @step("give the members their new peer URLs", attempt=120, total=300)
     async def update_peer_urls(self, input: RecoveryInput) -> Verified:
-        """Run `member update` through the leader. Idempotent: only a member that is listed at its old URL is changed."""
+        """Run `member update` through the leader. Idempotent: only a member at its old URL is changed."""
         target = input.target
         changes = target.renaming.changes if target.renaming else []
         async with fenced(self._tools, input) as attempt:
@@ -49,7 +49,9 @@ class RecoveryPeerUrlActivities(RecoveryActivities):
                 if await self._listed_at(target, leader, change) == change.old:
                     await self._update(attempt, target, leader, change)
                 if (listed := await self._listed_at(target, leader, change)) != change.new:
-                    raise PreconditionFailed(f"member {change.member_id} is listed at {listed or 'no URL'} by now")
+                    raise PreconditionFailed(
+                        f"member {change.member_id} is listed at {listed or 'no URL'} by now"
+                    )
             members = await self._survivors.members_by(_as_pods(target), await self._own_leader(target))
         return Verified(members=members, note="; ".join(map(str, changes)))
 
@@ -106,7 +108,9 @@ class RecoveryPeerUrlActivities(RecoveryActivities):
         urls = next((each.peer_urls for each in members if each.id == change.member_id), [])
         return change.new if set(urls) == set(change.new.split(",")) else ",".join(urls)
 
-    async def _update(self, attempt: Attempt, target: RecoveryTarget, pod: str, change: PeerUrlChange) -> None:
+    async def _update(
+        self, attempt: Attempt, target: RecoveryTarget, pod: str, change: PeerUrlChange
+    ) -> None:
         """Root's Secret is used only if etcd denies the change to the pods."""
         words = ["member", "update", change.member_id, f"--peer-urls={change.new}"]
         for place in (_as_pods(target), *([target] if target.client_secret else [])):
@@ -117,7 +121,9 @@ class RecoveryPeerUrlActivities(RecoveryActivities):
                 attempt.settled()
                 return
             attempt.settled()
-        raise PreconditionFailed("etcd denies `member update`", said=denial, remedies=[WayOut.of(ASK_FOR_SECRET)])
+        raise PreconditionFailed(
+            "etcd denies `member update`", said=denial, remedies=[WayOut.of(ASK_FOR_SECRET)]
+        )
 
     async def _end_etcd(self, attempt: Attempt, target: RecoveryTarget, name: str) -> None:
         """The exec ends together with the container, so only the next look shows whether etcd has ended."""
@@ -128,7 +134,9 @@ class RecoveryPeerUrlActivities(RecoveryActivities):
                 raise NoProgress(f"etcd does not end in pod {name}", said=said)
             await attempt.check_before_change()
             try:
-                answer = await cluster.execute(namespace, name, target.container, ["sh", "-c", END_ETCD], seconds=15)
+                answer = await cluster.execute(
+                    namespace, name, target.container, ["sh", "-c", END_ETCD], seconds=15
+                )
             except (NotStarted, OutcomeUnknown) as error:
                 said = str(error)
             else:

@@ -59,7 +59,9 @@ class RecoveryPodActivities(RecoveryActivities):
             remedies = [*filter(None, [least_cure(diagnosis)])]
             cause = f"{', '.join(planned.pods)} were created, but etcd has no quorum"
             raise NoProgress(Failure(cause=cause, findings=[diagnosis.summary], remedies=remedies))
-        return QuorumReached(diagnosis=diagnosis, members=observed.majority.members or [], note=diagnosis.summary)
+        return QuorumReached(
+            diagnosis=diagnosis, members=observed.majority.members or [], note=diagnosis.summary
+        )
 
     @step("restore the Service of the members", attempt=90, gives_back=True, priority=FIRST)
     async def restore_service_of_members(self, input: RecoveryInput) -> StepResult:
@@ -78,8 +80,12 @@ class RecoveryPodActivities(RecoveryActivities):
     async def _until_newest_have_voted(self, target: RecoveryTarget) -> None:
         """Return once there is a leader, or too few pods exist for one, or the doubtful voters give no vote in time."""
         deadline = time.monotonic() + QUORUM_SECONDS
-        while not _has_quorum(observed := await self._observe(target)) and len(observed.pods) >= observed.quorum:
-            started = [each for each in observed.members if each.pod and each.name in _held_back_of(target).pods]
+        while (
+            not _has_quorum(observed := await self._observe(target)) and len(observed.pods) >= observed.quorum
+        ):
+            started = [
+                each for each in observed.members if each.pod and each.name in _held_back_of(target).pods
+            ]
             if waiting := [each.name for each in started if not each.is_running]:
                 if time.monotonic() > deadline:
                     raise NoProgress(f"{waiting[0]} has the newest data, and does not start")

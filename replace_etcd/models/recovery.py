@@ -68,7 +68,7 @@ class Addition(Message):
 
 
 class HeldBack(Message):
-    """The pods that `OrderedReady` holds back although their data is sound. A recovery starts them, and restores nothing."""
+    """The pods that `OrderedReady` holds back although their data is sound."""
 
     pods: list[str]
     """The pod with the newest log comes first."""

@@ -34,7 +34,9 @@ async def ask_running_members(tools: Toolbox, target: RecoveryTarget) -> dict[st
     return without_outside_leader(target, health.statuses)
 
 
-def without_outside_leader(target: RecoveryTarget, statuses: dict[str, MemberStatus]) -> dict[str, MemberStatus]:
+def without_outside_leader(
+    target: RecoveryTarget, statuses: dict[str, MemberStatus]
+) -> dict[str, MemberStatus]:
     """A leader at the old peer URLs is no quorum of these pods, so its followers count as members without a leader."""
     if not target.renaming or target.renaming.quorum_of:
         return statuses

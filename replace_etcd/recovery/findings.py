@@ -63,7 +63,7 @@ def _check_before_restore(
 
 
 def least_cure(diagnosis: EtcdDiagnosis) -> WayOut | None:
-    """Return the diagnosis's remedy, but never the recovery that refuses with this remedy; None if there is no other."""
+    """Return the diagnosis's remedy, without the recovery that refuses with it; None if there is no other."""
     advised = diagnosis.next.way_out if diagnosis.next else None
     if advised is None or not _leads_to_recovery(advised):
         return advised

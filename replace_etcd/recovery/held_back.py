@@ -28,9 +28,7 @@ def pods_to_start(
     waiting = held_back(stateful_set, pods)
     with_claim = [pod for pod in waiting if isinstance(target.member(pod).volume, Claim)]
     sound = _sound_pods(target, [*unsound, *(pod for pod in waiting if pod not in with_claim)])
-    newest_first = sorted(
-        (each for each in candidates if each.name in sound), key=_end_of, reverse=True
-    )
+    newest_first = sorted((each for each in candidates if each.name in sound), key=_end_of, reverse=True)
     to_start = [each.name for each in newest_first if each.name in waiting]
     if not to_start:
         return None
@@ -41,7 +39,9 @@ def pods_to_start(
         pods=to_start,
         awaited=waiting[to_start[0]],
         sound=sorted(sound),
-        doubtful_voters=[name for name in others if logs_differ and container_runs(pods[name], target.container)],
+        doubtful_voters=[
+            name for name in others if logs_differ and container_runs(pods[name], target.container)
+        ],
     )
 
 
@@ -63,7 +63,9 @@ def _sound_pods(target: RecoveryTarget, unsound: Collection[str]) -> list[str]:
 def _have_no_key(candidates: Sequence[Candidate]) -> bool:
     """Whether every volume has the whole log of one cluster that has elected a leader, and never got a key."""
     facts = [each.facts for each in candidates]
-    are_whole = all(each and each.term > 1 and not (each.log_damage or each.database_damage) for each in facts)
+    are_whole = all(
+        each and each.term > 1 and not (each.log_damage or each.database_damage) for each in facts
+    )
     return are_whole and len({each.cluster_id for each in candidates}) == 1
 
 

@@ -25,7 +25,7 @@ async def renaming_of_followers(
     statuses: Mapping[str, MemberStatus],
     volumes: Sequence[MemberVolume],
 ) -> Renaming | None:
-    """Return the renaming if members follow a leader at stale peer URLs, so that the leader may be another cluster's."""
+    """Return the renaming if members follow a leader at stale peer URLs, which may be another cluster's."""
     following = with_quorum(statuses)
     if not following:
         return None

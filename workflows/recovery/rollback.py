@@ -45,7 +45,12 @@ COMPENSATIONS = {
     Procedure.START_PODS: OF_A_START,
     Procedure.UPDATE_PEER_URLS: (Record.delete_recovery_record,),
 }
-AFTER_A_CHANGE = {"discard_restored_data", "start_clients", "release_departed_pods", "restore_service_of_members"}
+AFTER_A_CHANGE = {
+    "discard_restored_data",
+    "start_clients",
+    "release_departed_pods",
+    "restore_service_of_members",
+}
 """The compensations that are due only once a run has changed more than its own record and Pods."""
 UNCHANGED = "etcd and its data were not changed"
 PARTLY_DELETED = "etcd was not changed, but the old data may be deleted already, on some or all volumes"

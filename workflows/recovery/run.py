@@ -99,7 +99,9 @@ class Run(BaseRun[RecoveryRequest, Steps, Report]):
     def forget_warnings_about_a_restore(self) -> None:
         """Leave the warnings about stopped pods and lost writes out of a plan that has neither."""
         checks = [
-            each for each in self.plan.checks if each.verdict is not Verdict.WARN or each.name in OF_EVERY_PROCEDURE
+            each
+            for each in self.plan.checks
+            if each.verdict is not Verdict.WARN or each.name in OF_EVERY_PROCEDURE
         ]
         self.report.plan = self.plan.model_copy(update={"checks": checks})
 

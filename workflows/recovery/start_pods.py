@@ -44,6 +44,10 @@ async def carry_out(run: Run) -> Failure:
 async def _confirm_data(run: Run, pods: list[str]) -> None:
     """The approval may be hours old, and a voter must not start without the data that was examined."""
     logs = (await run.step(Source.confirm_source, pods=pods)).fingerprints
-    changed = [each.name for each in run.target.candidates if logs.get(each.name) not in (None, each.fingerprint)]
+    changed = [
+        each.name for each in run.target.candidates if logs.get(each.name) not in (None, each.fingerprint)
+    ]
     if changed:
-        raise Ended(Outcome.REFUSED, f"the data of {', '.join(changed)} has changed since the plan", UNCHANGED)
+        raise Ended(
+            Outcome.REFUSED, f"the data of {', '.join(changed)} has changed since the plan", UNCHANGED
+        )
