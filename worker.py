@@ -40,8 +40,8 @@ from activities.recovery_cluster import (
 )
 from activities.recovery_data import RecoveryDataActivities, RecoverySourceActivities
 from activities.recovery_departed import RecoveryDepartedActivities, RecoveryLearnerActivities
+from activities.recovery_held_back import RecoveryHeldBackActivities
 from activities.recovery_peer_urls import RecoveryPeerUrlActivities
-from activities.recovery_pods import RecoveryPodActivities
 from activities.recovery_workloads import RecoveryWorkloadActivities
 from activities.replica_pod import ReplicaPodActivities
 from activities.restart import RestartActivities
@@ -106,7 +106,7 @@ STEPS = (
     RecoveryVerificationActivities,
     RecoveryDepartedActivities,
     RecoveryLearnerActivities,
-    RecoveryPodActivities,
+    RecoveryHeldBackActivities,
     RecoveryPeerUrlActivities,
     JanitorActivities,
     DoctorActivities,

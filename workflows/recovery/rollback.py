@@ -11,8 +11,8 @@ with workflow.unsafe.imports_passed_through():
     from activities.recovery_data import RecoveryDataActivities as Data
     from activities.recovery_departed import RecoveryDepartedActivities as Departed
     from activities.recovery_departed import RecoveryLearnerActivities as Learners
+    from activities.recovery_held_back import RecoveryHeldBackActivities as Pods
     from activities.recovery_peer_urls import RecoveryPeerUrlActivities as PeerUrls
-    from activities.recovery_pods import RecoveryPodActivities as Pods
     from activities.recovery_workloads import RecoveryWorkloadActivities as Workloads
     from replace_etcd.compat.stored_failures import failure_in
     from replace_etcd.models.ending import Statement, reason_fields

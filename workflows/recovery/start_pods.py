@@ -11,7 +11,7 @@ from workflows.recovery.run import Ended, Run
 with workflow.unsafe.imports_passed_through():
     from activities.record import RecoveryRecordActivities as Record
     from activities.recovery_data import RecoverySourceActivities as Source
-    from activities.recovery_pods import RecoveryPodActivities as Pods
+    from activities.recovery_held_back import RecoveryHeldBackActivities as Pods
     from activities.recovery_workloads import RecoveryWorkloadActivities as Workloads
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.phase import Phase

@@ -30,7 +30,7 @@ SETTLE_SECONDS = 120.0
 PAUSE_SECONDS = 1.0
 
 
-class RecoveryPodActivities(RecoveryActivities):
+class RecoveryHeldBackActivities(RecoveryActivities):
     """Steps that start pods which the StatefulSet wants."""
 
     @step(
