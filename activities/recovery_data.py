@@ -56,7 +56,7 @@ from replace_etcd.recovery.findings import (
     check_kept_source,
     check_need,
     check_v2_keys,
-    least_cure,
+    action_instead,
     with_learners,
 )
 from replace_etcd.recovery.held_back import pods_to_start
@@ -278,9 +278,7 @@ class RecoverySourceActivities(RecoveryActivities):
             return None
         objects = await read_objects(self._tools, await read_stateful_set(self._tools, target))
         observed = await observe(self._tools, replace(objects, etcdctl=target.etcdctl))
-        diagnosis = assess(await with_unfinished_replacement(self._tools, observed))
-        cure = least_cure(diagnosis)
-        return NextAction(kind=diagnosis.next.kind, way_out=cure) if diagnosis.next and cure else None
+        return action_instead(assess(await with_unfinished_replacement(self._tools, observed)))
 
     async def _with_snapshots(
         self,

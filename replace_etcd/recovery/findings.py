@@ -76,6 +76,12 @@ def least_cure(diagnosis: EtcdDiagnosis) -> WayOut | None:
     return WayOut.of(steps[1:], *commands, afterwards=advised.afterwards_parts)
 
 
+def action_instead(diagnosis: EtcdDiagnosis) -> NextAction | None:
+    """Return the diagnosis's next action with the `least_cure`."""
+    cure = least_cure(diagnosis)
+    return NextAction(kind=diagnosis.next.kind, way_out=cure) if diagnosis.next and cure else None
+
+
 def _leads_to_recovery(way_out: WayOut) -> bool:
     return any(map(_is_recovery, way_out.typed_commands))
 
@@ -103,7 +109,7 @@ def check_need(
     unsound: Collection[str],
     action: NextAction | None = None,
 ) -> list[Check]:
-    """Refuse if there is nothing to restore, or if less than a restore helps. `action` has the `least_cure`."""
+    """Refuse if there is nothing to restore, or if less than a restore helps. `action` is from `action_instead`."""
     source, found = target.source, choice.histories(target.candidates)
     serving = [each.name for each in target.candidates if each.reading is Reading.SERVING]
     is_named = bool(request.source or request.from_snapshot)

@@ -25,7 +25,7 @@ SHARDS = {
         *("e2e/test_by_hand", "e2e/test_hosted_shapes", "e2e/test_rbac", "e2e/test_whole_node"),
     ),
     6: (
-        *("nodes/test_recovery_without_claim", "nodes/test_install"),
+        *("nodes/test_recovery_without_claim", "nodes/test_recovery_after_rename", "nodes/test_install"),
         *(
             "e2e/test_api_server",
             "e2e/test_new_volume",
@@ -38,7 +38,10 @@ SHARDS = {
     8: ("robustness/recovery/test_matrix.py::test_every_cell_is_clean[rollback",),
     9: ("nodes/test_recovery_volumes", "robustness/"),
     10: ("",),
-    11: ("nodes/test_kubernetes_releases", "nodes/test_attached_volumes"),
+    11: (
+        *("nodes/test_kubernetes_releases", "nodes/test_attached_volumes"),
+        "robustness/recovery/test_matrix.py::test_every_cell_is_clean[sound",
+    ),
 }
 """The beginnings of test ids, without `tests/`. A test belongs to the shard with the longest beginning that fits."""
 

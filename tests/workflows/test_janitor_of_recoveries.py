@@ -11,7 +11,8 @@ from tests.support.scripted_recovery import in_time, recovery_record
 from workflows.recovery.rollback import OF_A_SWITCH
 
 RECOVERY = {"action": Action.RESTORE, "replica": "kube-etcd", "workflow_id": "recover-etcd.user-cluster-1"}
-ROLLBACK = ["take_over_recovery", *(each.__name__ for each in OF_A_SWITCH)]
+ROLLBACK = ["take_over_recovery", *(each.__name__ for each in OF_A_SWITCH[1:])]
+"""Without a rename, nothing has blocked etcd."""
 
 
 def terminated(script, seen, reached, *others):

@@ -33,10 +33,26 @@ class Path(StrEnum):
     """One member has left, and the others have a quorum."""
     ADD_BACK = "rollback of an addition"
     """The start of the learner is forbidden."""
+    START = "held-back pods"
+    """All pods were deleted. `OrderedReady` creates only the first, and the Service hides that pod."""
+    START_BACK = "rollback of a start"
+    UPDATE = "member update"
+    """One pod has restarted with another peer port, and the others have a quorum."""
+    RENAME = "new peer URLs"
+    """All pods have restarted with another peer port, and have a preStop hook."""
+    RENAME_BACK = "rollback of new peer URLs"
+    """The stop of the members is forbidden, after etcd was blocked."""
 
 
 SWITCH, LAST_BEFORE_THE_SWITCH = "switch_data", "confirm_source"
-FORBIDDEN = {Path.BACK: LAST_BEFORE_THE_SWITCH, Path.ADD_BACK: "start_learner"}
+FORBIDDEN = {
+    Path.BACK: LAST_BEFORE_THE_SWITCH,
+    Path.ADD_BACK: "start_learner",
+    Path.START_BACK: "start_held_back_pods",
+    Path.RENAME_BACK: "stop_members",
+}
+STARTS, RENAMES = (Path.START, Path.START_BACK), (Path.RENAME, Path.RENAME_BACK)
+WITH_SOUND_DATA = (*STARTS, Path.UPDATE, *RENAMES)
 READ, PATCH_SET = "GET .*/statefulsets", "PATCH .*/statefulsets"
 CREATE_POD, PATCH_POD, DELETE_POD = "POST .*/pods", "PATCH .*/pods", "DELETE .*/pods"
 START_MEMBERS = (CREATE_POD, PATCH_SET, PATCH_POD)
@@ -93,6 +109,11 @@ STEPS = {
         "release_departed_pods": (PATCH_POD,),
         "delete_recovery_record": ("DELETE .*/configmaps",),
     },
+    Path.START: {"start_held_back_pods": (CREATE_POD,), "restore_service_of_members": ("PATCH .*/services",)},
+    Path.START_BACK: {"restore_service_of_members": ("PATCH .*/services",)},
+    Path.UPDATE: {"update_peer_urls": ("member update",)},
+    Path.RENAME: {"block_etcd": ("mkdir -p .*/proxy",), "unblock_etcd": ("rmdir .*/proxy",)},
+    Path.RENAME_BACK: {"unblock_etcd": ("rmdir .*/proxy",)},
     Way.INTERRUPTED: {"take_over_recovery": ("PUT .*/configmaps",)},
 }
 OF_A_STEP = (Fault.LOST, Fault.TWIN)
@@ -111,6 +132,7 @@ STAGES = {
         (Path.RESTORE, "stop_clients"): (Fault.HTTP_403,),
         (Path.RESTORE, "stop_members"): (Fault.JANITOR, Fault.CANCELLED),
         (Path.RESTORE, LAST_BEFORE_THE_SWITCH): (Fault.RESET,),
+        (Path.RENAME, "block_etcd"): (Fault.JANITOR,),
     },
     "after the switch": {
         (Path.LOST_NODE, "renew_lost_volumes"): (Fault.TERMINATED,),
@@ -164,7 +186,7 @@ def _is_command(request):
 
 def _step(path, name):
     names = list(STEPS[path])
-    is_reversible = path in (Path.DELETE, Path.ADD) or (
+    is_reversible = path in (Path.DELETE, Path.ADD, Path.START, Path.UPDATE, Path.RENAME) or (
         SWITCH in names and names.index(name) < names.index(SWITCH)
     )
     is_after_the_switch = SWITCH in names[: names.index(name)]

@@ -1,12 +1,14 @@
 """The lab's user cluster, which loses its quorum again for each recovery."""
 
 import asyncio
+import re
 
-from lab.fixture.names import CONTAINER, NAMESPACE, REPLICAS, STATEFUL_SET, claim_of
+from lab.fixture.names import CONTAINER, NAMESPACE, REPLICAS, SERVICE, STATEFUL_SET, claim_of
 from replace_etcd.etcd.survivors import container_runs
 from replace_etcd.models.record import Record
 from tests.robustness.recovery.judge import SURVIVOR, Observed
 from tests.support.members_left import leave, listed
+from tests.support.product import until
 from tests.support.recovery import KEPT, corrupt, lose_node, read, workloads, write
 
 RECORD = "kube-etcd-replacement-recovery"
@@ -43,6 +45,54 @@ class LabCluster:
         await leave(self._product, SURVIVOR, SECOND)
         await self._write()
         self.serving, self.can_undo = len(REPLICAS) - 1, False
+
+    async def restart_in_order(self):
+        """Delete all pods, with a probe that needs the quorum, and a Service that hides pods which are not Ready."""
+        await self._edit_and_restart(REPLICAS, returning=[FIRST], probe="/health")
+        self.serving = 0
+
+    async def change_peer_port(self, *, of_all):
+        """Restart one pod, or all, with the next peer port and a preStop hook."""
+        pods = REPLICAS if of_all else [SECOND]
+        await self._edit_and_restart(pods, returning=pods, probe="/metrics", next_port=10)
+        if of_all:
+            self.serving = 0
+        else:
+            await until(lambda: read(self._product, SECOND))
+
+    async def _edit_and_restart(self, pods, *, returning, probe, next_port=0):
+        if self.serving:
+            await self._write()
+        template = (await self._product.stateful_set())["spec"]["template"]
+        (etcd,) = template["spec"]["containers"]
+        port = int(re.search(r"--listen-peer-urls=\S+:(\d+)", " ".join(etcd["args"]))[1])
+        etcd["args"] = [word.replace(f":{port}", f":{port + next_port}") for word in etcd["args"]]
+        etcd["readinessProbe"] |= {
+            "periodSeconds": 1,
+            "httpGet": etcd["readinessProbe"]["httpGet"] | {"path": probe},
+        }
+        etcd["lifecycle"] = {"preStop": {"exec": {"command": ["etcdctl", "version"]}}}
+        spec = {"template": template, "updateStrategy": {"type": "OnDelete", "rollingUpdate": None}}
+        await self._kube.patch("statefulsets", STATEFUL_SET, {"spec": spec}, NAMESPACE)
+        publishes = {"spec": {"publishNotReadyAddresses": probe != "/health"}}
+        await self._kube.patch("services", SERVICE, publishes, NAMESPACE)
+
+        async def is_observed():
+            found = await self._product.stateful_set()
+            return found["status"].get("observedGeneration") == found["metadata"]["generation"]
+
+        async def have_restarted():
+            found = {each["metadata"]["name"]: each for each in await self._kube.list("pods", NAMESPACE)}
+            are_new = all(each["metadata"]["uid"] not in old for each in found.values())
+            return are_new and all(
+                pod in found and container_runs(found[pod], CONTAINER) for pod in returning
+            )
+
+        await until(is_observed)
+        existing = [each["metadata"] for each in await self._kube.list("pods", NAMESPACE)]
+        old = {each["uid"]: each["name"] for each in existing if each["name"] in pods}
+        await asyncio.gather(*(self._kube.delete("pods", pod, NAMESPACE) for pod in old.values()))
+        await until(have_restarted)
 
     async def _write(self):
         key = str(len(self.acknowledged))
@@ -91,6 +141,8 @@ class LabCluster:
             kept=frozenset(path for path in files if KEPT in path and any(disk in path for disk in disks)),
             record=await self.record(),
             members={each.get("name", ""): each.get("isLearner", False) for each in members},
+            peer_urls={each.get("name", ""): each["peerURLs"] for each in members},
+            blocked=frozenset(path for path in files if "/proxy/" in path),
             starts={pod["metadata"]["name"]: _start_of(pod) for pod in pods},
             keys={pod: keys for pod, (_, keys) in answers.items()},
             clusters=frozenset(cluster for cluster, _ in answers.values()),

@@ -14,7 +14,7 @@ from replace_etcd.models.result import Outcome, ReplacementResult
 from tests.robustness.cells import Cell, Fault, Way
 from tests.robustness.injection import A_WHILE, FaultyRun
 from tests.robustness.matrix import STEADY
-from tests.robustness.recovery.cells import FORBIDDEN, ROWS, SWITCH, Path
+from tests.robustness.recovery.cells import FORBIDDEN, ROWS, STARTS, SWITCH, Path
 from tests.robustness.recovery.judge import Recovery, judge
 from tests.support.faults.proxy import Rule, answers, drop_in_the_middle, on
 
@@ -44,6 +44,8 @@ class RecoveryRun(FaultyRun):
             may_roll_back=self._path in (*FORBIDDEN, Way.INTERRUPTED) or any(cell.may_end for cell in cells),
             loses_node=self._path is Path.LOST_NODE,
             adds_member=self._path in ADDITIONS,
+            starts_pods=self._path in STARTS,
+            updates_member=self._path is Path.UPDATE,
             old_data=cluster.old_data,
         )
         if outcome := await self._run_to_its_end(self._steering(), self._answer()):

@@ -40,6 +40,9 @@ class Observed:
     """Whether each listed member is a learner."""
     starts: dict[str, tuple[str, int]] = field(default_factory=dict)
     """The UID and the restart count of each member's pod."""
+    peer_urls: dict[str, list[str]] = field(default_factory=dict)
+    blocked: frozenset[str] = frozenset()
+    """The files that keep etcd from starting on a volume."""
 
     @property
     def in_use(self) -> dict[str, int]:
@@ -56,6 +59,8 @@ class Recovery:
     may_roll_back: bool
     loses_node: bool = False
     adds_member: bool = False
+    starts_pods: bool = False
+    updates_member: bool = False
     old_data: dict[str, int] = field(default_factory=dict)
     """For `undo`: the databases that were in use before the last restore."""
 
@@ -72,8 +77,11 @@ def judge(recovery: Recovery, outcome: Outcome, after: Observed) -> list[str]:
         broken = {f"old data is deleted: {gone}": gone}
     if recovery.adds_member:
         broken |= _voters_are_undisturbed(recovery, after)
+    broken[f"etcd is still blocked: {sorted(after.blocked)}"] = after.blocked
     if after.record is not None:
         broken |= _unfinished(outcome, after, after.record)
+    elif recovery.starts_pods or recovery.updates_member:
+        broken |= _without_restore(recovery, outcome, after)
     else:
         broken |= _ended(recovery, outcome, after, is_done=is_done)
     return [promise for promise, is_broken in broken.items() if is_broken]
@@ -116,6 +124,26 @@ def _ended(recovery, outcome, after, *, is_done):
         return broken | {"the old data is not in use on every volume": after.in_use != recovery.old_data}
     unused = sorted(path for path in after.kept - before.kept if "/old/" not in path)
     return broken | _serves(recovery, after) | {f"files are left: {unused}": unused}
+
+
+def _without_restore(recovery, outcome, after):
+    before = recovery.before
+    restarted = [pod for pod, start in before.starts.items() if after.starts.get(pod) != start]
+    broken = {
+        "objects are not as before": after.workloads != before.workloads,
+        "the data in use was changed": after.in_use != before.in_use or after.kept != before.kept,
+        f"pods have restarted: {restarted}": restarted,
+    }
+    if outcome is not Outcome.RECOVERED:
+        return broken | {
+            f"it ended as {outcome.value}, but has not done its work": not recovery.may_roll_back
+        }
+    whole = [pod for pod, keys in after.keys.items() if recovery.acknowledged <= keys]
+    updated = [pod for pod, urls in before.peer_urls.items() if after.peer_urls.get(pod) != urls]
+    return broken | {
+        f"only {whole} serve every acknowledged write": len(whole) < len(after.members) or not whole,
+        f"the peer URLs of {updated} have changed": updated != [LOST] * recovery.updates_member,
+    }
 
 
 def _voters_are_undisturbed(recovery, after):

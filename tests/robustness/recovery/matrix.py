@@ -11,12 +11,22 @@ from contextlib import suppress
 from tests.robustness.cells import Way
 from tests.robustness.full import key_of, table
 from tests.robustness.matrix import CLEAN
-from tests.robustness.recovery.cells import FAULTS, OF_A_STEP, ROWS, WANTED, Path, next_scenario
+from tests.robustness.recovery.cells import (
+    FAULTS,
+    OF_A_STEP,
+    RENAMES,
+    ROWS,
+    STARTS,
+    WANTED,
+    Path,
+    next_scenario,
+)
 from tests.robustness.recovery.recoveries import recoveries_in_lab
 
 IN_TURN = (
     *(Path.UNDO, Path.DELETE, Path.BACK, Way.INTERRUPTED, Path.HELD),
     *(Path.LOST_NODE, Path.RESTORE, Path.ADD_BACK, Path.ADD),
+    *(Path.START_BACK, Path.START, Path.UPDATE, Path.RENAME_BACK, Path.RENAME),
 )
 """The paths in the order of preference. The first two need what another run has just left."""
 TRIES = 2
@@ -36,6 +46,7 @@ PARTS = {
         _cells(Path.BACK, Way.INTERRUPTED, Path.ADD_BACK),
         _cells(Path.ADD, Path.DELETE),
     ),
+    "sound data": (_cells(*STARTS, Path.UPDATE), _cells(*RENAMES)),
 }
 """The wanted cells of each test, by lab. The labs of a test run concurrently, since a run mostly waits for leases."""
 

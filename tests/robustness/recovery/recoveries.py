@@ -6,7 +6,7 @@ from lab.fixture.names import REPLICAS
 from lab.options import LabOptions
 from tests.robustness.cells import Scenario
 from tests.robustness.matrix import STEADY
-from tests.robustness.recovery.cells import Path
+from tests.robustness.recovery.cells import RENAMES, STARTS, WITH_SOUND_DATA, Path
 from tests.robustness.recovery.cluster import LabCluster
 from tests.robustness.recovery.director import ACTIONS, ADDITIONS, RecoveryRun
 from tests.support.backends.lab import proxied_lab_backend
@@ -44,6 +44,8 @@ class Recoveries:
     async def needed_before(self, path):
         """Return the path that has to run before this path can begin; None if there is none."""
         cluster = self.cluster
+        if path in WITH_SOUND_DATA:  # these paths follow all others, or have a lab of their own
+            return Path.START if path is Path.UPDATE and not cluster.serving else None
         if not cluster.serving:
             return Path.RESTORE if path in (*ADDITIONS, *ACTIONS, Path.LOST_NODE) else None
         if path in ADDITIONS:
@@ -58,7 +60,11 @@ class Recoveries:
     async def _prepare(self, path):
         while needed := await self.needed_before(path):
             await self.run_without_faults(needed)
-        if path in ADDITIONS:
+        if path in STARTS:
+            await self.cluster.restart_in_order()
+        elif path in (Path.UPDATE, *RENAMES):
+            await self.cluster.change_peer_port(of_all=path in RENAMES)
+        elif path in ADDITIONS:
             await self.cluster.lose_member()
         elif path not in ACTIONS and self.cluster.serving:
             await self.cluster.lose_quorum(with_node=path is Path.LOST_NODE)

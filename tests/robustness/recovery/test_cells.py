@@ -3,7 +3,7 @@
 import pytest
 
 from tests.robustness.cells import Fault
-from tests.robustness.recovery.cells import CELLS, FAULTS, OF_A_STEP, ROWS, STAGES, STEPS, WANTED, Path
+from tests.robustness.recovery.cells import CELLS, FAULTS, FORBIDDEN, OF_A_STEP, ROWS, STAGES, STEPS, WANTED
 from tests.robustness.recovery.matrix import PARTS, scenarios_for
 from tests.support.declared import DECLARED, OF_RECOVERY
 
@@ -14,7 +14,7 @@ def test_every_step_of_a_recovery_has_a_row():
 
 def test_every_compensation_has_a_row_in_a_rollback():
     compensations = {name for step in OF_RECOVERY for name in DECLARED[step].undo}
-    assert {*STEPS[Path.BACK], *STEPS[Path.ADD_BACK]} == compensations
+    assert {step for path in FORBIDDEN for step in STEPS[path]} == compensations
 
 
 @pytest.mark.parametrize("stage", STAGES)

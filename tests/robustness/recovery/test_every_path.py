@@ -25,6 +25,9 @@ IN_TURN = (
     (Path.DELETE, "recovered", 3),
     (Path.ADD_BACK, "rolled_back", 2),
     (Path.ADD, "recovered", 3),
+    (Path.START, "recovered", 3),
+    (Path.UPDATE, "recovered", 3),
+    (Path.RENAME, "recovered", 3),
 )
 """Each path, the outcome of its last run, and the number of members that then serve."""
 

@@ -22,7 +22,7 @@ from replace_etcd.preflight.procedures.in_place import PlannedInPlace
 from replace_etcd.preflight.procedures.runbook import PlannedRunbook
 from replace_etcd.preflight.stages.members import Unidentified, judge_members
 from replace_etcd.preflight.stages.survivors import check_statuses_and_quorum
-from replace_etcd.recovery.findings import check_need, check_next_action, with_learners
+from replace_etcd.recovery.findings import action_instead, check_need, check_next_action, with_learners
 from tests.support.scripted_etcd import ScriptedEtcd
 from tests.unit.diagnosis.observations import DOWN, OUTSIDE, SERVING, observation
 
@@ -85,7 +85,9 @@ def refusals_of_recover(observed, fates, in_place):
             source=next((each for each in candidates if each.reading is Reading.COPY), None),
             serving_revision=max((each.revision for each in observed.following.values()), default=0),
         )
-        checks += check_need(target, request, with_learners(unsound, observed.statuses), diagnosis.next)
+        checks += check_need(
+            target, request, with_learners(unsound, observed.statuses), action_instead(diagnosis)
+        )
     return [each for each in checks if each.verdict is Verdict.REFUSE]
 
 

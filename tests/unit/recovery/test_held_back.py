@@ -1,0 +1,82 @@
+"""Which held-back pods a recovery starts, and what it says if it refuses because the data is sound."""
+
+from dataclasses import replace
+
+import pytest
+
+from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.models.recovery import Candidate, Reading, RecoveryRequest, VolumeFacts
+from replace_etcd.recovery.findings import action_instead, check_need
+from replace_etcd.recovery.held_back import pods_to_start, why_a_restart_would_stop
+from tests.support.stateful_sets import stateful_set
+from tests.unit.diagnosis.observations import observation
+from tests.unit.recovery.targets import copy, damaged, target
+
+RUNNING = {"metadata": {}, "status": {"containerStatuses": [{"name": "etcd", "state": {"running": {}}}]}}
+CRASHING = {"metadata": {}, "status": {}}
+
+
+def started(candidates, first=RUNNING, **spec):
+    """Only the first pod exists, and it is not Ready."""
+    planned = target(candidates=candidates)
+    members = [planned.members[0].model_copy(update={"pod": each.name}) for each in candidates]
+    found = stateful_set("etcd")
+    found["spec"] |= {"replicas": len(candidates), **spec}
+    return pods_to_start(planned.with_members(members), found, {"etcd-0": first}, [])
+
+
+def unused(ordinal, term=2):
+    return Candidate(name=f"etcd-{ordinal}", cluster_id="c1", facts=VolumeFacts(term=term))
+
+
+@pytest.mark.parametrize(
+    ("candidates", "pods"),
+    [
+        ([copy(0, 9), copy(1, 9), copy(2, 9)], ["etcd-1", "etcd-2"]),
+        ([damaged(0), copy(1, 8), copy(2, 9)], ["etcd-2", "etcd-1"]),
+        ([copy(0, 9), copy(1, 1), copy(2, 9)], ["etcd-2"]),
+        ([damaged(0), copy(1, 9), damaged(2), copy(3, 9), copy(4, 9)], ["etcd-1", "etcd-3", "etcd-4"]),
+        ([copy(0, 9, reading=Reading.SERVING), damaged(1), copy(2, 9)], ["etcd-2"]),
+        ([unused(0), unused(1), unused(2)], ["etcd-1", "etcd-2"]),
+        ([unused(0, term=1), unused(1, term=1), unused(2, term=1)], None),
+        ([unused(0), unused(1), damaged(2)], None),
+        ([copy(0, 9), damaged(1), damaged(2)], None),
+        ([copy(0, 1), copy(1, 1), copy(2, 9)], None),
+        ([copy(0, 9, history=2), copy(1, 9), copy(2, 9)], None),
+        ([damaged(0), copy(1, 9), damaged(2), damaged(3), copy(4, 9)], None),
+    ],
+)
+def test_only_sound_pods_that_give_a_quorum_are_started_and_the_newest_first(candidates, pods):
+    found = started(candidates)
+    assert (found and found.pods) == pods
+
+
+def test_parallel_holds_no_pod_back():
+    assert started([copy(0, 9), copy(1, 9), copy(2, 9)], podManagementPolicy="Parallel") is None
+
+
+def test_a_running_voter_without_data_is_doubtful_only_if_it_could_elect_an_older_log():
+    assert started([copy(0, 1), copy(1, 8), copy(2, 9)]).doubtful_voters == ["etcd-0"]
+    assert started([copy(0, 1), copy(1, 9), copy(2, 9)]).doubtful_voters == []
+    assert started([damaged(0), copy(1, 8), copy(2, 9)], CRASHING).doubtful_voters == []
+
+
+def test_the_next_restart_stops_only_with_a_probe_that_needs_the_quorum():
+    observed = observation(["healthy"] * 3)
+    probed = replace(observed, container={"readinessProbe": {"httpGet": {"path": "/health"}}})
+    assert "podManagementPolicy Parallel" in why_a_restart_would_stop(probed, "")
+    assert "Service peers gives only Ready pods a name" in why_a_restart_would_stop(probed, "peers")
+    assert (
+        why_a_restart_would_stop(replace(observed, container={"readinessProbe": {"tcpSocket": {}}}), "") == ""
+    )
+
+
+def test_a_refusal_for_sound_data_has_the_commands_of_the_diagnosis_but_not_the_recovery():
+    diagnosis = assess(observation(["healthy", "no pod", "damaged"]))
+    planned = target(candidates=[copy(0, 9), copy(1, 9), damaged(2)])
+    (refusal,) = check_need(planned, RecoveryRequest(user_cluster="tenant"), [], action_instead(diagnosis))
+    assert (
+        refusal.commands
+        == [each for each in diagnosis.next.way_out.commands if " recover " not in each]
+        != []
+    )
