@@ -29,7 +29,7 @@ from replace_etcd.kubernetes.placement.scheduling import volume_fits
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.models.commands import OtherProgram, ours
 from replace_etcd.models.data_volume import Claim
-from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis, Problem
+from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis, Problem, RootCause
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import counted
 from replace_etcd.models.phase import IRREVERSIBLE, Phase
@@ -118,7 +118,8 @@ class RecoveryPlanActivities:
         observed = observed.without_learner_pods()  # a recovery works on the members' own pods
         # An unfinished replacement adds its own member, unless too few voters are left for it.
         may_add = not is_replacing or diagnosis.problem is Problem.MEMBERS_LEFT
-        may_add &= not observed.is_led_from_outside  # the request would go to that leader's cluster
+        # `member add` would go to the cluster of a leader outside this StatefulSet.
+        may_add &= not observed.is_led_from_outside and diagnosis.root_cause is not RootCause.RENAMED
         addition = await plan_addition(tools, observed, request) if may_add else None
         renaming = _renaming(observed, request)
         checks += [] if renaming else check_next_action(request, with_learner_pods, diagnosis)

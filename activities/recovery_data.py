@@ -53,10 +53,10 @@ from replace_etcd.recovery.answers import (
 )
 from replace_etcd.recovery.examination import Examination
 from replace_etcd.recovery.findings import (
+    action_instead,
     check_kept_source,
     check_need,
     check_v2_keys,
-    action_instead,
     with_learners,
 )
 from replace_etcd.recovery.held_back import pods_to_start

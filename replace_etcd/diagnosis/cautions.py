@@ -16,13 +16,14 @@ WOULD_NOT = "etcd would not come back by itself after a restart of all pods"
 def cautions_about(observed: Observation) -> list[str]:
     """Return a sentence for each reason."""
     return (
-        [f"{WOULD_NOT}: {why}." for why in _reasons(observed)]
+        [f"{WOULD_NOT}: {why}." for why in reasons_against_restart(observed)]
         if observed.container and observed.members
         else []
     )
 
 
-def _reasons(observed: Observation) -> Iterator[str]:
+def reasons_against_restart(observed: Observation) -> Iterator[str]:
+    """Yield each reason, with what would prevent it."""
     container = observed.container
     waiting = probes.that_wait_for_quorum(container)
     if waits_in_order(observed):

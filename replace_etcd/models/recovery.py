@@ -421,7 +421,7 @@ class RecoveryTarget(UtilityPodPart, CredentialsPart):
     held_back: IfSet[HeldBack | None] = None
     renaming: IfSet[Renaming | None] = None
     has_pre_stop_hook: IfSet[bool] = False
-    restart_obstacle: IfSet[str] = ""
+    restart_obstacles: IfSet[list[str]] = []
     """Why etcd would not come back by itself after a restart of all pods."""
 
     @property

@@ -71,6 +71,10 @@ class WayOut(Message):
         remedy = self.model_copy(update=_fields([*parts, f", then {START_AGAIN}"], self.afterwards_parts))
         return remedy.with_hold(sentence=[*parts, f", then {RESOLVE_RETRY}"])
 
+    def with_afterwards(self, afterwards: Sentence) -> Self:
+        """Return the remedy with other words for what remains to be done."""
+        return self.model_copy(update=_fields(self.sentence_parts, afterwards))
+
     def with_hold(self, *, sentence: Sentence = "", afterwards: Sentence = "") -> Self:
         """Return the remedy with other words for a run that is held. A part that is not given stays the same."""
         held = HeldWords(**_fields(sentence or self.sentence_parts, afterwards or self.afterwards_parts))

@@ -4,11 +4,12 @@ from collections.abc import Collection, Mapping
 
 from replace_etcd.diagnosis.membership import way_to_scale_back
 from replace_etcd.diagnosis.next_action import OUTLAST_A_RESTORE
+from replace_etcd.diagnosis.repairs import joined
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.etcd.histories import EMPTY_REVISION, Relation
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.models.commands import Command, OurCommand, ours
-from replace_etcd.models.etcd_diagnosis import ActionKind, Cure, EtcdDiagnosis, NextAction, Problem
+from replace_etcd.models.etcd_diagnosis import ActionKind, Cure, EtcdDiagnosis, NextAction, Problem, RootCause
 from replace_etcd.models.plan import Check, introduced
 from replace_etcd.models.recovery import (
     THE_FILE,
@@ -47,9 +48,14 @@ def _check_before_restore(
     advice = least_cure(diagnosis) or ""
     lasting = [member for member in diagnosis.failed if member.cause in OUTLAST_A_RESTORE]
     names_other_data = bool(request.from_snapshot) or choice.is_kept(request.source or "")
+    is_decision = diagnosis.next is not None and diagnosis.next.kind is ActionKind.DECIDE
     # The member list shows whether that leader is another cluster's. If it is not, the examination refuses.
     if diagnosis.cure is Cure.UNKNOWN and not observed.is_led_from_outside:
         return [Check.refuse(NEEDED, "it is not certain that the quorum is lost", advice)]
+    if (
+        diagnosis.root_cause is RootCause.OTHER_LEADER and is_decision
+    ):  # the pods are a part of a larger cluster
+        return [Check.refuse(NEEDED, diagnosis.summary, advice)]
     if diagnosis.cure is Cure.NONE_NEEDED and not names_other_data:
         evidence = f"etcd still has a quorum. {diagnosis.summary}"
         return [Check.refuse(NEEDED, evidence, "nothing is to be recovered")]
@@ -64,16 +70,17 @@ def _check_before_restore(
 
 def least_cure(diagnosis: EtcdDiagnosis) -> WayOut | None:
     """Return the diagnosis's remedy, without the recovery that refuses with it; None if there is no other."""
-    advised = diagnosis.next.way_out if diagnosis.next else None
-    if advised is None or not _leads_to_recovery(advised):
-        return advised
-    repairs = {each.pod: each.way_out for each in diagnosis.failed if each.way_out}
-    repairs = {pod: repair for pod, repair in repairs.items() if not _leads_to_recovery(repair)}
-    if not repairs:
+    if diagnosis.next is None:
         return None
-    steps = [part for pod, repair in repairs.items() for part in (". ", f"{pod}: ", *repair.sentence_parts)]
-    commands = [each for each in advised.typed_commands if not _is_recovery(each)]
-    return WayOut.of(steps[1:], *commands, afterwards=advised.afterwards_parts)
+    advised = diagnosis.next.way_out
+    if not _leads_to_recovery(advised):
+        quoted = next((at for at, part in enumerate(advised.afterwards_parts) if _is_recovery(part)), 0)
+        # The part before a quoted command introduces that command.
+        return advised.with_afterwards(advised.afterwards_parts[: quoted - 1]) if quoted else advised
+    repairs = [
+        each.way_out for each in diagnosis.failed if each.way_out and not _leads_to_recovery(each.way_out)
+    ]
+    return joined(repairs) if repairs else None
 
 
 def action_instead(diagnosis: EtcdDiagnosis) -> NextAction | None:
@@ -86,7 +93,7 @@ def _leads_to_recovery(way_out: WayOut) -> bool:
     return any(map(_is_recovery, way_out.typed_commands))
 
 
-def _is_recovery(command: Command) -> bool:
+def _is_recovery(command: Command | str) -> bool:
     """With a source, the command is another request."""
     return isinstance(command, OurCommand) and command.name == "recover" and "--source" not in command.options
 
@@ -155,8 +162,8 @@ def _cure_of_sound_members(action: NextAction | None, newest: str) -> WayOut:
     if action is None:
         return WayOut.of(f"restart the members that hang, and repair the network between them; {last_resort}")
     cure = action.way_out
-    afterwards = [*cure.afterwards_parts, "; " if cure.afterwards else "", last_resort]
-    return WayOut.of(cure.sentence_parts, *cure.typed_commands, afterwards=afterwards)
+    separator = "; " if cure.afterwards and not cure.afterwards.endswith(". ") else ""
+    return cure.with_afterwards([*cure.afterwards_parts, separator, last_resort])
 
 
 def _all_serve(question: choice.Question) -> bool:

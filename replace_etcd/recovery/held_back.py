@@ -8,10 +8,7 @@ from replace_etcd.etcd.survivors import container_runs
 from replace_etcd.kubernetes.held_back_pods import held_back
 from replace_etcd.models.data_volume import Claim
 from replace_etcd.models.recovery import Candidate, HeldBack, Reading, RecoveryTarget
-from replace_etcd.observation.value import Observation
 from replace_etcd.recovery import choice
-
-BLOCKING_PROBES = ("readinessProbe", "startupProbe")
 
 
 def pods_to_start(
@@ -67,24 +64,3 @@ def _have_no_key(candidates: Sequence[Candidate]) -> bool:
         each and each.term > 1 and not (each.log_damage or each.database_damage) for each in facts
     )
     return are_whole and len({each.cluster_id for each in candidates}) == 1
-
-
-def why_a_restart_would_stop(observed: Observation, service_to_widen: str) -> str:
-    """Say why etcd would not come back by itself after a restart of all pods; empty if nothing says so."""
-    container = observed.container
-    probes = [name for name in BLOCKING_PROBES if container.get(name) and "tcpSocket" not in container[name]]
-    is_ordered = observed.stateful_set["spec"].get("podManagementPolicy") != "Parallel"
-    obstacles = {
-        "podManagementPolicy OrderedReady creates no pod before the first is Ready": is_ordered,
-        f"Service {service_to_widen} gives only Ready pods a name": bool(service_to_widen),
-    }
-    cures = {
-        "create the StatefulSet again with podManagementPolicy Parallel": is_ordered,
-        "set publishNotReadyAddresses on the Service": bool(service_to_widen),
-    }
-    if len(observed.members) == 1 or not probes or not any(obstacles.values()):
-        return ""
-    return (
-        f"{', '.join(filter(obstacles.get, obstacles))}, and a member without a quorum fails its {probes[0]}."
-        f" To prevent that, {' and '.join(filter(cures.get, cures))}"
-    )

@@ -40,7 +40,7 @@ async def renaming_of_followers(
     changes = changes_of(_advertised(target), listed, names)
     has_own_leader = any(status.leader_id == status.member_id for status in following.values())
     at_other_pods = [each for each in changes if names.is_of_other_pod(each.old, each.pod)]
-    is_own_quorum = has_own_leader and len(at_other_pods) < quorum(len(listed))
+    is_own_quorum = has_own_leader and len(at_other_pods) < quorum(target.voters) <= len(following)
     return Renaming(changes=changes) if changes and not is_own_quorum else None
 
 

@@ -5,6 +5,7 @@ from datetime import UTC, datetime
 from urllib.parse import urlsplit
 
 from replace_etcd.cluster import CONFIG_MAP, POD, SERVICE, Object
+from replace_etcd.diagnosis.cautions import reasons_against_restart
 from replace_etcd.diagnosis.etcd_start import check_force_new_cluster
 from replace_etcd.errors import Conflict, Forbidden, Invalid
 from replace_etcd.etcd.etcdctl import CLIENT_PORT
@@ -34,7 +35,6 @@ from replace_etcd.observation.replica import visible_nodes
 from replace_etcd.observation.value import Observation
 from replace_etcd.recovery.clients import find_clients
 from replace_etcd.recovery.findings import check_v2_keys
-from replace_etcd.recovery.held_back import why_a_restart_would_stop
 from replace_etcd.recovery.in_place import UNKNOWN_DIGEST, stopped_pod
 from replace_etcd.recovery.members import describe_members
 from replace_etcd.recovery.peer_urls import check_advertised, has_pre_stop_hook
@@ -78,6 +78,7 @@ async def plan_target(
         token=f"{datetime.now(UTC):%Y%m%dT%H%M%SZ}-{run_id[-8:]}",
         has_start_scripts=has_start_scripts(container),
         has_pre_stop_hook=has_pre_stop_hook(observed),
+        restart_obstacles=[*reasons_against_restart(observed)],
         keeps_pods=_keeps_pods(observed, members),
         quota=_quota_of(container),
         tolerations=template.get("tolerations") or [],
@@ -104,8 +105,6 @@ async def plan_target(
         target, of_clients = await _with_clients(tools, observed, target)
         target, of_service = await _with_service(tools, observed, target)
         checks += [*of_stop, *of_clients, *of_service]
-        obstacle = why_a_restart_would_stop(observed, target.service_to_widen)
-        target = target.model_copy(update={"restart_obstacle": obstacle})
     target, of_pods = await _admitted(tools, observed, target)
     return Judged(target, [*checks, *of_pods])
 

@@ -55,9 +55,9 @@ def _with_statement(situation: Situation, statement: Failure | str) -> Situation
 
 def after_recovery(situation: Situation, target: RecoveryTarget) -> Situation:
     """Name the restored data. After every switch of the data, a client may have cached what etcd no longer has."""
-    obstacle = target.restart_obstacle
-    if target.held_back and obstacle:
-        warning = f"the next restart of all pods would stop in the same way: {obstacle}"
+    obstacles = ". ".join(target.restart_obstacles)
+    if target.held_back and obstacles:
+        warning = f"the next restart of all pods would stop in the same way: {obstacles}"
         cause = Failure.of(situation.typed_failure or "", warning)
         return Situation.of(cause, *situation.remedy, stays=situation.stays)
     if not target.procedure.switches_data:
@@ -65,7 +65,9 @@ def after_recovery(situation: Situation, target: RecoveryTarget) -> Situation:
     source = target.source if target.action is Action.RESTORE else None
     restored = f"the data of {source.name} is restored at revision {source.revision}" if source else ""
     renamed = "the members have new peer URLs" if source and target.renaming else ""
-    warning = f"a restart of all pods may not bring etcd back: {obstacle}" if source and obstacle else ""
+    warning = (
+        f"etcd would not come back after a restart of all pods: {obstacles}" if renamed and obstacles else ""
+    )
     cause = Failure.of(renamed, restored, situation.typed_failure or "", warning)
     return Situation.of(cause, RESTART_CLIENTS, *situation.remedy, stays=situation.stays)
 

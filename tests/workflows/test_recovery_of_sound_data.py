@@ -33,7 +33,7 @@ def examined(script, **fields):
 
 @pytest.fixture
 def _held_back(script):
-    examined(script, held_back=HELD_BACK, source=None, restart_obstacle="of OrderedReady")
+    examined(script, held_back=HELD_BACK, source=None, restart_obstacles=["of OrderedReady"])
     script.answers["start_held_back_pods"] = QuorumReached(diagnosis=BROKEN_FIRST, members=VOTERS)
 
 

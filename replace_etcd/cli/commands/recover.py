@@ -58,7 +58,9 @@ def recover(
     Restores the newest data of any member, or a snapshot, on every volume. The
     last writes may be lost, so the plan is approved by typing the name of etcd's
     StatefulSet. The old data stays on each volume. If members have only left, and
-    the others have a quorum, it restores nothing and adds the missing members.
+    the others have a quorum, it restores nothing and adds the missing members. It
+    also starts the pods that OrderedReady holds back, and gives the members new peer
+    URLs after a rename.
 
     In local mode, and as a kubectl plugin in a terminal, the command shows the plan,
     asks, and follows the recovery. In local mode, the same command continues

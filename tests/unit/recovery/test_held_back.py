@@ -1,13 +1,12 @@
 """Which held-back pods a recovery starts, and what it says if it refuses because the data is sound."""
 
-from dataclasses import replace
 
 import pytest
 
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.models.recovery import Candidate, Reading, RecoveryRequest, VolumeFacts
 from replace_etcd.recovery.findings import action_instead, check_need
-from replace_etcd.recovery.held_back import pods_to_start, why_a_restart_would_stop
+from replace_etcd.recovery.held_back import pods_to_start
 from tests.support.stateful_sets import stateful_set
 from tests.unit.diagnosis.observations import observation
 from tests.unit.recovery.targets import copy, damaged, target
@@ -61,22 +60,21 @@ def test_a_running_voter_without_data_is_doubtful_only_if_it_could_elect_an_olde
     assert started([damaged(0), copy(1, 8), copy(2, 9)], CRASHING).doubtful_voters == []
 
 
-def test_the_next_restart_stops_only_with_a_probe_that_needs_the_quorum():
-    observed = observation(["healthy"] * 3)
-    probed = replace(observed, container={"readinessProbe": {"httpGet": {"path": "/health"}}})
-    assert "podManagementPolicy Parallel" in why_a_restart_would_stop(probed, "")
-    assert "Service peers gives only Ready pods a name" in why_a_restart_would_stop(probed, "peers")
-    assert (
-        why_a_restart_would_stop(replace(observed, container={"readinessProbe": {"tcpSocket": {}}}), "") == ""
-    )
-
-
-def test_a_refusal_for_sound_data_has_the_commands_of_the_diagnosis_but_not_the_recovery():
-    diagnosis = assess(observation(["healthy", "no pod", "damaged"]))
+def refusal_for(*fates):
+    """The diagnosis, and the refusal of a recovery that has found the first two volumes sound."""
+    diagnosis = assess(observation([*fates]))
     planned = target(candidates=[copy(0, 9), copy(1, 9), damaged(2)])
     (refusal,) = check_need(planned, RecoveryRequest(user_cluster="tenant"), [], action_instead(diagnosis))
-    assert (
-        refusal.commands
-        == [each for each in diagnosis.next.way_out.commands if " recover " not in each]
-        != []
-    )
+    return diagnosis, refusal
+
+
+def test_a_refusal_for_sound_data_has_the_commands_of_the_diagnosis():
+    diagnosis, refusal = refusal_for("healthy", "no pod", "damaged")
+    assert refusal.commands == diagnosis.next.way_out.commands != []
+    assert "replace-etcd recover" not in refusal.way_out
+
+
+def test_a_refusal_never_points_at_the_recovery_that_the_diagnosis_advises():
+    diagnosis, refusal = refusal_for("healthy", "hangs", "damaged")
+    assert "replace-etcd recover" in str(diagnosis.next.way_out)
+    assert ("replace-etcd" in refusal.way_out, "--source etcd-0" in refusal.way_out) == (False, True)
