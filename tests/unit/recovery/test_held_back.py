@@ -1,6 +1,5 @@
 """Which held-back pods a recovery starts, and what it says if it refuses because the data is sound."""
 
-
 import pytest
 
 from replace_etcd.diagnosis.next_action import assess
