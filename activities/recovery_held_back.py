@@ -103,7 +103,8 @@ class RecoveryHeldBackActivities(RecoveryActivities):
             observed = await self._observe(target)
             if _has_quorum(observed):
                 deadline = min(deadline, time.monotonic() + SETTLE_SECONDS)
-                sound = [*map(observed.member, planned.sound)]
+                running = [each for each in map(observed.member, planned.sound) if each.is_running]
+                sound = [*running, *map(observed.member, planned.pods)]
                 if all(is_ready(each.pod) and (each.status or each.denies_status) for each in sound):
                     return observed
             if time.monotonic() > deadline:

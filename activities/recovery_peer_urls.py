@@ -53,7 +53,7 @@ class RecoveryPeerUrlActivities(RecoveryActivities):
                         f"member {change.member_id} is listed at {listed or 'no URL'} by now"
                     )
             members = await self._survivors.members_by(_as_pods(target), await self._own_leader(target))
-        return Verified(members=members, note="; ".join(map(str, changes)))
+        return Verified(members=members, note=", ".join(map(str, changes)))
 
     @step(
         "end etcd in its pods, before their preStop hooks run",

@@ -10,6 +10,7 @@ from replace_etcd.etcd.histories import EMPTY_REVISION, Relation
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.models.commands import Command, OurCommand, ours
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cure, EtcdDiagnosis, NextAction, Problem, RootCause
+from replace_etcd.models.kinds import RECOVERY
 from replace_etcd.models.plan import Check, introduced
 from replace_etcd.models.recovery import (
     THE_FILE,
@@ -49,17 +50,14 @@ def _check_before_restore(
     lasting = [member for member in diagnosis.failed if member.cause in OUTLAST_A_RESTORE]
     names_other_data = bool(request.from_snapshot) or choice.is_kept(request.source or "")
     is_decision = diagnosis.next is not None and diagnosis.next.kind is ActionKind.DECIDE
+    is_part_of_other_cluster = is_decision and diagnosis.root_cause is RootCause.OTHER_LEADER
     # The member list shows whether that leader is another cluster's. If it is not, the examination refuses.
     if diagnosis.cure is Cure.UNKNOWN and not observed.is_led_from_outside:
         return [Check.refuse(NEEDED, "it is not certain that the quorum is lost", advice)]
-    if (
-        diagnosis.root_cause is RootCause.OTHER_LEADER and is_decision
-    ):  # the pods are a part of a larger cluster
-        return [Check.refuse(NEEDED, diagnosis.summary, advice)]
     if diagnosis.cure is Cure.NONE_NEEDED and not names_other_data:
         evidence = f"etcd still has a quorum. {diagnosis.summary}"
         return [Check.refuse(NEEDED, evidence, "nothing is to be recovered")]
-    if diagnosis.problem in (Problem.EXPIRED_CERTIFICATE, Problem.NEVER_FORMED):
+    if is_part_of_other_cluster or diagnosis.problem in (Problem.EXPIRED_CERTIFICATE, Problem.NEVER_FORMED):
         return [Check.refuse(NEEDED, diagnosis.summary, advice)]
     if not lasting:
         return []
@@ -74,7 +72,7 @@ def least_cure(diagnosis: EtcdDiagnosis) -> WayOut | None:
         return None
     advised = diagnosis.next.way_out
     if not _leads_to_recovery(advised):
-        quoted = next((at for at, part in enumerate(advised.afterwards_parts) if _is_recovery(part)), 0)
+        quoted = next((at for at, part in enumerate(advised.afterwards_parts) if _runs_recover(part)), 0)
         # The part before a quoted command introduces that command.
         return advised.with_afterwards(advised.afterwards_parts[: quoted - 1]) if quoted else advised
     repairs = [
@@ -90,12 +88,16 @@ def action_instead(diagnosis: EtcdDiagnosis) -> NextAction | None:
 
 
 def _leads_to_recovery(way_out: WayOut) -> bool:
-    return any(map(_is_recovery, way_out.typed_commands))
+    return any(map(_runs_recover, way_out.typed_commands))
 
 
-def _is_recovery(command: Command | str) -> bool:
+def _runs_recover(command: Command | str) -> bool:
     """With a source, the command is another request."""
-    return isinstance(command, OurCommand) and command.name == "recover" and "--source" not in command.options
+    return (
+        isinstance(command, OurCommand)
+        and command.name == RECOVERY.command
+        and "--source" not in command.options
+    )
 
 
 def differs_from(target: RecoveryTarget, request: RecoveryRequest) -> bool:

@@ -1,4 +1,4 @@
-"""`RecoverEtcd` with scripted activities, for held-back pods and new peer URLs: the order of steps, and the rollback."""
+"""`RecoverEtcd` with scripted activities, for held-back pods and new peer URLs: the steps, and the rollback."""
 
 import pytest
 from temporalio.client import WorkflowFailureError

@@ -68,7 +68,7 @@ def refusal_for(*fates):
 
 
 def test_a_refusal_for_sound_data_has_the_commands_of_the_diagnosis():
-    diagnosis, refusal = refusal_for("healthy", "no pod", "damaged")
+    diagnosis, refusal = refusal_for("healthy", "out of memory", "damaged")
     assert refusal.commands == diagnosis.next.way_out.commands != []
     assert "replace-etcd recover" not in refusal.way_out
 
