@@ -224,12 +224,13 @@ class RecoverySourceActivities(RecoveryActivities):
         renaming = target.renaming or await renaming_of_followers(
             self._survivors, target, names, statuses, volumes
         )
-        statuses = without_outside_leader(target.model_copy(update={"renaming": renaming}), statuses)
+        target = target.model_copy(update={"renaming": renaming})
+        statuses = without_outside_leader(target, statuses)
         wanted = THE_FILE if request.from_snapshot else request.source
         has_served = target.overrides_quorum or wanted in with_quorum(statuses)
         found = Examination(reader, target.member_pods, wanted, has_served=has_served)
         await found.read([each for each in volumes if each.has_data or each.member.pod in statuses], statuses)
-        renaming = renaming or renaming_of_volumes(target, names, found, input.unsound)
+        renaming = renaming_of_volumes(target, names, found, input.unsound)
         if request.from_snapshot and volumes:
             file = await asyncio.to_thread(file_of, self._tools.settings, request.from_snapshot)
             found.candidates[THE_FILE] = await reader.read_file(volumes[0], *file)

@@ -5,6 +5,7 @@ from dataclasses import dataclass, replace
 from enum import Enum, auto
 
 from replace_etcd.models.phase import PAST_THE_REMOVAL, Phase
+from replace_etcd.models.recovery import Procedure
 from replace_etcd.models.result import Progress
 
 _PROMOTIONS = {"run_learner", "promote_member", "wait_for_voter"}
@@ -125,7 +126,7 @@ RESTORE = Phases(
         Phase.PREFLIGHT: Meaning("", UNCHANGED),
         Phase.EXAMINING: Meaning("examines the data of each member", _EXAMINED),
         Phase.WAITING_FOR_APPROVAL: Meaning("", _EXAMINED),
-        Phase.PREPARING: Meaning("begins its plan; no pod is stopped yet", _PREPARED),
+        Phase.PREPARING: Meaning("restores the data beside the old data", _PREPARED),
         Phase.STOPPING: Meaning(
             "stops the clients and the members",
             _reversible("the clients and the members may be stopped; the members' data is untouched"),
@@ -170,6 +171,14 @@ DELETION = replace(
     order=(*_EXAMINATION, Phase.PREPARING),
     meanings={**RESTORE.meanings, Phase.PREPARING: Meaning("deletes the old data", _PREPARED)},
 )
+WITHOUT_RESTORE = {
+    procedure: replace(DELETION, meanings={**RESTORE.meanings, Phase.PREPARING: Meaning(doing, _PREPARED)})
+    for procedure, doing in (
+        (Procedure.START_PODS, "starts the pods that OrderedReady holds back"),
+        (Procedure.UPDATE_PEER_URLS, "gives the members new peer URLs"),
+    )
+}
+"""These procedures have no phase of their own, because earlier releases could not read it in the record."""
 _ADDING = Meaning(
     "adds the members that have left, as learners",
     _reversible("the voters run; the other pods may be kept stopped, and updateStrategy may be OnDelete"),

@@ -14,6 +14,7 @@ from replace_etcd.cluster import EVENT, POD, STATEFUL_SET, Kind, Object
 from replace_etcd.models.kinds import phases_of
 from replace_etcd.models.notice import event_in_words
 from replace_etcd.models.phase import Phase
+from replace_etcd.models.phase_tables import WITHOUT_RESTORE
 from replace_etcd.models.record import Record
 from replace_etcd.models.result import Outcome, one_line
 from replace_etcd.toolbox import Toolbox
@@ -45,7 +46,8 @@ def send_event(tools: Toolbox, record: Record, ended: Outcome | None = None) -> 
         return
     stage = ended or record.phase
     action = record.action or ""
-    meaning = phases_of(action, record.phase).meanings.get(stage)
+    of_procedure = WITHOUT_RESTORE.get(record.recovery.procedure) if record.recovery else None
+    meaning = (of_procedure or phases_of(action, record.phase)).meanings.get(stage)
     doing = (meaning and meaning.doing) or stage.value
     text = (f"ended: {event_in_words(ended, action)}" if ended else doing).format(
         replica=record.replica,

@@ -47,9 +47,15 @@ async def renaming_of_followers(
 def renaming_of_volumes(
     target: RecoveryTarget, names: Names, found: Examination, unsound: Collection[str]
 ) -> Renaming | None:
-    """Return the renaming if the volumes list stale peer URLs, and the other members cannot form a quorum."""
+    """Return the renaming if the volumes list stale peer URLs, and the other members cannot form a quorum.
+
+    A renaming that the running members have shown stays, and gets the changes of the members that do not run.
+    """
     files = [each for name, each in found.reader.files.items() if name in target.member_pods]
     changes = changes_of(_advertised(target), _listed_in(files), names)
+    if target.renaming:
+        by_pod = {each.pod: each for each in (*changes, *target.renaming.changes)}
+        return Renaming(changes=[by_pod[pod] for pod in target.member_pods if pod in by_pod])
     unreachable = [*unsound, *(each.pod for each in changes)]
     can_run = choice.sound_majority([*found.candidates.values()], unreachable, len(target.members))
     return Renaming(changes=changes) if changes and not (can_run or found.reader.serving) else None

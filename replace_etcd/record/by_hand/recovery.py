@@ -14,6 +14,7 @@ BEFORE = (
     "Every member still has its old data. The members and their clients may be scaled to 0; the annotation"
     " replace-etcd/replicas-before-restore has their sizes. The next run first puts everything back."
 )
+BLOCKED = "A data directory may have the directory `proxy`, which keeps etcd from starting. The next run deletes it."
 SWITCHING = (
     "Some volumes may have the old data and some the new. DO NOT scale the StatefulSet up: the members would belong to"
     " different clusters. The next run finishes the switch."
@@ -38,6 +39,7 @@ def recovery_instructions(record: Record, settings: Settings) -> str:
         remark(f"{name} of {namespace} is being recovered; phase: {record.phase.value}."),
         *([remark(one_line(record.reason))] if record.reason else []),
         remark(state if record.furthest in IRREVERSIBLE else ADDING if target.addition else BEFORE),
+        *([remark(BLOCKED)] if target.pods_to_block and record.furthest is Phase.STOPPING else []),
         remark("If this run and its Temporal are gone, continue from any machine with a kubeconfig:"),
         shlex.join([*resume, "--take-over", "the run is gone"]),
     ]
