@@ -41,6 +41,7 @@ from activities.recovery_cluster import (
 from activities.recovery_data import RecoveryDataActivities, RecoverySourceActivities
 from activities.recovery_departed import RecoveryDepartedActivities, RecoveryLearnerActivities
 from activities.recovery_held_back import RecoveryHeldBackActivities
+from activities.recovery_password import RecoveryPasswordActivities, RecoveryPasswordPlanActivities
 from activities.recovery_peer_urls import RecoveryPeerUrlActivities
 from activities.recovery_workloads import RecoveryWorkloadActivities
 from activities.replica_pod import ReplicaPodActivities
@@ -108,6 +109,8 @@ STEPS = (
     RecoveryLearnerActivities,
     RecoveryHeldBackActivities,
     RecoveryPeerUrlActivities,
+    RecoveryPasswordPlanActivities,
+    RecoveryPasswordActivities,
     JanitorActivities,
     DoctorActivities,
     DiscoveryActivities,

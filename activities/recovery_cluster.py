@@ -58,7 +58,12 @@ from replace_etcd.recovery import for_recovery, identity
 from replace_etcd.recovery.addition import plan_addition
 from replace_etcd.recovery.answers import ANSWER_SECONDS, ask_running_members, read_stateful_set, with_quorum
 from replace_etcd.recovery.choice import certain_revision
-from replace_etcd.recovery.findings import UNDO_LOSES, check_next_action, differs_from
+from replace_etcd.recovery.findings import (
+    UNDO_LOSES,
+    check_next_action,
+    check_snapshot_directory,
+    differs_from,
+)
 from replace_etcd.recovery.members import (
     WITHOUT_VOLUME,
     advertised_peer_urls,
@@ -66,6 +71,7 @@ from replace_etcd.recovery.members import (
     lost_node_of,
     on_lost_node,
 )
+from replace_etcd.recovery.password_change import plan_password_change
 from replace_etcd.recovery.peer_urls import update_with_quorum
 from replace_etcd.recovery.pod import is_over, recovery_pod_name
 from replace_etcd.recovery.target import plan_target
@@ -122,15 +128,20 @@ class RecoveryPlanActivities:
         may_add &= not observed.is_led_from_outside and diagnosis.root_cause is not RootCause.RENAMED
         addition = await plan_addition(tools, observed, request) if may_add else None
         renaming = _renaming(observed, request)
-        checks += [] if renaming else check_next_action(request, with_learner_pods, diagnosis)
-        checks += await self._check_settings(
-            restores=request.action is Action.RESTORE and not (addition or renaming)
-        )
+        of_action = [] if renaming else check_next_action(request, with_learner_pods, diagnosis)
+        password, of_password = plan_password_change(observed, diagnosis, request, tools.settings)
+        password = None if addition or renaming else password
+        checks += of_password or ([] if password else of_action)  # its examination makes them if need be
+        restores = request.action is Action.RESTORE and not (addition or renaming or password)
+        checks += await self._check_settings(restores=restores)
         run_id = activity.info().workflow_run_id or ""
         if any_refusal(checks):
             return Judged(_plan(diagnosis=diagnosis), checks)
         target, of_target = await plan_target(tools, observed, request, run_id)
         checks += of_target
+        if password and any_refusal(checks) and not password.is_denied:
+            checks += of_action
+        target = target and target.model_copy(update={"password_change": password})
         if target and renaming:
             target = target.model_copy(update={"renaming": renaming})
         elif target and addition and all(isinstance(each.volume, Claim) for each in target.members):
@@ -209,10 +220,7 @@ class RecoveryPlanActivities:
         checks = []
         if stopped := await stop_reason(self._tools):
             checks.append(Check.warn("fleet-wide stop", f"{stopped}; it does not apply to a recovery"))
-        if restores and self._tools.settings.snapshot_dir is None:
-            evidence = "REPLACE_ETCD_SNAPSHOT_DIR is not set, so no snapshot of the source can be kept"
-            checks.append(Check.refuse("snapshot directory", evidence, "set it to a directory with room"))
-        return checks
+        return [*checks, *(check_snapshot_directory(self._tools.settings) if restores else [])]
 
 
 def _renaming(observed: Observation, request: RecoveryRequest) -> Renaming | None:

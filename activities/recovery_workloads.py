@@ -40,6 +40,13 @@ MEMBER_GRACE_SECONDS = 5
 OBSERVED_SECONDS = 5.0
 
 
+def _summary_of_stop(input: RecoveryInput) -> str:
+    stopped = input.target.members_to_stop
+    if stopped == input.target.members:
+        return f"stop every member of {input.target.stateful_set}"
+    return f"stop etcd in {', '.join(each.pod for each in stopped)}"
+
+
 class RecoveryWorkloadActivities(RecoveryActivities):
     """Steps that stop and start pods."""
 
@@ -67,7 +74,7 @@ class RecoveryWorkloadActivities(RecoveryActivities):
             await restore_headless_service(self._tools, attempt, input.target)
         return StepResult(note=", ".join(map(str, input.target.clients)))
 
-    @step("stop every member of {target.stateful_set}", attempt=240, total=600, undo=("start_members",))
+    @step(_summary_of_stop, attempt=240, total=600, undo=("start_members",))
     async def stop_members(self, input: RecoveryInput) -> StepResult:
         """Scale etcd to 0, and wait until its pods are gone. Idempotent: the noted size stays.
 
@@ -78,7 +85,7 @@ class RecoveryWorkloadActivities(RecoveryActivities):
             await gather(*map(self._must_still_be_lost, target.lost_nodes))
             if target.keeps_pods:  # no pod is created or deleted while the run can roll back
                 is_switching = input.fence.phase is Phase.SWITCHING
-                members = [each for each in target.members if is_switching or not each.needs_volume]
+                members = [each for each in target.members_to_stop if is_switching or not each.needs_volume]
                 await in_place.stop(tools, attempt, target, members)
                 return StepResult(note=f"{', '.join(each.pod for each in members)}; the pods stay")
             found = await read_stateful_set(tools, target)

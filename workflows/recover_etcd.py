@@ -12,7 +12,7 @@ from temporalio.exceptions import ApplicationError
 from workflows.engine.answers import accept
 from workflows.engine.errors import StepFailed, Stopped
 from workflows.engine.run import RunWorkflow
-from workflows.recovery import add_members, delete, restore, start_pods, undo, update_peer_urls
+from workflows.recovery import add_members, delete, restore, set_password, start_pods, undo, update_peer_urls
 from workflows.recovery.rollback import UNCHANGED, roll_back, roll_back_and_end
 from workflows.recovery.run import Ended, Run
 
@@ -41,6 +41,7 @@ _PROCEDURES: dict[Procedure, _Procedure] = {
     Procedure.ADD_MEMBERS: add_members,
     Procedure.START_PODS: start_pods,
     Procedure.UPDATE_PEER_URLS: update_peer_urls,
+    Procedure.SET_PASSWORD: set_password,
 }
 
 

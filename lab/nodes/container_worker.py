@@ -52,6 +52,11 @@ class ContainerWorker:
         self._runtime = runtime
         self._references = references
         self._report = report
+        self._pod_changed = asyncio.Event()
+
+    def update(self) -> None:
+        """Notice a newer version of the Pod, whose image may have changed."""
+        self._pod_changed.set()
 
     async def run(self, policy: str, directories: dict[str, Path]) -> int:
         """Run the container, restarting it as the restart policy requires; return its final exit code."""
@@ -62,6 +67,9 @@ class ContainerWorker:
                 if container.finished and not _restarts(policy, container.finished.exit_code):
                     return container.finished.exit_code
                 await self._wait_out_back_off()
+                if self._has_invalid_image:
+                    self._wait("InvalidImageName", "invalid reference format")
+                    await self._until_image(is_invalid=False)
                 variables = await self._variables()
                 mounted = mounts(self._spec, directories, variables)
                 await uninterrupted(self._runtime.start(self._spec, self._record, variables, mounted))
@@ -76,6 +84,22 @@ class ContainerWorker:
             message = f'Back-off pulling image "{self._spec["image"]}": not found'
             self._wait("ImagePullBackOff", message)
             await asyncio.Event().wait()
+
+    @property
+    def _has_invalid_image(self) -> bool:
+        """Of all changes of an image, only that to a digest which does not parse is simulated, and back."""
+        containers = self._record.pod["spec"]["containers"]
+        image = next((each.get("image", "") for each in containers if each["name"] == self._spec["name"]), "")
+        return "@" in image and "@sha256:" not in image
+
+    async def _until_image(self, *, is_invalid: bool) -> None:
+        while self._has_invalid_image != is_invalid:
+            self._pod_changed.clear()
+            await self._pod_changed.wait()
+
+    async def _stop_for_invalid_image(self) -> None:
+        await self._until_image(is_invalid=True)
+        await self._kill({})
 
     def _wait(self, reason: str, message: str) -> None:
         self._container.waiting, self._container.waiting_message = reason, message
@@ -107,10 +131,11 @@ class ContainerWorker:
     async def _until_end(self) -> None:
         assert self._container.process is not None  # noqa: S101 - the caller saw it
         probing = asyncio.create_task(self._probe())
+        stopping = asyncio.create_task(self._stop_for_invalid_image())
         try:
             exit_code = await self._container.process.wait()
         finally:
-            await cancelled(probing)
+            await cancelled(probing, stopping)
         self._container.ended(exit_code)
 
     async def _probe(self) -> None:

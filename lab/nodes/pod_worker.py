@@ -45,10 +45,13 @@ class PodWorker:
         self._grace: float | None = None
         self._grace_changed = asyncio.Event()
         self._reported: Json = {}
+        self._workers: dict[str, ContainerWorker] = {}
 
     def update(self, pod: Json) -> None:
         """Apply a newer version of the Pod: a deletion starts termination; a shorter grace period speeds it up."""
         self.record.pod = pod
+        for worker in self._workers.values():
+            worker.update()
         if self._is_overwritten():
             self._changed.set()
         if pod["metadata"].get("deletionTimestamp"):
@@ -101,7 +104,9 @@ class PodWorker:
                 group.create_task(self._container(container).run(policy, directories))
 
     def _container(self, spec: Json) -> ContainerWorker:
-        return ContainerWorker(spec, self.record, self._runtime, self._references, self._changed.set)
+        worker = ContainerWorker(spec, self.record, self._runtime, self._references, self._changed.set)
+        self._workers[spec["name"]] = worker
+        return worker
 
     async def _mounted(self) -> dict[str, Path]:
         """Mount the volumes once the objects that they need exist; until then the pod is in ContainerCreating."""

@@ -50,9 +50,8 @@ ASK_FOR_SECRET = (
 )
 FILES = "REPLACE_ETCD_CA_FILE, REPLACE_ETCD_CERTIFICATE_FILE and REPLACE_ETCD_KEY_FILE"
 LOGIN_FAILED = "authentication failed"
-WRONG_PASSWORD = (
-    "the password of the etcd user differs from the password in the etcd pods: change the user's password to"  # noqa: S105
-    " match with `etcdctl user passwd`, because a corrected Secret reaches a pod only when the pod restarts"
+SET_PASSWORD = WayOut.of(
+    ["etcd rejects the password for root; ", ours("recover"), " sets root's password from the Secret"]
 )
 NEEDS_ROOT = WayOut.of(
     [
@@ -103,7 +102,7 @@ def way_to_ask(said: Collection[str]) -> WayOut:
     """Return the remedy for the first known error among these messages of etcdctl or the API server."""
     text = "\n".join(said)
     if denial_in(text):
-        return WayOut.of(WRONG_PASSWORD) if LOGIN_FAILED in text else NEEDS_ROOT
+        return SET_PASSWORD if LOGIN_FAILED in text else NEEDS_ROOT
     return WayOut.of(next((each for sign, each in WAYS_OUT if sign in text), FIX_ACCESS))
 
 

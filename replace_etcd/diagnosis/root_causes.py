@@ -7,6 +7,7 @@ from replace_etcd.diagnosis.changes import change_for, without_probe
 from replace_etcd.diagnosis.etcd_log import has_failed_for_alarm
 from replace_etcd.diagnosis.etcd_messages import Trouble
 from replace_etcd.diagnosis.members import findings_of, may_regain_quorum, pods_held_back
+from replace_etcd.diagnosis.password import wrong_password
 from replace_etcd.diagnosis.peer_urls import other_leader, renamed
 from replace_etcd.diagnosis.pod import Finding, has_failed_probes, seconds_since_exit
 from replace_etcd.diagnosis.process import failed_probe
@@ -154,6 +155,7 @@ def _would_stop_every_pod(finding: Finding, member: MemberEvidence, observed: Ob
 ROOT_CAUSES: tuple[tuple[RootCause, Callable[[Observation], Explanation | None]], ...] = (
     (RootCause.OTHER_LEADER, other_leader),
     (RootCause.RENAMED, renamed),
+    (RootCause.WRONG_PASSWORD, wrong_password),
     (RootCause.PROBE_DURING_ALARM, probe_during_alarm),
     (RootCause.UNPUBLISHED_NAMES, unpublished_names),
     (RootCause.HELD_BACK, held_back),

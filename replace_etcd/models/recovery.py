@@ -100,6 +100,31 @@ class Renaming(Message):
     """The cluster ID, if these pods have a quorum of their own. Otherwise only a restore changes the URLs."""
 
 
+class PasswordChange(Message):
+    """How root gets the password of the Secret, while the cluster keeps its ID, its members and its data."""
+
+    source: str
+    """What has the password, in words. No model has the password itself."""
+    is_denied: bool = False
+    """Before the examination, whether etcd is known to reject the password of a pod."""
+    rejected_by: list[str] = []
+    """The pods whose data has another password."""
+    through: str = ""
+    """The pod whose `etcdctl` is still root, with `access`."""
+    access: EtcdctlAccess | None = None
+    restarted: list[str] = []
+    """The pods that have the old password, and restart one at a time after the change."""
+    stopped: list[str] = []
+    """The pods in which etcd is stopped during the change, if no pod can log in."""
+    leaves_marker: bool = False
+    """Whether a stop runs the preStop hook of start scripts."""
+
+    @property
+    def maintained(self) -> list[str]:
+        """The stopped pods whose members run in maintenance Pods."""
+        return [pod for pod in self.stopped if pod in self.rejected_by]
+
+
 class Action(StrEnum):
     """What a recovery does."""
 
@@ -122,6 +147,7 @@ class Procedure(Enum):
     ADD_MEMBERS = auto()
     START_PODS = auto()
     UPDATE_PEER_URLS = auto()
+    SET_PASSWORD = auto()
 
     @property
     def switches_data(self) -> bool:
@@ -423,6 +449,8 @@ class RecoveryTarget(UtilityPodPart, CredentialsPart):
     has_pre_stop_hook: IfSet[bool] = False
     restart_obstacles: IfSet[list[str]] = []
     """Why etcd would not come back by itself after a restart of all pods."""
+    password_change: IfSet[PasswordChange | None] = None
+    """Set if root's password may be all that is wrong, and after the examination only if etcd rejects it."""
 
     @property
     def procedure(self) -> Procedure:
@@ -431,6 +459,7 @@ class RecoveryTarget(UtilityPodPart, CredentialsPart):
             Procedure.UPDATE_PEER_URLS: self.renaming and self.renaming.quorum_of,
             Procedure.START_PODS: self.held_back,
             Procedure.ADD_MEMBERS: self.addition,
+            Procedure.SET_PASSWORD: self.password_change,
         }
         return next((procedure for procedure, found in lesser.items() if found), Procedure[self.action.name])
 
@@ -450,6 +479,12 @@ class RecoveryTarget(UtilityPodPart, CredentialsPart):
     def member_pods(self) -> list[str]:
         """The pods of all members."""
         return [member.pod for member in self.members]
+
+    @property
+    def members_to_stop(self) -> list[RecoveryMember]:
+        """Every member, unless a change of root's password needs fewer."""
+        pods = self.password_change.stopped if self.password_change else self.member_pods
+        return [member for member in self.members if member.pod in pods]
 
     @property
     def pods_known_down(self) -> list[str]:

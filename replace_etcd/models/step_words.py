@@ -91,6 +91,11 @@ STEP_WORDS = {
     "verify_added_members": "verifying etcd",
     "release_departed_pods": "letting the stopped pods start again",
     "remove_learner": "removing the learner, putting its old data back",
+    "examine_password": "trying root's password",
+    "set_root_password": "setting root's password from the Secret",
+    "delete_removal_markers": "deleting the markers of preStop hooks",
+    "restart_with_password": "restarting the pods that have the old password",
+    "verify_password": "verifying the logins",
 }
 
 

@@ -11,7 +11,7 @@ from typing import Self
 from replace_etcd.cluster import Object
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.client_pod import TrialClient
-from replace_etcd.etcd.command_results import OutcomeKind
+from replace_etcd.etcd.command_results import PASSWORD_REJECTED, OutcomeKind
 from replace_etcd.etcd.etcdctl import etcdctl
 from replace_etcd.etcd.health import ClusterHealth, read_statuses
 from replace_etcd.kubernetes.shapes.etcdctl_access import (
@@ -24,6 +24,7 @@ from replace_etcd.kubernetes.shapes.etcdctl_access import (
     without_env,
 )
 from replace_etcd.kubernetes.shapes.known_shapes import client_secret
+from replace_etcd.kubernetes.shapes.root_password import inherited_secrets
 from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.observation.value import Observation
 from replace_etcd.settings import Settings
@@ -88,6 +89,11 @@ async def try_other_accesses(
     for access in [] if asked.statuses else _other_identities(asked, tools.settings):
         if (found := await ask(access, asked.health.denied)).statuses:
             return replace(asked.with_answers(found), etcdctl=access)
+    if not asked.statuses and asked.etcdctl and inherited_secrets(asked.container):
+        # A password from `envFrom` shows in no manifest. Its rejection says more than a missing user name.
+        found = await ask(asked.etcdctl.model_copy(update={"logs_in_as_root": True}), asked.health.denied)
+        rejected = {pod: each for pod, each in found.silent.items() if PASSWORD_REJECTED in each.words}
+        return asked.with_answers(ClusterHealth({}, rejected))
     return asked
 
 

@@ -13,6 +13,7 @@ def actions_of(target: RecoveryTarget) -> list[str]:
         Procedure.ADD_MEMBERS: _additions,
         Procedure.START_PODS: _start_of_pods,
         Procedure.UPDATE_PEER_URLS: _update,
+        Procedure.SET_PASSWORD: _password,
     }
     return clauses[target.procedure](target)
 
@@ -101,6 +102,32 @@ def _separation(target: RecoveryTarget) -> list[str]:
     return [
         "do that with a restore, because etcd changes a peer URL only with a quorum of these pods",
         f"change no cluster that still runs at the old peer URLs{hooks}; afterwards the two are separate",
+    ]
+
+
+def _password(target: RecoveryTarget) -> list[str]:
+    change = target.password_change
+    assert change is not None  # noqa: S101 - the change selects this procedure
+    clauses = [
+        f"set root's password from the Secret, to that of {change.source}; authentication stays on",
+        "restore nothing, and lose no write: the cluster's ID, the revisions, and the other users and roles stay",
+    ]
+    if change.through:
+        restarted = ", ".join(change.restarted)
+        restart = f"restart etcd in {restarted}, one pod at a time, so that each reads the Secret again"
+        return [
+            *clauses,
+            f"log in from {change.through}, which is still root",
+            *([restart] if restarted else []),
+        ]
+    is_whole = change.stopped == target.member_pods
+    return [
+        *clauses,
+        _stop(target)
+        if is_whole
+        else f"stop etcd in {', '.join(change.stopped)}; the others keep the quorum",
+        f"run {', '.join(change.maintained)} in a temporary Pod, in which root logs in with a one-time certificate",
+        f"start {'the members' if is_whole else 'that member'} again, and verify the logins",
     ]
 
 

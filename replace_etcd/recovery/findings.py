@@ -24,6 +24,7 @@ from replace_etcd.models.recovery import (
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.value import Observation
 from replace_etcd.recovery import choice
+from replace_etcd.settings import Settings
 
 NEEDED = "need for a restore"
 UNDO_LOSES = "everything written since the recovery is set aside, and the quorum is lost again"
@@ -98,6 +99,14 @@ def _runs_recover(command: Command | str) -> bool:
         and command.name == RECOVERY.command
         and "--source" not in command.options
     )
+
+
+def check_snapshot_directory(settings: Settings) -> list[Check]:
+    """Refuse a restore on a worker that keeps no snapshots."""
+    if settings.snapshot_dir is not None:
+        return []
+    evidence = "REPLACE_ETCD_SNAPSHOT_DIR is not set, so no snapshot of the source can be kept"
+    return [Check.refuse("snapshot directory", evidence, "set it to a directory with room")]
 
 
 def differs_from(target: RecoveryTarget, request: RecoveryRequest) -> bool:

@@ -70,6 +70,11 @@ async def start(tools: Toolbox, attempt: Attempt, target: RecoveryTarget) -> Non
         await guarded_patch(tools, attempt, POD, member.pod, target.user_cluster, change=change)
 
 
+async def is_stopped(tools: Toolbox, target: RecoveryTarget, pod: str) -> bool:
+    """Whether a pod has the image that stops etcd."""
+    return bool(_image_patch(target.container, "", await tools.cluster.get(POD, pod, target.user_cluster)))
+
+
 async def not_stopped(tools: Toolbox, target: RecoveryTarget) -> list[str]:
     """Return the pods in which etcd runs, or could start."""
     pods = await pods_of(tools, await read_stateful_set(tools, target))

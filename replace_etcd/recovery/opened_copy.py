@@ -24,6 +24,7 @@ from replace_etcd.etcd.etcdctl import (
     ALARM_LIST,
     ENDPOINT_STATUS,
     MEMBER_LIST,
+    USER_LIST,
     HashKv,
     MemberStatus,
     etcdctl,
@@ -36,7 +37,8 @@ from replace_etcd.etcd.key_counts import LIST_KEYS, KeyCounts
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
 from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.models.way_out import WayOut
-from replace_etcd.recovery.pod import ETCD, SHELL
+from replace_etcd.recovery.pod import ETCD
+from replace_etcd.recovery.root_password import PASSWD, Login, log_in, set_password
 from replace_etcd.recovery.volume import KILLED, LONG_SECONDS, MemberVolume, error_in
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import reporting
@@ -47,11 +49,6 @@ LOG_BYTES = 2**16
 QUOTA = 2**36
 """The copy must not raise NOSPACE itself."""
 PROBE_SECONDS = 5
-SET_PASSWORD = r"""
-password=${ETCD_ROOT_PASSWORD:-$(cat "${ETCD_ROOT_PASSWORD_FILE:-/dev/null}")}
-unset ETCDCTL_USER ETCDCTL_PASSWORD
-[ -n "$password" ] && printf '%s\n' "$password" | "$@"
-"""  # noqa: S105 - a script
 
 
 class StartTooSlow(PreconditionFailed):
@@ -113,16 +110,14 @@ class OpenedCopy:
             return bool(json.loads(await self.etcdctl("auth", "status", "-w", "json")).get("enabled"))
         return False
 
-    async def rejects_password(self) -> bool:
-        """Whether the data has another password for root than etcd's pods have."""
-        answer = await self.volume.run(SHELL, self._command("user", "list", logs_in=True))
-        return "authentication failed" in answer.stderr
+    async def try_password(self) -> Login:
+        """Log in as root with the password that etcd's pods have."""
+        return await log_in(self.volume, self._command(*USER_LIST))
 
     async def set_password(self) -> None:
         """Give root the password that etcd's pods have. The password never leaves the Pod."""
         self.unchanged_snapshot = ""
-        command = self._command("user", "passwd", "root", "--interactive=false")
-        await self.volume.shell("setting root's password", SET_PASSWORD, *command)
+        await set_password(self.volume, self._command(*PASSWD))
 
     async def save(self, file: str) -> None:
         """Leave a snapshot of the copy in this file."""
@@ -146,15 +141,9 @@ class OpenedCopy:
         output_of("etcdctl get", await self.volume.stream(ETCD, command, counts.read, silence=LONG_SECONDS))
         return str(counts)
 
-    def _command(
-        self, *words: str, logs_in: bool = False, url: str = "", seconds: float = LONG_SECONDS
-    ) -> list[str]:
+    def _command(self, *words: str, url: str = "", seconds: float = LONG_SECONDS) -> list[str]:
         access = EtcdctlAccess(
-            endpoint=self._url,
-            cacert=self._certificate,
-            cert=self._certificate,
-            key=self._key,
-            logs_in_as_root=logs_in,
+            endpoint=self._url, cacert=self._certificate, cert=self._certificate, key=self._key
         )
         return etcdctl(list(words), access, endpoint=url or self._url, seconds=seconds)
 
@@ -167,14 +156,8 @@ class OpenedCopy:
             "--force-new-cluster",
             f"--quota-backend-bytes={QUOTA}",
             f"--listen-peer-urls=http://127.0.0.1:{self._port + 1}",
-            f"--listen-client-urls={','.join(filter(None, [self._url, self._url_for_pods]))}",
             f"--advertise-client-urls={self._url}",
-            "--client-cert-auth",
-            f"--cert-file={self._certificate}",
-            f"--key-file={self._key}",
-            f"--trusted-ca-file={self._certificate}",
-            "--enable-grpc-gateway=false",
-            "--log-outputs=stdout",
+            *self._flags_for_root(),
         ]
         ended = await self.volume.stream(ETCD, command, self._read_log, silence=2 * LONG_SECONDS)
         log = f"{self._log.decode(errors='replace')}\n{ended.stderr}"
@@ -191,6 +174,17 @@ class OpenedCopy:
                 f"etcd does not start in the Pod for {self.volume.member.pod}", said=error_in(log)
             )
         raise SnapshotDamaged(f"etcd does not start on it ({error_in(log)})")
+
+    def _flags_for_root(self) -> list[str]:
+        return [
+            f"--listen-client-urls={','.join(filter(None, [self._url, self._url_for_pods]))}",
+            "--client-cert-auth",
+            f"--cert-file={self._certificate}",
+            f"--key-file={self._key}",
+            f"--trusted-ca-file={self._certificate}",
+            "--enable-grpc-gateway=false",
+            "--log-outputs=stdout",
+        ]
 
     async def _trust(self, volume: MemberVolume) -> None:
         files = zip((self._certificate, self._key), self._identity, strict=True)

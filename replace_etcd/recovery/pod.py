@@ -24,7 +24,7 @@ from replace_etcd.kubernetes.pods.utility_pod import (
     pod_manifest,
     tolerations_of,
 )
-from replace_etcd.kubernetes.shapes.etcdctl_access import credentials_of
+from replace_etcd.kubernetes.shapes.root_password import login_variables
 from replace_etcd.models.data_volume import EmptyDir, HostPath
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
 from replace_etcd.settings import Settings
@@ -76,9 +76,10 @@ def recovery_pod(
     etcd = next(each for each in template["containers"] if each["name"] == target.container)
     mounts = [{"name": "data", "mountPath": DATA}, {"name": "snapshot", "mountPath": SCRATCH}]
     common = common_container_fields(target, settings)
+    has_root_certificate = target.client_secret and not target.client_password_key
     shell = common | {
         "name": SHELL,
-        "env": credentials_of_client(target) or credentials_of(etcd),
+        "env": [] if has_root_certificate else [*login_variables(etcd), *credentials_of_client(target)],
         "volumeMounts": [*mounts, *certificate_mounts(target, settings)],
     }
     own_image = common | {

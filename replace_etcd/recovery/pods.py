@@ -50,7 +50,7 @@ async def mount(
     member, cluster = target.member(pod), tools.cluster
     name, namespace = recovery_pod_name(member, tools.settings), target.user_cluster
     if not member.volume.outlives_pod:
-        member = await _with_its_pod(cluster, member, namespace)
+        member = await with_its_pod(cluster, member, namespace)
     found = await cluster.get(POD, name, namespace)
     source = (
         {"emptyDir": {}} if before_stop and member.is_exclusive else volume_source(member, tools.settings)
@@ -71,7 +71,7 @@ async def mount(
         found = await cluster.create(POD, manifest, namespace)
         attempt.settled()
     if not has_started(found):
-        found = await _until_ready(tools, found, member)
+        found = await until_ready(tools, found, member)
     member = member.model_copy(update={"node": found["spec"]["nodeName"]})
     return MemberVolume(tools, target, member, found, has_data="emptyDir" not in source)
 
@@ -84,7 +84,7 @@ async def delete_pod(tools: Toolbox, attempt: Attempt, pod: Object, *, grace: in
     await until_gone(tools, POD, name, namespace, uid, seconds=GONE_SECONDS)
 
 
-async def _with_its_pod(cluster: AdminCluster, member: RecoveryMember, namespace: str) -> RecoveryMember:
+async def with_its_pod(cluster: AdminCluster, member: RecoveryMember, namespace: str) -> RecoveryMember:
     """An `emptyDir` is that of the pod that exists now."""
     pod = await cluster.get(POD, member.pod, namespace)
     if pod is None or not pod["spec"].get("nodeName"):
@@ -101,7 +101,8 @@ def _can_be_used(pod: Object, volume: Object) -> bool:
     return LABEL in labels_of(pod) and has_volume and is_placed and not is_over(pod)
 
 
-async def _until_ready(tools: Toolbox, pod: Object, member: RecoveryMember) -> Object:
+async def until_ready(tools: Toolbox, pod: Object, member: RecoveryMember) -> Object:
+    """Return a Pod of ours once it has mounted the member's volume and runs; otherwise raise with the reason."""
     name, namespace = pod["metadata"]["name"], pod["metadata"]["namespace"]
 
     def is_decided(now: Object | None) -> bool:

@@ -15,6 +15,7 @@ from replace_etcd.models.way_out import RESOLVE_RETRY, START_AGAIN, WayOut
 from replace_etcd.recovery import choice
 from replace_etcd.recovery.database import File, states_of
 from replace_etcd.recovery.opened_copy import OpenedCopy
+from replace_etcd.recovery.root_password import Login, doubt_about_password
 from replace_etcd.recovery.volume import SOURCE, WAL_BYTES, MemberVolume
 from replace_etcd.runtime.gather import gather
 from replace_etcd.snapshot.file import mebibytes
@@ -49,15 +50,10 @@ async def save_source(
         WORTH_DEFRAGMENTING, copy.status.db_size // 4
     ):
         await copy.defragment()
-    has_authentication = await copy.has_authentication()
-    if has_authentication and await copy.rejects_password():
-        await copy.set_password()
-        checks.append(
-            Check.warn(
-                "authentication",
-                "the source has another password for root; it gets the password of etcd's pods",
-            )
-        )
+    is_rejected = await copy.try_password() is Login.REJECTED
+    has_authentication = is_rejected or await copy.has_authentication()
+    if is_rejected:
+        checks.append(await _set_password(copy))
     if has_authentication:  # a simple token names a Raft index, and etcd waits for that index
         evidence = (
             "authentication stays on, and a client that has logged in before hangs until it logs in again"
@@ -80,6 +76,15 @@ async def save_source(
         checks.append(Check.warn("revision", evidence, way_out))
     update["source_pod"] = volume.member.pod
     return Judged(target.model_copy(update=update), checks)
+
+
+async def _set_password(copy: OpenedCopy) -> Check:
+    other = "the source has another password for root"
+    if doubt := await doubt_about_password(copy.volume):
+        evidence = f"{other}, which stays, because the pod template {doubt.value}"
+        return Check.warn("authentication", evidence, "correct that, and run recover again afterwards")
+    await copy.set_password()
+    return Check.warn("authentication", f"{other}; it gets the password of etcd's pods")
 
 
 async def has_snapshot(volume: MemberVolume, path: Path) -> bool:

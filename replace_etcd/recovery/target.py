@@ -101,7 +101,7 @@ async def plan_target(
         checks.append(Check.warn("not visible", evidence))
     if request.action is not Action.DELETE_OLD_DATA:
         checks += _check_start(observed, target)
-        target, of_stop = await _with_admitted_stop(tools, observed, target)
+        target, of_stop = await with_admitted_stop(tools, observed, target)
         target, of_clients = await _with_clients(tools, observed, target)
         target, of_service = await _with_service(tools, observed, target)
         checks += [*of_stop, *of_clients, *of_service]
@@ -195,7 +195,7 @@ def _check_start(observed: Observation, target: RecoveryTarget) -> list[Check]:
     return checks
 
 
-async def _with_admitted_stop(
+async def with_admitted_stop(
     tools: Toolbox, observed: Observation, target: RecoveryTarget
 ) -> Judged[RecoveryTarget]:
     """Try etcd's pod in a dry run; one that stays, with each suffix that stops etcd until a suffix is admitted."""

@@ -145,6 +145,9 @@ if [ -n "$marker" ] && [ -e "$data/proxy/replace-etcd" ] && [ ! -e "$data/proxy/
 rm -f "$data/proxy/replace-etcd" "$data/proxy/had-marker"
 rmdir "$data/proxy"
 """
+FALSE_MARKER = r"""
+[ -z "$marker" ] || grep -qs 'removed from cluster' "$marker" || rm -f "$marker"
+"""
 WRITABLE = r"""
 place=${work%/*}
 while [ ! -d "$place" ]; do place=${place%/*}; done
@@ -470,6 +473,10 @@ class MemberVolume:
     async def discard(self) -> None:
         """Delete the restored data that was never used, and a removal marker that our stop has caused."""
         await self.shell("deleting the restored data", DISCARD)
+
+    async def delete_false_marker(self) -> None:
+        """Delete the marker of a preStop hook that has failed to remove the member."""
+        await self.shell("deleting the marker of the preStop hook", FALSE_MARKER)
 
     async def kept_data(self) -> dict[str, tuple[bool, int]]:
         """Return, by token, whether that recovery can be undone, and the bytes that its directory takes."""

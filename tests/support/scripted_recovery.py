@@ -3,6 +3,8 @@
 import asyncio
 import uuid
 
+from temporalio.client import WorkflowFailureError
+
 from replace_etcd.models.data_volume import Claim
 from replace_etcd.models.plan import Check, Resume, Verdict
 from replace_etcd.models.recovery import (
@@ -118,3 +120,16 @@ async def start_recovery(scripted, **fields):
         task_queue=scripted.queue,
         result_type=ReplacementResult,
     )
+
+
+async def ended(scripted, **fields):
+    """Run a recovery, approve it unless it is a dry run, and return its result."""
+    scripted.script.calls.clear()
+    run = await start_recovery(scripted, **fields)
+    if not fields.get("dry_run"):
+        await asked(run, "approval")
+        await run.execute_update("approve", {"approver": "ann", "confirm": "kube-etcd"})
+    try:
+        return await in_time(run.result())
+    except WorkflowFailureError as error:
+        return ReplacementResult.model_validate(error.cause.details[0])

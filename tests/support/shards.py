@@ -37,9 +37,9 @@ SHARDS = {
     7: ("robustness/recovery/",),
     8: ("robustness/recovery/test_matrix.py::test_every_cell_is_clean[rollback",),
     9: ("nodes/test_recovery_volumes", "robustness/"),
-    10: ("",),
+    10: ("", "robustness/recovery/test_matrix.py::test_every_cell_is_clean[password"),
     11: (
-        *("nodes/test_kubernetes_releases", "nodes/test_attached_volumes"),
+        *("nodes/test_kubernetes_releases", "nodes/test_attached_volumes", "e2e/test_root_password"),
         "robustness/recovery/test_matrix.py::test_every_cell_is_clean[sound",
     ),
 }

@@ -3,16 +3,15 @@
 import asyncio
 
 import pytest
-from temporalio.client import WorkflowFailureError
 from temporalio.exceptions import ApplicationError
 
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Resume
 from replace_etcd.models.recovery import Addition
 from replace_etcd.models.recovery_steps import TargetUpdated, Verified
-from replace_etcd.models.result import Outcome, ReplacementResult
+from replace_etcd.models.result import Outcome
 from tests.support.script import VOTERS
-from tests.support.scripted_recovery import PODS, asked, in_time, script_recovery, start_recovery
+from tests.support.scripted_recovery import PODS, ended, in_time, script_recovery
 
 EXAMINE = ["plan_recovery", "claim_recovery_record", "examine_departed_data"]
 JOIN = ["add_learner", "start_learner", "promote_learner"]
@@ -34,18 +33,6 @@ def _members_left(script):
         "examine_departed_data": TargetUpdated(target=target),
         "verify_added_members": Verified(members=VOTERS),
     }
-
-
-async def ended(scripted, **fields):
-    scripted.script.calls.clear()
-    run = await start_recovery(scripted, **fields)
-    if not fields.get("dry_run"):
-        await asked(run, "approval")
-        await run.execute_update("approve", {"approver": "ann", "confirm": "kube-etcd"})
-    try:
-        return await in_time(run.result())
-    except WorkflowFailureError as error:
-        return ReplacementResult.model_validate(error.cause.details[0])
 
 
 async def test_the_members_join_one_at_a_time_and_nothing_is_restored(scripted, script):

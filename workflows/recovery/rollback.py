@@ -12,10 +12,11 @@ with workflow.unsafe.imports_passed_through():
     from activities.recovery_departed import RecoveryDepartedActivities as Departed
     from activities.recovery_departed import RecoveryLearnerActivities as Learners
     from activities.recovery_held_back import RecoveryHeldBackActivities as Pods
+    from activities.recovery_password import RecoveryPasswordActivities as Password
     from activities.recovery_peer_urls import RecoveryPeerUrlActivities as PeerUrls
     from activities.recovery_workloads import RecoveryWorkloadActivities as Workloads
     from replace_etcd.compat.stored_failures import failure_in
-    from replace_etcd.models.ending import Statement, reason_fields
+    from replace_etcd.models.ending import Restoration, Statement, reason_fields
     from replace_etcd.models.janitor import RecoveryTakenOver
     from replace_etcd.models.phase import IRREVERSIBLE, Phase
     from replace_etcd.models.recovery import Action, Procedure, RecoveryRequest
@@ -37,6 +38,14 @@ OF_AN_ADDITION = (
     Record.delete_recovery_record,
 )
 OF_A_START = (Workloads.delete_recovery_pods, Pods.restore_service_of_members, Record.delete_recovery_record)
+OF_A_PASSWORD_CHANGE = (
+    Password.delete_removal_markers,
+    Password.restart_with_password,
+    Workloads.delete_recovery_pods,
+    Workloads.start_members,
+    Workloads.start_clients,
+    Record.delete_recovery_record,
+)
 COMPENSATIONS = {
     Procedure.RESTORE: OF_A_SWITCH,
     Procedure.UNDO: OF_A_SWITCH,
@@ -44,6 +53,7 @@ COMPENSATIONS = {
     Procedure.ADD_MEMBERS: OF_AN_ADDITION,
     Procedure.START_PODS: OF_A_START,
     Procedure.UPDATE_PEER_URLS: (Record.delete_recovery_record,),
+    Procedure.SET_PASSWORD: OF_A_PASSWORD_CHANGE,
 }
 AFTER_A_CHANGE = {
     "discard_restored_data",
@@ -53,6 +63,7 @@ AFTER_A_CHANGE = {
 }
 """The compensations that are due only once a run has changed more than its own record and Pods."""
 UNCHANGED = "etcd and its data were not changed"
+MAY_BE_SET = "the pods are as before, and no key was changed; root may have the new password already"
 PARTLY_DELETED = "etcd was not changed, but the old data may be deleted already, on some or all volumes"
 
 
@@ -67,6 +78,9 @@ async def roll_back(run: Run, *, after: Phase | None = None) -> None:
     if run.target.addition:
         due = due | {"delete_recovery_pods", "delete_recovery_record"}
         everything = after is Phase.ADDING_MEMBERS
+    if run.target.password_change:  # a run that nobody has approved must restart no pod
+        due = due | {"delete_recovery_pods", "delete_recovery_record"}
+        everything = after is Phase.STOPPING
     for compensation in COMPENSATIONS[run.target.procedure]:
         if not (everything or compensation.__name__ in due):
             continue
@@ -97,10 +111,16 @@ async def roll_back_and_end(run: Run, error: Ended | Stopped | StepFailed) -> Re
             return run.report.finish(Outcome.PLANNED)
         run.report.fail(error.outcome, error.failure, *error.stays)
     if isinstance(error, Stopped):
-        await run.report.end_as_cancelled(PARTLY_DELETED if was_deleting else run.steps.restoration)
+        await run.report.end_as_cancelled(PARTLY_DELETED if was_deleting else _restoration(run))
     if not has_begun:
         run.report.fail(Outcome.REFUSED, error.failure, PARTLY_DELETED if was_deleting else UNCHANGED)
-    return run.report.fail(Outcome.ROLLED_BACK, error.failure, run.steps.restoration)
+    return run.report.fail(Outcome.ROLLED_BACK, error.failure, _restoration(run))
+
+
+def _restoration(run: Run) -> Restoration:
+    """A rollback cannot take root's password back."""
+    may_be_set = any(step.name == Password.set_root_password.__name__ for step in run.steps.done)
+    return Restoration(MAY_BE_SET, run.steps.leftovers) if may_be_set else run.steps.restoration
 
 
 async def roll_back_or_close(steps: Steps, taken: RecoveryTakenOver, ended: str) -> list[Statement]:
@@ -123,5 +143,7 @@ async def roll_back_or_close(steps: Steps, taken: RecoveryTakenOver, ended: str)
     await roll_back(run, after=taken.furthest)
     if taken.target.action is Action.DELETE_OLD_DATA and taken.furthest is Phase.PREPARING:
         return [ended, PARTLY_DELETED]
+    if taken.target.procedure is Procedure.SET_PASSWORD and taken.furthest is Phase.STOPPING:
+        return [ended, Restoration(MAY_BE_SET, steps.leftovers)]
     is_restore = taken.target.procedure is Procedure.RESTORE
     return [ended, steps.restoration, "the quorum is not recovered" if is_restore else ""]

@@ -59,8 +59,8 @@ def recover(
     last writes may be lost, so the plan is approved by typing the name of etcd's
     StatefulSet. The old data stays on each volume. If members have only left, and
     the others have a quorum, it restores nothing and adds the missing members. It
-    also starts the pods that OrderedReady holds back, and gives the members new peer
-    URLs after a rename.
+    also starts the pods that OrderedReady holds back, gives the members new peer
+    URLs after a rename, and sets root's password from the Secret.
 
     In local mode, and as a kubectl plugin in a terminal, the command shows the plan,
     asks, and follows the recovery. In local mode, the same command continues

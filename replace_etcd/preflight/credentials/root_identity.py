@@ -7,7 +7,7 @@ such a Pod for the preflight.
 from dataclasses import replace
 
 from replace_etcd.cluster import CommandResult
-from replace_etcd.diagnosis.remedies import ASK_FOR_SECRET, LOGIN_FAILED, SECRET_SETTING, WRONG_PASSWORD
+from replace_etcd.diagnosis.remedies import ASK_FOR_SECRET, LOGIN_FAILED, SECRET_SETTING, SET_PASSWORD
 from replace_etcd.etcd.command_results import denial_in, error_message
 from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.kubernetes.shapes.etcdctl_access import POD
@@ -71,7 +71,7 @@ def refuse_without_secret(health: ClusterHealth, way_out: str) -> Check:
     evidence = _describe_denial(health)
     is_wrong_password = any(LOGIN_FAILED in said for said in health.denied.values())
     return Check.refuse(
-        AUTHENTICATION, evidence, WRONG_PASSWORD if is_wrong_password else f"authentication is on: {way_out}"
+        AUTHENTICATION, evidence, SET_PASSWORD if is_wrong_password else f"authentication is on: {way_out}"
     )
 
 
@@ -82,9 +82,8 @@ def refuse_without_client_pod(health: ClusterHealth, client: RootClient, *proble
     if not problems:
         needs_pod = f"only {pod} can examine the members, and a plan creates no Pod"
         return Check.refuse(AUTHENTICATION, [denial, needs_pod], START_INSTEAD)
-    return Check.refuse(
-        AUTHENTICATION, [denial, *introduced(f"{pod} cannot ask either", problems)], REPAIR_POD
-    )
+    way_out = SET_PASSWORD if any(LOGIN_FAILED in said for said in problems) else REPAIR_POD
+    return Check.refuse(AUTHENTICATION, [denial, *introduced(f"{pod} cannot ask either", problems)], way_out)
 
 
 def _describe_denial(health: ClusterHealth) -> str:

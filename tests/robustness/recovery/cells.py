@@ -42,17 +42,25 @@ class Path(StrEnum):
     """All pods have restarted with another peer port, and have a preStop hook."""
     RENAME_BACK = "rollback of new peer URLs"
     """The stop of the members is forbidden, after etcd was blocked."""
+    PASSWORD = "lost password"
+    """No pod has root's password, and the Secret has another."""
+    CHANGED_SECRET = "changed Secret"
+    """The pods still have root's password."""
+    PASSWORD_BACK = "rollback of a password"
+    """The maintenance Pods are forbidden."""
 
 
 SWITCH, LAST_BEFORE_THE_SWITCH = "switch_data", "confirm_source"
 FORBIDDEN = {
     Path.BACK: LAST_BEFORE_THE_SWITCH,
     Path.ADD_BACK: "start_learner",
+    Path.PASSWORD_BACK: "set_root_password",
     Path.START_BACK: "start_held_back_pods",
     Path.RENAME_BACK: "stop_members",
 }
 STARTS, RENAMES = (Path.START, Path.START_BACK), (Path.RENAME, Path.RENAME_BACK)
 WITH_SOUND_DATA = (*STARTS, Path.UPDATE, *RENAMES)
+OF_PASSWORD = (Path.PASSWORD, Path.CHANGED_SECRET, Path.PASSWORD_BACK)
 READ, PATCH_SET = "GET .*/statefulsets", "PATCH .*/statefulsets"
 CREATE_POD, PATCH_POD, DELETE_POD = "POST .*/pods", "PATCH .*/pods", "DELETE .*/pods"
 START_MEMBERS = (CREATE_POD, PATCH_SET, PATCH_POD)
@@ -114,6 +122,17 @@ STEPS = {
     Path.UPDATE: {"update_peer_urls": ("member update",)},
     Path.RENAME: {"block_etcd": ("mkdir -p .*/proxy",), "unblock_etcd": ("rmdir .*/proxy",)},
     Path.RENAME_BACK: {"unblock_etcd": ("rmdir .*/proxy",)},
+    Path.PASSWORD: {
+        "examine_password": (CREATE_POD, "user list"),
+        "set_root_password": ("user passwd", CREATE_POD),
+        "delete_removal_markers": ("removed from cluster",),
+        "verify_password": (READ,),
+    },
+    Path.CHANGED_SECRET: {
+        "set_root_password": ("member list", "user passwd"),
+        "restart_with_password": (PATCH_POD,),
+    },
+    Path.PASSWORD_BACK: {"delete_removal_markers": ("removed from cluster",)},
     Way.INTERRUPTED: {"take_over_recovery": ("PUT .*/configmaps",)},
 }
 OF_A_STEP = (Fault.LOST, Fault.TWIN)
@@ -159,6 +178,8 @@ STAGES = {
         (Path.ADD, "promote_learner"): (Fault.CANCELLED,),
         (Path.ADD, "verify_added_members"): (Fault.RESET,),
         (Path.DELETE, "delete_kept_data"): (Fault.JANITOR,),
+        (Path.PASSWORD, "set_root_password"): (Fault.KILLED, Fault.JANITOR),
+        (Path.CHANGED_SECRET, "restart_with_password"): (Fault.CANCELLED, Fault.JANITOR),
     },
 }
 """The steps in which each stage gets the faults that are not `OF_A_STEP`."""
@@ -186,9 +207,15 @@ def _is_command(request):
 
 def _step(path, name):
     names = list(STEPS[path])
-    is_reversible = path in (Path.DELETE, Path.ADD, Path.START, Path.UPDATE, Path.RENAME) or (
-        SWITCH in names and names.index(name) < names.index(SWITCH)
-    )
+    is_reversible = path in (
+        Path.DELETE,
+        Path.ADD,
+        Path.START,
+        Path.UPDATE,
+        Path.RENAME,
+        Path.PASSWORD,
+        Path.CHANGED_SECRET,
+    ) or (SWITCH in names and names.index(name) < names.index(SWITCH))
     is_after_the_switch = SWITCH in names[: names.index(name)]
     return Step(
         way=path,

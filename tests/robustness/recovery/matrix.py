@@ -14,6 +14,7 @@ from tests.robustness.matrix import CLEAN
 from tests.robustness.recovery.cells import (
     FAULTS,
     OF_A_STEP,
+    OF_PASSWORD,
     RENAMES,
     ROWS,
     STARTS,
@@ -21,12 +22,14 @@ from tests.robustness.recovery.cells import (
     Path,
     next_scenario,
 )
+from tests.robustness.recovery.password import password_recoveries_in_lab
 from tests.robustness.recovery.recoveries import recoveries_in_lab
 
 IN_TURN = (
     *(Path.UNDO, Path.DELETE, Path.BACK, Way.INTERRUPTED, Path.HELD),
     *(Path.LOST_NODE, Path.RESTORE, Path.ADD_BACK, Path.ADD),
     *(Path.START_BACK, Path.START, Path.UPDATE, Path.RENAME_BACK, Path.RENAME),
+    *OF_PASSWORD,
 )
 """The paths in the order of preference. The first two need what another run has just left."""
 TRIES = 2
@@ -47,6 +50,7 @@ PARTS = {
         _cells(Path.ADD, Path.DELETE),
     ),
     "sound data": (_cells(*STARTS, Path.UPDATE), _cells(*RENAMES)),
+    "password": (_cells(Path.PASSWORD), _cells(Path.CHANGED_SECRET, Path.PASSWORD_BACK)),
 }
 """The wanted cells of each test, by lab. The labs of a test run concurrently, since a run mostly waits for leases."""
 
@@ -95,8 +99,10 @@ class Matrix:
         while self._left(cells):
             directory = self._directory / f"lab-{next(self._labs)}"
             directory.mkdir()
-            async with recoveries_in_lab(directory, "simulated", hurry=True) as recoveries:
-                await self._run_on(recoveries, cells)
+            of_password = [cell for cell in self._left(cells) if cell.row.way in OF_PASSWORD]
+            in_lab = password_recoveries_in_lab if of_password else recoveries_in_lab
+            async with in_lab(directory, "simulated", hurry=True) as recoveries:
+                await self._run_on(recoveries, of_password or cells)
 
     async def _run_on(self, recoveries, cells):
         """Run cells until none is left, or until a run breaks the lab."""

@@ -1,4 +1,4 @@
-"""The fault matrix of a recovery, on real etcd. Each of its two parts is a shard."""
+"""The fault matrix of a recovery, on real etcd. Its parts are spread over shards."""
 
 import pytest
 

@@ -23,7 +23,8 @@ rules:
   - apiGroups: [""]
     resources: [services]
     verbs: [list]
-  # Hand the members' pods, which the worker starts all at once, to their StatefulSet.
+  # Hand the members' pods, which the worker starts all at once, to their StatefulSet. Stop etcd inside a pod, as
+  # for a change of root's password, which needs no permission on Secrets.
   - apiGroups: [""]
     resources: [pods]
     verbs: [patch]

@@ -1,0 +1,364 @@
+"""The steps of a recovery that gives root the password of the Secret. They change no key, and restore nothing."""
+
+import asyncio
+import time
+from collections.abc import AsyncIterator, Collection
+from dataclasses import replace
+
+from activities import RecoveryActivities
+from replace_etcd.cluster import POD
+from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.errors import CommandFailed, NoProgress, NotYet, PreconditionFailed, RecordGone
+from replace_etcd.etcd.client import EtcdClient, output_of
+from replace_etcd.etcd.etcdctl import MEMBER_LIST, etcdctl, parse_members
+from replace_etcd.etcd.health import read_statuses
+from replace_etcd.etcd.quorum import quorum
+from replace_etcd.kubernetes.edits.headless_service import publish_all_pods
+from replace_etcd.kubernetes.shapes.pod_template import NotFound
+from replace_etcd.models.failure import Failure
+from replace_etcd.models.plan import Check, Judged, Member, any_refusal
+from replace_etcd.models.recovery import RecoveryRequest, RecoveryTarget
+from replace_etcd.models.recovery_steps import ExaminationInput, RecoveryInput, TargetUpdated
+from replace_etcd.models.steps import LeftInPlace, StepResult
+from replace_etcd.observation.access import ReachedBy, try_other_accesses
+from replace_etcd.observation.observe import observe, read_objects
+from replace_etcd.observation.value import Observation
+from replace_etcd.record.fence import Attempt, fenced
+from replace_etcd.record.unfinished_replacement import with_unfinished_replacement
+from replace_etcd.recovery import in_place
+from replace_etcd.recovery.answers import ANSWER_SECONDS, read_stateful_set
+from replace_etcd.recovery.files import read_databases
+from replace_etcd.recovery.findings import check_next_action, check_snapshot_directory
+from replace_etcd.recovery.logins import RunningMembers, try_on_copy
+from replace_etcd.recovery.maintenance import first_with_quorum, peer_volumes, start_maintenance_pod
+from replace_etcd.recovery.password_change import (
+    CHECK,
+    Logins,
+    change_of,
+    check_change,
+    choose_way,
+    foreign_peers,
+    pods_with,
+    refuse_doubt,
+    refuse_maintenance,
+    way_to_restart,
+)
+from replace_etcd.recovery.pod import LABEL
+from replace_etcd.recovery.pods import CannotMount, delete_pod, mount, with_few_attempts
+from replace_etcd.recovery.root_password import PASSWD, Login, doubt_about_password, read_password
+from replace_etcd.recovery.target import with_admitted_stop
+from replace_etcd.recovery.volume import SHORT_SECONDS, MemberVolume
+from replace_etcd.runs.situations import way_to_diagnose
+from replace_etcd.runtime.gather import gather
+from replace_etcd.step import FIRST, HOUR, report_progress, step
+
+START_SECONDS = 360.0
+"""Longer than the kubelet's longest back-off."""
+PAUSE_SECONDS = 1.0
+SERVING = (Login.ACCEPTED, Login.DENIED)
+"""The answers of a member that has a quorum, and whose pod has no wrong password."""
+WORKS_ALREADY = "the password works already"
+
+
+class _PasswordActivities(RecoveryActivities):
+    async def _objects(self, target: RecoveryTarget) -> Observation:
+        """Return every member, also while the StatefulSet is scaled to 0."""
+        found = await read_stateful_set(self._tools, target)
+        at_full_size = found | {"spec": found["spec"] | {"replicas": target.voters}}
+        return replace(await read_objects(self._tools, at_full_size), etcdctl=target.etcdctl)
+
+
+class RecoveryPasswordPlanActivities(_PasswordActivities):
+    """The step that tries the Secret's password."""
+
+    @step(
+        "try root's password",
+        attempt=HOUR,
+        total=2 * HOUR,
+        interruptible=True,
+        undo=("delete_recovery_pods",),
+        only_reads=True,
+    )
+    async def examine_password(self, input: ExaminationInput) -> TargetUpdated:
+        """Try the password at the members, or else on copies of their data, and choose the way to set it.
+
+        Unless a majority rejects the password, the target loses its `password_change`, or the plan is refused.
+        """
+        target = input.target
+        async with with_few_attempts(), fenced(self._tools, input) as attempt:
+            objects = await self._objects(target)
+            running = [each.name for each in objects.members if each.is_running and each.name in input.pods]
+            volumes = await self._mount(attempt, target, (running or input.pods)[:1])
+            logins = Logins({}, {})
+            if volumes:
+                logins = await RunningMembers(self._tools, target).try_all(volumes[0], running)
+            doubt = await doubt_about_password(volumes[0]) if volumes else None
+            can_log_in = Login.ACCEPTED in (*logins.of_secret.values(), *logins.of_pods.values())
+            if not (doubt or can_log_in) and len(logins.rejecting) < quorum(target.voters):
+                others = [pod for pod in input.pods if pod not in logins.rejecting]
+                volumes = await self._mount(attempt, target, others) or volumes
+                report_progress("trying the password on a copy of each member's data")
+                readable = [each for each in volumes if each.has_data and each.name in others]
+                answers = await gather(*map(try_on_copy, readable))
+                logins = replace(
+                    logins, of_copies=dict(zip((each.name for each in readable), answers, strict=True))
+                )
+            target = target.with_members([each.member for each in volumes])
+            if doubt and (change_of(target).is_denied or logins.rejecting):
+                checks = [refuse_doubt(change_of(target), doubt)]
+            else:
+                target, checks = await self._judged(target, input.request, objects, logins, volumes)
+        rejecting = ", ".join(logins.rejecting)
+        note = f"rejected by {rejecting}" if rejecting else "no member rejects it"
+        return TargetUpdated(target=target, checks=checks, note=note)
+
+    async def _mount(self, attempt: Attempt, target: RecoveryTarget, pods: list[str]) -> list[MemberVolume]:
+        """A volume that cannot be mounted counts toward no majority, and the examination for a restore reports it."""
+
+        async def mounted(pod: str) -> MemberVolume | None:
+            try:
+                return await mount(self._tools, attempt, target, pod, before_stop=True)
+            except CannotMount:
+                return None
+
+        return [each for each in await gather(*map(mounted, pods)) if each]
+
+    async def _judged(
+        self,
+        target: RecoveryTarget,
+        request: RecoveryRequest,
+        objects: Observation,
+        logins: Logins,
+        volumes: list[MemberVolume],
+    ) -> Judged[RecoveryTarget]:
+        change = change_of(target)
+        is_rejected = len(logins.rejecting) >= quorum(target.voters)
+        accepting = pods_with(logins.of_secret, Login.ACCEPTED)
+        if not is_rejected and accepting and (stale := pods_with(logins.of_pods, Login.REJECTED)):
+            evidence = (
+                f"the password of {change.source} works, but {', '.join(stale)} started with another password"
+            )
+            return Judged(target, [Check.refuse(CHECK, evidence, way_to_restart(target, stale))])
+        if not is_rejected:
+            works = [Check.ok(CHECK, f"the password of {change.source} works")] if accepting else []
+            return await self._without_change(target, request, objects, works)
+        read = await gather(*(read_databases(each) for each in volumes if each.has_data))
+        listed = [url for files, _ in read for database in files.databases[:1] for url in database.peer_urls]
+        if foreign := foreign_peers(objects.stateful_set, target, listed):
+            evidence = (
+                f"it is not set through these members, whose data lists other peers: {', '.join(foreign)}"
+            )
+            return await self._without_change(target, request, objects, [Check.warn(CHECK, evidence)])
+        return await self._with_way(target, objects, logins)
+
+    async def _with_way(
+        self, target: RecoveryTarget, objects: Observation, logins: Logins
+    ) -> Judged[RecoveryTarget]:
+        staying = target.model_copy(update={"keeps_pods": True})
+        staying, of_stop = await with_admitted_stop(self._tools, objects, staying)
+        change = choose_way(target, objects.container, logins, can_stop_in_place=not any_refusal(of_stop))
+        try:
+            for pod in change.maintained:
+                peer_volumes(objects, target.member(pod))
+        except NotFound as error:
+            return Judged(target, [refuse_maintenance(target, change.rejected_by[0], str(error))])
+        update = {"password_change": change, "stop_suffix": staying.stop_suffix, "clients": []}
+        target = target.model_copy(update=update)
+        return Judged(target, check_change(target, logins))
+
+    async def _without_change(
+        self, target: RecoveryTarget, request: RecoveryRequest, objects: Observation, found: list[Check]
+    ) -> Judged[RecoveryTarget]:
+        """Make the checks that the plan has put off. A refusal keeps the change, so that no other procedure follows."""
+        observed = await observe(self._tools, objects)
+        diagnosis = assess(await with_unfinished_replacement(self._tools, observed))
+        without = target.model_copy(update={"password_change": None})
+        checks = [*found, *check_next_action(request, observed, diagnosis)]
+        if without.procedure.switches_data:
+            checks += check_snapshot_directory(self._tools.settings)
+        return Judged(target if any_refusal(checks) else without, checks)
+
+
+class RecoveryPasswordActivities(_PasswordActivities):
+    """The steps that set the password, and that bring the pods up to date."""
+
+    @step(
+        "set root's password",
+        attempt=600,
+        total=1200,
+        undo=("delete_removal_markers", "delete_recovery_pods", "start_clients"),
+    )
+    async def set_root_password(self, input: RecoveryInput) -> StepResult:
+        """Set the password, and log in with it. Idempotent: a password that works is not set again."""
+        target = input.target
+        async with with_few_attempts(), fenced(self._tools, input) as attempt:
+            objects = await self._objects(target)
+            if change_of(target).through:
+                return StepResult(note=await self._set_in_own_pod(attempt, target, objects))
+            return StepResult(note=await self._set_in_maintenance_pod(attempt, target, objects))
+
+    @step("delete the markers of preStop hooks", attempt=300, gives_back=True, priority=FIRST)
+    async def delete_removal_markers(self, input: RecoveryInput) -> LeftInPlace:
+        """Keep the start scripts from deleting the data of a stopped member. Idempotent: no marker, no change."""
+        target = input.target
+        async with fenced(self._tools, input) as attempt:
+            left = await gather(
+                *(self._delete_marker(attempt, target, pod) for pod in change_of(target).stopped)
+            )
+        return LeftInPlace.of(*filter(None, left))
+
+    @step("restart the pods that have the old password", attempt=HOUR, gives_back=True, priority=FIRST)
+    async def restart_with_password(self, input: RecoveryInput) -> LeftInPlace:
+        """Restart etcd's container in one pod after the other, so that it reads the Secret again.
+
+        A rollback does the same, because it cannot take the password back. Idempotent: a pod that can log in stays.
+        """
+        target = input.target
+        members = RunningMembers(self._tools, target)
+        restarted = list[str]()
+        left = list[Failure | None]()
+        async with fenced(self._tools, input) as attempt:
+            for pod in change_of(target).restarted:
+                is_stopped = await in_place.is_stopped(self._tools, target, pod)
+                logins = await members.try_own(target.member_pods)
+                others = [each for each in logins if each != pod and logins[each] is not Login.UNANSWERED]
+                keeps_quorum = len(others) >= min(quorum(target.voters), target.voters - 1)
+                if is_stopped or (logins[pod] is Login.REJECTED and keeps_quorum):
+                    left.append(await self._restart(attempt, target, pod))
+                    restarted.append(pod)
+        return LeftInPlace.of(*filter(None, left), note=", ".join(restarted) or "there is none")
+
+    @step("verify the logins of the pods", attempt=START_SECONDS + 120, total=3 * START_SECONDS, waits=True)
+    async def verify_password(self, input: RecoveryInput) -> LeftInPlace:
+        """Wait until the members that have rejected the password serve again, and try the password of each pod."""
+        target = input.target
+        async with fenced(self._tools, input):
+            logins = await self._until_answered(target, change_of(target).rejected_by)
+        silent = pods_with(logins, Login.UNANSWERED)
+        failure = Failure(
+            cause=f"{', '.join(silent)} did not serve", remedies=[way_to_diagnose(target.user_cluster)]
+        )
+        if len(logins) - len(silent) < quorum(target.voters):
+            raise NoProgress(failure)
+        left = [failure] if silent else []
+        if stale := pods_with(logins, Login.REJECTED):
+            remedy = way_to_restart(target, stale)
+            left.append(Failure(cause=f"the old password in {', '.join(stale)}", remedies=[remedy]))
+        return LeftInPlace.of(*left, note=", ".join(pod for pod in logins if logins[pod] in SERVING))
+
+    async def _set_in_own_pod(self, attempt: Attempt, target: RecoveryTarget, objects: Observation) -> str:
+        """The old password stays in its pod, and the new password passes through this worker's memory."""
+        change = change_of(target)
+        pod, access = change.through, change.access
+        assert access is not None  # noqa: S101 - it is set together with the pod
+        members = RunningMembers(self._tools, target)
+        recovery_pod = await mount(self._tools, attempt, target, pod, before_stop=True)
+        if await members.try_secret(recovery_pod, pod) is Login.ACCEPTED:
+            return WORKS_ALREADY
+        place = ReachedBy(target.user_cluster, target.container, access)
+        _must_be_own_cluster(objects, target, await EtcdClient(self._tools).members_by(place, pod))
+        line = await read_password(recovery_pod)
+
+        async def password() -> AsyncIterator[bytes]:
+            yield line
+
+        command = etcdctl(PASSWD, access, endpoint=access.endpoint_in(pod), seconds=SHORT_SECONDS)
+        await attempt.check_before_change()
+        answer = await self._tools.cluster.feed(
+            target.user_cluster, pod, target.container, command, password(), seconds=2 * SHORT_SECONDS
+        )
+        output_of("etcdctl user passwd", answer)
+        attempt.settled()
+        _must_be_accepted(await members.try_secret(recovery_pod, pod))
+        return f"through {pod}"
+
+    async def _set_in_maintenance_pod(
+        self, attempt: Attempt, target: RecoveryTarget, objects: Observation
+    ) -> str:
+        """Only the end of its Pod stops an etcd, so each attempt has new Pods."""
+        tools = self._tools
+        await self._delete_pods(attempt, target)
+        await publish_all_pods(tools, attempt, target)
+        pods = change_of(target).maintained
+        members = await gather(*(start_maintenance_pod(tools, attempt, objects, target, pod) for pod in pods))
+        await attempt.check_before_change()
+        async with first_with_quorum(members) as member:
+            attempt.settled()
+            note = WORKS_ALREADY
+            if await member.try_password() is not Login.ACCEPTED:
+                _must_be_own_cluster(objects, target, parse_members(await member.etcdctl(*MEMBER_LIST)))
+                await attempt.check_before_change()
+                await member.set_password()
+                attempt.settled()
+                _must_be_accepted(await member.try_password())
+                note = f"through {member.volume.name}"
+        await self._delete_pods(attempt, target)
+        return note
+
+    async def _delete_pods(self, attempt: Attempt, target: RecoveryTarget) -> None:
+        """Wait for the kubelet, so that no etcd of ours has a volume open afterwards."""
+        labels = f"{LABEL}={target.stateful_set}"
+        pods = await self._tools.cluster.find(POD, target.user_cluster, labels=labels)
+        await gather(*(delete_pod(self._tools, attempt, pod) for pod in pods))
+
+    async def _restart(self, attempt: Attempt, target: RecoveryTarget, pod: str) -> Failure | None:
+        await in_place.stop(self._tools, attempt, target, [target.member(pod)])
+        left = await self._delete_marker(attempt, target, pod)
+        await in_place.start(self._tools, attempt, target)
+        await self._until_answered(target, [pod])
+        return left
+
+    async def _delete_marker(self, attempt: Attempt, target: RecoveryTarget, pod: str) -> Failure | None:
+        """Return why a marker may be left: a volume that cannot be mounted must not block a rollback."""
+        if not change_of(target).leaves_marker or target.member(pod).needs_volume:
+            return None
+        try:
+            volume = await mount(self._tools, attempt, target, pod)
+            await attempt.check_before_change()
+            await volume.delete_false_marker()
+        except RecordGone:
+            raise
+        except (CommandFailed, NoProgress, PreconditionFailed) as error:
+            return error.failure.prefixed(
+                f"the marker of the preStop hook may be left on the volume of {pod}"
+            )
+        attempt.settled()
+        return None
+
+    async def _until_answered(self, target: RecoveryTarget, pods: Collection[str]) -> dict[str, Login]:
+        """Return the answers to the pods' own logins, once every member has answered, or at the deadline."""
+        deadline = time.monotonic() + START_SECONDS
+        while True:
+            objects = await self._objects(target)
+            running = [pod for pod in pods if objects.member(pod).is_running]
+            # No member may have run when the plan chose the options of etcdctl.
+            health = await read_statuses(
+                self._survivors, ReachedBy.of(objects), running, seconds=ANSWER_SECONDS
+            )
+            asked = await try_other_accesses(self._tools, objects.with_answers(health), ANSWER_SECONDS)
+            target = target.model_copy(update={"etcdctl": asked.etcdctl})
+            logins = dict.fromkeys(pods, Login.UNANSWERED) | await RunningMembers(
+                self._tools, target
+            ).try_own(running)
+            waiting = pods_with(logins, Login.UNANSWERED)
+            if not waiting or time.monotonic() > deadline:
+                return logins
+            report_progress(f"waiting until etcd serves in {', '.join(waiting)}")
+            await asyncio.sleep(PAUSE_SECONDS)
+
+
+def _must_be_own_cluster(objects: Observation, target: RecoveryTarget, members: list[Member]) -> None:
+    listed = [url for member in members for url in member.peer_urls]
+    if foreign := foreign_peers(objects.stateful_set, target, listed):
+        raise PreconditionFailed(
+            f"the password was not set, because it would also change on the members at {', '.join(foreign)}"
+        )
+
+
+def _must_be_accepted(login: Login) -> None:
+    if login is Login.UNANSWERED:
+        raise NotYet("the member has not answered a login with the new password")
+    if login is not Login.ACCEPTED:
+        raise NoProgress(
+            "etcd has accepted the change, but not a login: root may have the option --no-password"
+        )

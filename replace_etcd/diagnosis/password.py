@@ -1,0 +1,61 @@
+"""Recognises an etcd that rejects the password of its own pods, as after a reinstallation over old claims. No I/O."""
+
+from datetime import datetime, timedelta
+
+from replace_etcd.cluster import Object
+from replace_etcd.diagnosis.quoting import quoted
+from replace_etcd.etcd.command_results import PASSWORD_REJECTED
+from replace_etcd.kubernetes.shapes.pod_template import is_ready
+from replace_etcd.kubernetes.shapes.root_password import may_have_password, password_source
+from replace_etcd.models.commands import ours
+from replace_etcd.models.way_out import WayOut
+from replace_etcd.observation.value import MemberEvidence, Observation
+
+RECENTLY = timedelta(minutes=10)
+"""Twice the kubelet's longest back-off, during which no probe runs."""
+
+
+def wrong_password(observed: Observation) -> tuple[str, WayOut] | None:
+    """Return the evidence that etcd rejects the password of its pods, and the remedy; None without such evidence."""
+    pods = [each.name for each in observed.members if _is_rejected(each, observed)]
+    if not pods:
+        return None
+    said = quoted(f"etcdserver: {PASSWORD_REJECTED}")
+    evidence = (
+        f"etcd rejects the password that {', '.join(pods)} {'has' if len(pods) == 1 else 'have'} for root"
+        f" ({said}). The data keeps root's password, and a new Secret does not change that password."
+    )
+    return evidence, way_to_set_password(observed)
+
+
+def way_to_set_password(observed: Observation) -> WayOut:
+    """Only `recover` can act as root without the old password."""
+    command = ours("recover", user_cluster=observed.namespace, stateful_set=observed.name)
+    if not may_have_password(observed.container):
+        return WayOut.of(
+            "no known variable of the pods has the password: set REPLACE_ETCD_CLIENT_SECRET to its Secret, as"
+            " NAME/KEY, and set root's password from that Secret",
+            command,
+        )
+    source = password_source(observed.stateful_set["spec"]["template"]["spec"], observed.container)
+    return WayOut.of(
+        f"set root's password from {source}; the old password is not needed, and nothing is restored", command
+    )
+
+
+def _is_rejected(member: MemberEvidence, observed: Observation) -> bool:
+    """A member that a probe keeps restarting seldom answers, but the probe's output is in an Event."""
+    if member.answer and PASSWORD_REJECTED in member.answer.words:
+        return True
+    has_logged_in = bool(observed.statuses and observed.etcdctl and observed.etcdctl.logs_in_as_root)
+    if has_logged_in or is_ready(member.pod):
+        return False
+    return any(
+        PASSWORD_REJECTED in event.get("message", "") and _is_recent(event, observed.now)
+        for event in member.events
+    )
+
+
+def _is_recent(event: Object, now: datetime) -> bool:
+    seen = (event.get("series") or {}).get("lastObservedTime") or event.get("lastTimestamp")
+    return not seen or now - datetime.fromisoformat(seen) <= RECENTLY

@@ -1,0 +1,142 @@
+"""Which password a recovery sets, in which way, and what the diagnosis takes for evidence of a wrong password."""
+
+import os
+import subprocess
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+
+import pytest
+
+from replace_etcd.diagnosis.password import wrong_password
+from replace_etcd.errors import CommandFailed
+from replace_etcd.etcd.command_results import PASSWORD_REJECTED, CommandOutcome
+from replace_etcd.kubernetes.shapes.root_password import login_variables, password_source
+from replace_etcd.models.recovery import PasswordChange
+from replace_etcd.models.target import EtcdctlAccess
+from replace_etcd.observation.value import MemberEvidence, Observation
+from replace_etcd.recovery.password_change import (
+    Logins,
+    RootLogin,
+    choose_way,
+    foreign_peers,
+    needs_new_approval,
+)
+from replace_etcd.recovery.root_password import FIND, Login
+from tests.unit.recovery.targets import target
+
+PODS = ["etcd-0", "etcd-1", "etcd-2"]
+VARIABLE = {"name": "ETCD_ROOT_PASSWORD", "valueFrom": {"secretKeyRef": {"name": "auth", "key": "root"}}}
+CONTAINER = {"name": "etcd", "env": [VARIABLE]}
+STATEFUL_SET = {
+    "metadata": {"name": "etcd", "namespace": "tenant"},
+    "spec": {"serviceName": "peers", "template": {"spec": {"containers": [CONTAINER]}}},
+}
+REJECTED = dict.fromkeys(PODS, Login.REJECTED)
+BY_PASSWORD = RootLogin("etcd-0", EtcdctlAccess(endpoint=""))
+NOW = datetime(2030, 1, 1, tzinfo=UTC)
+
+
+def way(logins, container=(), *, can_stop_in_place=True, has_hook=False):
+    planned = target(password_change=PasswordChange(source="Secret auth"), has_pre_stop_hook=has_hook)
+    return choose_way(planned, CONTAINER | dict(container), logins, can_stop_in_place=can_stop_in_place)
+
+
+def test_one_member_stops_only_if_the_others_keep_a_quorum():
+    assert way(Logins(REJECTED, REJECTED)).stopped == ["etcd-2"]
+    assert way(Logins(REJECTED, REJECTED), {"livenessProbe": {"httpGet": {}}}).stopped == ["etcd-2"]
+    assert way(Logins(REJECTED, REJECTED), {"livenessProbe": {"exec": {}}}).stopped == PODS
+    assert way(Logins(REJECTED, REJECTED), can_stop_in_place=False).stopped == PODS
+
+
+def test_only_members_that_have_rejected_the_password_run_in_maintenance_pods():
+    change = way(
+        Logins({"etcd-0": Login.REJECTED}, {}, {"etcd-1": Login.UNANSWERED, "etcd-2": Login.REJECTED})
+    )
+    assert (change.stopped, change.maintained) == (PODS, ["etcd-0", "etcd-2"])
+
+
+def test_no_member_stops_while_a_pod_can_log_in():
+    logins = Logins(REJECTED, REJECTED | {"etcd-0": Login.ACCEPTED}, root=BY_PASSWORD)
+    change = way(logins, has_hook=True)
+    assert (change.stopped, change.through, change.restarted) == ([], "etcd-0", ["etcd-0"])
+    hook_is_root = replace(logins, root=replace(BY_PASSWORD, by_certificate=True))
+    assert way(hook_is_root, has_hook=True).restarted == []
+
+
+def test_an_approval_covers_no_further_interruption():
+    one, whole = (PasswordChange(source="", stopped=pods) for pods in (PODS[-1:], PODS))
+    restarts = PasswordChange(source="", through="etcd-0", restarted=PODS)
+    assert (needs_new_approval(whole, one), needs_new_approval(one, whole)) == (False, True)
+    assert needs_new_approval(restarts, whole)
+
+
+@pytest.mark.parametrize(
+    ("host", "is_foreign"),
+    [
+        ("etcd-0.peers.tenant.svc.cluster.local", False),
+        ("etcd-7.peers", False),
+        ("etcd-0", False),
+        ("10.0.0.1", False),
+        ("localhost", False),
+        ("etcd-0.peers.other.svc.cluster.local", True),
+        ("etcd-0.peers.other", True),
+        ("etcd-0.former.tenant.svc", True),
+        ("former-0.peers.tenant.svc", True),
+    ],
+)
+def test_peers_of_another_stateful_set_are_recognised(host, is_foreign):
+    assert bool(foreign_peers(STATEFUL_SET, target(), [f"https://{host}:2380"])) == is_foreign
+
+
+@pytest.mark.parametrize(
+    ("variables", "expected"),
+    [
+        ({"ETCD_ROOT_PASSWORD": "a$b*"}, "a$b*|"),
+        ({"ETCD_ROOT_PASSWORD_FILE": "file"}, "in-file|"),
+        ({"ETCDCTL_USER": "root:a:b"}, "a:b|"),
+        ({"ETCDCTL_USER": "root", "ETCDCTL_PASSWORD": "a", "ETCD_ROOT_PASSWORD": "a"}, "a|"),
+        ({"ETCDCTL_USER": "app", "ETCDCTL_PASSWORD": "a"}, "|NONE"),
+        ({"ETCD_ROOT_PASSWORD_FILE": "missing"}, "|NONE"),
+        ({"ETCD_ROOT_PASSWORD": "a", "ETCD_ROOT_PASSWORD_FILE": "file"}, "a|SEVERAL"),
+        ({"ETCD_ROOT_PASSWORD": "a\n"}, "a\n|WHITE_SPACE"),
+    ],
+)
+def test_the_script_finds_one_password_or_says_why_not(tmp_path, variables, expected):
+    (tmp_path / "file").write_text("in-file\n")
+    script = "set -eu" + FIND + """printf '%s|%s' "$found" "$doubt" """
+    environment = {"PATH": os.environ["PATH"], **variables}
+    assert subprocess.check_output(["sh", "-c", script], cwd=tmp_path, env=environment, text=True) == expected
+
+
+def test_a_pod_of_ours_gets_inherited_variables_and_those_that_a_login_refers_to():
+    own = [
+        {"name": "OTHER", "value": "1"},
+        VARIABLE | {"name": "P"},
+        {"name": "ETCDCTL_USER", "value": "root:$(P)"},
+    ]
+    container = {"env": own, "envFrom": [{"prefix": "ETCD_ROOT_", "secretRef": {"name": "all"}}]}
+    *inherited, referred, user = login_variables(container)
+    assert [each["valueFrom"]["secretKeyRef"]["key"] for each in inherited] == ["PASSWORD", "PASSWORD_FILE"]
+    assert ([referred, user], password_source({}, container)) == (own[1:], "Secret auth")
+
+
+def evidence_of(**member):
+    members = [MemberEvidence("etcd-0", "etcd", {"metadata": {}}, **member)]
+    return wrong_password(Observation(STATEFUL_SET, members, NOW, container=CONTAINER))
+
+
+def failed_probe(minutes_ago):
+    seen = (NOW - timedelta(minutes=minutes_ago)).isoformat()
+    return {"message": f"Liveness probe failed: etcdserver: {PASSWORD_REJECTED}", "lastTimestamp": seen}
+
+
+def test_a_rejected_login_is_evidence_and_so_is_a_recent_probe():
+    def answer(words):
+        return CommandOutcome(error=CommandFailed("etcdctl", 1, f"etcdserver: {words}"))
+
+    text, way_out = evidence_of(answer=answer(PASSWORD_REJECTED))
+    assert (PASSWORD_REJECTED in text, "from Secret auth" in way_out.sentence) == (True, True)
+    assert " recover " in way_out.commands[0]
+    assert evidence_of(events=[failed_probe(5)]) == (text, way_out)
+    assert evidence_of(events=[failed_probe(50)]) is None
+    assert evidence_of(answer=answer("user name is empty")) is None

@@ -1,0 +1,75 @@
+"""Gives root the password of the Secret, in the running cluster; nothing is restored.
+
+There is no point of no return. A rollback starts the members again, but cannot take the password back, and says so.
+"""
+
+from temporalio import workflow
+
+from workflows.recovery.holds import wait_until_nodes_are_off
+from workflows.recovery.rollback import UNCHANGED
+from workflows.recovery.run import Ended, Run
+
+with workflow.unsafe.imports_passed_through():
+    from activities.record import RecoveryRecordActivities as Record
+    from activities.recovery_password import RecoveryPasswordActivities as Password
+    from activities.recovery_password import RecoveryPasswordPlanActivities as Planning
+    from activities.recovery_workloads import RecoveryWorkloadActivities as Workloads
+    from replace_etcd.models.failure import Failure
+    from replace_etcd.models.phase import Phase
+    from replace_etcd.models.result import Outcome
+    from replace_etcd.recovery.addition import ONLY_FOR_A_RESTORE
+    from replace_etcd.recovery.password_change import change_of, needs_new_approval
+
+
+async def examine(run: Run) -> None:
+    """Try the password. If it is not what is wrong, the target loses its `password_change`."""
+    await run.step(Planning.examine_password, pods=run.with_volume)
+    if run.target.password_change:
+        checks = [each for each in run.plan.checks if each.name not in ONLY_FOR_A_RESTORE]
+        run.report.plan = run.plan.model_copy(update={"checks": checks})
+
+
+# fmt: off
+async def carry_out(run: Run) -> str:
+    """Set the password, and return the result in words."""
+    await _confirm_plan(run)
+    change = change_of(run.target)
+    if change.stopped == run.target.member_pods:
+        await wait_until_nodes_are_off(run)
+    else:
+        run.target = run.target.model_copy(update={"keeps_pods": True})
+    run.steps.enter(Phase.STOPPING)
+    run.steps.to_undo.update(["start_members", "start_clients"])
+    run.steps.to_undo.update(["restart_with_password"] if change.restarted else [])
+    if change.stopped:
+        run.steps.to_undo.update(["delete_removal_markers"] if change.leaves_marker else [])
+        await run.step(Workloads.stop_members)
+    await run.step(Password.set_root_password)
+    if change.stopped and change.leaves_marker:
+        await run.step(Password.delete_removal_markers)
+    if change.restarted:
+        await run.step(Password.restart_with_password)
+    await run.step(Workloads.delete_recovery_pods)
+    if change.stopped:
+        await run.step(Workloads.start_members)
+    await run.step(Password.verify_password)
+    if run.target.service_to_widen:
+        await run.step(Workloads.start_clients)                   # the Service
+    await run.step(Record.delete_recovery_record)
+    return f"root has the password of {change.source}; nothing was restored, and no write was lost"
+# fmt: on
+
+
+async def _confirm_plan(run: Run) -> None:
+    """The approval may be hours old. New Pods read the Secret again."""
+    approved = change_of(run.target)
+    run.steps.enter(Phase.EXAMINING)
+    await run.step(Workloads.delete_recovery_pods)
+    before = run.target
+    await examine(run)
+    now = run.target.password_change
+    if run.plan.refusals or now is None or needs_new_approval(approved, now):
+        evidence = [check.evidence for check in run.plan.refusals]
+        run.target = before
+        changed = Failure.of("the logins have changed since the plan was approved", *evidence)
+        raise Ended(Outcome.REFUSED, changed, UNCHANGED)
