@@ -471,6 +471,11 @@ class RecoveryTarget(UtilityPodPart, CredentialsPart):
         return [each.pod for each in mountable if is_needed and each.has_pod]
 
     @property
+    def sets_other_history_aside(self) -> bool:
+        """Whether a volume has writes that the data which stays does not have."""
+        return any(each.has_other_history for each in self.candidates)
+
+    @property
     def voters(self) -> int:
         """The number of voting members after the recovery."""
         return len(self.members)

@@ -61,8 +61,9 @@ def _additions(target: RecoveryTarget) -> list[str]:
     addition = target.addition
     assert addition is not None  # noqa: S101 - the addition selects this procedure
     scripts = ", without the image's start scripts" if addition.skips_scripts else ""
+    writes = "lose no write of the voters" if target.sets_other_history_aside else "lose no write"
     return [
-        f"restore nothing, and lose no write: {', '.join(addition.voters)} and the clients keep running",
+        f"restore nothing, and {writes}: {', '.join(addition.voters)} and the clients keep running",
         *(f"not use {describe(each)}" for each in target.candidates),
         f"stop {', '.join(addition.departed)}",
         *(

@@ -40,6 +40,7 @@ async def assert_is_cured_without_restore(product, command):
     await diagnosed_when(product.lab.kubeconfig, NAMESPACE, is_healthy)
     assert [await keys_of(product, pod) for pod in REPLICAS] == [ROUTES] * 3
     assert (await product.lab.call_etcd(NEW[0], "maintenance/status", {}))["header"]["cluster_id"] == cluster
+    return result
 
 
 @pytest.mark.tier("ci")
@@ -53,7 +54,8 @@ async def test_the_second_cluster_gives_way_although_it_has_more_members_and_mor
         for number in range(5):
             await write(product, NEW[0], f"heartbeat-{number}")
         (command,) = (await scale_up_with(product, "Clients have written"))["next"]["commands"]
-        await assert_is_cured_without_restore(product, command)
+        result = await assert_is_cured_without_restore(product, command)
+        assert result.plan.actions[0].startswith("restore nothing, and lose no write of the voters")
 
 
 @pytest.mark.tier("all")

@@ -16,6 +16,8 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.phase import Phase
     from replace_etcd.recovery.addition import ONLY_FOR_A_RESTORE, addition_of
 
+SET_ASIDE = "the writes that the voters lacked are set aside"
+
 
 async def examine(run: Run) -> None:
     """Read the data of the departed members. If it is newer, the target loses its `addition`, and a restore follows."""
@@ -43,5 +45,6 @@ async def carry_out(run: Run) -> str:
     await run.step(Departed.release_departed_pods)                # the Service
     await run.step(Record.delete_recovery_record)
     run.note_verified()
-    return f"every member is a voter again, with {', '.join(departed)}; nothing was restored, and no write was lost"
+    writes = SET_ASIDE if run.target.sets_other_history_aside else "no write was lost"
+    return f"every member is a voter again, with {', '.join(departed)}; nothing was restored, and {writes}"
 # fmt: on
