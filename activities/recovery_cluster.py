@@ -130,7 +130,7 @@ class RecoveryPlanActivities:
         renaming = _renaming(observed, request)
         of_action = [] if renaming else check_next_action(request, with_learner_pods, diagnosis)
         password, of_password = plan_password_change(observed, diagnosis, request, tools.settings)
-        password = None if addition or renaming else password
+        password = None if addition or renaming or observed.is_led_from_outside else password
         checks += of_password or ([] if password else of_action)  # its examination makes them if need be
         restores = request.action is Action.RESTORE and not (addition or renaming or password)
         checks += await self._check_settings(restores=restores)
