@@ -13,6 +13,7 @@ from temporalio import activity
 
 from activities import RecoveryActivities
 from replace_etcd.cluster import CLAIM, POD, STATEFUL_SET, VOLUME, Object
+from replace_etcd.diagnosis.etcd_log import logged_cluster_ids
 from replace_etcd.diagnosis.judge import diagnose
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.errors import NoProgress, NotYet, PreconditionFailed
@@ -49,7 +50,8 @@ from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.access import try_other_accesses
 from replace_etcd.observation.lookup import find_stateful_set
 from replace_etcd.observation.observe import BRIEFLY, observe, read_objects
-from replace_etcd.observation.replica import visible_nodes, with_unused_volumes
+from replace_etcd.observation.reading import if_permitted
+from replace_etcd.observation.replica import TAIL_LINES, visible_nodes, with_unused_volumes
 from replace_etcd.observation.value import Observation
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.record.node_holders import read_record
@@ -357,6 +359,8 @@ class RecoveryVerificationActivities(RecoveryActivities):
         """Check members, cluster ID, hashes, alarms and one write. Idempotent: the key is deleted again."""
         async with fenced(self._tools, input) as attempt:
             target, health = await self._until_all_follow_one_leader(input.target)
+            if health.denied:
+                return await self._by_logs(target, health)
             first, pods = target.members[0].pod, list(health.statuses)
             _must_be_the_new_cluster(target, health)
             members = await self._survivors.agreed_members(target, pods)
@@ -390,7 +394,9 @@ class RecoveryVerificationActivities(RecoveryActivities):
                 health = await read_statuses(self._survivors, target, running, seconds=ANSWER_SECONDS)
                 asked = await try_other_accesses(self._tools, objects.with_answers(health), ANSWER_SECONDS)
                 target = target.model_copy(update={"etcdctl": asked.etcdctl})
-                if asked.health.leader and len(asked.statuses) == len(running):
+                # A member opens its client port only when it has seen a leader, so a denial proves a quorum, too.
+                have_answered = len(asked.statuses) + len(asked.health.denied) == len(running)
+                if have_answered and (asked.health.leader or asked.health.denied):
                     return target, asked.health
             if time.monotonic() > deadline:
                 raise NoProgress(why_no_leader(diagnose(await observe(self._tools, objects))))
@@ -398,6 +404,23 @@ class RecoveryVerificationActivities(RecoveryActivities):
                 f"{len(running)} of {len(target.members)} members run; waiting until all follow one leader"
             )
             await asyncio.sleep(PAUSE_SECONDS)
+
+    async def _by_logs(self, target: RecoveryTarget, health: ClusterHealth) -> Verified:
+        """Verify what can be verified of members that deny even their status, as in an image without a shell."""
+        restored = identity.cluster_id(target)
+        for member in target.members:
+            read = self._tools.cluster.read_log(
+                target.user_cluster, member.pod, target.container, lines=TAIL_LINES
+            )
+            if others := logged_cluster_ids(await if_permitted(read) or "") - {restored}:
+                raise NoProgress(
+                    f"{member.pod} logs that it is in cluster {others.pop()}, not in the restored cluster"
+                )
+        left = "the member list, hashes, alarms and a write were not verified, because etcd denies them to the pods"
+        note = f"every member serves clients, and none logs another cluster than {restored}"
+        return Verified.of(
+            Failure(cause=left, said=next(iter(health.denied.values()))), members=[], note=note
+        )
 
     async def _write(self, attempt: Attempt, target: RecoveryTarget, pod: str) -> str:
         """Write a key and delete it; return etcd's words if it denies that."""

@@ -8,10 +8,11 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from replace_etcd.diagnosis import service
+from replace_etcd.diagnosis.as_root import as_root, with_client_pod
 from replace_etcd.diagnosis.changes import MEBIBYTE, Change, of_container
 from replace_etcd.diagnosis.quota import higher_quota, quota_change
 from replace_etcd.diagnosis.repairs import joined, way_to_roll
-from replace_etcd.diagnosis.restarts import in_pod, is_ordered
+from replace_etcd.diagnosis.restarts import is_ordered
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.pod_template import option
@@ -45,21 +46,21 @@ def way_to_free_space(observed: Observation, members: Statuses) -> WayOut:
     size = max(status.db_size for status in members.values())
     if size < ROOMY * quota:
         sentence = f"the database has room again ({in_mebibytes(size)} of {of_quota}): disarm the alarm"
-        return WayOut.of(sentence, in_pod(observed, last, DISARM))
+        return with_client_pod(observed, WayOut.of(sentence, as_root(observed, last, DISARM)))
     if for_live_data := way_for_live_data(observed, members):
         return for_live_data
     revision = min(status.revision for status in members.values())
     compacted = _is_compacted(observed, members)
     has_shrunk = _is_smaller_than(observed, last, int(FULL * quota))
     is_short = len(members) < len(observed.members)
-    return WayOut.of(
+    way_out = WayOut.of(
         f"the database is full ({in_mebibytes(size)} of {of_quota}). Discard its history, defragment one"
         " member at a time with the leader last, and disarm the alarm. Each volume needs room for a copy of the"
         " database"
         + ("; with a member down, etcd may pause during each defragmentation" if is_short else ""),
-        *([] if compacted else [in_pod(observed, first, ["compact", str(revision), "--physical"])]),
-        *(in_pod(observed, pod, ["defrag"]) for pod in leader_last),
-        in_sequence(has_shrunk, in_pod(observed, last, DISARM)),
+        *([] if compacted else [as_root(observed, first, ["compact", str(revision), "--physical"])]),
+        *(as_root(observed, pod, ["defrag"]) for pod in leader_last),
+        in_sequence(has_shrunk, as_root(observed, last, DISARM)),
         afterwards="the last command disarms the alarm only if the database has shrunk; then diagnose again"
         + (
             ""
@@ -67,6 +68,7 @@ def way_to_free_space(observed: Observation, members: Statuses) -> WayOut:
             else f". Unless a client compacts etcd, set --{RETENTION}"
         ),
     )
+    return with_client_pod(observed, way_out)
 
 
 def way_for_live_data(observed: Observation, members: Statuses) -> WayOut | None:
@@ -78,24 +80,26 @@ def way_for_live_data(observed: Observation, members: Statuses) -> WayOut | None
     full = f"live data fills the database ({in_mebibytes(live)} of {of_quota}), so no compaction helps"
     leader_last = _leader_last(members)
     if not (higher := higher_quota(observed, quota)):
-        keys = in_pod(observed, leader_last[0], ["get", "", "--prefix", "--keys-only"])
-        return WayOut.of(
+        keys = as_root(observed, leader_last[0], ["get", "", "--prefix", "--keys-only"])
+        way_out = WayOut.of(
             f"{full}. Delete keys through the application that owns them, or expand the volumes so that the quota can"
             " be raised. These prefixes have the most keys",
             ShellLine(parts=[keys, " | grep . | cut -d/ -f1-3 | sort | uniq -c | sort -rn | head"]),
             afterwards="then diagnose again",
         )
+        return with_client_pod(observed, way_out)
     if len(members) < len(observed.members):
-        return WayOut.of(
+        way_out = WayOut.of(
             f"{full}. A higher quota needs a restart of each member, so the failed member has to be cured first. Stop"
             " the clients that write, because a write would raise the alarm again, and disarm the alarm",
-            in_pod(observed, leader_last[-1], DISARM),
+            as_root(observed, leader_last[-1], DISARM),
             afterwards="then diagnose again",
         )
+        return with_client_pod(observed, way_out)
     sentence = f"{full}. Raise the quota to {in_mebibytes(higher)}, and disarm the alarm"
     change = _with_patient_probes(observed, quota_change(observed, higher, sentence))
     pods = [each.name for each in observed.members] if is_ordered(observed.stateful_set) else leader_last
-    way_out = way_to_roll(observed, change, pods, in_pod(observed, pods[-1], DISARM))
+    way_out = way_to_roll(observed, change, pods, as_root(observed, pods[-1], DISARM))
     if service.hides_unready_pods(observed):
         publish = "the alarm makes the pods unready, so first let the Service publish them"
         return joined([WayOut.of(publish, service.correction(observed)), way_out])
@@ -137,7 +141,7 @@ def way_to_end_corrupt_alarm(observed: Observation, members: Statuses) -> WayOut
     all_agree = len(observed.majority.hashes or {}) == len(members) == len(observed.members)
     if not all_agree or observed.etcdctl is None:
         return WayOut.of(sentence)
-    return WayOut.of(sentence, in_pod(observed, next(iter(members)), DISARM))
+    return with_client_pod(observed, WayOut.of(sentence, as_root(observed, next(iter(members)), DISARM)))
 
 
 def in_mebibytes(size: int) -> str:
@@ -158,5 +162,5 @@ def _quota(observed: Observation, members: Statuses) -> tuple[int, str]:
 def _is_smaller_than(observed: Observation, pod: str, size: int) -> Command:
     """Return a command that prints the size of a member's database, and fails unless it is below `size`."""
     program = f'/"DBSize"/ {{print "bytes:", $3, "limit:", {size}; ok = $3 < {size}}} END {{exit !ok}}'
-    status = in_pod(observed, pod, ["endpoint", "status", "-w", "fields"])
+    status = as_root(observed, pod, ["endpoint", "status", "-w", "fields"])
     return ShellLine(parts=[status, f" | awk {shlex.quote(program)}"])

@@ -67,6 +67,7 @@ class _Entry:
     member_id: str = ""
     peer_id: str = ""
     peer_urls: str = ""
+    cluster_id: str = ""
     stack: list[str] = field(default_factory=list)
     """The frames of the goroutine that crashed."""
     crash: bool = False
@@ -127,6 +128,11 @@ def logged_peer_urls(text: str) -> list[str]:
     for entry in _entries_starting_with(_parse(text), messages.PEER_CHANGES):
         peers[entry.peer_id] = "" if entry.message.startswith("removed") else entry.peer_urls
     return [url for urls in peers.values() for url in urls.split(",") if url]
+
+
+def logged_cluster_ids(text: str) -> set[str]:
+    """Return the cluster ID that etcd has logged as its own at each start."""
+    return {entry.cluster_id for entry in _entries_starting_with(_parse(text), [messages.RESTART])} - {""}
 
 
 def has_failed_for_alarm(text: str) -> bool:
@@ -299,7 +305,16 @@ def _parse_logger_line(line: str) -> _Entry | None:
 def _zap_entry(fields: dict[str, str]) -> _Entry:
     error, source, member_id = (fields.get(name, "") for name in ("error", "caller", "local-member-id"))
     peer_id, peer_urls = (fields.get(name, "") for name in ("remote-peer-id", "remote-peer-urls"))
-    return _Entry(fields["msg"], fields["level"], error, source, member_id, peer_id, peer_urls)
+    return _Entry(
+        fields["msg"],
+        fields["level"],
+        error,
+        source,
+        member_id,
+        peer_id,
+        peer_urls,
+        fields.get("cluster-id", ""),
+    )
 
 
 def _json_strings(text: str) -> dict[str, str]:

@@ -10,7 +10,14 @@ from collections.abc import Mapping
 from urllib.parse import urlsplit
 
 from replace_etcd.cluster import Object
-from replace_etcd.diagnosis.restarts import has_pre_stop_hook, in_pod, one_at_a_time, why_not_deleted
+from replace_etcd.diagnosis.restarts import (
+    ANSWER_SECONDS,
+    BY_CONSENSUS,
+    has_pre_stop_hook,
+    in_pod,
+    one_at_a_time,
+    why_not_deleted,
+)
 from replace_etcd.etcd.etcdctl import NOBODY, MemberStatus, belongs_to
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.kubectl_commands import kubectl
@@ -159,7 +166,9 @@ def way_to_be_reachable(observed: Observation, listed: list[Member]) -> WayOut |
     if not all(map(_is_loopback, listens)) or why_not_deleted(member) or has_pre_stop_hook(running):
         return WayOut.of(sentence, update)
     return WayOut.of(
-        f"{sentence}, and restart the pod so that it listens there", update, one_at_a_time(observed, [pod])
+        f"{sentence}, and restart the pod so that it listens there",
+        update,
+        one_at_a_time(observed.namespace, {pod: in_pod(observed, pod, BY_CONSENSUS, seconds=ANSWER_SECONDS)}),
     )
 
 

@@ -18,7 +18,7 @@ from replace_etcd.diagnosis.membership import (
 )
 from replace_etcd.diagnosis.move import with_offer
 from replace_etcd.diagnosis.pod import Finding, last_termination
-from replace_etcd.diagnosis.remedies import way_to_ask, way_to_create
+from replace_etcd.diagnosis.remedies import NEEDS_ROOT, way_to_ask, way_to_create
 from replace_etcd.diagnosis.repairs import templates_of, way_to_repair, way_to_roll
 from replace_etcd.diagnosis.unfinished import continuation, held_back_by_replacement
 from replace_etcd.etcd.etcdctl import belongs_to
@@ -127,12 +127,20 @@ def next_action(  # noqa: PLR0911
         return _remedy(observed, diagnosis, way_out)
     if diagnosis.cure is Cure.NONE_NEEDED and diagnosis.doubts:
         return ActionKind.REPAIR, _after_doubts(observed, [each.pod for each in diagnosis.doubts])
+    return _without_failure(observed, diagnosis, which)
+
+
+def _without_failure(observed: Observation, diagnosis: EtcdDiagnosis, which: Mapping[str, str]) -> Advice:
+    """Nothing is known against a member. Either all have confirmed their health, or some could not be asked."""
     said = [fact.why for fact in observed.unread if fact.what == STATUS]
     is_confirmed = not said and all(status.is_healthy_voter for status in observed.statuses.values())
     if diagnosis.cure is Cure.NONE_NEEDED and is_confirmed:
         return ActionKind.NOTHING, advise(NOTHING_TO_REPLACE)
     said += [each.answer.words for each in observed.members if each.answer and each.could_not_be_asked]
-    return ActionKind.REPAIR, _then_diagnose_again(way_to_ask(said), observed)
+    way_out = way_to_ask(said)
+    if way_out is NEEDS_ROOT:
+        return ActionKind.REPAIR, advise(way_out.sentence_parts, ours("start", **which))
+    return ActionKind.REPAIR, _then_diagnose_again(way_out, observed)
 
 
 def _after_lost_quorum(observed: Observation, diagnosis: EtcdDiagnosis, way_out: WayOut) -> Advice:

@@ -8,11 +8,19 @@ from collections.abc import Mapping, Sequence
 
 from replace_etcd.cluster import Object
 from replace_etcd.diagnosis import update_strategy
+from replace_etcd.diagnosis.as_root import as_root, with_client_pod
 from replace_etcd.diagnosis.changes import Change, Templates, change_for
 from replace_etcd.diagnosis.owners import at_the_source
 from replace_etcd.diagnosis.pod import Finding
 from replace_etcd.diagnosis.remedies import way_outside_template
-from replace_etcd.diagnosis.restarts import one_at_a_time, restart_of_failed, waits_in_order, why_not_deleted
+from replace_etcd.diagnosis.restarts import (
+    ANSWER_SECONDS,
+    BY_CONSENSUS,
+    one_at_a_time,
+    restart_of_failed,
+    waits_in_order,
+    why_not_deleted,
+)
 from replace_etcd.kubernetes import kubectl_commands as kubectl
 from replace_etcd.kubernetes.shapes.pod_template import container_in
 from replace_etcd.models.commands import Command, in_sequence, ours
@@ -142,12 +150,14 @@ def way_to_roll(observed: Observation, change: Change, pods: Sequence[str], *las
         return WayOut.of(f"{change.sentence}; but {kept[0]}")
     goes_back = len(pods) == len(observed.pods) and _can_go_back_at_once(stateful_set, [change])
     back = [update_strategy.restoring(stateful_set)] if goes_back else []
-    return WayOut.of(
+    questions = {pod: as_root(observed, pod, BY_CONSENSUS, seconds=ANSWER_SECONDS) for pod in pods}
+    way_out = WayOut.of(
         f"{change.sentence}. The long command restarts one member at a time, and waits until that member serves again",
         *_edits(stateful_set, [change]),
-        one_at_a_time(observed, pods, *last, *back),
+        one_at_a_time(observed.namespace, questions, *last, *back),
         afterwards=_afterwards(stateful_set, [change], container, has_gone_back=goes_back),
     )
+    return with_client_pod(observed, way_out)
 
 
 def by_recovery(observed: Observation, sentence: str) -> WayOut:

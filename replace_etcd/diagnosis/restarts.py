@@ -1,6 +1,6 @@
 """The commands that give pods a changed template, in an order that is safe with or without a quorum. No I/O."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping
 
 from replace_etcd.cluster import Object
 from replace_etcd.etcd.etcdctl import etcdctl
@@ -12,6 +12,7 @@ from replace_etcd.observation.replica import BACK_OFF
 from replace_etcd.observation.value import MemberEvidence, Observation
 
 COMMAND_SECONDS = 600
+ANSWER_SECONDS = 5
 BY_CONSENSUS = ["alarm", "list"]
 """A request that only a member with a quorum answers, and that also works during an alarm."""
 
@@ -46,12 +47,11 @@ def has_pre_stop_hook(pod: Object | None) -> bool:
     return any("preStop" in (each.get("lifecycle") or {}) for each in containers)
 
 
-def one_at_a_time(observed: Observation, pods: Sequence[str], *last: Command) -> ShellLine:
-    """Return one line that restarts members which serve. It goes on only when the previous member serves again."""
+def one_at_a_time(namespace: str, questions: Mapping[str, Command], *last: Command) -> ShellLine:
+    """Return one line that restarts members which serve. It goes on when the member answers its question again."""
     commands: list[Command] = []
-    for pod in pods:
-        answers = in_pod(observed, pod, BY_CONSENSUS, seconds=5)
-        commands.append(kubectl.delete_pod(observed.namespace, pod))
+    for pod, answers in questions.items():
+        commands.append(kubectl.delete_pod(namespace, pod))
         commands.append(ShellLine(parts=["until ", answers, " >/dev/null 2>&1; do sleep 2; done"]))
     return in_sequence(*commands, *last)
 

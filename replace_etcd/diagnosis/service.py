@@ -1,13 +1,10 @@
 """Recognises a headless Service that keeps the members from resolving each other, and corrects it. No I/O."""
 
-import json
-import shlex
-
 from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.etcd_log import unresolved_hosts
 from replace_etcd.kubernetes import kubectl_commands as kubectl
 from replace_etcd.kubernetes.edits.headless_service import ALL_PODS, publishes_all_pods
-from replace_etcd.models.commands import Command, ShellLine
+from replace_etcd.models.commands import Command
 from replace_etcd.observation.value import Observation, Unread
 
 PEER_PORT = 2380
@@ -39,8 +36,7 @@ def correction(observed: Observation) -> Command:
     if service is None:
         spec |= {"clusterIP": "None", "selector": selector, "ports": [{"name": "peer", "port": PEER_PORT}]}
         manifest = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}, "spec": spec}
-        text = shlex.quote(json.dumps(manifest, separators=(",", ":")))
-        return ShellLine(parts=[f"echo {text} | ", kubectl.kubectl(namespace, "create", "-f", "-")])
+        return kubectl.create(namespace, manifest)
     if isinstance(service, dict) and why_no_names(observed):
         spec["selector"] = dict.fromkeys(service["spec"]["selector"]) | selector
     return kubectl.patch(namespace, "service", name, {"spec": spec})

@@ -9,7 +9,7 @@ change is sent after such a wait: the next attempt checks the record again.
 
 import time
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from replace_etcd.cluster import CONFIG_MAP, NODE, POD, CommandResult, Object, gone
 from replace_etcd.errors import Conflict, Forbidden, Invalid, NotSent, NotStarted, NotYet, ReplacementError
@@ -52,6 +52,8 @@ class TrialClient:
 
     pod: str
     access: EtcdctlAccess
+    spec: Object = field(default_factory=dict)
+    """The spec of a Pod with the same credentials, for the commands of a remedy."""
 
 
 class ClientPod:

@@ -5,6 +5,8 @@ down, the rollout would restart a survivor and lose the quorum. So every edit se
 the same patch or before it.
 """
 
+import json
+import shlex
 from typing import Any
 
 from replace_etcd.cluster import Object, Patch
@@ -22,6 +24,12 @@ def kubectl(namespace: str, *words: str) -> Command:
 def patch(namespace: str, kind: str, name: str, change: Object | Patch) -> Command:
     """Return the command for a strategic merge patch, or for a JSON patch if the change is a list."""
     return ObjectPatch(namespace=namespace, resource=kind, name=name, change=change)
+
+
+def create(namespace: str, manifest: Object) -> Command:
+    """Return the command that creates an object."""
+    text = shlex.quote(json.dumps(manifest, separators=(",", ":")))
+    return ShellLine(parts=[f"printf %s {text} | ", kubectl(namespace, "create", "-f", "-")])
 
 
 def delete_pod(namespace: str, pod: str) -> Command:

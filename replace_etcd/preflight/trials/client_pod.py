@@ -101,7 +101,7 @@ async def start_client_pod(
     failures = []
     for endpoint in _endpoints(observed, tools.settings):
         access = access_in_client_pod(target, tools.settings).model_copy(update={"endpoint": endpoint})
-        client = TrialClient(name, access)
+        client = TrialClient(name, access, client_pod(target, tools.settings, observed.pods[member])["spec"])
         place = replace(ReachedBy.of(observed), trial_client=client)
         answer = await answer_of(partial(EtcdClient(tools).status, place, member, seconds=CLIENT_URL_SECONDS))
         if isinstance(answer.error, NotSent):

@@ -1,0 +1,44 @@
+"""Lets a person run `etcdctl` as root if the members' pods cannot log in, as in an image without a shell. No I/O.
+
+The commands then run in a Pod like the one from which the preflight has asked. That Pod takes the credentials from
+their Secret, so no password is on a command line.
+"""
+
+from replace_etcd.diagnosis.restarts import COMMAND_SECONDS, in_pod
+from replace_etcd.etcd.client_pod import TrialClient
+from replace_etcd.etcd.etcdctl import etcdctl
+from replace_etcd.kubernetes import kubectl_commands as kubectl
+from replace_etcd.kubernetes.pods.client_pod import CONTAINER
+from replace_etcd.models.commands import EtcdctlInPod
+from replace_etcd.models.way_out import WayOut
+from replace_etcd.observation.value import Observation
+
+
+def as_root(
+    observed: Observation, pod: str, arguments: list[str], *, seconds: int = COMMAND_SECONDS
+) -> EtcdctlInPod:
+    """Return `etcdctl` for the member of this pod. Its remedy has to pass through `with_client_pod`."""
+    if (client := observed.trial_client) is None:
+        return in_pod(observed, pod, arguments, seconds=seconds)
+    words = etcdctl(arguments, client.access, endpoint=client.access.endpoint_in(pod), seconds=seconds)
+    return EtcdctlInPod(namespace=observed.namespace, pod=_name(client), container=CONTAINER, words=words)
+
+
+def with_client_pod(observed: Observation, way_out: WayOut) -> WayOut:
+    """Return the remedy between the creation and the deletion of the Pod, if the remedy needs that Pod."""
+    if (client := observed.trial_client) is None or not way_out.commands:
+        return way_out
+    namespace, name = observed.namespace, _name(client)
+    manifest = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": client.spec}
+    return WayOut.of(
+        [*way_out.sentence_parts, f". The commands run as root in Pod {name}"],
+        kubectl.create(namespace, manifest),
+        kubectl.kubectl(namespace, "wait", f"pod/{name}", "--for=condition=Ready", "--timeout=5m"),
+        *way_out.typed_commands,
+        kubectl.kubectl(namespace, "delete", "pod", name, "--now"),
+        afterwards=way_out.afterwards_parts,
+    )
+
+
+def _name(client: TrialClient) -> str:
+    return f"{client.pod}-by-hand"
