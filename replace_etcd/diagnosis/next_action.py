@@ -17,6 +17,7 @@ from replace_etcd.diagnosis.membership import (
     way_to_scale_back,
 )
 from replace_etcd.diagnosis.move import with_offer
+from replace_etcd.diagnosis.password import untried_password
 from replace_etcd.diagnosis.pod import Finding, last_termination
 from replace_etcd.diagnosis.remedies import NEEDS_ROOT, way_to_ask, way_to_create
 from replace_etcd.diagnosis.repairs import templates_of, way_to_repair, way_to_roll
@@ -137,6 +138,8 @@ def _without_failure(observed: Observation, diagnosis: EtcdDiagnosis, which: Map
     if diagnosis.cure is Cure.NONE_NEEDED and is_confirmed:
         return ActionKind.NOTHING, advise(NOTHING_TO_REPLACE)
     said += [each.answer.words for each in observed.members if each.answer and each.could_not_be_asked]
+    if untried := untried_password(observed):
+        return ActionKind.REPAIR, untried
     way_out = way_to_ask(said)
     if way_out is NEEDS_ROOT:
         return ActionKind.REPAIR, advise(way_out.sentence_parts, ours("start", **which))

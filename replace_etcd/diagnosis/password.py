@@ -5,6 +5,7 @@ from datetime import datetime, timedelta
 from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.quoting import quoted
 from replace_etcd.etcd.command_results import PASSWORD_REJECTED
+from replace_etcd.kubernetes.shapes.etcdctl_access import ROOT_PASSWORD, credentials_of
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.kubernetes.shapes.root_password import may_have_password, password_source
 from replace_etcd.models.commands import ours
@@ -40,6 +41,19 @@ def way_to_set_password(observed: Observation) -> WayOut:
     source = password_source(observed.stateful_set["spec"]["template"]["spec"], observed.container)
     return WayOut.of(
         f"set root's password from {source}; the old password is not needed, and nothing is restored", command
+    )
+
+
+def untried_password(observed: Observation) -> WayOut | None:
+    """Return how to try a password that the pods have, if the members want a login that needs a missing shell."""
+    has_password = any(each["name"] in ROOT_PASSWORD for each in credentials_of(observed.container))
+    if not (has_password and observed.health.denied and observed.etcdctl) or observed.etcdctl.logs_in_as_root:
+        return None
+    source = password_source(observed.stateful_set["spec"]["template"]["spec"], observed.container)
+    return WayOut.of(
+        f"the members run, but etcdctl cannot read root's password in their pods. If clients cannot log in, a recovery"
+        f" tries the password of {source}, and sets it only if etcd rejects it; nothing is restored",
+        ours("recover", user_cluster=observed.namespace, stateful_set=observed.name),
     )
 
 

@@ -33,6 +33,7 @@ VARIABLE = f"{ETCD}/env/3"
 FROM_SECRET = {"valueFrom": {"secretKeyRef": {"name": NAME, "key": KEY}}}
 WITHOUT_SCRIPTS = [added(f"{ETCD}/command", ["etcd"]), {"op": "remove", "path": f"{ETCD}/readinessProbe"}]
 WITHOUT_VARIABLE = [{"op": "remove", "path": VARIABLE}, WITHOUT_LIVENESS, *WITHOUT_SCRIPTS]
+WITHOUT_SHELL = added(f"{ETCD}/image", "quay.io/coreos/etcd:v3.6.4")
 
 
 def lab(tmp_path, series="", **options):
@@ -136,6 +137,18 @@ async def test_the_password_is_found_in_each_kind_of_variable(tmp_path):
             result = await recover(product, NAME)
             await chart.is_cured(result, content)
             assert result.plan.diagnosis.root_cause is RootCause.WRONG_PASSWORD
+
+
+@pytest.mark.tier("all")
+@carries_out("diagnosis.password.untried_password")
+async def test_an_image_without_a_shell_gets_the_password_too(tmp_path):
+    async with lab(tmp_path, "3.6", kubernetes="simulated") as product:
+        chart, content = await filled(product)
+        await chart.edit(WITHOUT_LIVENESS, *WITHOUT_SCRIPTS, WITHOUT_SHELL)
+        await chart.lose_password()
+        diagnosis = (await product.result(await product.start(dry_run=True))).plan.diagnosis
+        await run_printed(product, diagnosis.next.way_out.commands[0])
+        assert (await chart.accepts(chart.password), await chart.content()) == (True, content)
 
 
 @pytest.mark.tier("all")
