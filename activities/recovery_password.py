@@ -45,9 +45,16 @@ from replace_etcd.recovery.password_change import (
 )
 from replace_etcd.recovery.pod import LABEL
 from replace_etcd.recovery.pods import CannotMount, delete_pod, mount, with_few_attempts
-from replace_etcd.recovery.root_password import PASSWD, Login, doubt_about_password, read_password
+from replace_etcd.recovery.root_password import (
+    LOGIN_SECONDS,
+    PASSWD,
+    Login,
+    doubt_about_password,
+    read_password,
+    with_login,
+)
 from replace_etcd.recovery.target import with_admitted_stop
-from replace_etcd.recovery.volume import SHORT_SECONDS, MemberVolume
+from replace_etcd.recovery.volume import MemberVolume
 from replace_etcd.runs.situations import way_to_diagnose
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import FIRST, HOUR, report_progress, step
@@ -262,10 +269,12 @@ class RecoveryPasswordActivities(_PasswordActivities):
         async def password() -> AsyncIterator[bytes]:
             yield line
 
-        command = etcdctl(PASSWD, access, endpoint=access.endpoint_in(pod), seconds=SHORT_SECONDS)
+        command = etcdctl(
+            with_login(PASSWD, access), access, endpoint=access.endpoint_in(pod), seconds=LOGIN_SECONDS
+        )
         await attempt.check_before_change()
         answer = await self._tools.cluster.feed(
-            target.user_cluster, pod, target.container, command, password(), seconds=2 * SHORT_SECONDS
+            target.user_cluster, pod, target.container, command, password(), seconds=3 * LOGIN_SECONDS
         )
         output_of("etcdctl user passwd", answer)
         attempt.settled()

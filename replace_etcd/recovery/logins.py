@@ -13,9 +13,9 @@ from replace_etcd.kubernetes.shapes.etcdctl_access import CREDENTIALS, documente
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.observation.access import ReachedBy
-from replace_etcd.recovery.opened_copy import PROBE_SECONDS, delete_copies, new_directory, opened
+from replace_etcd.recovery.opened_copy import delete_copies, new_directory, opened
 from replace_etcd.recovery.password_change import Logins, RootLogin, pods_with
-from replace_etcd.recovery.root_password import Login, log_in
+from replace_etcd.recovery.root_password import LOGIN_SECONDS, Login, log_in, with_login
 from replace_etcd.recovery.volume import WAL_BYTES, MemberVolume
 from replace_etcd.runtime.gather import gather
 from replace_etcd.toolbox import Toolbox
@@ -53,7 +53,7 @@ class RunningMembers:
         access = access.model_copy(update={"logs_in_as_root": False})
         endpoint = self._target.member(pod).client_url
         return await log_in(
-            recovery_pod, etcdctl(USER_LIST, access, endpoint=endpoint, seconds=PROBE_SECONDS)
+            recovery_pod, etcdctl(with_login(USER_LIST), access, endpoint=endpoint, seconds=LOGIN_SECONDS)
         )
 
     async def try_own(self, pods: Collection[str]) -> dict[str, Login]:
@@ -76,7 +76,9 @@ class RunningMembers:
 
     async def _in_pod(self, pod: str, access: EtcdctlAccess) -> Login:
         place = ReachedBy(self._target.user_cluster, self._target.container, access)
-        run = partial(EtcdClient(self._tools).run, place, pod, USER_LIST, seconds=PROBE_SECONDS)
+        run = partial(
+            EtcdClient(self._tools).run, place, pod, with_login(USER_LIST, access), seconds=LOGIN_SECONDS
+        )
         answer = await answer_of(run, tries=2)
         if isinstance(answer.error, NotSent):
             raise answer.error

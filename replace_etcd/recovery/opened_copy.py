@@ -38,7 +38,7 @@ from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
 from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.recovery.pod import ETCD
-from replace_etcd.recovery.root_password import PASSWD, Login, log_in, set_password
+from replace_etcd.recovery.root_password import PASSWD, Login, log_in, set_password, with_login
 from replace_etcd.recovery.volume import KILLED, LONG_SECONDS, MemberVolume, error_in
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import reporting
@@ -112,7 +112,7 @@ class OpenedCopy:
 
     async def try_password(self) -> Login:
         """Log in as root with the password that etcd's pods have."""
-        return await log_in(self.volume, self._command(*USER_LIST))
+        return await log_in(self.volume, self._command(*with_login(USER_LIST)))
 
     async def set_password(self) -> None:
         """Give root the password that etcd's pods have. The password never leaves the Pod."""

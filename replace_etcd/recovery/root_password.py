@@ -8,10 +8,12 @@ from enum import Enum, auto
 from replace_etcd.cluster import CommandResult
 from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.command_results import PASSWORD_REJECTED, denial_in
+from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.recovery.pod import SHELL
 from replace_etcd.recovery.volume import SHORT_SECONDS, MemberVolume
 
 PASSWD = ["user", "passwd", "root", "--interactive=false"]
+LOGIN_SECONDS = 20
 LONGEST_BYTES = 4096
 # `etcdctl user passwd` reads only the first word of its input.
 FIND = r"""
@@ -58,6 +60,12 @@ class Login(Enum):
         if PASSWORD_REJECTED in answer.stderr:
             return cls.REJECTED
         return cls.DENIED if denial_in(answer.stderr) else cls.UNANSWERED
+
+
+def with_login(words: list[str], access: EtcdctlAccess | None = None) -> list[str]:
+    """A login counts toward the timeout for dialling, which bcrypt exceeds on a busy member."""
+    is_fixed = access is not None and "dial-timeout" in access.already_set
+    return words if is_fixed else [*words, f"--dial-timeout={LOGIN_SECONDS}s"]
 
 
 async def doubt_about_password(pod: MemberVolume) -> Doubt | None:
