@@ -90,8 +90,8 @@ async def test_root_gets_the_password_of_the_secret_and_nothing_else_changes(tmp
             "log": product.worker.log.read_bytes(),
             "output": printed.encode(),
             "events": json.dumps(await product.kube.list("events", NAMESPACE)).encode(),
-            "audit": b"".join(file.read_bytes() for file in tmp_path.glob("audit*") if file.is_file()),
         }
+        assert b"append_audit_events" in places["histories"], "the history has the audit's events, too"
         assert [where for where, text in places.items() if NAMESPACE.encode() not in text] == []
         assert [where for where, text in places.items() for each in passwords if each.encode() in text] == []
 
