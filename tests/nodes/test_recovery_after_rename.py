@@ -1,12 +1,14 @@
 """Copies of the volumes run under other names beside the original etcd, with a preStop hook that removes the member."""
 
 import json
+from contextlib import suppress
 
 import pytest
 
 from lab.real_nodes.provisioner import STORAGE_CLASS
 from tests.nodes.chart import PODS, Chart, manifests
 from tests.support.backends.real_nodes import ON_REAL_NODES, eventually
+from tests.support.lab.kubectl import KubectlError
 from tests.support.recovery import recover
 from tests.support.way_out import paste
 
@@ -34,9 +36,18 @@ def copy_of(image):
     return objects
 
 
+async def answers(chart, pods, *words):
+    """A copy acknowledges entries under its original's ID, so either of the two may crash before the recovery."""
+    found = []
+    for pod in pods:
+        with suppress(KubectlError):
+            found.append(await chart.etcdctl(pod, *words))
+    return found
+
+
 async def test_copies_become_a_cluster_of_their_own_and_the_original_keeps_its_members(product):
     chart = await Chart(product).install(has_scripts=False, is_provisioned=True)
-    members = await chart.members()
+    members = await chart.etcdctl(PODS[0], "member", "list")
     await product.backend.apply(copy_of(chart.before["template"]["spec"]["containers"][0]["image"]), "vault")
     for pod, copy in zip(PODS, COPIES, strict=True):
         await eventually(lambda copy=copy: chart.kubectl("exec", copy, "--", "echo", "runs"), f"pod {copy}")
@@ -47,11 +58,8 @@ async def test_copies_become_a_cluster_of_their_own_and_the_original_keeps_its_m
         await chart.kubectl("exec", copy, "--", "touch", "/disk/filled")
 
     async def a_copy_follows_the_original():
-        for copy in COPIES:
-            status = json.loads(await chart.etcdctl(copy, "endpoint", "status", "--write-out=json"))
-            if status[0]["Status"].get("leader"):
-                return True
-        return False
+        statuses = await answers(chart, COPIES, "endpoint", "status", "--write-out=json")
+        return any(json.loads(each)[0]["Status"].get("leader") for each in statuses)
 
     await eventually(a_copy_follows_the_original, "a copy that follows the original's leader")
     result = await recover(product, "copy", "vault", stateful_set="copy")
@@ -61,7 +69,7 @@ async def test_copies_become_a_cluster_of_their_own_and_the_original_keeps_its_m
         "new peer URLs: copy-0 from http://vault-0.vault:2380 to http://copy-0.copy:2380"
         in result.plan.actions[0]
     )
-    await eventually(lambda: chart.etcdctl(PODS[0], "put", "key", "original"), "a write to the original")
-    assert await chart.members() == members
+    await eventually(lambda: answers(chart, PODS, "put", "key", "original"), "a write to the original")
+    assert set(await answers(chart, PODS, "member", "list")) == {members}
     for copy in COPIES:
         assert (await chart.etcdctl(copy, "get", "key", "--print-value-only")).strip() == "kept"
