@@ -24,6 +24,8 @@ from replace_etcd.models.recovery import (
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.value import Observation
 from replace_etcd.recovery import choice
+from replace_etcd.recovery.members import advertised_peer_urls
+from replace_etcd.recovery.peer_urls import has_stale_followers
 from replace_etcd.settings import Settings
 
 NEEDED = "need for a restore"
@@ -51,7 +53,11 @@ def _check_before_restore(
     lasting = [member for member in diagnosis.failed if member.cause in OUTLAST_A_RESTORE]
     names_other_data = bool(request.from_snapshot) or choice.is_kept(request.source or "")
     is_decision = diagnosis.next is not None and diagnosis.next.kind is ActionKind.DECIDE
-    is_part_of_other_cluster = is_decision and diagnosis.root_cause is RootCause.OTHER_LEADER
+    is_part_of_other_cluster = (
+        is_decision
+        and diagnosis.root_cause is RootCause.OTHER_LEADER
+        and not has_stale_followers(observed, advertised_peer_urls(observed))
+    )
     # The member list shows whether that leader is another cluster's. If it is not, the examination refuses.
     if diagnosis.cure is Cure.UNKNOWN and not observed.is_led_from_outside:
         return [Check.refuse(NEEDED, "it is not certain that the quorum is lost", advice)]

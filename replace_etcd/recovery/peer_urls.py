@@ -83,11 +83,7 @@ def update_with_quorum(observed: Observation, advertised: Mapping[str, str]) -> 
     if not (following and members and advertised) or observed.is_led_from_outside:
         return None
     cluster_id = next(iter(following.values())).cluster_id
-    listed = {
-        pod: (status.member_id, ",".join(members[status.member_id].peer_urls))
-        for pod, status in observed.statuses.items()
-        if status.cluster_id == cluster_id and status.member_id in members
-    }
+    listed = _listed_by_followers(observed)
     voters = [member_id for member_id, each in members.items() if not each.learner]
     at_own_host = [
         pod
@@ -103,6 +99,23 @@ def update_with_quorum(observed: Observation, advertised: Mapping[str, str]) -> 
         if _runs_at_new_url(each, observed) and (is_alone or _has_left_old_url(each, observed, names))
     ]
     return Renaming(changes=changes, quorum_of=cluster_id) if changes else None
+
+
+def has_stale_followers(observed: Observation, advertised: Mapping[str, str]) -> bool:
+    """Whether members are listed at URLs that their pods do not have, as on copied volumes."""
+    return bool(
+        advertised and changes_of(advertised, _listed_by_followers(observed), Names.of(observed.stateful_set))
+    )
+
+
+def _listed_by_followers(observed: Observation) -> Listed:
+    clusters = {status.cluster_id for status in observed.following.values()}
+    urls = {each.id: ",".join(each.peer_urls) for each in observed.majority.members or []}
+    return {
+        pod: (status.member_id, urls[status.member_id])
+        for pod, status in observed.statuses.items()
+        if status.cluster_id in clusters and status.member_id in urls
+    }
 
 
 def _runs_at_new_url(change: PeerUrlChange, observed: Observation) -> bool:
