@@ -114,6 +114,10 @@ class OpenedCopy:
         """Log in as root with the password that etcd's pods have."""
         return await log_in(self.volume, self._command(*with_login(USER_LIST)))
 
+    async def rejects_password(self) -> bool:
+        """Whether the data has another password for root than etcd's pods have."""
+        return await self.try_password() is Login.REJECTED
+
     async def set_password(self) -> None:
         """Give root the password that etcd's pods have. The password never leaves the Pod."""
         self.unchanged_snapshot = ""

@@ -15,7 +15,7 @@ from replace_etcd.models.way_out import RESOLVE_RETRY, START_AGAIN, WayOut
 from replace_etcd.recovery import choice
 from replace_etcd.recovery.database import File, states_of
 from replace_etcd.recovery.opened_copy import OpenedCopy
-from replace_etcd.recovery.root_password import Login, doubt_about_password
+from replace_etcd.recovery.root_password import doubt_about_password
 from replace_etcd.recovery.volume import SOURCE, WAL_BYTES, MemberVolume
 from replace_etcd.runtime.gather import gather
 from replace_etcd.snapshot.file import mebibytes
@@ -50,7 +50,7 @@ async def save_source(
         WORTH_DEFRAGMENTING, copy.status.db_size // 4
     ):
         await copy.defragment()
-    is_rejected = await copy.try_password() is Login.REJECTED
+    is_rejected = await copy.rejects_password()
     has_authentication = is_rejected or await copy.has_authentication()
     if is_rejected:
         checks.append(await _set_password(copy))
