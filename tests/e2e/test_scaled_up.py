@@ -2,12 +2,12 @@
 
 import pytest
 
-from lab.fixture.names import NAMESPACE, REPLICAS, SERVICE
+from lab.fixture.names import NAMESPACE, REPLICAS, SERVICE, STATEFUL_SET
 from lab.options import LabOptions
 from tests.support.diagnosing import diagnosed_when, is_healthy
 from tests.support.members_left import listed
 from tests.support.product import product_in_lab, until
-from tests.support.recovery import write
+from tests.support.recovery import recover, write
 from tests.support.split import keys_of, set_arguments, split_off, typed
 from tests.support.way_out import carries_out, paste
 
@@ -81,7 +81,7 @@ async def test_the_only_member_leaves_localhost_and_the_new_pods_join(tmp_path):
         await restart_empty(product, NEW, usual, {"--initial-cluster-state": "existing"})
 
         *first, recovery = (await scale_up_with(product, f"its data in {FIRST}."))["next"]["commands"]
-        (refusal,) = (await typed(product, recovery)).plan.refusals
+        (refusal,) = (await recover(product, STATEFUL_SET)).plan.refusals
         assert refusal.commands == first
         await paste(first, product.lab.kubeconfig, tmp_path)
         assert (await listed(product, FIRST))[0]["peerURLs"] == [f"https://{FIRST}.{SERVICE}:2380"]
