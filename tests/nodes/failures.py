@@ -1,12 +1,11 @@
-"""Each kind of failure that the diagnosis tells apart, as a real kubelet and a real etcd report it."""
+"""The failures that the diagnosis tells apart and `on_call` does not draw, as a real kubelet and etcd report them."""
 
 import json
 from contextlib import asynccontextmanager
 
-from lab.fixture.names import NAMESPACE, node_of
+from lab.fixture.names import NAMESPACE
 from lab.fixture.user_cluster import IMAGE
 from lab.observe import is_ready
-from lab.real_nodes.models import Image
 from tests.nodes.situation import Situation, by_the_diagnosis
 from tests.support.backends.real_nodes import CONTAINER, FAILED, eventually, refusal_of, setting
 from tests.support.way_out import carries_out
@@ -17,7 +16,7 @@ ON_DELETE = setting("/spec/updateStrategy", {"type": "OnDelete"})
 NOT_CURED = "A replacement does not cure this."
 CURED = "A replacement cures this."
 NO_LOST_QUORUM = ("quorum is lost", "restore.md")
-IN_TURN = "from a running member to a wiped one"
+IN_TURN = "from a running member to one that cannot start"
 
 
 def flag(text):
@@ -84,7 +83,6 @@ def damaged(fault):
 
 
 out_of_memory = recreated_with(setting(f"{CONTAINER}/resources", {"limits": {"memory": "12Mi"}}))
-unknown_flag = recreated_with(flag("--no-such-flag"))
 killed_by_a_probe = recreated_with(
     setting(
         f"{CONTAINER}/livenessProbe", {"tcpSocket": {"port": 9}, "periodSeconds": 1, "failureThreshold": 1}
@@ -134,18 +132,6 @@ async def reconnect(product):
     for other in OTHERS:
         await product.lab.set_partition(FAILED, other, cut=False)
     await eventually(lambda: product.backend.etcdctl("get", "key", "-w", "json", member=FAILED), "a read")
-
-
-async def image_cannot_be_pulled(product):
-    """The image has left its registry, and one node has no copy; the data is intact."""
-    await product.lab.withdraw_image(IMAGE)
-    await product.lab.set_image(node_of(FAILED), IMAGE, present=False)
-    await product.backend.delete_pod()
-    await product.backend.until_waiting("ImagePullBackOff")
-
-
-async def publish_image(product):
-    await product.lab.publish_image(Image(name=IMAGE, etcd=product.backend.etcd))
 
 
 async def has_other_data(product):
@@ -216,34 +202,6 @@ async def removed_by_hand(product):
     await product.backend.until_waiting("CrashLoopBackOff")
 
 
-async def database_is_full(product):
-    alarm = {
-        "action": "ACTIVATE",
-        "alarm": "NOSPACE",
-        "memberID": str(int(await product.backend.member_id(), 16)),
-    }
-    await product.lab.call_etcd("kube-etcd-0", "maintenance/alarm", alarm)
-
-
-async def disarm(product):
-    await product.backend.etcdctl("alarm", "disarm")
-
-
-async def two_are_damaged(product):
-    await product.backend.damage()
-    await product.backend.damage("kube-etcd-2")
-
-
-async def node_is_cordoned(product):
-    await product.backend.kubectl("cordon", node_of(FAILED))
-    await recreate(product)
-    await product.backend.until_pod(lambda pod: pod["status"].get("conditions"))
-
-
-async def uncordon(product):
-    await product.backend.kubectl("uncordon", node_of(FAILED))
-
-
 def refused(name, produce, *words, group=IN_TURN, **more):
     return Situation(name, produce, "refused", (NOT_CURED, *words), NO_LOST_QUORUM, group=group, **more)
 
@@ -257,7 +215,6 @@ MISSING_KEY = {"name": "LEVEL", "valueFrom": {"configMapKeyRef": {"name": "absen
 AFTER_AN_EDIT = (carries_out("diagnosis.repairs.way_to_edit"),)
 
 OF_A_RUNNING_MEMBER = [
-    refused("database-is-full", database_is_full, f"NOSPACE of {FAILED}", repair=disarm),
     refused("cut-off-and-restarted", cut_off_and_restarted, "its peers cannot be reached", repair=reconnect),
     refused(
         "cut-off-from-its-peers",
@@ -276,7 +233,6 @@ WITH_INTACT_DATA = [
         repair=by_the_diagnosis,
         marks=AFTER_AN_EDIT,
     ),
-    refused("unknown-flag", unknown_flag, "flag provided but not defined"),
     refused("certificate-is-missing", recreated_with(flag("--peer-cert-file=/absent.crt")), "/absent.crt"),
     refused(
         "files-of-another-user",
@@ -317,16 +273,8 @@ WITH_INTACT_DATA = [
         until_event("FailedScheduling", setting(f"{CONTAINER}/resources", {"requests": {"cpu": "1000"}})),
         "Insufficient cpu",
     ),
-    refused("node-is-cordoned", node_is_cordoned, "unschedulable", repair=uncordon),
-]
-WITH_DAMAGED_DATA = [
-    planned("damaged-database", damaged("corrupt-db"), "its database is damaged"),
-    planned("wiped", damaged("wipe"), "its data is gone"),
 ]
 ON_A_NEW_CLUSTER = [
-    Situation(
-        "two-are-damaged", two_are_damaged, "refused", ("the quorum is lost",), also_failed=("kube-etcd-2",)
-    ),
     planned("removed-by-hand", removed_by_hand, "it was removed from the cluster", group=""),
     Situation(
         "leads-with-other-data", leads_with_other_data, says=(CURED, "has other data than the majority")
@@ -356,21 +304,12 @@ ON_A_NEW_CLUSTER = [
 IN_CI = [
     # On its own cluster: in the log of a member that has joined later, the same damage looks like a torn write.
     Situation("corrupt-alarm", corrupt_alarm, says=(f"{FAILED} has a CORRUPT alarm",), in_ci=True),
-    refused(
-        "image-cannot-be-pulled",
-        image_cannot_be_pulled,
-        IMAGE,
-        "cannot be pulled",
-        group="CI",
-        repair=publish_image,
-        in_ci=True,
-    ),
     planned(
         "damaged-log",
         damaged("corrupt-wal"),
         f"{FAILED} crashes: its write-ahead log is damaged (`walpb: crc mismatch`)",
-        group="CI",
+        group="",
         in_ci=True,
     ),
 ]
-SITUATIONS = [*IN_CI, *OF_A_RUNNING_MEMBER, *WITH_INTACT_DATA, *WITH_DAMAGED_DATA, *ON_A_NEW_CLUSTER]
+SITUATIONS = [*IN_CI, *OF_A_RUNNING_MEMBER, *WITH_INTACT_DATA, *ON_A_NEW_CLUSTER]

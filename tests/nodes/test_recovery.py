@@ -14,7 +14,6 @@ from tests.nodes.lost_quorum import cluster, destroy_two, recovered, restart
 from tests.support.backends.real_nodes import (
     CONTAINER,
     ON_REAL_NODES,
-    eventually,
     reset,
     setting,
 )
@@ -154,17 +153,6 @@ async def test_watchers_of_a_real_api_server_go_on_after_the_restore_of_a_file_w
     assert [await server.cached_config_maps() for server in (stopped, running)] == [
         ["running", "stopped"]
     ] * 2
-
-
-async def test_one_member_is_restored_although_its_log_is_damaged(product):
-    chart = await Chart(product).install(pods=PODS[:1])
-    await eventually(lambda: chart.etcdctl(PODS[0], "defrag"), "the write to reach the database file")
-    await chart.damage("corrupt-wal", PODS[0])
-    result = await recover(product, "vault", "vault")
-    assert (result.outcome, bool(result.plan.recovery.source.facts.log_damage)) == ("recovered", True), (
-        result.reason
-    )
-    assert (await chart.etcdctl(PODS[0], "get", "key")).split() == ["key", "kept"]
 
 
 async def test_chart_with_a_hook_that_removes_members_and_claims_that_only_one_pod_may_mount(product):

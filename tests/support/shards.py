@@ -42,6 +42,7 @@ SHARDS = {
         *("nodes/test_kubernetes_releases", "nodes/test_attached_volumes", "e2e/test_root_password"),
         "robustness/recovery/test_matrix.py::test_every_cell_is_clean[sound",
     ),
+    12: ("nodes/on_call/",),
 }
 """The beginnings of test ids, without `tests/`. A test belongs to the shard with the longest beginning that fits."""
 

@@ -40,6 +40,8 @@ class Person:
         }
         self.rounds = 0
         self.typed = 0
+        self.last_code = 0
+        """The exit code of the last diagnosis."""
         self.diagnoses = ""
         self.plans = ""
 
@@ -48,7 +50,7 @@ class Person:
         free = FREE_DIAGNOSES
         followed = []
         while self.rounds < ROUNDS or (is_whole and free):
-            _, diagnosis = await self._type(f"kubectl replace-etcd diagnose -n {self._site.namespace}")
+            self.last_code, diagnosis = await self._type(f"kubectl replace-etcd diagnose -n {self._site.namespace}")
             step = advice.next_step(diagnosis)
             commands = advice.to_paste(step, self._truth)
             changes = any(map(_may_change, commands))

@@ -99,6 +99,8 @@ class Seed:
             case = replace(case, original=(first_look, await reading.look(original, writes=False)))
         if after.flaw:
             return case
+        if person.last_code:
+            self._played.remarks.append("diagnose does not call it healthy")
         if (await site.stateful_set())["spec"]["updateStrategy"]["type"] == "OnDelete":
             self._played.remarks.append("OnDelete is left")
         self._note("restart of all pods")
