@@ -90,10 +90,10 @@ async def look(site, *, writes=True):
 
 async def _member(site, name, pod, writes):
     peer_url = site.installation.peer_url(name)
-    if pod is None or not runs(pod):
+    if pod is None:
         return Member(name, peer_url)
     seen = {"uid": pod["metadata"]["uid"], "is_ready": _is_in_service(pod)}
-    for password in (site.password, *site.lost_passwords):
+    for password in (site.password, *site.lost_passwords) if runs(pod) else ():
         question = ("get", PREFIX, "--prefix", "--keys-only", "--consistency=s")
         if read := await ask(site, [pod], *question, password=password):
             break
