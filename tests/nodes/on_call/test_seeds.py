@@ -10,7 +10,7 @@ from tests.support.backends.real_nodes import ON_REAL_NODES
 
 pytestmark = [*ON_REAL_NODES, *(pytest.mark.needs(f"etcd-{series}") for series in ("3.5", "3.6", "3.7"))]
 
-IN_CI = (9, 12, 31)
+IN_CI = (12, 24, 32)
 AT_ONCE = 4
 NAMES = list(INCIDENTS)
 FIRST_OF_INCIDENTS = 500
