@@ -50,7 +50,9 @@ class Person:
         free = FREE_DIAGNOSES
         followed = []
         while self.rounds < ROUNDS or (is_whole and free):
-            self.last_code, diagnosis = await self._type(f"kubectl replace-etcd diagnose -n {self._site.namespace}")
+            self.last_code, diagnosis = await self._type(
+                f"kubectl replace-etcd diagnose -n {self._site.namespace}"
+            )
             step = advice.next_step(diagnosis)
             commands = advice.to_paste(step, self._truth)
             changes = any(map(_may_change, commands))
