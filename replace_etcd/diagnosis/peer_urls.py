@@ -12,6 +12,7 @@ from replace_etcd.diagnosis.etcd_log import logged_peer_urls, unresolved_hosts
 from replace_etcd.diagnosis.membership import initial_cluster_of
 from replace_etcd.diagnosis.repairs import by_recovery
 from replace_etcd.etcd.etcdctl import NOBODY, belongs_to
+from replace_etcd.models.in_words import enumerated
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.value import Observation
 
@@ -34,9 +35,7 @@ def other_leader(observed: Observation) -> tuple[str, WayOut] | None:
         if listed
         else [url for pod in led for url in logged_peer_urls(observed.member(pod).logs.current)]
     )
-    follow = (
-        f"{' and '.join(led)} {'follows' if len(led) == 1 else 'follow'} a leader outside this StatefulSet"
-    )
+    follow = f"{enumerated(led)} {'follows' if len(led) == 1 else 'follow'} a leader outside this StatefulSet"
     if elsewhere := [url for url in urls if _is_elsewhere(url, observed)]:
         text = (
             f"{follow}: their member list has the peer URLs of another cluster, such as {elsewhere[0]}, as on"

@@ -14,6 +14,7 @@ from replace_etcd.diagnosis.pod import Finding, seconds_running, seconds_since_e
 from replace_etcd.diagnosis.process import STARTUP_SECONDS, failed_probe, why_silent
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.models.etcd_diagnosis import Cause, Cure
+from replace_etcd.models.in_words import enumerated
 from replace_etcd.observation.value import MemberEvidence, Observation
 
 _WORDS = re.compile(r"[\w.-]+")
@@ -59,7 +60,7 @@ def _waiting(text: str, member: MemberEvidence, observed: Observation) -> Findin
     down = [each.name for each in peers if not _runs(each)]
     verb = "does" if len(down) == 1 else "do"
     return Finding(
-        Cause.STARTING, f"{text}: {' and '.join(down)} {verb} not run" if down else text, is_waiting=True
+        Cause.STARTING, f"{text}: {enumerated(down)} {verb} not run" if down else text, is_waiting=True
     )
 
 

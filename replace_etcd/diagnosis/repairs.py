@@ -24,6 +24,7 @@ from replace_etcd.diagnosis.restarts import (
 from replace_etcd.kubernetes import kubectl_commands as kubectl
 from replace_etcd.kubernetes.shapes.pod_template import container_in
 from replace_etcd.models.commands import Command, in_sequence, ours
+from replace_etcd.models.in_words import enumerated
 from replace_etcd.models.way_out import Parts, WayOut
 from replace_etcd.observation.value import MemberEvidence, Observation
 
@@ -189,7 +190,7 @@ def _by_sentence(by_pod: Mapping[str, WayOut], *, names_pods: bool) -> list[WayO
     for pod, way_out in by_pod.items():
         groups.setdefault(way_out.sentence, []).append(pod)
     merged = [(pods, joined([by_pod[pod] for pod in pods])) for pods in groups.values()]
-    return [each.introduced(f"for {' and '.join(pods)}, ") if names_pods else each for pods, each in merged]
+    return [each.introduced(f"for {enumerated(pods)}, ") if names_pods else each for pods, each in merged]
 
 
 def _edits(stateful_set: Object, changes: Sequence[Change]) -> list[Command]:

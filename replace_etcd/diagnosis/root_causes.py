@@ -24,6 +24,7 @@ from replace_etcd.etcd.etcdctl import NOSPACE, alarms_in
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, RootCause
+from replace_etcd.models.in_words import enumerated
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.replica import RECENTLY
 from replace_etcd.observation.value import MemberEvidence, Observation
@@ -55,7 +56,7 @@ def probe_during_alarm(observed: Observation) -> Explanation | None:
     with_probe = [each.name for each in observed.members if _fails_during_alarm(each)]
     text = (
         f"The database is full (alarm {NOSPACE}), and the {probes.LIVENESS} fails during an alarm, so the kubelet"
-        f" restarts {' and '.join(each.name for each in killed)} again and again."
+        f" restarts {enumerated(each.name for each in killed)} again and again."
     )
     then = WayOut.of("the next diagnosis has the commands that free the space")
     return text, joined([way_to_restart(observed, [change], with_probe), then])
@@ -127,7 +128,7 @@ def held_back(observed: Observation) -> Explanation | None:
         return None
     awaited = observed.member(next(iter(waiting.values())))
     finding = findings_of(observed).get(awaited.name)
-    pods = " and ".join(waiting)
+    pods = enumerated(waiting)
     are_held = f"The StatefulSet has OrderedReady, and holds back {pods} until {awaited.name} is Ready."
     if finding and finding.is_own_cause:
         is_repaired_first = observed.has_majority and finding.cause.cure is Cure.REPAIR

@@ -23,6 +23,7 @@ from replace_etcd.kubernetes.shapes.pod_template import container_in, option
 from replace_etcd.models.commands import ours
 from replace_etcd.models.discovery import JoinMethod
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis, Problem, RootCause
+from replace_etcd.models.in_words import enumerated
 from replace_etcd.models.plan import Member
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.value import MemberEvidence, Observation
@@ -60,7 +61,7 @@ def explain(observed: Observation, scale_up: ScaleUp, found: EtcdDiagnosis) -> E
     size = len(observed.members)
     cause = (
         f"StatefulSet {observed.name} was scaled up from {size - len(scale_up.added)} to {size} replicas, but nobody"
-        f" added {', '.join(scale_up.added)} to etcd's members."
+        f" added {enumerated(scale_up.added)} to etcd's members."
     )
     describe = _of_second_cluster if scale_up.second else _of_missing_members
     found = describe(observed, scale_up, found)
@@ -98,7 +99,7 @@ def _of_missing_members(observed: Observation, scale_up: ScaleUp, found: EtcdDia
     others = [each for each in found.failed if each.pod not in findings]
     new = [MemberDiagnosis(pod=pod, cause=each.cause, finding=each.text) for pod, each in findings.items()]
     sentences = [f"{each}." for each in (*others, *new) if each.pod in obstacles or each in others]
-    sentences.append(f"etcd has its quorum and its data in {', '.join(scale_up.original)}.")
+    sentences.append(f"etcd has its quorum and its data in {enumerated(scale_up.original)}.")
     has_own_problem = found.problem not in (None, Problem.MEMBERS_LEFT)
     summary = found.summary if has_own_problem else " ".join(sentences)
     found = found.model_copy(update={"failed": [*others, *new], "summary": summary})
@@ -124,7 +125,7 @@ def _of_second_cluster(observed: Observation, scale_up: ScaleUp, found: EtcdDiag
     writes = "Clients have written to it" if scale_up.second_has_writes else "Nothing was written to it yet"
     summary = (
         f"The new pods have formed a second, empty cluster, and a client may reach either cluster. {writes}."
-        f" The original data is in {', '.join(scale_up.original)}.{sides}"
+        f" The original data is in {enumerated(scale_up.original)}.{sides}"
     )
     if not recovery_adds_members(observed.stateful_set, observed.container):
         return found.model_copy(update={"summary": summary})

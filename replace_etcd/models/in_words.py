@@ -1,13 +1,19 @@
 """Formats values for a message: a number with its noun, and a part of a Kubernetes object."""
 
 import json
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 
 def counted(count: int, noun: str) -> str:
     """Return `1 key` or `2 keys`."""
     return f"{count} {noun}{'' if count == 1 else 's'}"
+
+
+def enumerated(names: Iterable[str]) -> str:
+    """Return `a`, `a and b`, or `a, b and c`."""
+    *first, last = names
+    return f"{', '.join(first)} and {last}" if first else last
 
 
 def in_words(fields: Mapping[str, Any], *, without: str = "") -> str:

@@ -1,6 +1,5 @@
 """There is one next action: the command that it names accepts the observation, and no command advises another."""
 
-import asyncio
 from dataclasses import replace
 
 import pytest
@@ -13,48 +12,11 @@ from replace_etcd.models.etcd_diagnosis import ActionKind, Cure
 from replace_etcd.models.plan import Verdict, any_refusal
 from replace_etcd.models.procedures import procedure_for
 from replace_etcd.models.recovery import Candidate, Reading, RecoveryMember, RecoveryRequest, RecoveryTarget
-from replace_etcd.models.request import ReplacementRequest
-from replace_etcd.preflight.attempt import Attempt
-from replace_etcd.preflight.facts import Manifest, Unfinished
-from replace_etcd.preflight.members.cause import check_cause
-from replace_etcd.preflight.members.survivors import check_alarms, check_hashes
-from replace_etcd.preflight.procedures.in_place import PlannedInPlace
-from replace_etcd.preflight.procedures.runbook import PlannedRunbook
-from replace_etcd.preflight.stages.members import Unidentified, judge_members
-from replace_etcd.preflight.stages.survivors import check_statuses_and_quorum
 from replace_etcd.recovery.findings import action_instead, check_need, check_next_action, with_learners
-from tests.support.scripted_etcd import ScriptedEtcd
 from tests.unit.diagnosis.observations import DOWN, OUTSIDE, SERVING, observation
+from tests.unit.diagnosis.refusals import refusals_of_start
 
-TOOLS = ScriptedEtcd().tools()
 FATES = st.one_of(st.just("healthy"), st.just("damaged"), st.sampled_from([*SERVING, *DOWN, *OUTSIDE]))
-
-
-def refusals_of_start(observed, in_place, source=None):
-    """Run the preflight's checks of the members."""
-    attempt = Attempt(TOOLS, ReplacementRequest(user_cluster="tenant", source=source))
-    procedure = PlannedInPlace() if in_place else PlannedRunbook()
-    manifest = Manifest(observed.stateful_set, "etcd")
-
-    async def run_checks():
-        etcd = await judge_members(attempt, manifest, procedure, Unfinished(), observed)
-        if isinstance(etcd, Unidentified):
-            return etcd.checks
-        checks = [
-            *etcd.checks,
-            *check_cause(etcd.manifest, etcd.members, etcd.replica, etcd.resumption),
-            *check_statuses_and_quorum(procedure, etcd, attempt.request.join_as),
-            *check_alarms(observed.majority.alarms, etcd.members, etcd.failure, etcd.resumption).checks,
-        ]
-        if not any_refusal(checks):
-            checks.append(
-                check_hashes(
-                    {each.pod: observed.majority.hashes[each.pod] for each in etcd.failure.survivors}
-                )
-            )
-        return checks
-
-    return [each for each in asyncio.run(run_checks()) if each.verdict is Verdict.REFUSE]
 
 
 def candidate(observed, member, fate):

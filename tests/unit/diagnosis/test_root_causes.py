@@ -19,7 +19,7 @@ from tests.unit.diagnosis.installed import (
     unresolved,
     waits,
 )
-from tests.unit.diagnosis.test_next_action import refusals_of_start
+from tests.unit.diagnosis.refusals import refusals_of_start
 
 OWN_NAME = "etcd-1.etcd.tenant.svc.cluster.local"
 ALARM = ex.line("warn", "serving /health false due to an alarm", caller="etcdhttp/health.go:1")
