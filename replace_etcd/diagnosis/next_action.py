@@ -138,7 +138,7 @@ def _without_failure(observed: Observation, diagnosis: EtcdDiagnosis, which: Map
     if diagnosis.cure is Cure.NONE_NEEDED and is_confirmed:
         return ActionKind.NOTHING, advise(NOTHING_TO_REPLACE)
     said += [each.answer.words for each in observed.members if each.answer and each.could_not_be_asked]
-    if untried := untried_password(observed):
+    if untried := untried_password(observed, said):
         return ActionKind.REPAIR, untried
     way_out = way_to_ask(said)
     if way_out is NEEDS_ROOT:

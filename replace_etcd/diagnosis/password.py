@@ -1,10 +1,11 @@
 """Recognises an etcd that rejects the password of its own pods, as after a reinstallation over old claims. No I/O."""
 
+from collections.abc import Sequence
 from datetime import datetime, timedelta
 
 from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.quoting import quoted
-from replace_etcd.etcd.command_results import PASSWORD_REJECTED
+from replace_etcd.etcd.command_results import PASSWORD_REJECTED, denial_in
 from replace_etcd.kubernetes.shapes.etcdctl_access import ROOT_PASSWORD, credentials_of
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.kubernetes.shapes.root_password import may_have_password, password_source
@@ -44,10 +45,13 @@ def way_to_set_password(observed: Observation) -> WayOut:
     )
 
 
-def untried_password(observed: Observation) -> WayOut | None:
+def untried_password(observed: Observation, said: Sequence[str]) -> WayOut | None:
     """Return how to try a password that the pods have, if the members want a login that needs a missing shell."""
     has_password = any(each["name"] in ROOT_PASSWORD for each in credentials_of(observed.container))
-    if not (has_password and observed.health.denied and observed.etcdctl) or observed.etcdctl.logs_in_as_root:
+    if (
+        not (has_password and any(map(denial_in, said)) and observed.etcdctl)
+        or observed.etcdctl.logs_in_as_root
+    ):
         return None
     source = password_source(observed.stateful_set["spec"]["template"]["spec"], observed.container)
     return WayOut.of(

@@ -24,7 +24,7 @@ from replace_etcd.kubernetes.shapes.etcdctl_access import (
     without_env,
 )
 from replace_etcd.kubernetes.shapes.known_shapes import client_secret
-from replace_etcd.kubernetes.shapes.root_password import inherited_secrets
+from replace_etcd.kubernetes.shapes.root_password import inherited_secrets, secret_with_password
 from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.observation.value import Observation
 from replace_etcd.settings import Settings
@@ -115,7 +115,14 @@ def client_secrets(observed: Observation, settings: Settings) -> tuple[dict[str,
     Each Secret has the key of root's password, or "" if it has root's certificate. The permission to start a run must
     not allow mounting an arbitrary Secret, so a request can only choose among these.
     """
-    entries = [client_secret(observed.stateful_set, observed.container), *settings.client_secrets]
+    of_product = client_secret(observed.stateful_set, observed.container)
+    if (
+        not of_product and observed.etcdctl and not observed.etcdctl.logs_in_as_root
+    ):  # an image without a shell
+        of_product = secret_with_password(
+            observed.stateful_set["spec"]["template"]["spec"], observed.container
+        )
+    entries = [of_product, *settings.client_secrets]
     named = [entry.replace("{stateful_set}", observed.name).partition("/")[::2] for entry in entries]
     return {name: key for name, key in named if name}, named[1 if len(named) == 2 else 0][0]
 

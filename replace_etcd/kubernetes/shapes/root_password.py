@@ -51,6 +51,15 @@ def inherited_secrets(container: Object) -> list[str]:
     return [each["secretRef"]["name"] for each in container.get("envFrom") or [] if "secretRef" in each]
 
 
+def secret_with_password(pod_spec: Object, container: Object) -> str:
+    """Return NAME/KEY of the Secret from which the container takes root's password; empty if none is certain."""
+    if (file := password_file(container)) and (mounted := secret_key_of(pod_spec, container, file)):
+        return f"{mounted.secret}/{mounted.key}"
+    own = [each for each in credentials_of(container) if each["name"] in ROOT_PASSWORD]
+    references = filter(None, ((each.get("valueFrom") or {}).get("secretKeyRef") for each in own))
+    return next((f"{each['name']}/{each['key']}" for each in references), "")
+
+
 def password_source(pod_spec: Object, container: Object) -> str:
     """Name what has the container's password, such as "Secret etcd"."""
     references = [(each.get("valueFrom") or {}).get("secretKeyRef") for each in login_variables(container)]

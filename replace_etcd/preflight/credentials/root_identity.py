@@ -53,10 +53,10 @@ def check_client_secret(manifest: Manifest, wanted: str | None, settings: Settin
 
 
 def choose_client_secret(
-    manifest: Manifest, wanted: str | None, unfinished: Unfinished, settings: Settings
+    observed: Observation, wanted: str | None, unfinished: Unfinished, settings: Settings
 ) -> RootClient | str:
     """Choose the Secret of the request, of an unfinished replacement, or the default; otherwise return the remedy."""
-    allowed, default = client_secrets(manifest.objects, settings)
+    allowed, default = client_secrets(observed, settings)
     begun = unfinished.target.client_secret if unfinished.target else ""
     secret = wanted or begun or default
     if secret in allowed:

@@ -131,7 +131,7 @@ async def _start_client_pod(
     """Return a Pod that gets a member's status as root, or else the refusal."""
     manifest = objects.manifest.with_pods(observed.pods)
     client = choose_client_secret(
-        manifest, attempt.request.client_secret, objects.unfinished, attempt.settings
+        observed, attempt.request.client_secret, objects.unfinished, attempt.settings
     )
     if isinstance(client, str):
         return refuse_without_secret(observed.health, client)
@@ -216,7 +216,8 @@ def _identify_member(
     if not found.resumption.has_new_voter:
         checks.append(check_initial_cluster(manifest, procedure, majority.listed, found.failure))
     client = running_client(
-        majority.observed, choose_client_secret(manifest, request.client_secret, unfinished, attempt.settings)
+        majority.observed,
+        choose_client_secret(majority.observed, request.client_secret, unfinished, attempt.settings),
     )
     may_move = not found.failure.other_members and move.may_leave_ready_node(
         manifest, majority, found.failure.replica, found.resumption, request

@@ -121,7 +121,7 @@ async def ask_survivors(attempt: Attempt, procedure: PlannedProcedure, etcd: Exa
     pods = [survivor.pod for survivor in failure.survivors]
     checks = check_statuses_and_quorum(procedure, etcd, attempt.request.join_as)
     chosen = choose_client_secret(
-        etcd.manifest, attempt.request.client_secret, etcd.resumption.unfinished, tools.settings
+        etcd.members.observed, attempt.request.client_secret, etcd.resumption.unfinished, tools.settings
     )
     has_own_alarm = False
     try:

@@ -152,7 +152,7 @@ BY_NAME = survivors("https://db-0.db:2379", "https://db-1.db:2379")
 
 def after_denial(manifest, settings, wanted=None, found=None, reached=BY_NAME):
     """Return the client and the check for an etcd that denies `user list`; `found` is a record."""
-    chosen = choose_client_secret(manifest, wanted, Unfinished(found), settings)
+    chosen = choose_client_secret(manifest.objects, wanted, Unfinished(found), settings)
     client, (check,) = check_administration(DENIED, RootClient(), chosen, reached)
     return client, check
 
