@@ -21,6 +21,11 @@ RESTART_CLIENTS = WayOut.of("restart every client that caches data, also outside
 SURVEY = WayOut.of("see what each etcd needs now", ours("survey", failed=True))
 RETRY = WayOut.of("when that is repaired, resolve retry")
 
+CHECK_ORIGINAL = (
+    "if a cluster still runs at the old peer URLs, diagnose it: copies acknowledge entries in place of its members,"
+    " which can then crash or lag until its leader is restarted"
+)
+
 
 def remedy_of(check: Check) -> WayOut:
     """Return the remedy of a check, which a worker of an earlier release may have made."""
@@ -68,7 +73,9 @@ def after_recovery(situation: Situation, target: RecoveryTarget) -> Situation:
     warning = (
         f"etcd would not come back after a restart of all pods: {obstacles}" if renamed and obstacles else ""
     )
-    cause = Failure.of(renamed, restored, situation.typed_failure or "", warning)
+    cause = Failure.of(
+        renamed, restored, situation.typed_failure or "", warning, CHECK_ORIGINAL if renamed else ""
+    )
     return Situation.of(cause, RESTART_CLIENTS, *situation.remedy, stays=situation.stays)
 
 

@@ -69,6 +69,9 @@ async def test_copies_become_a_cluster_of_their_own_and_the_original_keeps_its_m
         "new peer URLs: copy-0 from http://vault-0.vault:2380 to http://copy-0.copy:2380"
         in result.plan.actions[0]
     )
+    await chart.kubectl(
+        "delete", "pod", *PODS
+    )  # the leader still counts the entries that only the copies have
     await eventually(lambda: answers(chart, PODS, "put", "key", "original"), "a write to the original")
     assert set(await answers(chart, PODS, "member", "list")) == {members}
     for copy in COPIES:
