@@ -7,6 +7,7 @@ from dataclasses import replace
 from activities import RecoveryActivities
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.errors import NoProgress, PreconditionFailed
+from replace_etcd.etcd.etcdctl import alarms_in
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods, restore_headless_service
 from replace_etcd.kubernetes.held_back_pods import create_held_back_pods
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
@@ -15,7 +16,7 @@ from replace_etcd.models.recovery import HeldBack, RecoveryTarget
 from replace_etcd.models.recovery_steps import QuorumReached, RecoveryInput
 from replace_etcd.models.steps import StepResult
 from replace_etcd.observation.observe import BRIEFLY, observe, read_objects
-from replace_etcd.observation.value import Observation
+from replace_etcd.observation.value import MemberEvidence, Observation
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.recovery.answers import read_stateful_set
 from replace_etcd.recovery.findings import least_cure
@@ -105,7 +106,7 @@ class RecoveryHeldBackActivities(RecoveryActivities):
                 deadline = min(deadline, time.monotonic() + SETTLE_SECONDS)
                 running = [each for each in map(observed.member, planned.sound) if each.is_running]
                 sound = [*running, *map(observed.member, planned.pods)]
-                if all(is_ready(each.pod) and (each.status or each.denies_status) for each in sound):
+                if all(map(_is_settled, sound)):
                     return observed
             if time.monotonic() > deadline:
                 return observed
@@ -122,6 +123,13 @@ def _held_back_of(target: RecoveryTarget) -> HeldBack:
     if target.held_back is None:
         raise PreconditionFailed("this recovery starts no held-back pod")
     return target.held_back
+
+
+def _is_settled(member: MemberEvidence) -> bool:
+    """Whether the member serves, and its pod is Ready, or cannot become Ready because of an alarm."""
+    if member.status and alarms_in(member.status):
+        return True
+    return is_ready(member.pod) and bool(member.status or member.denies_status)
 
 
 def _has_quorum(observed: Observation) -> bool:
