@@ -177,15 +177,14 @@ def _after_doubts(observed: Observation, pods: list[str]) -> WayOut:
 def _remedy(observed: Observation, diagnosis: EtcdDiagnosis, way_out: WayOut) -> Advice:
     """Return the diagnosis's own remedy; one without commands gets a command that shows more."""
     members = [each for each in diagnosis.failed if each.way_out and not diagnosis.problem]
+    pods = [each.pod for each in members if observed.member(each.pod).pod]
     kind = ActionKind.WAIT if diagnosis.cure is Cure.WAIT and not way_out.commands else ActionKind.REPAIR
     if diagnosis.problem is Problem.DATA_DIFFERS or any(each.cause is Cause.NEWER_DATA for each in members):
         kind = ActionKind.DECIDE
     if way_out.commands:
         return kind, way_out
-    if members and kind is not ActionKind.WAIT:
-        return kind, advise(
-            way_out.sentence_parts, kubectl(observed.namespace, "describe", "pod", members[0].pod)
-        )
+    if pods and kind is not ActionKind.WAIT:
+        return kind, advise(way_out.sentence_parts, kubectl(observed.namespace, "describe", "pod", pods[0]))
     return kind, _then_diagnose_again(way_out, observed)
 
 

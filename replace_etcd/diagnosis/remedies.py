@@ -112,7 +112,7 @@ def way_outside_template(  # noqa: PLR0911
     """Return the remedy for a cause that is not in the pod template; None if a replacement cures the cause."""
     namespace, cause = stateful_set["metadata"]["namespace"], finding.cause
     if finding.is_waiting:
-        return WayOut.of("wait until the other members run")
+        return WayOut.of("cure the members for which it waits, or wait until they run")
     if cause is Cause.NO_POD:
         return way_to_create(namespace, member.name)
     if cause is Cause.UNSCHEDULABLE and member.node and any(CORDON in each for each in member.node.taints):

@@ -16,6 +16,7 @@ from replace_etcd.diagnosis.remedies import way_outside_template
 from replace_etcd.diagnosis.restarts import (
     ANSWER_SECONDS,
     BY_CONSENSUS,
+    has_pre_stop_hook,
     one_at_a_time,
     restart_of_failed,
     waits_in_order,
@@ -145,10 +146,12 @@ def way_to_edit(
 def way_to_roll(observed: Observation, change: Change, pods: Sequence[str], *last: Command) -> WayOut:
     """Return a change for members that serve, with their restart one at a time. `last` runs if all have returned."""
     stateful_set, container = observed.stateful_set, observed.container["name"]
-    if kept := [
-        f"{pod} cannot be restarted: {why}" for pod in pods if (why := why_not_deleted(observed.member(pod)))
-    ]:
-        return WayOut.of(f"{change.sentence}; but {kept[0]}")
+    for member in map(observed.member, pods):
+        has_hook = len(observed.members) > 1 and has_pre_stop_hook(member.pod)
+        if why := why_not_deleted(member) or ("its preStop hook may remove the member" if has_hook else ""):
+            return WayOut.of(
+                f"{change.sentence}. That needs a restart of {member.name}, which is not safe: {why}"
+            )
     goes_back = len(pods) == len(observed.pods) and _can_go_back_at_once(stateful_set, [change])
     back = [update_strategy.restoring(stateful_set)] if goes_back else []
     questions = {pod: as_root(observed, pod, BY_CONSENSUS, seconds=ANSWER_SECONDS) for pod in pods}
@@ -221,8 +224,7 @@ def _afterwards(
     if kubectl.is_without_claims(stateful_set):
         clauses += [[text]] if (text := kubectl.afterwards(stateful_set)) else []
     elif update_strategy.former_strategy(stateful_set) and not has_gone_back:
-        when = "then diagnose again. Once every member is healthy, set updateStrategy back to RollingUpdate: "
-        clauses.append([when, update_strategy.restoring(stateful_set)])
+        clauses += [["then diagnose again"], update_strategy.when_to_go_back(stateful_set)]
     settings = {setting: value for each in changes for setting, value in each.settings.items()}
     etcd = container_in(stateful_set["spec"]["template"]["spec"], container)
     if not all(each.is_made for each in changes) and (owner := at_the_source(stateful_set, etcd, settings)):

@@ -7,9 +7,10 @@ cure, on any machine, gets the command that restores the strategy.
 import json
 
 from replace_etcd.cluster import Object
+from replace_etcd.diagnosis.restarts import has_pre_stop_hook
 from replace_etcd.kubernetes import kubectl_commands as kubectl
 from replace_etcd.models.commands import Command
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.way_out import Parts, WayOut
 
 FORMER = "replace-etcd/update-strategy"
 ROLLING = "RollingUpdate"
@@ -48,11 +49,28 @@ def way_back(stateful_set: Object) -> WayOut | None:
     is_stopped = (stateful_set["spec"].get("updateStrategy") or {}).get("type") == "OnDelete"
     if not (is_stopped and former_strategy(stateful_set)):
         return None
+    status = stateful_set.get("status") or {}
+    if has_pre_stop_hook(stateful_set["spec"]["template"]) and status.get("updatedReplicas") != status.get(
+        "replicas"
+    ):
+        return WayOut.of(when_to_go_back(stateful_set))
     sentence = (
         f"a repair has stopped rollouts: set updateStrategy back to {ROLLING}. Kubernetes then restarts, one at a time,"
         " the pods that still have an earlier template"
     )
     return WayOut.of(sentence, restoring(stateful_set))
+
+
+def when_to_go_back(stateful_set: Object) -> Parts:
+    """Return the way back as a sentence. A rollout runs each pod's preStop hook, so a person has to decide on that."""
+    if has_pre_stop_hook(stateful_set["spec"]["template"]):
+        when = (
+            "keep updateStrategy OnDelete for now: a rollout would run each pod's preStop hook, which may remove its"
+            " member. If your members survive a rollout, set the strategy back once every member is healthy: "
+        )
+    else:
+        when = f"once every member is healthy, set updateStrategy back to {ROLLING}: "
+    return [when, restoring(stateful_set)]
 
 
 def _stored(stateful_set: Object) -> Object:

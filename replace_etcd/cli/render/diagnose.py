@@ -82,7 +82,10 @@ def _block(etcd: DiagnosedEtcd) -> list[str]:
     lines += _kept_data(etcd)
     if etcd.next:
         step = spelled(etcd.next)
-        lines += [*_wrapped(f"Next: {step.sentence}:"), *(f"  {printable(each)}" for each in step.commands)]
+        lines += [
+            *_wrapped(f"Next: {step.sentence}{':' if step.commands else '.'}"),
+            *(f"  {printable(each)}" for each in step.commands),
+        ]
         lines += _wrapped(f"{step.afterwards[:1].upper()}{step.afterwards[1:]}.") if step.afterwards else []
     return lines
 

@@ -189,6 +189,19 @@ def test_alarm_neither_holds_back_nor_hides_the_pods_that_are_restarted():
     assert restarts.index("etcd-0") < restarts.index("etcd-1") < restarts.index("etcd-2")
 
 
+HOOK = {"lifecycle": {"preStop": {"exec": {"command": ["/prestop.sh"]}}}}
+
+
+def test_no_pasted_command_runs_the_hook_of_a_member_that_serves():
+    etcd = Installed(**HOOK)
+    assert not any("delete" in each for each in full_of_live_data(etcd).commands)
+    etcd.stateful_set["metadata"]["annotations"] = {FORMER: '{"type":"RollingUpdate"}'}
+    etcd.stateful_set["spec"]["updateStrategy"] = {"type": "OnDelete"}
+    for updated, commands in ((1, 0), (3, 1)):
+        etcd.stateful_set["status"] |= {"replicas": 3, "updatedReplicas": updated}
+        assert len(way_back(etcd.stateful_set).commands) == commands
+
+
 HELM = {"annotations": {"meta.helm.sh/release-name": "shop"}}
 SCRIPTS = {"env": [{"name": "ETCD_ON_K8S", "value": "yes"}]}
 
