@@ -17,7 +17,7 @@ LOGIN_SECONDS = 20
 LONGEST_BYTES = 4096
 # `etcdctl user passwd` reads only the first word of its input.
 FIND = r"""
-found= doubt=
+found='' doubt=''
 offer() {
   [ -n "$1" ] || return 0
   [ -z "$found" ] || [ "$found" = "$1" ] || doubt=SEVERAL
