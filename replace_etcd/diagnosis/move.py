@@ -40,6 +40,10 @@ def with_offer(
     failed = diagnosis.of(member.name)
     if is_cured_by_move(member, failed.cause) if failed else has_slow_disk(member):
         alternative = "or"
+    elif failed and failed.cause is Cause.NODE_DOWN and member.is_volume_lost:
+        alternative = (
+            "but its volume needs that node, so the run waits for the node. If the node is gone for good,"
+        )
     elif failed and failed.cause.cure is Cure.REPLACE and (taints := _blocking_taints(member)):
         alternative = (
             f"but no new pod can start on its node, which has the taint {taints}: remove the taint first, or"

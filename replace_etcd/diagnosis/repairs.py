@@ -221,12 +221,12 @@ def _afterwards(
     stateful_set: Object, changes: Sequence[Change], container: str, *, has_gone_back: bool
 ) -> Parts:
     clauses: list[Parts] = []
-    if kubectl.is_without_claims(stateful_set):
-        clauses += [[text]] if (text := kubectl.afterwards(stateful_set)) else []
-    elif update_strategy.former_strategy(stateful_set) and not has_gone_back:
-        clauses += [["then diagnose again"], update_strategy.when_to_go_back(stateful_set)]
     settings = {setting: value for each in changes for setting, value in each.settings.items()}
     etcd = container_in(stateful_set["spec"]["template"]["spec"], container)
     if not all(each.is_made for each in changes) and (owner := at_the_source(stateful_set, etcd, settings)):
         clauses.append([owner])
+    if kubectl.is_without_claims(stateful_set):
+        clauses += [[text]] if (text := kubectl.afterwards(stateful_set)) else []
+    elif update_strategy.former_strategy(stateful_set) and not has_gone_back:
+        clauses += [["then diagnose again"], update_strategy.when_to_go_back(stateful_set)]
     return _separated(clauses)

@@ -3,7 +3,7 @@
 import re
 
 COMMAND = re.compile(
-    r"\s+((?:kubectl|replace-etcd|sleep) .*|(?:for |until |while |\w+=|[\[({])[^`]*kubectl .*)"
+    r"\s+((?:kubectl|replace-etcd|sleep) .*|(?:for |until |while |printf |echo |\w+=|[\[({])[^`]*kubectl .*)"
 )
 OURS = re.compile(r"replace-etcd (?:--local )?([a-z-]+)")
 PROGRESS = re.compile(r"\s*\d+\.\d s  ")

@@ -16,6 +16,7 @@ PATIENCE = 480.0
 """Seconds until the person gives a command up."""
 TRIES = 2
 """How often the person pastes the very same commands."""
+HEALTH_UNKNOWN = 3
 DEEPEST = 3
 """A command prints commands, which print commands in turn."""
 SHORT_WAIT = 15.0
@@ -56,7 +57,9 @@ class Person:
             step = advice.next_step(diagnosis)
             commands = advice.to_paste(step, self._truth)
             changes = any(map(_may_change, commands))
-            if is_whole and not changes:
+            if is_whole and (
+                not changes or self.last_code == HEALTH_UNKNOWN
+            ):  # the person sees that etcd works
                 return
             only_waits = step.startswith("wait") and not changes and step not in followed
             if free and (is_whole or only_waits):

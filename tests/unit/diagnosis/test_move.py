@@ -27,6 +27,7 @@ def advice(fate, *others, **evidence):
         ("damaged", crash("open /data/0.tmp: read-only file system")),
         ("damaged", {"node": TAINTED}),
         ("damaged", {"pod": {"metadata": {}, "spec": {}, "status": {"conditions": [UNSCHEDULED]}}}),
+        ("node down", {"is_volume_lost": True}),
         ("healthy", {"logs": Logs(SLOW)}),
         ("hangs", {"logs": Logs(ex.SERVED + SLOW)}),
     ],
@@ -38,7 +39,9 @@ def test_move_is_offered_beside_the_repair(fate, evidence):
     assert not any("--new-volume" in command for command in way_out.commands)
 
 
-@pytest.mark.parametrize("fate", ["healthy", "damaged", "hangs", "image", "out of memory", "lags"])
+@pytest.mark.parametrize(
+    "fate", ["healthy", "damaged", "hangs", "node down", "image", "out of memory", "lags"]
+)
 def test_no_move_is_offered_for_a_problem_that_another_volume_has_too(fate):
     assert "--new-volume" not in str(advice(fate))
 
