@@ -9,7 +9,11 @@ from replace_etcd.diagnosis.etcd_log import LogFinding, is_etcd_log, last_error,
 from replace_etcd.diagnosis.etcd_messages import OF_PEERS, Trouble
 from replace_etcd.diagnosis.pod import Finding, describe_exit, last_termination, seconds_running
 from replace_etcd.diagnosis.quoting import quoted
-from replace_etcd.kubernetes.shapes.known_shapes import BEFORE_HIDDEN_START
+from replace_etcd.kubernetes.shapes.known_shapes import (
+    BEFORE_HIDDEN_START,
+    UNKNOWN_MEMBER_ID,
+    WITHOUT_MEMBER_ID,
+)
 from replace_etcd.models.etcd_diagnosis import Cause, Cure
 from replace_etcd.observation.value import Logs, MemberEvidence
 
@@ -36,6 +40,11 @@ TROUBLES = {
     Trouble.CLOCK: (Cause.NETWORK, "its clock differs from that of its peers"),
     Trouble.RESOURCE_LIMIT: (Cause.CONFIGURATION, "it exceeds a limit of the operating system"),
 }
+OF_START_SCRIPTS = {
+    WITHOUT_MEMBER_ID: (Cause.UNKNOWN_ERROR, "its start script has lost the member's ID"),
+    UNKNOWN_MEMBER_ID: (Cause.REMOVED, "its start script has the ID of a member that was removed"),
+}
+"""A script keeps that ID in the data directory, so a new member cures these errors."""
 STARTUP_SECONDS = 30.0
 """For this long after its start, a container that does not answer may still be opening its data."""
 CRASH_LOOP_SECONDS = 600.0
@@ -166,6 +175,9 @@ def _diagnose_crash(member: MemberEvidence, ended: Object, error: str | None) ->
     if not error and (ended.get("exitCode") in SIGNALS or ended.get("reason") == "Unknown"):
         # An exit by signal is no evidence about the data; the log of the next run will be.
         return Finding(Cause.STARTING, f"was killed ({describe_exit(ended)}), and waits for its restart")
+    for words, (cause, text) in OF_START_SCRIPTS.items():
+        if lines and words in lines[-1]:
+            return Finding.quoting(cause, f"exits before etcd starts: {text}", quoted(lines[-1]), log=lines)
     if not is_etcd_log(log):
         said = f": {quoted(lines[-1])}" if lines else ", without a log"
         return Finding(Cause.CONTAINER, f"exits before etcd starts ({describe_exit(ended)}{said})", lines)

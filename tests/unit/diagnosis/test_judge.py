@@ -131,6 +131,12 @@ OOM = {"exitCode": 137, "reason": "OOMKilled"}
         ),
         (crashed("sh: exec format error\n", 126), Cause.CONTAINER, "exits before etcd starts"),
         (crashed("", 1), Cause.CONTAINER, "without a log"),
+        (
+            crashed("Error: bad member ID arg (invalid syntax)\n", 128),
+            Cause.UNKNOWN_ERROR,
+            "lost the member's ID",
+        ),
+        (crashed("Error: etcdserver: member not found\n"), Cause.UNKNOWN_ERROR, "still in the majority's"),
         (crashed(SERVED, 0, events=KILLED_BY_PROBE), Cause.PROBE, "connection refused"),
         (crashed(NO_PEERS, 137, events=KILLED_BY_PROBE), Cause.NETWORK, "i/o timeout"),
         (crashed(DAMAGED, 1, events=KILLED_BY_PROBE), Cause.DAMAGED_DATA, "crc mismatch"),
