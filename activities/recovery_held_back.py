@@ -47,8 +47,9 @@ class RecoveryHeldBackActivities(RecoveryActivities):
         A running voter that has lost its log votes for anybody. So while such a voter may exist, no member with an
         older log starts before the newest members have had their chance to elect a leader.
         """
-        target, planned = input.target, _held_back_of(input.target)
+        target = input.target
         async with fenced(self._tools, input) as attempt:
+            planned = _held_back_of(target)
             await publish_all_pods(self._tools, attempt, target)
             for pod in planned.pods:
                 await self._create(attempt, target, pod)

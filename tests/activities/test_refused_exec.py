@@ -49,7 +49,7 @@ async def access(cluster: AdminCluster, scratch: ScratchNamespace, node: str) ->
     pod = await scratch.client.patch("pods", POD, {"status": status}, scratch.namespace, subresource="status")
     tools = Toolbox(cluster, SETTINGS, IDENTITY, ScriptedRuns())
     attempt = Attempt(tools, ReplacementRequest(user_cluster=scratch.namespace))
-    stateful_set = {"metadata": {"name": "etcd", "namespace": scratch.namespace}}
+    stateful_set = {"metadata": {"name": "etcd", "namespace": scratch.namespace}, "spec": {}}
     objects = Observation(stateful_set, [MemberEvidence(POD, "main", pod)], datetime.now(UTC))
     answers = await read_statuses(Survivors(tools), ReachedBy(scratch.namespace, "main", None), [POD])
     manifest = Manifest(stateful_set, "main")

@@ -152,6 +152,25 @@ async def test_an_image_without_a_shell_gets_the_password_too(tmp_path):
 
 
 @pytest.mark.tier("all")
+@pytest.mark.needs("kubernetes")
+@carries_out("diagnosis.as_root.with_client_pod")
+async def test_alarm_in_an_image_without_a_shell_is_disarmed_from_a_client_pod(tmp_path):
+    async with lab(tmp_path, "3.6", kubernetes="real") as product:
+        chart, _ = await filled(product)
+        await chart.edit(WITHOUT_LIVENESS, *WITHOUT_SCRIPTS, WITHOUT_SHELL)
+        await chart.restart()
+        alarm = {"action": "ACTIVATE", "alarm": "NOSPACE", "memberID": "7"}
+        await product.lab.call_etcd(chart.pods[0], "maintenance/alarm", alarm)
+        plan = (await product.result(await product.start())).plan
+        await carry_out(plan, "cause of the failure", product.lab.kubeconfig, tmp_path)
+        assert "alarms" not in await product.lab.call_etcd(
+            chart.pods[0], "maintenance/alarm", {"action": "GET"}
+        )
+        pods = [each["metadata"]["name"] for each in await product.kube.list("pods", NAMESPACE)]
+        assert not any(each.endswith("by-hand") for each in pods)
+
+
+@pytest.mark.tier("all")
 async def test_of_several_client_secrets_the_request_has_to_name_one(tmp_path):
     async with lab(tmp_path, kubernetes="simulated") as product:
         chart, content = await filled(product)
