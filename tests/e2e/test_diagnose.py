@@ -85,7 +85,11 @@ async def test_it_only_reads_from_health_to_a_lost_quorum(tmp_path):
         assert output.splitlines()[-1] == f"  replace-etcd --local start --user-cluster {NAMESPACE}"
 
         await backend.lab.destroy(REPLICAS[2], "corrupt-wal")
-        etcd = await diagnosed_when(kubeconfig, NAMESPACE, lambda etcd: etcd["replacement"] == "restore")
+        etcd = await diagnosed_when(
+            kubeconfig,
+            NAMESPACE,
+            lambda etcd: etcd["replacement"] == "restore" and etcd["summary"].count("is damaged") == 2,
+        )
         command, recover = etcd["next"]["commands"]
         assert recover == f"replace-etcd recover --user-cluster {NAMESPACE} --stateful-set kube-etcd"
         await paste([f"cd {tmp_path}; {command}; [ $? = 1 ]"], kubeconfig, tmp_path)
