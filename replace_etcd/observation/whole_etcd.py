@@ -5,7 +5,7 @@ from dataclasses import replace
 from replace_etcd.cluster import SERVICE, AdminCluster
 from replace_etcd.errors import Forbidden
 from replace_etcd.kubernetes.held_back_pods import REVISION
-from replace_etcd.observation.reading import if_permitted, or_unread
+from replace_etcd.observation.reading import or_unread
 from replace_etcd.observation.value import NOT_NEEDED, Observation
 
 NOT_RESOLVED = "no such host"
@@ -20,7 +20,10 @@ async def with_service_and_templates(cluster: AdminCluster, observed: Observatio
     metadata = observed.stateful_set["metadata"]
     if not failed or metadata.get("generation", 1) == 1:
         return observed
-    found = await if_permitted(cluster.find(REVISION, observed.namespace)) or []
+    # Check the permission first, so that no forbidden request appears in the API server's audit log.
+    if not await cluster.permitted("list", "apps", REVISION.plural, observed.namespace):
+        return observed
+    found = await cluster.find(REVISION, observed.namespace)
     own = [
         each
         for each in found
