@@ -46,6 +46,7 @@ def switches(namespace: str) -> dict[str, set[Right]]:
         "readTemplate": {
             *needed.template_rights(namespace),
             Right("get", "apps", "controllerrevisions", namespace=namespace),
+            Right("list", "apps", "controllerrevisions", namespace=namespace),
         },
         "findNames": {*lists, Right("list", "networking.k8s.io", "networkpolicies", namespace=namespace)},
         "patchServices": {patch},
