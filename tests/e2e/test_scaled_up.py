@@ -60,7 +60,7 @@ async def test_the_second_cluster_gives_way_although_it_has_more_members_and_mor
 
 @pytest.mark.tier("all")
 @pytest.mark.needs("kubectl")
-@carries_out("diagnosis.scaled_up.way_to_add", "diagnosis.membership.way_to_be_reachable")
+@carries_out("diagnosis.membership.way_to_be_reachable")
 async def test_the_only_member_leaves_localhost_and_the_new_pods_join(tmp_path):
     async with lab(tmp_path) as product:
         usual = (await product.stateful_set())["spec"]["template"]["spec"]["containers"][0]["args"]

@@ -8,6 +8,7 @@ import pytest
 
 from tests.robustness.cells import Way
 from tests.robustness.recovery.cells import STEPS, Path
+from tests.robustness.recovery.password import password_recoveries_in_lab
 from tests.robustness.recovery.recoveries import recoveries_in_lab
 
 pytestmark = [
@@ -25,16 +26,28 @@ IN_TURN = (
     (Path.DELETE, "recovered", 3),
     (Path.ADD_BACK, "rolled_back", 2),
     (Path.ADD, "recovered", 3),
-    (Path.START, "recovered", 3),
-    (Path.UPDATE, "recovered", 3),
-    (Path.RENAME, "recovered", 3),
 )
 """Each path, the outcome of its last run, and the number of members that then serve."""
+WITH_SOUND_DATA = (
+    (Path.START_BACK, "rolled_back", 0),
+    (Path.START, "recovered", 3),
+    (Path.UPDATE, "recovered", 3),
+    (Path.RENAME_BACK, "rolled_back", 0),
+    (Path.RENAME, "recovered", 3),
+)
 
 
-async def test_every_path_of_a_recovery_keeps_every_acknowledged_write(tmp_path):
+@pytest.mark.parametrize("paths", [IN_TURN, WITH_SOUND_DATA], ids=["damaged data", "sound data"])
+async def test_every_path_of_a_recovery_keeps_every_acknowledged_write(tmp_path, paths):
     async with recoveries_in_lab(tmp_path, "real", hurry=False) as recoveries:
-        for path, outcome, serving in IN_TURN:
+        for path, outcome, serving in paths:
             verdict = await recoveries.run_without_faults(path)
             assert (path, verdict.outcome, recoveries.cluster.serving) == (path, outcome, serving)
             assert set(STEPS[path]) <= {call.activity for call in verdict.calls}, path
+
+
+async def test_change_of_the_password_is_rolled_back(tmp_path):
+    async with password_recoveries_in_lab(tmp_path, "real", hurry=False) as recoveries:
+        verdict = await recoveries.run_without_faults(Path.PASSWORD_BACK)
+        assert verdict.outcome == "rolled_back"
+        assert set(STEPS[Path.PASSWORD_BACK]) <= {call.activity for call in verdict.calls}
