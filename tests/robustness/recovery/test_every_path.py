@@ -6,7 +6,7 @@ restore shows that those files have every acknowledged write.
 
 import pytest
 
-from tests.robustness.cells import Way
+from tests.robustness.cells import Scenario, Way
 from tests.robustness.recovery.cells import STEPS, Path
 from tests.robustness.recovery.password import password_recoveries_in_lab
 from tests.robustness.recovery.recoveries import recoveries_in_lab
@@ -48,6 +48,6 @@ async def test_every_path_of_a_recovery_keeps_every_acknowledged_write(tmp_path,
 
 async def test_change_of_the_password_is_rolled_back(tmp_path):
     async with password_recoveries_in_lab(tmp_path, "real", hurry=False) as recoveries:
-        verdict = await recoveries.run_without_faults(Path.PASSWORD_BACK)
-        assert verdict.outcome == "rolled_back"
+        verdict = await recoveries.run(Scenario(Path.PASSWORD_BACK, ()))
+        assert (verdict.outcome, verdict.wrong) == ("rolled_back", [])
         assert set(STEPS[Path.PASSWORD_BACK]) <= {call.activity for call in verdict.calls}
