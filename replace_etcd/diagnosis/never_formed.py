@@ -8,7 +8,7 @@ import re
 
 from replace_etcd.diagnosis.changes import Change, of_container
 from replace_etcd.diagnosis.pod import has_failed_probes
-from replace_etcd.diagnosis.repairs import way_to_edit
+from replace_etcd.diagnosis.repairs import way_to_apply
 from replace_etcd.diagnosis.restarts import is_ordered
 from replace_etcd.diagnosis.root_causes import unpublished_names
 from replace_etcd.kubernetes import kubectl_commands as kubectl
@@ -85,6 +85,6 @@ def way_to_restart_all(change: Change, observed: Observation) -> WayOut:
     """Return the edit, and the deletion of all pods, which is safe because no member has data or a vote that counts."""
     pods = [member.name for member in observed.members if member.pod]
     restart = kubectl.kubectl(observed.namespace, "delete", "pod", *pods)
-    return way_to_edit(
+    return way_to_apply(
         observed.stateful_set, observed.container["name"], [change], [restart], is_every_pod=True
     )

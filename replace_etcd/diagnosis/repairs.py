@@ -116,12 +116,12 @@ def way_to_change(
         for each in members
         if not why_not_deleted(each)
     ]
-    return way_to_edit(
+    return way_to_apply(
         stateful_set, members[0].container, [*changes, *kept], restarts, is_every_pod=is_every_pod
     )
 
 
-def way_to_edit(
+def way_to_apply(
     stateful_set: Object,
     container: str,
     changes: Sequence[Change],

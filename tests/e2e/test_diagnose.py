@@ -221,7 +221,7 @@ class TestOnOneLab:
         await own.when(is_healthy)
         assert (await own.etcdctl("get", "kept")).split() == ["kept", "value"]
 
-    @carries_out("diagnosis.repairs.way_to_edit")
+    @carries_out("diagnosis.repairs.way_to_apply")
     async def test_a_cluster_that_never_formed_for_its_flag_and_its_probe(self, backend, tmp_path):
         own = OwnEtcd(backend, "ordered", tmp_path)
         own.set_flag("initial-cluster-state", "existing")

@@ -157,7 +157,8 @@ async def test_an_image_without_a_shell_gets_the_password_too(tmp_path):
 async def test_alarm_in_an_image_without_a_shell_is_disarmed_from_a_client_pod(tmp_path):
     async with lab(tmp_path, "3.6", kubernetes="real") as product:
         chart, _ = await filled(product)
-        await chart.edit(WITHOUT_LIVENESS, *WITHOUT_SCRIPTS, WITHOUT_SHELL)
+        without_identity = added(f"{ETCD}/env/-", {"name": "ETCD_CLIENT_CERT_AUTH", "value": "false"})
+        await chart.edit(WITHOUT_LIVENESS, *WITHOUT_SCRIPTS, WITHOUT_SHELL, without_identity)
         await chart.restart()
         alarm = {"action": "ACTIVATE", "alarm": "NOSPACE", "memberID": "7"}
         await product.lab.call_etcd(chart.pods[0], "maintenance/alarm", alarm)

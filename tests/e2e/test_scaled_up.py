@@ -28,6 +28,7 @@ def scale_up_with(product, words):
             etcd["diagnosis"]
             and etcd["diagnosis"].get("root_cause") == "scaled_up"
             and words in etcd["summary"]
+            and "recover" in etcd["next"]["commands"][-1]  # not while a new pod is starting
         )
 
     return diagnosed_when(product.lab.kubeconfig, NAMESPACE, holds)

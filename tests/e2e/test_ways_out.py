@@ -245,7 +245,7 @@ OTHERS = [
     Row("preflight.objects.way_to_delete_config_map", "StatefulSet", record_of_a_deleted_etcd),
     Row("preflight.members.resume.check_record", "no other replacement", record_is_taken_by_hand),
     Row(
-        "diagnosis.repairs.way_to_edit",
+        "diagnosis.repairs.way_to_apply",
         "cause of the failure",
         unknown_option,
         editor="/- --no-such-option/d",

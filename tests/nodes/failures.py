@@ -212,7 +212,7 @@ def planned(name, produce, *words, group=IN_TURN, **more):
 
 FAILING_SCRIPT = ["sh", "-c", "echo cannot read the settings >&2; exit 1"]
 MISSING_KEY = {"name": "LEVEL", "valueFrom": {"configMapKeyRef": {"name": "absent", "key": "level"}}}
-AFTER_AN_EDIT = (carries_out("diagnosis.repairs.way_to_edit"),)
+AFTER_AN_EDIT = (carries_out("diagnosis.repairs.way_to_apply"),)
 
 OF_A_RUNNING_MEMBER = [
     refused("cut-off-and-restarted", cut_off_and_restarted, "its peers cannot be reached", repair=reconnect),
