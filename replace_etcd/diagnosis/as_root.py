@@ -33,7 +33,7 @@ def with_client_pod(observed: Observation, way_out: WayOut) -> WayOut:
     return WayOut.of(
         [*way_out.sentence_parts, f". The commands run as root in Pod {name}"],
         kubectl.create(namespace, manifest),
-        kubectl.kubectl(namespace, "wait", f"pod/{name}", "--for=condition=Ready", "--timeout=5m"),
+        kubectl.kubectl(namespace, "wait", f"pod/{name}", "--for=condition=ContainersReady", "--timeout=5m"),
         *way_out.typed_commands,
         kubectl.kubectl(namespace, "delete", "pod", name, "--now"),
         afterwards=way_out.afterwards_parts,

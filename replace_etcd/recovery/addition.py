@@ -25,6 +25,7 @@ from replace_etcd.models.way_out import RESOLVE_RETRY, START_AGAIN, WayOut
 from replace_etcd.observation.access import ReachedBy
 from replace_etcd.observation.files import NotRead, read_entrypoint
 from replace_etcd.observation.value import Observation
+from replace_etcd.runs.situations import way_to_diagnose
 from replace_etcd.toolbox import Toolbox
 
 ONLY_FOR_A_RESTORE = ("clients that are not stopped",)
@@ -126,9 +127,11 @@ async def check_learners(
         checks.append(
             Check.refuse("every member has a pod", evidence, membership.way_to_remove(observed, strangers))
         )
-    if first := membership.way_to_be_reachable(observed, health.members or []):
+    if membership.way_to_be_reachable(
+        observed, health.members or []
+    ):  # its restart depends on the claim, too
         evidence = f"no learner could reach {addition.voters[0]}, whose peer URL is a loopback address"
-        checks.append(Check.refuse("peer URL", evidence, first.then_start_again()))
+        checks.append(Check.refuse("peer URL", evidence, way_to_diagnose(target.user_cluster)))
     for member in map(target.member, addition.departed):
         listed = health.members or []
         url = member.peer_url or ",".join(membership.peer_urls_of(observed, member.pod, member.name, listed))

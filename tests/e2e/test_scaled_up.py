@@ -83,7 +83,7 @@ async def test_the_only_member_leaves_localhost_and_the_new_pods_join(tmp_path):
 
         *first, recovery = (await scale_up_with(product, f"its data in {FIRST}."))["next"]["commands"]
         (refusal,) = (await recover(product, STATEFUL_SET)).plan.refusals
-        assert refusal.commands == first
+        assert refusal.name == "peer URL"
         await paste(first, product.lab.kubeconfig, tmp_path)
         assert (await listed(product, FIRST))[0]["peerURLs"] == [f"https://{FIRST}.{SERVICE}:2380"]
         await assert_is_cured_without_restore(product, recovery)
