@@ -14,6 +14,7 @@ from replace_etcd.diagnosis.images import image_for_data, release_of_data, repos
 from replace_etcd.diagnosis.pod import Finding
 from replace_etcd.diagnosis.process import failed_probe
 from replace_etcd.kubernetes import kubectl_commands as kubectl
+from replace_etcd.kubernetes.edits.stateful_set import revision_of
 from replace_etcd.kubernetes.quantity import quantity
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.charts import MOVED, Setting, successors
@@ -26,7 +27,6 @@ from replace_etcd.observation.value import MemberEvidence
 MEBIBYTE = 2**20
 LEAST_MEMORY = 1024 * MEBIBYTE
 """The lowest memory limit that is suggested, because doubling a limit that is far too low does not help."""
-REVISION = "controller-revision-hash"
 OF_THE_START = (Cause.CONFIGURATION, Cause.CONTAINER, Cause.INIT_CONTAINER)
 MAY_BE_OF_THE_TEMPLATE = (*OF_THE_START, Cause.IMAGE, Cause.UNSCHEDULABLE, Cause.VOLUME, Cause.CERTIFICATE)
 OF_THE_DISK = (Trouble.DISK_ERROR, Trouble.DATA_LOCKED, Trouble.READ_ONLY_VOLUME)
@@ -257,11 +257,6 @@ def _without_unknown_flag(finding: Finding, member: MemberEvidence, templates: T
                 command = kubectl.edit_template(templates.stateful_set, removal)
                 return Change(f"remove --{unknown[1]}, which this etcd release lacks", commands=[command])
     return None
-
-
-def revision_of(pod: Object) -> str:
-    """Return the name of the ControllerRevision from which the pod was created."""
-    return str((pod["metadata"].get("labels") or {}).get(REVISION, ""))
 
 
 def _is_outdated(pod: Object, templates: Templates) -> bool:
