@@ -141,6 +141,14 @@ def _without_state(value: object, flag: FlagPlace) -> str:
     return _INITIAL_CLUSTER.sub("", text).replace("existing", "new")
 
 
+def just_removed(members: Members, unfinished: Unfinished) -> list[str]:
+    """Return the pod whose member gave its status just before the removal of an earlier run was applied."""
+    record = unfinished.record
+    if record is None or any(member.id == record.member_id for member in members.listed):
+        return []
+    return [pod for pod, status in members.statuses.items() if status.member_id == record.member_id]
+
+
 def resume_from_removed(
     manifest: Manifest, members: Members, failure: Failure, start: Resumption
 ) -> Resumption | None:

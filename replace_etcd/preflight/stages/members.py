@@ -32,7 +32,7 @@ from replace_etcd.preflight.facts import (
     RootClient,
     Unfinished,
 )
-from replace_etcd.preflight.members import move
+from replace_etcd.preflight.members import move, resume
 from replace_etcd.preflight.members.failed_member import find_failed_member
 from replace_etcd.preflight.members.joining import check_member_names
 from replace_etcd.preflight.members.membership import check_initial_cluster
@@ -258,6 +258,7 @@ def _judge_majority(
         return Judged(None, [*checks, fatal])
     checks += etcd.check_problem_of_cluster(members, diagnosis, unfinished)
     members = members.without([each.pod for each in diagnosis.failed if each.cause is Cause.DIFFERENT_DATA])
+    members = members.without(resume.just_removed(members, unfinished))
     if fatal := refuse_undecided_data(members, diagnosis, attempt.request.source):
         return Judged(None, [*checks, fatal])
     return Judged(members, checks)

@@ -1,5 +1,6 @@
 """Which member moves to a new volume although it serves, and how its next volume is tried."""
 
+import asyncio
 from dataclasses import replace
 
 import pytest
@@ -13,12 +14,16 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Verdict
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.observation.value import Logs, MajorityView
-from replace_etcd.preflight.facts import Members, Unfinished
+from replace_etcd.preflight.attempt import Attempt
+from replace_etcd.preflight.facts import Manifest, Members, Unfinished
 from replace_etcd.preflight.members.move import check_serving_member, serving_member_to_move, too_slow_to_ask
+from replace_etcd.preflight.procedures.in_place import PlannedInPlace
+from replace_etcd.preflight.stages.members import judge_members
 from replace_etcd.settings import Settings
 from tests.support.planning import planning
 from tests.support.records import record
 from tests.support.script import TARGET
+from tests.support.scripted_etcd import ScriptedEtcd
 from tests.unit.diagnosis.observations import SLOW, observation, with_member
 
 HEALTHY = ["healthy"] * 3
@@ -80,6 +85,20 @@ def test_the_replacement_of_many_members_moves_no_member_that_has_recovered():
 def test_a_resumed_move_does_not_move_the_new_member(removed, mover):
     begun = record().model_copy(update={"furthest": Phase.REMOVING, "member_id": removed})
     assert serving_member_to_move(members(observation(HEALTHY)), Unfinished(begun), MOVE) == mover
+
+
+def test_a_move_resumes_if_the_member_is_removed_between_its_status_and_the_member_list():
+    observed = observation(HEALTHY)
+    others = [each for each in observed.majority.members if each.id != "a1"]
+    observed = replace(observed, majority=replace(observed.majority, members=others))
+    begun = record(Phase.REMOVING, replica="etcd-1", member_id="a1", target=None)
+    attempt = Attempt(ScriptedEtcd().tools(), MOVE)
+    manifest = Manifest(observed.stateful_set, "etcd")
+
+    found = asyncio.run(judge_members(attempt, manifest, PlannedInPlace(), Unfinished(begun), observed))
+
+    assert [each for each in found.checks if each.verdict is Verdict.REFUSE] == []
+    assert (found.replica, found.resume.step) == ("etcd-1", Phase.CLEANING)
 
 
 @pytest.mark.parametrize(("claim", "mover"), [(TARGET.claim_uid, "etcd-1"), ("new", "")])
