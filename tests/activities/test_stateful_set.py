@@ -69,6 +69,8 @@ async def test_service_publishes_unready_pods_until_the_strategy_is_restored(
         assert found is not None
         return found
 
+    move_in_place = harness.target.model_copy(update={"in_place": True, "volume_to_leave": "old"})
+    await must_publish_all_pods(harness.tools, move_in_place)
     for restore in (activities.restore_update_strategy, activities.restore_flag_and_strategy):
         with pytest.raises(PreconditionFailed, match="somebody reverted Service peers"):
             await must_publish_all_pods(harness.tools, harness.target)
