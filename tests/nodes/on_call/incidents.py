@@ -151,7 +151,19 @@ async def _upgrade_until_a_crash(site, **values):
 
 async def older_etcd(scene):
     """A rollback starts the minor release before on newer data. milvus-io/milvus-helm#312, scality/metalk8s#1750."""
-    await _upgrade_until_a_crash(scene.site, release=scene.site.installation.older_release)
+    site = scene.site
+    minor = site.installation.release.rpartition(".")[0]
+
+    async def is_of_the_release():
+        """A new cluster has version 3.0 for some seconds, and the older release would start on that data."""
+        for node, path in (await site.volumes()).values():
+            database = f"{path}/{DATA}/member/snap/db"
+            if not await site.on_node(node, f"grep -lF clusterVersion{minor} {database} || true"):
+                return False
+        return True
+
+    await eventually(is_of_the_release, "the cluster's version to be stored")
+    await _upgrade_until_a_crash(site, release=site.installation.older_release)
     return Truth({Cause.VERSION})
 
 
