@@ -240,7 +240,8 @@ async def _damage(scene, victims):
 
     async def all_crash():
         pods = await site.pods()
-        return all(crashes(pods[victim]) for victim in victims)
+        # A node that has lost the image cannot even restart the container.
+        return all(crashes(pods[victim]) or waiting_reason(pods[victim]) for victim in victims)
 
     await eventually(all_crash, "the damaged members to crash")
 
