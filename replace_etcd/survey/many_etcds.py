@@ -18,6 +18,7 @@ from replace_etcd.diagnosis.never_formed import has_no_history
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.errors import ClusterError, Forbidden, NotSent, Unreachable
 from replace_etcd.etcd.client import EtcdClient
+from replace_etcd.etcd.command_results import PASSWORD_REJECTED
 from replace_etcd.etcd.etcdctl import alarms_in
 from replace_etcd.kubernetes.edits.scale import is_stopped_by_recovery, size_of
 from replace_etcd.kubernetes.pods.member_pods import MISSING, MemberPods, pod_names
@@ -212,7 +213,7 @@ def _needs_examination(observed: Observation) -> bool:
 
 
 def _trusting_readiness(observed: Observation) -> Observation:
-    """The readiness of a pod is better evidence than a query that failed, unless a certificate has expired."""
+    """The readiness of a pod is better evidence than a query that failed, unless the error is itself a cause."""
     refused = {
         each.name: Unread(STATUS, each.answer.words)
         for each in observed.members
@@ -220,6 +221,7 @@ def _trusting_readiness(observed: Observation) -> Observation:
         and each.could_not_be_asked
         and is_ready(each.pod)
         and not says_expired(each.answer.words)
+        and PASSWORD_REJECTED not in each.answer.words
     }
     members = [replace(each, answer=None) if each.name in refused else each for each in observed.members]
     return replace(observed, members=members, unread=(*observed.unread, *refused.values()))
