@@ -16,7 +16,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 
-from lab.etcd_gateway import EtcdGateway, NotSent, Refused, Unreachable
+from lab.etcd_gateway import EtcdGateway, NotSent, Refused, Unreachable, encode
 from lab.models import TrafficReport
 from lab.nodes.tasks import cancelled
 
@@ -25,8 +25,13 @@ PERIOD = float(os.environ.get("LAB_WRITE_SECONDS", "0.03"))
 """Seconds between a writer's writes, and so the resolution of the gaps. The tests write less often."""
 TIMEOUT = 0.5
 TRY_AGAIN = PERIOD * 5 / 3
-FILL_CHUNK = 256 * 1024
+VALUE_BYTES = 1024
+BYTES_FOR_A_KEY = 4096 // 3
+"""Three such keys fit into a page of the database."""
+KEYS_AT_ONCE = 120
+SHARE_OF_SINGLE_PUTS = 16
 FILL_AT_ONCE = 4
+SINGLE_PUTS_AT_ONCE = 32
 
 
 @dataclass
@@ -152,11 +157,24 @@ class Workload:
         self._left_out.pop(member, None)
 
     async def fill(self, size: int) -> None:
-        """Grow the database to about this size, to resemble a long-running cluster."""
-        chunks: Iterator[int] = iter(range(size // FILL_CHUNK))
-        await asyncio.gather(*(self._fill(chunks, member) for member in (self._replicas * 2)[:FILL_AT_ONCE]))
+        """Grow the database to about this size with small keys, whose random values compress to about a half.
 
-    async def _fill(self, chunks: Iterator[int], member: str) -> None:
-        value = "x" * (FILL_CHUNK - 64)
-        for chunk in chunks:
-            await self._gateway.put(member, f"lab/fill/{chunk:08d}", value, timeout=30.0)
+        Most keys are written in transactions. The last come one by one, so that the log ends with small entries.
+        """
+        count = size // BYTES_FOR_A_KEY + 1
+        in_transactions = count - count // SHARE_OF_SINGLE_PUTS
+        for numbers, step in ((range(in_transactions), KEYS_AT_ONCE), (range(in_transactions, count), 1)):
+            batches = (numbers[first : first + step] for first in range(0, len(numbers), step))
+            members = itertools.islice(
+                itertools.cycle(self._replicas), FILL_AT_ONCE if step > 1 else SINGLE_PUTS_AT_ONCE
+            )
+            await asyncio.gather(*(self._fill(batches, member) for member in members))
+
+    async def _fill(self, batches: Iterator[range], member: str) -> None:
+        for batch in batches:
+            puts = [
+                {"key": encode(f"lab/fill/{number:08d}"), "value": encode(os.urandom(VALUE_BYTES // 2).hex())}
+                for number in batch
+            ]
+            body = {"success": [{"request_put": put} for put in puts]}
+            await self._gateway.call(member, "kv/txn", body, timeout=60.0)
