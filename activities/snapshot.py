@@ -1,8 +1,8 @@
-"""Takes a snapshot of a survivor, and stores it outside the cluster before the member is removed.
+"""Takes a snapshot of a survivor before the member is removed, and copies that snapshot out of the cluster.
 
-After the removal the cluster tolerates no further failure until the new member is a voter. If a survivor fails in that
-time, the user cluster is restored from this file. If REPLACE_ETCD_SNAPSHOT_DIR is set, a member is removed only after a
-snapshot with a valid checksum (docs/contract.md, Order, 6).
+After the removal the cluster tolerates no further failure until the new member is a voter. If both survivors lose their
+data in that time, the user cluster is restored from this file. So a member is removed only after a snapshot with a
+valid checksum is on another machine than theirs (docs/contract.md, The snapshot).
 """
 
 import asyncio
@@ -10,33 +10,41 @@ import json
 from collections.abc import Iterator
 from contextlib import AbstractAsyncContextManager, contextmanager
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
+from typing import NoReturn
 
 from temporalio import activity
 
 from activities import Activities
-from replace_etcd.cluster import POD
+from replace_etcd.cluster import POD, Object
 from replace_etcd.errors import (
+    ClusterError,
     CommandFailed,
+    Forbidden,
     NotStarted,
     OutcomeUnknown,
     PreconditionFailed,
     SnapshotDamaged,
     SnapshotRefused,
+    Unreachable,
 )
-from replace_etcd.kubernetes.pods.gated_pod import pod_with_utility_container
+from replace_etcd.etcd.key_counts import COUNT_KEYS, parse_count
+from replace_etcd.kubernetes.pods.gated_pod import containers_with_snapshot, pod_with_utility_container
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import counted
 from replace_etcd.models.result import Snapshot
-from replace_etcd.models.steps import SnapshotInput, SnapshotTaken
+from replace_etcd.models.steps import SnapshotInput, SnapshotTaken, SnapshotToCopy
 from replace_etcd.models.target import Survivor
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.record.fence import Attempt, fenced
-from replace_etcd.runtime.gather import gather
+from replace_etcd.runtime.gather import first_of, gather
 from replace_etcd.snapshot.file import TrailingChecksum, mebibytes
-from replace_etcd.snapshot.in_pod import SnapshotInPod
+from replace_etcd.snapshot.in_pod import SnapshotInPod, send
+from replace_etcd.snapshot.later_copy import why_pod_is_not_enough
 from replace_etcd.snapshot.on_worker import (
+    WAITING_SECONDS,
     SnapshotOnWorker,
     Transfer,
     Transfers,
@@ -44,7 +52,8 @@ from replace_etcd.snapshot.on_worker import (
     host,
     space_problem,
 )
-from replace_etcd.step import HOUR, report_progress, reporting, step
+from replace_etcd.snapshot.transfer import Meter
+from replace_etcd.step import HOUR, MONTH, report_progress, reporting, step
 from replace_etcd.toolbox import Toolbox
 
 ATTEMPTS = 5
@@ -53,24 +62,25 @@ NO_DIRECTORY = "REPLACE_ETCD_SNAPSHOT_DIR is not set, so there is nowhere to kee
 
 
 class SnapshotActivities(Activities):
-    """The step that takes the snapshot."""
+    """The steps that take and copy the snapshot."""
 
     def __init__(self, tools: Toolbox) -> None:
         super().__init__(tools)
         self._transfers = Transfers(tools.settings)
 
     @step(
-        "copy a snapshot of a survivor out of the cluster",
-        attempt=2 * HOUR,
+        "take a snapshot of a survivor",
+        attempt=MONTH,
         total=4 * HOUR,
         waits=True,
         interruptible=True,
+        moves_data=True,
     )
     async def take_snapshot(self, input: SnapshotInput) -> SnapshotTaken:
-        """Copy a survivor's snapshot through the utility Pod to this worker; skipped without a snapshot directory.
+        """Save a survivor's snapshot in the utility Pod, and copy it to this worker unless that can wait.
 
-        Idempotent: every attempt starts from the beginning, with its own file. The step changes nothing in the cluster,
-        so a retry does not wait for the commands or the lease of an earlier attempt.
+        Idempotent: every attempt takes a new snapshot, with its own file. The step changes nothing in the cluster, so a
+        retry does not wait for the commands or the lease of an earlier attempt.
         """
         directory = self._tools.settings.snapshot_dir
         if directory is None and input.required:
@@ -84,45 +94,118 @@ class SnapshotActivities(Activities):
             fenced(self._tools, input, changes=False) as attempt,
             self._turn(directory, attempt) as transfer,
         ):
-            await attempt.check_before_change()
-            attempt.settled()
-            source = SnapshotInPod(self._tools, input, attempt.token)
-            survivor = await self._reserve_space(input, source, transfer)
+            await _touch_record(attempt)
             try:
-                with _refused_after_last_attempt():
-                    snapshot = await self._take(input, attempt, source, survivor, transfer)
+                with _refused_after_last_attempt(), _directory_errors():
+                    taking = self._take(input, attempt, transfer)
+                    taken: SnapshotTaken = await first_of(taking, _touch_record_regularly(attempt))
             except OutcomeUnknown:
                 await attempt.end()
                 raise
-        return SnapshotTaken(
-            snapshot=snapshot,
-            note=f"{mebibytes(snapshot.size)} of {survivor.pod} at revision {snapshot.revision},"
-            f" {counted(snapshot.total_keys, 'key')}, at {snapshot.host}:{snapshot.path}",
-        )
+        return taken
+
+    @step(
+        "copy the snapshot from pod {pod} out of the cluster",
+        attempt=MONTH,
+        total=MONTH,
+        waits=True,
+        only_reads=True,
+        moves_data=True,
+    )
+    async def copy_snapshot(self, input: SnapshotToCopy) -> SnapshotTaken:
+        """Copy a snapshot for which etcd does not wait. The step needs no fence, because it only reads.
+
+        Idempotent: an attempt continues the part that an earlier attempt has received. The step waits for an API
+        server that does not answer, as the other steps do, and gives up on a Pod that sends nothing.
+        """
+        directory = self._tools.settings.snapshot_dir
+        if directory is None:
+            raise SnapshotRefused(NO_DIRECTORY)
+        with _directory_errors(), _refused_after_last_attempt():
+            async with self._transfers.turn(directory) as transfer:
+                folder = await asyncio.to_thread(folder_for, directory, input.user_cluster)
+                transfer.file = SnapshotOnWorker(folder / Path(input.snapshot.path).name, resumes=True)
+                with transfer.file, _discarded_unless_resumed(transfer.file):
+                    snapshot = await self._continue(input, transfer, transfer.file)
+        return SnapshotTaken(snapshot=snapshot, note=f"{mebibytes(snapshot.size)} at {_place_of(snapshot)}")
+
+    async def _continue(self, source: SnapshotToCopy, transfer: Transfer, file: SnapshotOnWorker) -> Snapshot:
+        await asyncio.to_thread(file.read_part)
+        if problem := self._transfers.reserve(transfer, source.snapshot.size):
+            raise SnapshotRefused(problem)
+        meter = Meter("receiving the snapshot", source.snapshot.size, file.checksum.size)
+        try:
+            await file.receive(partial(send, self._tools, source, meter=meter))
+        except OutcomeUnknown as error:
+            raise SnapshotRefused(error.failure.prefixed("the transfer makes no progress")) from error
+        return await _keep(file, source.snapshot, source.description)
 
     def _turn(self, directory: Path, attempt: Attempt) -> AbstractAsyncContextManager[Transfer]:
-        async def show_progress() -> None:
-            await attempt.check_before_change()
-            attempt.settled()
-
         report_progress("waiting until other snapshots have been copied")
-        return self._transfers.turn(directory, show_progress)
+        return self._transfers.turn(directory, partial(_touch_record, attempt))
 
-    async def _utility_pod_must_exist(self, input: SnapshotInput) -> None:
+    async def _take(self, input: SnapshotInput, attempt: Attempt, transfer: Transfer) -> SnapshotTaken:
+        source = SnapshotInPod(self._tools, input, attempt.token)
+        survivor = await self._reserve_space(input, source, transfer)
+        report_progress(f"snapshot of {survivor.pod}: being written to the utility Pod")
+        await source.save(await source.reachable_url(survivor), transfer.size)
+        path = await asyncio.to_thread(_path, input, survivor, transfer.directory)
+        description = _description(input, survivor)
+        examine = partial(self._examine, input, source, survivor, path)
+        why_now = ""
+        if input.may_copy_later and self._tools.has_default_snapshot_dir and not input.required:
+            pod, survivors = await gather(self._utility_pod(input), self._pods_of_survivors(input))
+            why_now = why_pod_is_not_enough(input.target, pod, survivors)
+            if not why_now:
+                with reporting(f"checking the snapshot of {survivor.pod}"):
+                    (snapshot, words), is_verified = await gather(examine(), source.verify())
+                if is_verified:
+                    to_copy = _to_copy(input, pod, source, snapshot, description)
+                    return SnapshotTaken(to_copy=to_copy, note=f"{words}, verified in pod {to_copy.pod}")
+                why_now = "the utility image has no sha256sum"
+        with SnapshotOnWorker(path) as transfer.file:
+            (snapshot, words), _ = await gather(examine(), transfer.file.receive(source.stream))
+            await _touch_record(attempt)
+            snapshot = await _keep(transfer.file, snapshot, description)
+        waited = f"; copied before the removal, because {why_now}" if why_now else ""
+        return SnapshotTaken(snapshot=snapshot, note=f"{words}, at {_place_of(snapshot)}{waited}")
+
+    async def _examine(
+        self, input: SnapshotInput, source: SnapshotInPod, survivor: Survivor, path: Path
+    ) -> tuple[Snapshot, str]:
+        """Return what the file has, also in words. `snapshot status` counts rows, so the survivor counts keys."""
+        size, status = await source.status()
+        count = [*COUNT_KEYS, f"--rev={status.revision}"]
+        answer = await self._survivors.run(input.target, survivor.pod, count)
+        if answer.exit_code:  # the revision is compacted by now, or the last changes were compacted deletions
+            answer = await self._survivors.run(input.target, survivor.pod, COUNT_KEYS)
+        keys = 0 if answer.exit_code else parse_count(answer.stdout)
+        snapshot = Snapshot(
+            host=host(), path=str(path), size=size, sha256="", revision=status.revision, total_keys=keys
+        )
+        content = "its keys could not be counted" if answer.exit_code else counted(keys, "key")
+        return snapshot, f"{mebibytes(size)} of {survivor.pod} at revision {status.revision}, {content}"
+
+    async def _utility_pod(self, input: SnapshotInput) -> Object:
         name = pod_with_utility_container(input.target, self._tools.settings)
         pod = await self._tools.cluster.get(POD, name, input.target.user_cluster)
         if pod is None or pod["metadata"]["uid"] != input.utility_uid:
             raise PreconditionFailed("somebody deleted the utility Pod, or replaced it by another one")
+        return pod
+
+    async def _pods_of_survivors(self, input: SnapshotInput) -> list[Object]:
+        target = input.target
+        reads = (self._tools.cluster.get(POD, each.pod, target.user_cluster) for each in target.survivors)
+        return [*filter(None, await gather(*reads))]
 
     async def _reserve_space(
         self, input: SnapshotInput, source: SnapshotInPod, transfer: Transfer
     ) -> Survivor:
         """Choose the survivor; `SnapshotRefused` unless the utility Pod and this worker have space for its database."""
-        survivor, db_size = await self._choose(input)
         try:
-            free = await source.clean_up()
+            (survivor, db_size), free = await gather(self._choose(input), source.clean_up())
         except NotStarted:
-            await self._utility_pod_must_exist(input)
+            await self._utility_pod(input)
             raise
         node = input.target.utility_node or input.target.node
         in_pod = space_problem(f"{SCRATCH} (ephemeral storage of {node})", free, db_size)
@@ -144,42 +227,65 @@ class SnapshotActivities(Activities):
             status = await self._survivors.status(target, survivor.pod)
         return survivor, status.db_size
 
-    async def _take(
-        self,
-        input: SnapshotInput,
-        attempt: Attempt,
-        source: SnapshotInPod,
-        survivor: Survivor,
-        transfer: Transfer,
-    ) -> Snapshot:
-        report_progress(f"snapshot of {survivor.pod}: being written to the utility Pod")
-        await source.save(await source.reachable_url(survivor))
-        with _directory_errors():
-            path = await asyncio.to_thread(self._path, input, survivor, transfer.directory)
-            with SnapshotOnWorker(path) as destination:
-                transfer.file = destination
-                total = mebibytes(transfer.size)
-                with reporting(lambda: f"received {mebibytes(destination.checksum.size)} of {total}"):
-                    (size, status), _ = await gather(source.status(), destination.receive(source.stream))
-                _must_be_complete(destination.checksum, size)
-                await attempt.check_before_change()
-                snapshot = Snapshot(
-                    host=host(),
-                    path=str(destination.path),
-                    size=destination.checksum.size,
-                    sha256=destination.checksum.sha256,
-                    revision=status.revision,
-                    total_keys=status.total_keys,
-                )
-                description = _description(input, survivor, destination.checksum, snapshot)
-                await asyncio.to_thread(destination.keep, description)
-                attempt.settled()
-        return snapshot
 
-    def _path(self, input: SnapshotInput, survivor: Survivor, directory: Path) -> Path:
-        run = input.fence.run_id[:RUN_CHARACTERS]
-        folder = folder_for(directory, input.target.user_cluster, run)
-        return folder / f"{datetime.now(UTC):%Y%m%dT%H%M%SZ}-{run}-{survivor.pod}.db"
+async def _touch_record(attempt: Attempt) -> None:
+    await attempt.check_before_change()
+    attempt.settled()
+
+
+async def _touch_record_regularly(attempt: Attempt) -> NoReturn:
+    while True:
+        await asyncio.sleep(WAITING_SECONDS)
+        await _touch_record(attempt)
+
+
+def _path(input: SnapshotInput, survivor: Survivor, directory: Path) -> Path:
+    run = input.fence.run_id[:RUN_CHARACTERS]
+    folder = folder_for(directory, input.target.user_cluster, run)
+    return folder / f"{datetime.now(UTC):%Y%m%dT%H%M%SZ}-{run}-{survivor.pod}.db"
+
+
+def _place_of(snapshot: Snapshot) -> str:
+    return f"{snapshot.host}:{snapshot.path}"
+
+
+def _to_copy(
+    input: SnapshotInput, pod: Object, source: SnapshotInPod, snapshot: Snapshot, description: dict[str, str]
+) -> SnapshotToCopy:
+    return SnapshotToCopy(
+        user_cluster=input.target.user_cluster,
+        pod=pod["metadata"]["name"],
+        pod_uid=input.utility_uid,
+        containers=containers_with_snapshot(pod),
+        path_in_pod=source.path,
+        snapshot=snapshot,
+        description=description,
+    )
+
+
+def _description(input: SnapshotInput, survivor: Survivor) -> dict[str, str]:
+    target = input.target
+    return {
+        "user_cluster": target.user_cluster,
+        "taken_of": survivor.pod,
+        "member_id": survivor.member_id,
+        "etcd_version": target.etcd_version,
+        "taken_at": datetime.now(UTC).isoformat(timespec="seconds"),
+        "before_the_replacement_of": target.replica,
+        "workflow_id": input.fence.workflow_id,
+        "run_id": input.fence.run_id,
+    }
+
+
+async def _keep(file: SnapshotOnWorker, expected: Snapshot, description: dict[str, str]) -> Snapshot:
+    """Keep a file that has arrived whole, with its description beside it."""
+    _must_be_complete(file.checksum, expected.size)
+    snapshot = expected.model_copy(
+        update={"host": host(), "path": str(file.path), "sha256": file.checksum.sha256}
+    )
+    facts = snapshot.model_dump() | {"sha256_appended_by_etcd": file.checksum.appended} | description
+    await asyncio.to_thread(file.keep, json.dumps(facts, indent=1) + "\n")
+    return snapshot
 
 
 def _must_be_complete(checksum: TrailingChecksum, size: int) -> None:
@@ -189,23 +295,16 @@ def _must_be_complete(checksum: TrailingChecksum, size: int) -> None:
         raise SnapshotDamaged(f"the snapshot of {size} bytes does not match the checksum that etcd appended")
 
 
-def _description(
-    input: SnapshotInput, survivor: Survivor, checksum: TrailingChecksum, snapshot: Snapshot
-) -> str:
-    """Describe the snapshot as JSON, for a person who finds the file years later."""
-    target, fence = input.target, input.fence
-    more = {
-        "sha256_appended_by_etcd": checksum.appended,
-        "user_cluster": target.user_cluster,
-        "taken_of": survivor.pod,
-        "member_id": survivor.member_id,
-        "etcd_version": target.etcd_version,
-        "taken_at": datetime.now(UTC).isoformat(timespec="seconds"),
-        "before_the_replacement_of": target.replica,
-        "workflow_id": fence.workflow_id,
-        "run_id": fence.run_id,
-    }
-    return json.dumps(snapshot.model_dump() | more, indent=1) + "\n"
+@contextmanager
+def _discarded_unless_resumed(file: SnapshotOnWorker) -> Iterator[None]:
+    """The part stays for the next attempt only if the API server does not answer, or if the worker stops."""
+    try:
+        yield
+    except BaseException as error:
+        is_passing = isinstance(error, Unreachable | ClusterError) and not isinstance(error, Forbidden)
+        if not (is_passing or activity.is_worker_shutdown()):
+            file.discard()
+        raise
 
 
 @contextmanager
@@ -213,6 +312,8 @@ def _directory_errors() -> Iterator[None]:
     """Turn errors of the worker's own disk into `SnapshotRefused`, since a retry would fail too."""
     try:
         yield
+    except TimeoutError:  # an OSError, but none of the disk
+        raise
     except OSError as error:
         raise SnapshotRefused(f"the snapshot cannot be written on {host()}", said=str(error)) from error
 

@@ -27,6 +27,7 @@ from replace_etcd.models.ending import excerpt_of
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.shortening import shortened
 from replace_etcd.models.steps import StepResult
+from replace_etcd.models.transfer import TransferProgress
 
 HEARTBEAT_SECONDS = 2.0
 HOUR = 3600.0
@@ -53,7 +54,7 @@ class Checkpoint:
     value: object
 
 
-Report = Failure | Checkpoint | str | Callable[[], str]
+Report = Failure | Checkpoint | str | Callable[[], str | TransferProgress]
 _progress: ContextVar[list[Report]] = ContextVar("progress")
 """What the running step has reported, and what it waits for. Each heartbeat has the last entry."""
 
@@ -84,6 +85,8 @@ class StepOptions:
     """The compensations that are due from the moment that the step is scheduled."""
     summary: Summary = ""
     """The step's line in the history and in `watch`: a format string for the fields of its input, or a function."""
+    moves_data: bool = False
+    """Whether the step transfers a database. No time limit then ends an attempt, and `total` only ends the retries."""
 
     def summary_of(self, input: BaseModel) -> str:
         """Return the summary for one input."""
@@ -102,6 +105,7 @@ def step(
     priority: int = IN_TURN,
     undo: tuple[str, ...] = (),
     only_reads: bool = False,
+    moves_data: bool = False,
 ) -> Callable[[Callable[P, Awaitable[R]]], Callable[P, Awaitable[R]]]:
     """Declare a method as an activity that heartbeats, and whose result carries its times and attempts.
 
@@ -117,7 +121,8 @@ def step(
                 async with _heartbeats(function.__name__):
                     result = await function(*args, **kwargs)
             except ReplacementError as error:
-                raise _for_temporal(error) from None
+                is_last = moves_data and total is not None and _seconds_since_first_attempt() > total
+                raise _for_temporal(error, is_last=is_last) from None
             except PROGRAMMING_ERRORS as error:
                 if only_reads:
                     raise _as_defect(error) from error
@@ -131,7 +136,17 @@ def step(
         takes = [kind for name, kind in typing.get_type_hints(function).items() if name != "return"]
         input = takes[0] if takes else BaseModel
         options = StepOptions(
-            input, attempt, total, limit, waits, interruptible, gives_back, priority, undo, summary
+            input,
+            attempt,
+            total,
+            limit,
+            waits,
+            interruptible,
+            gives_back,
+            priority,
+            undo,
+            summary,
+            moves_data,
         )
         setattr(run, "step_options", options)  # noqa: B010 - mypy knows no such attribute of a function
         return activity.defn(name=function.__name__)(run)
@@ -145,13 +160,20 @@ def options_of(declared: Callable[..., Any]) -> StepOptions:
     return options
 
 
+def _seconds_since_first_attempt() -> float:
+    from temporalio import activity  # noqa: PLC0415
+
+    info = activity.info()
+    return (info.current_attempt_scheduled_time - info.scheduled_time).total_seconds()
+
+
 def _as_defect(error: Exception) -> Defect:
     frame = traceback.extract_tb(error.__traceback__)[-1]
     place = f"{frame.name}, {Path(frame.filename).name}:{frame.lineno}"
     return Defect("this is a defect of replace-etcd, please report it", said=f"{error!r} in {place}")
 
 
-def _for_temporal(error: ReplacementError) -> ReplacementError:
+def _for_temporal(error: ReplacementError, *, is_last: bool = False) -> ReplacementError:
     """Return the error as Temporal should record it: with its released type name, and its failure as its detail.
 
     The type decides about a retry. A stack trace would only enlarge the history with each retry. An error that has no
@@ -171,12 +193,12 @@ def _for_temporal(error: ReplacementError) -> ReplacementError:
     def as_recorded(failure: Failure) -> TemporalFailure:
         # The default converter would sort keys, and so reorder the options of a command.
         details = pydantic_data_converter.payload_converter.to_payloads_wrapper([failure])
-        info = ApplicationFailureInfo(type=error.type_name, details=details)
+        info = ApplicationFailureInfo(type=error.type_name, details=details, non_retryable=is_last)
         message = str(error if failure is error.failure else failure)
         return TemporalFailure(message=message, application_failure_info=info)
 
     policy = activity.info().retry_policy
-    is_final = policy is not None and error.type_name in (policy.non_retryable_error_types or ())
+    is_final = is_last or (policy is not None and error.type_name in (policy.non_retryable_error_types or ()))
     room = ROOM_WHEN_FINAL if is_final else ROOM_WHILE_RETRIED
     recorded = as_recorded(shortened(error.failure, fits=lambda each: as_recorded(each).ByteSize() <= room))
     vars(error).update(vars(exceptions.FailureError(recorded.message, failure=recorded)))
@@ -211,14 +233,14 @@ async def _heartbeats(name: str) -> AsyncIterator[None]:
         _progress.reset(token)
 
 
-def _details_of(report: Failure | Checkpoint | str) -> list[object]:
+def _details_of(report: Failure | Checkpoint | TransferProgress | str) -> list[object]:
     """The details of a heartbeat. Every release reads the first as a string."""
     from temporalio import common, converter  # noqa: PLC0415
 
     if isinstance(report, Checkpoint):
         return [report.text, report.value]
     text = str(report)
-    if isinstance(report, str) or not report.has_commands:
+    if isinstance(report, str) or (isinstance(report, Failure) and not report.has_commands):
         return [text]
     payload = converter.PayloadConverter.default.to_payload(text)
     payload.metadata.update(heartbeat.as_metadata(report))

@@ -43,3 +43,5 @@ class Toolbox:
     nodes: NodeList = field(default_factory=NodeList)
     questions: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(QUESTIONS_AT_ONCE))
     """Limits concurrent polls, so that hundreds of waiting steps leave API server capacity for the other steps."""
+    has_default_snapshot_dir: bool = False
+    """Whether nobody has named the snapshot directory, as in local mode. A removal then need not wait for the copy."""

@@ -24,6 +24,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.node import NodeActivities as Node
     from replace_etcd.models import kinds
     from replace_etcd.models.failed_replicas import ApprovedPlan
+    from replace_etcd.models.failure import Failure
     from replace_etcd.models.request import ReplacementRequest
     from replace_etcd.models.result import Outcome, ReplacementResult
     from replace_etcd.models.steps import NodeGuardInput
@@ -80,6 +81,8 @@ class ReplaceEtcdReplica(RunWorkflow):
                 return await self._replace_members()
         except Halted as deletion:
             await let_go(run, str(deletion))
+        finally:
+            run.snapshot_copy.cancel()
 
     async def _replace_members(self) -> ReplacementResult:
         run = self._run
@@ -89,7 +92,7 @@ class ReplaceEtcdReplica(RunWorkflow):
                 await PROCEDURES[run.target.procedure.name].replace_member(run)
                 if not run.target.other_members:
                     several = f"replaced {' and '.join(replicas)}" if len(replicas) > 1 else ""
-                    return run.report.finish(Outcome.REPLACED, several)
+                    return run.report.finish(Outcome.REPLACED, Failure.of(several, run.snapshot_copy.warning))
             except (Stopped, StepFailed) as error:
                 await self._recover(error)
             await self._plan_again_or_hold()

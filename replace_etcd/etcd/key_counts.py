@@ -1,5 +1,6 @@
 """Describes a history for a person who has to choose between two, in the same words for every command. No I/O."""
 
+import json
 import re
 from collections import Counter
 from collections.abc import Iterable
@@ -8,6 +9,7 @@ from replace_etcd.etcd.histories import shown_key
 from replace_etcd.models.in_words import counted
 
 LIST_KEYS = ["get", "", "--prefix", "--keys-only", "--consistency=s"]
+COUNT_KEYS = [*LIST_KEYS, "--limit=1", "-w", "json"]
 MOST_PREFIXES = 10_000
 _PREFIX = re.compile(rb"^/?(?:(?:[^/]{1,38}/){1,2}|[^/]{0,38})")
 """One or two directories, such as `/registry/pods/`; or the beginning of a key that lies in none."""
@@ -36,6 +38,11 @@ class KeyCounts:
         largest = [f"{shown_key(name)} {size}" for name, size in self._prefixes.most_common(3) if name]
         keys = counted(self._prefixes.total(), "key")
         return f"{keys} ({', '.join(largest)})" if largest else keys
+
+
+def parse_count(output: str) -> int:
+    """Read the output of `COUNT_KEYS`, which omits a count of 0."""
+    return int(json.loads(output).get("count", 0))
 
 
 def describe_data(name: str, cluster_id: str, *facts: str) -> str:

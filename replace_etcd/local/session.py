@@ -7,6 +7,7 @@ import secrets
 import shutil
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import replace
 from importlib import import_module
 from logging.handlers import RotatingFileHandler
 from pathlib import Path
@@ -88,6 +89,7 @@ class Session:
         except ReplacementError as error:
             raise LocalError(f"the API server cannot be used: {error}") from error
         tools = await worker.toolbox_of(self.client, self._cluster, settings, self.owner)
+        tools = replace(tools, has_default_snapshot_dir=settings.snapshot_dir == self.state.snapshots)
         await self._worker.enter_async_context(
             worker.working(self.client, tools, [_Gate(self.steps_may_run)])
         )

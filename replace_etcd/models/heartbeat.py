@@ -1,4 +1,4 @@
-"""The value behind a heartbeat that has a remedy with a command. No I/O.
+"""The value behind a heartbeat that has a remedy with a command, or the progress of a transfer. No I/O.
 
 Released clients and workflows read a heartbeat only if it has exactly one detail, a string. So the value travels in the
 metadata of that detail's payload, which they ignore, and which is encrypted with the payload.
@@ -10,13 +10,15 @@ from contextlib import suppress
 from pydantic import ValidationError
 
 from replace_etcd.models.failure import Failure
+from replace_etcd.models.transfer import TransferProgress
 
 KEY = "typed_failure"
+OF_TRANSFER = "transfer"
 
 
-def as_metadata(report: Failure) -> dict[str, bytes]:
+def as_metadata(report: Failure | TransferProgress) -> dict[str, bytes]:
     """Return the metadata that carries the report."""
-    return {KEY: report.model_dump_json().encode()}
+    return {KEY if isinstance(report, Failure) else OF_TRANSFER: report.model_dump_json().encode()}
 
 
 def report_in(metadata: Mapping[str, bytes]) -> Failure | None:
@@ -25,3 +27,8 @@ def report_in(metadata: Mapping[str, bytes]) -> Failure | None:
         with suppress(ValidationError):  # a newer release may have further kinds of command
             return Failure.model_validate_json(metadata[KEY])
     return None
+
+
+def transfer_in(metadata: Mapping[str, bytes]) -> TransferProgress | None:
+    """Return the transfer that a heartbeat reports, if any."""
+    return TransferProgress.model_validate_json(metadata[OF_TRANSFER]) if OF_TRANSFER in metadata else None

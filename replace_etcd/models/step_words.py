@@ -24,6 +24,7 @@ STEP_WORDS = {
     "move_leadership": "moving the leadership away",
     "create_utility_pod": "starting a utility Pod",
     "take_snapshot": "saving a snapshot of etcd",
+    "copy_snapshot": "copying the snapshot out of the cluster",
     "remove_member": "removing the failed member",
     "remove_other_members": "removing the other failed members",
     "disarm_alarm_of_removed_member": "disarming the alarm of the removed member",

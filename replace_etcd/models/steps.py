@@ -128,6 +128,23 @@ class SnapshotInput(StepInput):
 
     utility_uid: str
     required: bool = False
+    may_copy_later: IfSet[bool] = False
+    """Whether the workflow can run `copy_snapshot`, which those of releases up to 0.4.0 cannot."""
+
+
+class SnapshotToCopy(Message):
+    """A verified snapshot in a Pod of ours, with all that its copy on the worker needs."""
+
+    user_cluster: str
+    pod: str
+    pod_uid: str
+    containers: list[str]
+    """Those that can send the file. Only one of them may be running."""
+    path_in_pod: str
+    snapshot: Snapshot
+    """As the result will have it, but without the SHA-256 of the whole file."""
+    description: dict[str, str] = {}
+    """For a person who finds the file years later."""
 
 
 class DrainInput(StepInput):
@@ -254,9 +271,10 @@ class RemovalSettled(StepResult):
 
 
 class SnapshotTaken(StepResult):
-    """The snapshot; None if the step was skipped, and the note says why."""
+    """The snapshot on the worker, or else the snapshot that is still `to_copy`. With neither, the note says why."""
 
     snapshot: Snapshot | None = None
+    to_copy: IfSet[SnapshotToCopy | None] = None
 
 
 class NodeTaken(StepResult):

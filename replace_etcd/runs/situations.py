@@ -6,7 +6,7 @@ from datetime import datetime
 from replace_etcd.compat.stored_failures import remedy_in
 from replace_etcd.models import kinds
 from replace_etcd.models.advice_text import printable
-from replace_etcd.models.commands import ours
+from replace_etcd.models.commands import Command, Kubectl, ShellLine, ours
 from replace_etcd.models.ending import Quotation, Refusal, Restoration, Statement
 from replace_etcd.models.etcd_diagnosis import Cure
 from replace_etcd.models.failure import Failure
@@ -14,6 +14,7 @@ from replace_etcd.models.plan import Check, Plan
 from replace_etcd.models.recovery import Action, RecoveryTarget
 from replace_etcd.models.result import EtcdNow
 from replace_etcd.models.situation import Situation
+from replace_etcd.models.steps import SnapshotToCopy
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.models.way_out import WayOut
 
@@ -96,6 +97,21 @@ def way_to_let_go(namespace: str) -> WayOut:
     return WayOut.of(
         "release the held pod, so that the deletion can end", ours("take-over", namespace, reason="deleted")
     )
+
+
+def snapshot_in_pod(source: SnapshotToCopy) -> str:
+    """Say where a snapshot is whose copy has not arrived."""
+    return f"the snapshot from before the removal is only in pod {source.pod} so far, at {source.path_in_pod}"
+
+
+def way_to_fetch_snapshot(namespace: str, pod: str, containers: Sequence[str], path: str) -> WayOut:
+    """Return the remedy for a snapshot that may have no copy. Only one of the containers may be running."""
+    parts = list[Command | str]()
+    for container in containers:
+        words = ["exec", pod, "-c", container, "--", "sh", "-c", f"cat {path}"]
+        parts += [" || ", Kubectl(namespace=namespace, words=words), f" >{pod}.db"]
+    sentence = "if no volume has newer data, fetch that snapshot, and restore it with --from-snapshot"
+    return WayOut.of(sentence, ShellLine(parts=parts[1:]))
 
 
 def with_diagnose(situation: Situation, namespace: str) -> Situation:

@@ -5,10 +5,13 @@ exec connection, so each command has its own timeout, and each attempt first kil
 removes their files (docs/contract.md, Fencing, 7).
 """
 
-from replace_etcd.cluster import CommandResult, Sink
-from replace_etcd.errors import CommandFailed, PreconditionFailed, SnapshotDamaged
+from functools import partial
+
+from replace_etcd.cluster import POD, CommandResult, Sink
+from replace_etcd.errors import CommandFailed, NotStarted, OutcomeUnknown, PreconditionFailed, SnapshotDamaged
 from replace_etcd.etcd.client import EXEC_MARGIN_SECONDS, output_of
 from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, etcdctl, parse_status
+from replace_etcd.etcd.survivors import container_runs
 from replace_etcd.kubernetes.pods.gated_pod import pod_with_utility_container
 from replace_etcd.kubernetes.pods.utility_pod import (
     CONTAINER,
@@ -16,16 +19,16 @@ from replace_etcd.kubernetes.pods.utility_pod import (
     access_in_utility_pod,
 )
 from replace_etcd.models.failure import as_line
-from replace_etcd.models.steps import SnapshotInput
+from replace_etcd.models.steps import SnapshotInput, SnapshotToCopy
 from replace_etcd.models.target import Survivor
-from replace_etcd.snapshot.file import SnapshotStatus, free_bytes, parse_snapshot_status
+from replace_etcd.snapshot.file import DIGEST, SnapshotStatus, free_bytes, parse_snapshot_status
+from replace_etcd.snapshot.transfer import UNLIMITED_SECONDS, Meter, download, while_it_grows
 from replace_etcd.toolbox import Toolbox
 
 PREPARE_SECONDS = 30
 PROBE_SECONDS = 3
-SAVE_SECONDS = 600
-STATUS_SECONDS = 180
-STREAM_SECONDS = 900
+READ_SECONDS = 900
+"""For a command that reads the whole file from the node's disk."""
 SILENCE_SECONDS = 30.0
 NOT_THE_POD = 21
 # $1 directory of the files, $2 uid of the Pod. A .pid file has the pid of an attempt's command. Pids are reused, so the
@@ -36,7 +39,7 @@ set -u
 for mark in "$1"/*.pid; do
   [ -e "$mark" ] || continue
   attempt=${mark##*/} pid=$(cat "$mark")
-  case $(tr '\0' ' ' 2>/dev/null <"/proc/$pid/cmdline") in *"${attempt%.pid}"*) ;; *) continue ;; esac
+  case $(tr '\0' ' ' 2>/dev/null <"/proc/$pid/cmdline") in *"${attempt%%.*}"*) ;; *) continue ;; esac
   kill "$pid"
   for _ in 1 2 3 4 5; do kill -0 "$pid" 2>/dev/null || break; sleep 1; done
 done
@@ -58,6 +61,14 @@ stat -c %s "$1"
 if command -v etcdutl >/dev/null 2>&1; then exec etcdutl snapshot status "$1" -w json; fi
 exec etcdctl snapshot status "$1" -w json
 """
+# Prints the SHA-256 of the database, which has whole pages, and the one that etcd has appended.
+CHECKSUMS = rf"""
+for tool in dd od sha256sum tail tr; do command -v $tool >/dev/null || exit 0; done
+set -e
+dd if="$1" bs=4096 count=$(($(stat -c %s "$1") / 4096)) 2>/dev/null | sha256sum
+tail -c {DIGEST} "$1" | od -An -v -tx1 | tr -d ' \n'
+"""
+SIZE = 'stat -c %s "$1" 2>/dev/null || echo 0'
 
 
 class SnapshotInPod:
@@ -103,43 +114,80 @@ class SnapshotInPod:
             f"etcdctl endpoint status at each client URL of {survivor.pod}", 1, as_line(*failures)
         )
 
-    async def save(self, endpoint: str) -> None:
-        """Run `etcdctl snapshot save` against a survivor's client URL."""
+    async def save(self, endpoint: str, size: int = 0) -> None:
+        """Run `etcdctl snapshot save` against a survivor's client URL; `size` is that of its database."""
         access = access_in_utility_pod(self._input.target, self._tools.settings)
-        command = etcdctl(["snapshot", "save", self.path], access, endpoint=endpoint, seconds=SAVE_SECONDS)
-        answer = await self._execute(self._limited(command, SAVE_SECONDS), SAVE_SECONDS)
-        output_of(f"etcdctl snapshot save from {endpoint}", answer)
+        command = etcdctl(
+            ["snapshot", "save", self.path], access, endpoint=endpoint, seconds=UNLIMITED_SECONDS
+        )
+        what = f"etcdctl snapshot save from {endpoint}"
+
+        async def save() -> None:
+            output_of(what, await self._execute(self._limited(command, UNLIMITED_SECONDS), UNLIMITED_SECONDS))
+
+        await while_it_grows(save(), partial(self._size_of, f"{self.path}.part"), Meter(what, size))
+
+    async def size(self) -> int:
+        """Return the size of the file."""
+        return await self._size_of(self.path)
 
     async def status(self) -> tuple[int, SnapshotStatus]:
         """Return the size of the file, and its `snapshot status`."""
-        command = ["/bin/sh", "-c", STATUS, "sh", self.path]
-        limited = self._limited(command, STATUS_SECONDS, f"{self.path}.pid")  # it runs beside `stream`
-        answer = await self._execute(limited, STATUS_SECONDS)
-        size, _, status = output_of("snapshot status", answer).partition("\n")
+        size, _, status = (await self._read("snapshot status", STATUS)).partition("\n")
         return int(size), parse_snapshot_status(status)
+
+    async def verify(self) -> bool:
+        """Raise `SnapshotDamaged` unless the file matches its checksum. Return False if the image cannot tell."""
+        words = (await self._read("sha256sum", CHECKSUMS)).split()
+        if words and words[0] != words[-1]:
+            raise SnapshotDamaged(f"{self.path} does not match the checksum that etcd appended")
+        return bool(words)
 
     async def stream(self, sink: Sink) -> None:
         """Pass the file to the sink."""
-        answer = await self._tools.cluster.stream(
-            *self._container(),
-            self._limited(["cat", self.path], STREAM_SECONDS),
-            sink,
-            seconds=STREAM_SECONDS + EXEC_MARGIN_SECONDS,
-            silence=SILENCE_SECONDS,
+        meter = Meter("receiving the snapshot", await self.size())
+        stream = partial(
+            self._tools.cluster.stream, *self._container(), seconds=UNLIMITED_SECONDS, silence=SILENCE_SECONDS
         )
-        if answer.exit_code != 0:
-            raise SnapshotDamaged(
-                f"reading {self.path} in the utility Pod ended with exit code {answer.exit_code}",
-                said=answer.stderr.strip(),
-            )
+        await download(stream, self.path, sink, meter)
 
-    def _limited(self, command: list[str], seconds: int, pid_file: str = "") -> list[str]:
-        return ["/bin/sh", "-c", LIMITED, "sh", pid_file or self._pid_file, str(seconds), *command]
+    async def _size_of(self, path: str) -> int:
+        return int(
+            output_of("stat", await self._execute(["/bin/sh", "-c", SIZE, "sh", path], PREPARE_SECONDS))
+        )
+
+    async def _read(self, what: str, script: str) -> str:
+        """Run a script on the file. Each has its own .pid file, because such scripts run at the same time."""
+        pid_file = f"{self.path}.{what.rsplit(maxsplit=1)[-1]}.pid"
+        limited = self._limited(["/bin/sh", "-c", script, "sh", self.path], READ_SECONDS, pid_file)
+        return output_of(what, await self._execute(limited, READ_SECONDS))
+
+    def _limited(self, command: list[str], seconds: float, pid_file: str = "") -> list[str]:
+        return ["/bin/sh", "-c", LIMITED, "sh", pid_file or self._pid_file, f"{seconds:.0f}", *command]
 
     def _container(self) -> tuple[str, str, str]:
         target = self._input.target
         return target.user_cluster, pod_with_utility_container(target, self._tools.settings), CONTAINER
 
-    async def _execute(self, command: list[str], seconds: int) -> CommandResult:
+    async def _execute(self, command: list[str], seconds: float) -> CommandResult:
         limit = seconds + EXEC_MARGIN_SECONDS
         return await self._tools.cluster.execute(*self._container(), command, seconds=limit)
+
+
+async def send(tools: Toolbox, source: SnapshotToCopy, sink: Sink, meter: Meter) -> None:
+    """Pass the rest of a verified snapshot to the sink, while the Pod's containers end and start."""
+
+    async def stream(command: list[str], sink: Sink) -> CommandResult:
+        pod = await tools.cluster.get(POD, source.pod, source.user_cluster)
+        if pod is None or pod["metadata"]["uid"] != source.pod_uid:
+            raise PreconditionFailed(f"pod {source.pod} was deleted, and the snapshot with that Pod")
+        container = next((each for each in source.containers if container_runs(pod, each)), CONTAINER)
+        place = (source.user_cluster, source.pod, container)
+        try:
+            return await tools.cluster.stream(
+                *place, command, sink, seconds=UNLIMITED_SECONDS, silence=SILENCE_SECONDS
+            )
+        except NotStarted as error:
+            raise OutcomeUnknown(error.failure) from error
+
+    await download(stream, source.path_in_pod, sink, meter)

@@ -5,6 +5,7 @@ complete. It contains the Secrets of a user cluster, so only the worker's user m
 """
 
 import asyncio
+import fcntl
 import os
 import shutil
 from collections.abc import AsyncIterator, Awaitable, Callable
@@ -13,6 +14,7 @@ from pathlib import Path
 from typing import BinaryIO, Self
 
 from replace_etcd.cluster import Sink
+from replace_etcd.errors import NotYet
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.settings import Settings
@@ -28,17 +30,29 @@ WAITING_SECONDS = 600.0
 class SnapshotOnWorker:
     """A snapshot file being received, deleted after the `with` block unless kept. All but `receive` block."""
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, *, resumes: bool = False) -> None:
+        """If the file `resumes`, it takes over the part that an earlier attempt has left, and leaves its own part."""
         self.path = path
         self.checksum = TrailingChecksum()
         self._part = path.with_name(path.name + PART)
+        self._resumes = resumes
 
     def __enter__(self) -> Self:
-        self._file = _create(self._part)
+        self._file = _open_alone(self._part) if self._resumes else _create(self._part)
         return self
 
     def __exit__(self, *_: object) -> None:
         self._file.close()
+        if not self._resumes:
+            self.discard()
+
+    def read_part(self) -> None:
+        """Add what an earlier attempt has received to the checksum."""
+        while block := self._file.read(BLOCK_BYTES):
+            self.checksum.feed(block)
+
+    def discard(self) -> None:
+        """Delete the incomplete file."""
         self._part.unlink(missing_ok=True)
 
     async def receive(self, send: Callable[[Sink], Awaitable[None]]) -> None:
@@ -64,6 +78,7 @@ class SnapshotOnWorker:
         _flush(self._file)
         self._file.close()
         self._part.rename(self.path)
+        self.path.with_suffix(".json").unlink(missing_ok=True)  # of an attempt whose result was lost
         with _create(self.path.with_suffix(".json")) as file:
             file.write(description.encode())
             _flush(file)
@@ -102,7 +117,7 @@ class Transfers:
 
     @asynccontextmanager
     async def turn(
-        self, directory: Path, while_waiting: Callable[[], Awaitable[None]]
+        self, directory: Path, while_waiting: Callable[[], Awaitable[None]] | None = None
     ) -> AsyncIterator[Transfer]:
         """Wait for a free transfer slot, and hold it. `while_waiting` is called every `WAITING_SECONDS`."""
         while True:
@@ -110,7 +125,8 @@ class Transfers:
                 await asyncio.wait_for(self._turns.acquire(), WAITING_SECONDS)
                 break
             except TimeoutError:
-                await while_waiting()
+                if while_waiting:
+                    await while_waiting()
         transfer = Transfer(directory)
         self._current.append(transfer)
         try:
@@ -123,7 +139,7 @@ class Transfers:
         """Reserve disk space for a snapshot. Return the reason if that is impossible."""
         others = sum(each.missing for each in self._current if each is not transfer)
         transfer.size = db_size
-        return directory_problem(self._settings, db_size, others)
+        return directory_problem(self._settings, transfer.missing, others)
 
 
 def directory_problem(settings: Settings, db_size: int, others: int = 0) -> Failure | None:
@@ -158,11 +174,11 @@ def space_problem(place: str, free: int, db_size: int) -> Failure | None:
     )
 
 
-def folder_for(directory: Path, user_cluster: str, run: str) -> Path:
-    """Create and return the user cluster's folder, and delete the incomplete files of this run's earlier attempts."""
+def folder_for(directory: Path, user_cluster: str, run: str = "") -> Path:
+    """Create and return the user cluster's folder, and delete the incomplete files of a `run`'s earlier attempts."""
     folder = directory / user_cluster
     folder.mkdir(mode=PRIVATE_FOLDER, exist_ok=True)
-    for incomplete in folder.glob(f"*-{run}-*{PART}"):
+    for incomplete in folder.glob(f"*-{run}-*{PART}") if run else ():
         incomplete.unlink(missing_ok=True)
     return folder
 
@@ -174,6 +190,16 @@ def host() -> str:
 
 def _create(path: Path) -> BinaryIO:
     return os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, PRIVATE_FILE), "wb")
+
+
+def _open_alone(path: Path) -> BinaryIO:
+    file = os.fdopen(os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, PRIVATE_FILE), "r+b")
+    try:
+        fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        file.close()
+        raise NotYet(f"an earlier attempt still writes to {path}") from None
+    return file
 
 
 def _flush(file: BinaryIO) -> None:

@@ -57,6 +57,7 @@ from replace_etcd.models.result import Outcome, Progress, ReplacementResult, one
 from replace_etcd.models.shown import is_known
 from replace_etcd.models.situation import Situation
 from replace_etcd.models.step_words import doing
+from replace_etcd.models.transfer import TransferProgress
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.runtime.waiting import waiting_for
 from replace_etcd.temporal import any_id
@@ -100,6 +101,8 @@ class AttemptStatus:
     """What `failure` was rendered from."""
     typed_report: Failure | None = None
     """What `words` was rendered from, if they have a command."""
+    typed_transfer: TransferProgress | None = None
+    """What `words` was rendered from, if they describe a transfer."""
 
     @property
     def words_before_commands(self) -> str:
@@ -378,10 +381,10 @@ async def _attempt_of(described: WorkflowExecutionDescription, pending: PendingA
     has_begun = pending.HasField("last_started_time")
     has_heartbeat = pending.HasField("last_heartbeat_time")
     heard_at = pending.last_heartbeat_time if has_heartbeat else pending.last_started_time
-    text, report = await _heartbeat(described, pending.heartbeat_details) if has_begun else (NOT_BEGUN, None)
+    text, metadata = await _heartbeat(described, pending.heartbeat_details) if has_begun else (NOT_BEGUN, {})
     if pending.HasField("next_attempt_schedule_time"):  # only during the pause before it
         text = NEXT_ATTEMPT
-        report = None
+        metadata = {}
     failure = await _last_failure(described, pending.last_failure)
     return AttemptStatus(
         max(1, pending.attempt),
@@ -389,23 +392,24 @@ async def _attempt_of(described: WorkflowExecutionDescription, pending: PendingA
         "" if text == pending.activity_type.name else text,  # by default a heartbeat has the name of the step
         heard_at.ToDatetime(UTC) if has_heartbeat or has_begun else None,
         failure,
-        report,
+        heartbeat.report_in(metadata),
+        heartbeat.transfer_in(metadata),
     )
 
 
 async def _heartbeat(
     described: WorkflowExecutionDescription, details: Payloads
-) -> tuple[str, Failure | None]:
-    """The text of a heartbeat, and what it was rendered from. The text is empty if the details are not text."""
+) -> tuple[str, dict[str, bytes]]:
+    """The text of a heartbeat, and the metadata with its value. The text is empty if the details are not text."""
     if len(details.payloads) != 1:
-        return "", None
+        return "", {}
     converter = described.data_converter
     try:
         (detail,) = await converter.decode(details.payloads, [RawValue])
         text = converter.payload_converter.from_payload(detail.payload)
     except (ValueError, RuntimeError):
-        return "", None
-    return (text, heartbeat.report_in(detail.payload.metadata)) if isinstance(text, str) else ("", None)
+        return "", {}
+    return (text, dict(detail.payload.metadata)) if isinstance(text, str) else ("", {})
 
 
 async def _last_failure(described: WorkflowExecutionDescription, failure: TemporalFailure) -> Failure | None:

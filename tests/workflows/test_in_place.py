@@ -4,10 +4,12 @@ import pytest
 
 from replace_etcd.models.failed_replicas import FailedReplicasRequest
 from replace_etcd.models.request import Approval, ReplacementRequest
-from replace_etcd.models.result import EtcdNow, Outcome
-from replace_etcd.models.steps import PreflightResult, StepResult
+from replace_etcd.models.result import EtcdNow, Outcome, Snapshot
+from replace_etcd.models.steps import PreflightResult, SnapshotTaken, SnapshotToCopy, StepResult
 from tests.support.holds import asked, waiting
 from tests.support.script import PLAN, TARGET
+from tests.support.waiting import until
+from tests.support.way_out import check_of
 from tests.support.whole_node import has_failed, replacing
 
 STEPS = [
@@ -90,3 +92,71 @@ async def test_model_sent_by_the_sdk_plans_one_member_and_a_whole_node_alike(scr
         await run.execute_update("approve", Approval(approver="ann"))
         await run.result()
     assert (of_parent["procedure"], script.inputs["preflight"]["procedure"]) == (procedure, procedure)
+
+
+SNAPSHOT = Snapshot(host="laptop", path="/snapshots/a.db", size=1, sha256="0", revision=5)
+
+
+@pytest.fixture
+def copying(in_place):
+    """The snapshot is only in the learner Pod when the member is removed."""
+    place = {"pod": "learner", "pod_uid": "uid", "containers": ["utility"], "path_in_pod": "/snapshot/a.db"}
+    to_copy = SnapshotToCopy(user_cluster="a", snapshot=SNAPSHOT, **place)
+    in_place.script.answers["take_snapshot"] = SnapshotTaken(to_copy=to_copy)
+    in_place.script.answers["copy_snapshot"] = SnapshotTaken(snapshot=SNAPSHOT)
+    return in_place
+
+
+async def until_only_the_copy_runs(copying):
+    copying.script.block("copy_snapshot")
+    handle = await copying.start()
+
+    async def is_waited_for():
+        return (await handle.query("progress"))["current"] == "copy_snapshot"
+
+    await until(is_waited_for)
+    return handle
+
+
+async def test_only_the_hand_over_waits_for_the_copy(copying):
+    handle = await until_only_the_copy_runs(copying)
+    assert ("run_learner" in copying.script.calls, "hand_over_member" in copying.script.calls) == (
+        True,
+        False,
+    )
+    copying.script.release("copy_snapshot")
+    result = await handle.result()
+    assert (result.outcome, result.snapshot, result.reason) == (Outcome.REPLACED, SNAPSHOT, "")
+
+
+async def test_a_failed_copy_is_a_warning(copying):
+    copying.script.fail("copy_snapshot")
+    result = await copying.run()
+    assert (result.outcome, result.snapshot) == (Outcome.REPLACED, None)
+    assert "the snapshot from before the removal was not copied" in result.reason
+    assert "copy_snapshot went wrong" in check_of(result.plan, "snapshot").evidence
+
+
+async def test_a_request_to_stop_ends_the_copy_and_the_replacement_finishes(copying):
+    handle = await until_only_the_copy_runs(copying)
+    await handle.execute_update("abort", {"by": "ann", "reason": "the VPN is slow"})
+    result = await handle.result()
+    assert (result.outcome, result.snapshot) == (Outcome.REPLACED, None)
+    assert "the run was asked to stop" in result.reason
+
+
+async def test_a_run_that_ends_before_the_copy_says_where_the_snapshot_is(copying):
+    copying.script.block("copy_snapshot")
+    copying.script.fail("run_learner")
+    handle = await copying.start()
+    assert "is only in pod learner so far" in (await asked(handle)).situation.stays[-1]
+    await handle.execute_update("resolve", {"choice": "abandon", "by": "ann"})
+    _, result = await copying.failure(handle)
+    commands = [command for remedy in result.situation.remedy for command in remedy.commands]
+    assert "kubectl -n a exec learner -c utility -- sh -c 'cat /snapshot/a.db' >learner.db" in commands
+
+
+async def test_a_rollback_begins_no_copy(copying):
+    copying.script.fail("remove_member", "RemovalDidNotStart")
+    assert (await copying.failure(await copying.start()))[1].outcome is Outcome.ROLLED_BACK
+    assert "copy_snapshot" not in copying.script.calls

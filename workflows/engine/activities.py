@@ -38,6 +38,8 @@ class Timeouts:
 def timeouts_of(activity: Activity[InputT, ResultT], limits: Limits | None = None) -> Timeouts:
     """Return the declared timeouts of a step, extended by the request's limit if the step waits for the cluster."""
     options = options_of(activity)
+    if options.moves_data:
+        return Timeouts(timedelta(seconds=options.attempt))
     more: timedelta = getattr(limits or Limits(), options.limit) if options.limit else timedelta()
     total = None if options.total is None else timedelta(seconds=options.total) + more
     return Timeouts(timedelta(seconds=options.attempt) + more, total)

@@ -79,6 +79,7 @@ class StepRunner:
         """The generations of the steps that have not returned a result."""
         self._running: workflow.ActivityHandle[Any] | None = None
         self._running_is_interruptible = False
+        self._joined: workflow.ActivityHandle[Any] | None = None
         self._limits = Limits()
         self._previous_run_ids: list[str] = []
 
@@ -122,7 +123,8 @@ class StepRunner:
     def request_stop(self) -> None:
         """Stop after the running step, or interrupt that step if it waits; only while a rollback is possible."""
         self.stops += 1
-        if self._running is not None and self._running_is_interruptible and self.can_roll_back:
+        may_interrupt = self._running_is_interruptible and self.can_roll_back
+        if self._running is not None and (may_interrupt or self._running is self._joined):
             self._running.cancel()
 
     def halt(self, why: str) -> None:
@@ -145,6 +147,22 @@ class StepRunner:
         """
         self.to_undo.update(options_of(activity).undo)
         return await self._run_forward(activity, self._input(activity, fields), summary)
+
+    def start_beside(
+        self, activity: Activity[InputT, ResultT], question: InputT
+    ) -> workflow.ActivityHandle[ResultT]:
+        """Start a step that only reads, and that runs beside the following steps until it is joined."""
+        summary = options_of(activity).summary_of(question)
+        return self._start(activity, question, summary, timeouts_of(activity), FINAL, is_urgent=False)
+
+    async def join(
+        self, activity: Activity[InputT, ResultT], question: InputT, started: workflow.ActivityHandle[ResultT]
+    ) -> ResultT:
+        """Wait for a step that runs beside the others, and list it. A request to stop interrupts it at any point."""
+        if self.stop_requested:
+            started.cancel()
+        self._joined = started
+        return await self._run(activity, question, "", timeouts_of(activity), FINAL, started=started)
 
     async def run_compensation(
         self,
@@ -206,6 +224,7 @@ class StepRunner:
         final: Sequence[str],
         *,
         words: str = "",
+        started: workflow.ActivityHandle[ResultT] | None = None,
     ) -> ResultT:
         if self.halted:
             raise self.halted
@@ -219,7 +238,7 @@ class StepRunner:
         self.current_since = max([workflow.now(), *ended])
         self._publish(step_ended=False)
         self._running_is_interruptible = options.interruptible
-        self._running = self._start(
+        self._running = started or self._start(
             activity, input, summary, timeouts, final, is_urgent=not self.can_roll_back
         )
         try:

@@ -62,6 +62,7 @@ async def replace_member(run: Run) -> None:
     run.enter(Phase.REJOINING)
     if run.target.joining.workflow_adds_member:
         await run.step(InPlace.run_learner)                       # never Ready, so no budget counts a learner
+        await run.snapshot_copy.finish()                          # etcd has its spare member again
         await run.step(InPlace.hand_over_member)
     await run.step(Members.wait_for_voter)
 

@@ -58,12 +58,16 @@ async def _evict_failed_pod(run: Run) -> None:
 async def remove_member(run: Run) -> None:
     """Take a snapshot of a survivor, and remove the failed member: the point of no return."""
     run.enter(Phase.SNAPSHOTTING)
-    await run.step(Snapshots.take_snapshot)
+    taken = await run.step(Snapshots.take_snapshot)
     if run.target.moves_on_request:
         await run.step(NewVolume.move_leadership)
     run.audit.deliver()
     summary = "removing the member that moves" if run.target.moves_on_request else ""
-    removed = await run.steps.run_point_of_no_return(Members.remove_member, summary)
+    try:
+        removed = await run.steps.run_point_of_no_return(Members.remove_member, summary)
+    finally:
+        if not run.steps.can_roll_back:
+            run.snapshot_copy.begin(taken.to_copy)
     if removed.alarm_stands:  # etcd keeps the alarm of a removed member, and refuses every write
         await run.step(Members.disarm_alarm_of_removed_member)
 

@@ -14,6 +14,7 @@ from workflows.engine import versions
 from workflows.engine.errors import GIVES_UP, StepFailed, Stopped
 from workflows.engine.holds import Holds
 from workflows.engine.questions import RESOLVE, Questions
+from workflows.engine.snapshot_copy import SnapshotCopy
 from workflows.replacement.approval import is_deleted
 from workflows.replacement.compensations import Compensations
 from workflows.replacement.parent import Parent
@@ -42,10 +43,16 @@ class Rollback(Holds):
     _steps: Steps
 
     def __init__(
-        self, steps: Steps, compensations: Compensations, questions: Questions, report: Report
+        self,
+        steps: Steps,
+        compensations: Compensations,
+        questions: Questions,
+        report: Report,
+        snapshot_copy: SnapshotCopy | None = None,
     ) -> None:
         super().__init__(steps, questions, report)
         self._compensations = compensations
+        self._snapshot_copy = snapshot_copy or SnapshotCopy(steps, report)
         self.parent: Parent | None = None
         self._node_off: tuple[ReplacementTarget, NodeDown] | None = None
         """The target whose node somebody has confirmed to be off, and that confirmation."""
@@ -92,7 +99,7 @@ class Rollback(Holds):
         return [*stays, await self._compensations.leave_safe_state(removed=removed)]
 
     def _question(self, failure: Failure, stays: Sequence[Statement]) -> Situation:
-        return held(failure, stays)
+        return held(failure, [*stays, self._snapshot_copy.whereabouts])
 
     async def _record_hold(self, question: Situation) -> None:
         await self._steps.run_compensation(Guard.note_hold, **reason_fields(quoted_reason(question)))
@@ -194,7 +201,7 @@ class Rollback(Holds):
     ) -> NoReturn:
         """Write the reason into the record and end the workflow; the next start resumes the replacement."""
         outcome = Outcome.LEFT_INCOMPLETE
-        stays = [*stays, why_not_retried]
+        stays = [*stays, self._snapshot_copy.left, why_not_retried]
         try:
             await self._steps.run_compensation(
                 Record.close_replacement_record, outcome=outcome, **reason_fields(cause, *stays)

@@ -9,6 +9,7 @@ from temporalio import workflow
 
 from workflows.engine import versions
 from workflows.engine.run import BaseRun
+from workflows.engine.snapshot_copy import SnapshotCopy
 from workflows.replacement.compensations import Compensations, ProcedureRollback
 from workflows.replacement.report import Report
 from workflows.replacement.rollback import Rollback
@@ -53,7 +54,10 @@ class Run(BaseRun[ReplacementRequest, Steps, Report]):
     def __init__(self, procedures: Mapping[Procedure, ProcedureRollback]) -> None:
         super().__init__(Steps, Report)
         self.compensations = Compensations(self.steps, procedures)
-        self.rollback = Rollback(self.steps, self.compensations, self.questions, self.report)
+        self.snapshot_copy = SnapshotCopy(self.steps, self.report)
+        self.rollback = Rollback(
+            self.steps, self.compensations, self.questions, self.report, self.snapshot_copy
+        )
         self.target: ReplacementTarget
         """The target of the latest plan that was not refused."""
         self.todo = Todo()
@@ -89,6 +93,7 @@ class Run(BaseRun[ReplacementRequest, Steps, Report]):
             "force": self.request.force_drain,
             "skip_uids": [self._utility_pod.uid],
             "required": self.request.require_snapshot,
+            "may_copy_later": True,
             "utility_uid": self._utility_pod.uid,
             "member_inode": self._utility_pod.member_inode,
             "keeps_history": self._utility_pod.keeps_history,

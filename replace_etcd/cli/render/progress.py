@@ -8,6 +8,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
+from dataclasses import replace
 from datetime import UTC, datetime
 from textwrap import shorten
 from typing import Self
@@ -38,6 +39,7 @@ from replace_etcd.models.recovered import news_of_step
 from replace_etcd.models.result import Progress, Step, one_line
 from replace_etcd.models.situation import Situation
 from replace_etcd.models.step_words import STEP_WORDS, doing
+from replace_etcd.models.transfer import TransferProgress
 from replace_etcd.runs.answers import APPROVAL, command, question_of
 from replace_etcd.runtime.waiting import reported_by
 from replace_etcd.temporal.replacements import AttemptStatus
@@ -49,6 +51,7 @@ LONGEST_ERROR = 100
 NO_PROGRESS = "waiting for the run to report its progress"
 WIDE_TERMINAL = 110
 """From this width on, a terminal shows the steps in columns, with their durations."""
+BAR_WIDTH = 24
 ReplicaProgress = tuple[Progress, AttemptStatus | None]
 
 
@@ -255,7 +258,7 @@ class ProgressView:
             return self._spinning(Text(NO_PROGRESS, "bold"))
         if not self.kind.has_children:
             phases = phase_line(progress, phases_of(self.action, progress.phase).order)
-            return Group(self._spinning(self._activity_line(progress, self._attempt)), _one_row(phases))
+            return Group(*self._rows_of_step(progress, self._attempt), _one_row(phases))
         running = f"{len(self._replicas)} running, {len(progress.steps)} ended"
         is_planning = progress.phase is Phase.PREFLIGHT
         state = _waiting(progress) or ("makes a plan for each replica" if is_planning else running)
@@ -264,6 +267,13 @@ class ProgressView:
             for workflow_id, replica in self._replicas.items()
         )
         return Group(self._spinning(Text(state, "bold")), *rows)
+
+    def _rows_of_step(self, progress: Progress, attempt: AttemptStatus | None) -> list[Text]:
+        if attempt is None or attempt.typed_transfer is None:
+            return [self._spinning(self._activity_line(progress, attempt))]
+        without_figures = replace(attempt, words=attempt.typed_transfer.what)
+        bar = transfer_line(attempt.typed_transfer, ascii_only=self._narrator.console.options.ascii_only)
+        return [self._spinning(self._activity_line(progress, without_figures)), _one_row(bar)]
 
     def _spinning(self, line: Text) -> Text:
         """The line after a spinner. It is wrapped here, because `Live` must know how many rows it has to erase."""
@@ -294,6 +304,14 @@ def step_line(step: Step, *, compact: bool = False, verbose: bool = False) -> st
     note = _literal(news or error or shown_values.note_of(step) or summary)
     name = words if compact else f"{words:<{32 if verbose else 46}}{seconds:6.2f} s"
     return f"{state} {name}{attempts}  [{'green' if news else 'dim'}]{note}[/]"
+
+
+def transfer_line(transfer: TransferProgress, *, ascii_only: bool = False) -> Text:
+    """A bar, with the amount, the rate and the remaining time."""
+    done, left = "#-" if ascii_only else "█░"
+    filled = min(BAR_WIDTH, BAR_WIDTH * transfer.done // max(1, transfer.total))
+    bar = [(done * filled, "green"), (left * (BAR_WIDTH - filled), "dim")]
+    return Text.assemble("  ", *bar, f"  {transfer.figures}")
 
 
 def _literal(text: str) -> str:

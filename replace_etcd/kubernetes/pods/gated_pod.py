@@ -37,6 +37,17 @@ def pod_with_utility_container(target: ReplacementTarget, settings: Settings) ->
     return utility_pod.utility_pod_name(target, settings)
 
 
+def containers_with_snapshot(pod: Object) -> list[str]:
+    """Return the containers that can send the snapshot in turn; none unless one of them still runs beside etcd."""
+    lasting = [
+        each["name"]
+        for each in pod["spec"]["containers"]
+        for mount in each.get("volumeMounts") or []
+        if (mount["name"], mount["mountPath"]) == (SCRATCH_VOLUME, SCRATCH)
+    ]
+    return [*dict.fromkeys([CONTAINER, *lasting])] if lasting else []
+
+
 @dataclass(frozen=True)
 class GatedPod:
     """Builds the Pod for the pod `own` that the StatefulSet would create. `credentials` are those of `etcdctl`."""
@@ -78,6 +89,9 @@ class GatedPod:
         utility = self._utility_container(spec, _RUN_ONCE, etcd.get("resources") or {})
         for probe in utility_pod.unused_probes():
             del utility[probe]
+        has_free_path = all(is_outside(each["mountPath"], SCRATCH) for each in etcd["volumeMounts"])
+        if utility["image"] == etcd["image"] and has_free_path:  # it sends the snapshot once etcd runs
+            etcd["volumeMounts"].append({"name": SCRATCH_VOLUME, "mountPath": SCRATCH, "readOnly": True})
         others = spec.get("initContainers") or []
         first = next((index for index, each in enumerate(others) if self._mounts_data(each)), len(others))
         spec["initContainers"] = [*others[:first], self._image_trial(), utility, *others[first:]]

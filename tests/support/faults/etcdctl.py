@@ -183,7 +183,8 @@ def _get(etcd: Etcd, via: str, arguments: Arguments) -> str:
     """List the keys with a prefix, without values; linearizable unless `--consistency=s`."""
     if arguments.flags.get("consistency") != "s":
         etcd.listing(via)
-    return "".join(f"{key}\n" for key in sorted(etcd.keys(via)) if key.startswith(arguments.words[1]))
+    keys = [key for key in sorted(etcd.keys(via)) if key.startswith(arguments.words[1])]
+    return _json({"count": len(keys)}) if "limit" in arguments.flags else "".join(f"{key}\n" for key in keys)
 
 
 def _header(etcd: Etcd, via: str) -> Json:

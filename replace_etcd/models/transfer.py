@@ -1,0 +1,28 @@
+"""How far a transfer of a file has come. No I/O."""
+
+from replace_etcd.models import Message
+
+MEBIBYTE = 2**20
+
+
+class TransferProgress(Message):
+    """The bytes of the file, before any compression."""
+
+    what: str
+    done: int
+    total: int
+    bytes_per_second: float = 0.0
+    """Over the last seconds; 0 while nothing arrives."""
+
+    @property
+    def figures(self) -> str:
+        """The amount, the rate and the remaining time, such as `20 of 950 MiB, 2.4 MiB/s, 6 min 28 s left`."""
+        amount = f"{self.done / MEBIBYTE:.0f} of {self.total / MEBIBYTE:.0f} MiB"
+        if not self.bytes_per_second:
+            return amount
+        minutes, seconds = divmod(round(max(0, self.total - self.done) / self.bytes_per_second), 60)
+        left = f"{minutes} min {seconds} s" if minutes else f"{seconds} s"
+        return f"{amount}, {self.bytes_per_second / MEBIBYTE:.1f} MiB/s, {left} left"
+
+    def __str__(self) -> str:
+        return f"{self.what}: {self.figures}"

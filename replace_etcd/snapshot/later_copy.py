@@ -1,0 +1,25 @@
+"""Decides whether a member may be removed before the snapshot has reached the worker. No I/O.
+
+The safety step is a verified snapshot on a machine other than the survivors', which lasts until the new member is a
+voter. Where the Pod with the snapshot is no such place, the copy on the worker has to be.
+"""
+
+from collections.abc import Sequence
+
+from replace_etcd.cluster import Object
+from replace_etcd.kubernetes.pods.gated_pod import containers_with_snapshot
+from replace_etcd.kubernetes.pods.joining_config_file import has_fixed_members
+from replace_etcd.models.target import ReplacementTarget
+
+
+def why_pod_is_not_enough(target: ReplacementTarget, pod: Object, survivors: Sequence[Object]) -> str:
+    """Return why the removal has to wait for the copy; empty if the snapshot is safe in this Pod."""
+    name = pod["metadata"]["name"]
+    node = pod["spec"]["nodeName"]
+    if beside := [each["metadata"]["name"] for each in survivors if each["spec"].get("nodeName") == node]:
+        return f"pod {name} shares {node} with {', '.join(beside)}"
+    if not (target.has_one_pod and target.joining.workflow_adds_member) or has_fixed_members(pod):
+        return f"pod {name} is deleted before the new member starts"
+    if not containers_with_snapshot(pod):
+        return f"no container of pod {name} can send the file once its etcd runs"
+    return ""

@@ -1,0 +1,90 @@
+"""The copy of a snapshot from a Pod of ours to the worker, for which etcd does not wait."""
+
+from typing import Any
+
+from temporalio import workflow
+
+from workflows.engine.errors import StepFailed, Stopped
+from workflows.engine.report import RunReport
+from workflows.engine.steps import StepRunner
+
+with workflow.unsafe.imports_passed_through():
+    from activities.snapshot import SnapshotActivities as Snapshots
+    from replace_etcd.models.failure import Failure
+    from replace_etcd.models.plan import SNAPSHOT, Check
+    from replace_etcd.models.steps import SnapshotTaken, SnapshotToCopy
+    from replace_etcd.runs.situations import snapshot_in_pod, way_to_fetch_snapshot
+
+
+class SnapshotCopy:
+    """A snapshot that only our Pod has so far. Its copy runs beside other steps, and a failed copy is a warning."""
+
+    def __init__(self, steps: StepRunner, report: RunReport[Any]) -> None:
+        self._steps = steps
+        self._report = report
+        self._source: SnapshotToCopy | None = None
+        self._copying: workflow.ActivityHandle[SnapshotTaken] | None = None
+        self.warning: Failure | str = ""
+        """Why there is no copy, once the Pod is gone."""
+
+    @property
+    def whereabouts(self) -> str:
+        """Where the snapshot is while no copy exists."""
+        return snapshot_in_pod(self._source) if self._source and not self._report.snapshot else ""
+
+    @property
+    def left(self) -> Failure | str:
+        """The same for a run that ends before the copy, with the command that fetches the file."""
+        source = self._source
+        if not (source and self.whereabouts):
+            return ""
+        way_out = way_to_fetch_snapshot(
+            source.user_cluster, source.pod, source.containers, source.path_in_pod
+        )
+        return Failure(cause=self.whereabouts, remedies=[way_out])
+
+    def begin(self, source: SnapshotToCopy | None) -> None:
+        """Start the copy, if a step has left a snapshot to copy."""
+        if source is None:
+            return
+        self.cancel()
+        self._source = source
+        self._copying = self._steps.start_beside(Snapshots.copy_snapshot, source)
+        self._copying.add_done_callback(self._note_end)
+
+    async def finish(self) -> None:
+        """Wait for the copy before the Pod is deleted. A request to stop ends the copy."""
+        if self._source is None or self._copying is None:
+            return
+        try:
+            self._report.snapshot = (
+                await self._steps.join(Snapshots.copy_snapshot, self._source, self._copying)
+            ).snapshot
+        except (Stopped, StepFailed) as error:
+            why = (
+                error.failure if isinstance(error, StepFailed) else Failure(cause="the run was asked to stop")
+            )
+            self.do_without(why)
+        self._source = None
+        self._copying = None
+
+    def do_without(self, why: Failure) -> None:
+        """Warn that the result has no snapshot."""
+        not_copied = f"warning: the snapshot {self._report.kind.snapshot_origin} was not copied"
+        self.warning = why.prefixed(not_copied).model_copy(update={"step": ""})
+        if plan := self._report.plan:
+            way_out = "if you need a backup, take a snapshot of the healthy etcd"
+            self._report.plan = plan.with_checks(
+                [Check.warn(SNAPSHOT, f"there is no copy: {why.description}", way_out)]
+            )
+
+    def cancel(self) -> None:
+        """End a copy that still runs."""
+        if self._copying and not self._copying.done():
+            self._copying.cancel()
+
+    def _note_end(self, copying: Any) -> None:
+        if not copying.cancelled() and copying.exception() is None:
+            self._report.snapshot = copying.result().snapshot
+        if self._report.outcome is None:
+            self._report.show()
