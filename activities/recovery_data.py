@@ -4,9 +4,9 @@ import asyncio
 from collections.abc import Sequence
 from contextlib import AsyncExitStack
 from dataclasses import replace
-from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 from activities import RecoveryActivities
 from replace_etcd.cluster import POD, Object
@@ -22,7 +22,6 @@ from replace_etcd.errors import (
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.etcd.histories import EMPTY_REVISION
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
-from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
 from replace_etcd.models.etcd_diagnosis import NextAction
 from replace_etcd.models.failure import Failure, as_line
 from replace_etcd.models.in_words import counted
@@ -33,6 +32,7 @@ from replace_etcd.models.recovery_steps import (
     ExaminationInput,
     PodsInput,
     RecoveryInput,
+    SnapshotsInput,
     SourceConfirmed,
     SwitchedVolumes,
     SwitchInput,
@@ -51,6 +51,7 @@ from replace_etcd.recovery.answers import (
     with_quorum,
     without_outside_leader,
 )
+from replace_etcd.recovery.distribution import distribute, state_in, state_on_worker
 from replace_etcd.recovery.examination import Examination
 from replace_etcd.recovery.findings import (
     action_instead,
@@ -60,6 +61,7 @@ from replace_etcd.recovery.findings import (
     with_learners,
 )
 from replace_etcd.recovery.held_back import pods_to_start
+from replace_etcd.recovery.later_copy import name_of_copy, plan_copy
 from replace_etcd.recovery.opened_copy import delete_copies
 from replace_etcd.recovery.peer_urls import Names, check_hooks
 from replace_etcd.recovery.pod import recovery_pod_name
@@ -68,7 +70,6 @@ from replace_etcd.recovery.renaming import renaming_of_followers, renaming_of_vo
 from replace_etcd.recovery.source import Reader, file_of
 from replace_etcd.recovery.source_snapshot import (
     check_room,
-    has_snapshot,
     refuse_snapshot_directory,
     save_source,
     with_peer_urls,
@@ -78,7 +79,7 @@ from replace_etcd.recovery.volume import RUNNING, SOURCE, MemberVolume, director
 from replace_etcd.runtime.gather import gather
 from replace_etcd.snapshot.file import mebibytes
 from replace_etcd.snapshot.on_worker import SnapshotOnWorker, directory_problem, folder_for, host
-from replace_etcd.step import FIRST, HOUR, report_progress, reporting, step
+from replace_etcd.step import FIRST, HOUR, MONTH, report_progress, step
 
 
 class RecoverySourceActivities(RecoveryActivities):
@@ -86,11 +87,12 @@ class RecoverySourceActivities(RecoveryActivities):
 
     @step(
         "examine the data of each member",
-        attempt=HOUR,
+        attempt=MONTH,
         total=2 * HOUR,
         interruptible=True,
         undo=("delete_recovery_pods",),
         only_reads=True,
+        moves_data=True,
     )
     async def examine_data(self, input: ExaminationInput) -> TargetUpdated:
         """Open every candidate, choose the source, and leave its snapshot in the recovery Pods.
@@ -98,7 +100,8 @@ class RecoverySourceActivities(RecoveryActivities):
         Idempotent: each attempt deletes the copies of earlier attempts, and begins again.
         """
         tools = self._tools
-        target = input.target
+        target = input.target.model_copy(update={"copies_later": False, "snapshot_path": ""})
+        later = dict[str, Any]()
         is_planning = input.fence.phase is Phase.EXAMINING
         async with with_few_attempts(), fenced(tools, input) as attempt, AsyncExitStack() as stack:
             mounts = mount_usable(tools, attempt, target, input.pods, before_stop=is_planning)
@@ -129,11 +132,14 @@ class RecoverySourceActivities(RecoveryActivities):
             if target.source and not any_refusal(checks):
                 target, of_snapshots = await self._with_snapshots(target, input.request, found, volumes)
                 checks += of_snapshots
+                holder = found.reader.copies[target.source.name if target.source else ""].volume
+                later = await plan_copy(tools.settings, target, input.request, holder)
+                target = target.model_copy(update={"copies_later": bool(later)})
             await gather(*map(delete_copies, volumes))
         if not is_planning:
             _must_be_as_approved(input.target, target, checks)
         note = choice.describe(target.source) if target.source else "no source"
-        return TargetUpdated(target=target, checks=checks if is_planning else [], note=note)
+        return TargetUpdated(target=target, checks=checks if is_planning else [], note=note, **later)
 
     @step(
         "look for the data that a recovery has kept",
@@ -228,7 +234,7 @@ class RecoverySourceActivities(RecoveryActivities):
         statuses = without_outside_leader(target, statuses)
         wanted = THE_FILE if request.from_snapshot else request.source
         has_served = target.overrides_quorum or wanted in with_quorum(statuses)
-        found = Examination(reader, target.member_pods, wanted, has_served=has_served)
+        found = Examination(reader, target.member_pods, wanted, has_served=has_served, unsound=input.unsound)
         await found.read([each for each in volumes if each.has_data or each.member.pod in statuses], statuses)
         renaming = renaming_of_volumes(target, names, found, input.unsound)
         if request.from_snapshot and volumes:
@@ -349,10 +355,17 @@ async def _must_not_be_newer(
     if target.source is None or (target.overrides_quorum and before.reading is Reading.SERVING):
         return
     await delete_copies(volume)
-    now = await reader.read_member(volume)
-    files = reader.files[now.name]
+    (files,) = await reader.read_files([volume], {})
     if not (files.has_data or files.is_unreadable):  # the log of an empty cluster grows with each election
         return
+    is_same_cluster = before.cluster_id == files.log.cluster_id != ""
+    if (
+        is_same_cluster
+        and before.facts
+        and not files.has_writes_after(before.facts.term, before.facts.last_index)
+    ):
+        return
+    now = await reader.open_alone(files)
     is_expected = target.source.reading is Reading.FILE and before.reading in (Reading.NONE, Reading.SERVING)
     if choice.is_newer(now, target.source, before) and not is_expected:
         raise PreconditionFailed(f"{now.name} has newer data than the plan knew, at revision {now.revision}")
@@ -362,9 +375,13 @@ class RecoveryDataActivities(RecoveryActivities):
     """Steps that write to the members' volumes."""
 
     @step(
-        "copy the snapshot of the source out of the cluster", attempt=HOUR, total=2 * HOUR, interruptible=True
+        "copy the snapshot of the source out of the cluster",
+        attempt=MONTH,
+        total=2 * HOUR,
+        interruptible=True,
+        moves_data=True,
     )
-    async def keep_source_snapshot(self, input: RecoveryInput) -> TargetUpdated:
+    async def keep_source_snapshot(self, input: SnapshotsInput) -> TargetUpdated:
         """Store the snapshots outside the cluster. Idempotent: each attempt writes its own files."""
         target, checks = input.target, list[Check]()
         async with with_few_attempts(), fenced(self._tools, input) as attempt:
@@ -372,23 +389,26 @@ class RecoveryDataActivities(RecoveryActivities):
                 mount, self._tools, attempt, target, before_stop=input.fence.phase is Phase.PREPARING
             )
             if target.running_pod:
-                running = await self._fetch(attempt, target, await volume_of(target.running_pod), RUNNING)
+                running = await self._fetch(target, await volume_of(target.running_pod), RUNNING)
                 checks.append(Check.of("running data", Verdict.OK, f"saved at {running.host}:{running.path}"))
-            snapshot = await self._fetch(attempt, target, await volume_of(target.source_pod))
+            if input.only_running_data:
+                return TargetUpdated(target=target, checks=checks, note=as_line(*map(_in_words, checks)))
+            snapshot = await self._fetch(target, await volume_of(target.source_pod))
         saved = f"{mebibytes(snapshot.size)} at {snapshot.host}:{snapshot.path}"
         return TargetUpdated(
             target=target.model_copy(update={"snapshot_path": snapshot.path}),
             snapshot=snapshot,
             checks=checks,
-            note=as_line(saved, *(f"the {each.name} is {each.evidence}" for each in checks)),
+            note=as_line(saved, *map(_in_words, checks)),
         )
 
     @step(
         lambda input: f"restore the snapshot beside the data of {', '.join(input.pods)}",
-        attempt=HOUR,
+        attempt=MONTH,
         total=2 * HOUR,
         interruptible=True,
         undo=("discard_restored_data",),
+        moves_data=True,
     )
     async def restore_beside_old_data(self, input: PodsInput) -> TargetUpdated:
         """Restore each member of the new cluster into a directory of its own; no member uses that directory yet.
@@ -398,7 +418,10 @@ class RecoveryDataActivities(RecoveryActivities):
         target = input.target
         async with with_few_attempts(), fenced(self._tools, input) as attempt:
             volumes = await gather(*(mount(self._tools, attempt, target, pod) for pod in input.pods))
-            unprepared = [volume for volume in volumes if not await volume.is_prepared()]
+            prepared = await gather(*(volume.is_prepared() for volume in volumes))
+            unprepared = [
+                volume for volume, is_prepared in zip(volumes, prepared, strict=True) if not is_prepared
+            ]
             report_progress("restoring the snapshot on each volume")
             if unprepared:
                 await self._restore_all(attempt, target, volumes, unprepared)
@@ -496,18 +519,31 @@ class RecoveryDataActivities(RecoveryActivities):
         volumes: Sequence[MemberVolume],
         unprepared: list[MemberVolume],
     ) -> None:
-        """Restore the worker's snapshot; without it, the source's snapshot or the restored data of another volume."""
+        """Restore the source's snapshot, from its Pod or from the worker; else the restored data of another volume."""
         path = Path(target.snapshot_path)
-        if not await asyncio.to_thread(path.is_file):  # another worker has that file
-            if prepared := [each for each in volumes if each not in unprepared]:
-                # etcd may have run on a volume that is switched.
-                unused = [each for each in prepared if not await each.has_begun_to_switch()]
-                await gather(*(_copy_restored(attempt, each, (unused or prepared)[0]) for each in unprepared))
-                return
-            source = next((each for each in volumes if each.is_source), None)
-            source = source or await mount(self._tools, attempt, target, target.source_pod, before_stop=True)
-            path = Path((await self._fetch(attempt, target, source)).path)
-        await gather(*(_restore(attempt, volume, path) for volume in unprepared))
+        source = next((each for each in volumes if each.is_source), None)
+        wanted = await state_on_worker(path) or (await state_in(source) if source else None)
+        if wanted is None and (prepared := [each for each in volumes if each not in unprepared]):
+            # etcd may have run on a volume that is switched.
+            unused = [each for each in prepared if not await each.has_begun_to_switch()]
+            await gather(*(_copy_restored(attempt, each, (unused or prepared)[0]) for each in unprepared))
+            return
+
+        async def on_worker() -> Path:
+            nonlocal path
+            if not await asyncio.to_thread(path.is_file):  # no copy was made, or another worker has that file
+                holder = source or await mount(
+                    self._tools, attempt, target, target.source_pod, before_stop=True
+                )
+                path = Path((await self._fetch(target, holder)).path)
+            return path
+
+        if (wanted := wanted or await state_on_worker(await on_worker())) is None:
+            raise SnapshotDamaged(f"{path} cannot be read")
+        await attempt.check_before_change()
+        attempt.settled()  # a snapshot in a Pod changes no volume
+        await distribute(wanted, volumes, unprepared, on_worker)
+        await gather(*(_restore(attempt, volume) for volume in unprepared))
 
     async def _must_be_stopped(self, target: RecoveryTarget) -> None:
         if target.keeps_pods:
@@ -521,9 +557,7 @@ class RecoveryDataActivities(RecoveryActivities):
                 remedies=[WayOut.of("pause its controller")],
             )
 
-    async def _fetch(
-        self, attempt: Attempt, target: RecoveryTarget, volume: MemberVolume, path: str = SOURCE
-    ) -> Snapshot:
+    async def _fetch(self, target: RecoveryTarget, volume: MemberVolume, path: str = SOURCE) -> Snapshot:
         settings = self._tools.settings
         size = await volume.size_of(path)
         if not size or target.source is None:
@@ -536,15 +570,13 @@ class RecoveryDataActivities(RecoveryActivities):
             raise SnapshotRefused("REPLACE_ETCD_SNAPSHOT_DIR is not set")
         if problem := await asyncio.to_thread(directory_problem, settings, size):
             raise SnapshotRefused(problem)
-        run = target.token[-8:]
-        folder = await asyncio.to_thread(folder_for, settings.snapshot_dir, target.user_cluster, run)
-        kind = "recovery" if path == SOURCE else "running"
-        name = f"{datetime.now(UTC):%Y%m%dT%H%M%SZ}-{run}-{attempt.token[:4]}-{kind}.db"
-        with (
-            SnapshotOnWorker(folder / name) as file,
-            reporting(lambda: f"received {mebibytes(file.checksum.size)} of {mebibytes(size)}"),
-        ):
-            await file.receive(lambda sink: volume.receive(path, sink))
+        folder = await asyncio.to_thread(
+            folder_for, settings.snapshot_dir, target.user_cluster, target.token[-8:]
+        )
+        with SnapshotOnWorker(
+            folder / name_of_copy(target, "recovery" if path == SOURCE else "running")
+        ) as file:
+            await file.receive(partial(volume.receive, path, size=size))
             if file.checksum.size != size or not file.checksum.is_valid:
                 raise SnapshotDamaged(f"received {file.checksum.size} of {size} bytes, or a wrong checksum")
             snapshot = Snapshot(
@@ -556,6 +588,10 @@ class RecoveryDataActivities(RecoveryActivities):
             )
             await asyncio.to_thread(file.keep, snapshot.model_dump_json(indent=1))
         return snapshot
+
+
+def _in_words(check: Check) -> str:
+    return f"the {check.name} is {check.evidence}"
 
 
 async def _must_be_as_checked(volume: MemberVolume, fingerprints: dict[str, str]) -> None:
@@ -570,13 +606,8 @@ async def _must_be_as_checked(volume: MemberVolume, fingerprints: dict[str, str]
         )
 
 
-async def _restore(attempt: Attempt, volume: MemberVolume, path: Path) -> None:
-    size = (await asyncio.to_thread(path.stat)).st_size
-    await attempt.check_before_change()
-    if not await has_snapshot(volume, path):
-        await volume.shell("deleting a snapshot", 'rm -f "$1"', SOURCE)
-        await volume.must_have_room(SCRATCH, size)
-        await volume.send(path, SOURCE)
+async def _restore(attempt: Attempt, volume: MemberVolume) -> None:
+    size = await volume.size_of(SOURCE)
     await attempt.check_before_change()
     await volume.prepare(attempt.token, size)
     attempt.settled()

@@ -9,6 +9,8 @@ from functools import partial
 from activities import RecoveryActivities
 from replace_etcd.cluster import CLAIM, LEASE, NODE, POD, STATEFUL_SET, Object, Patch
 from replace_etcd.errors import Conflict, Forbidden, Invalid, NotYet, PreconditionFailed
+from replace_etcd.etcd.learner import Learner
+from replace_etcd.kubernetes.edits import held_pod
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods, restore_headless_service
 from replace_etcd.kubernetes.edits.kept_volume import keep_volume
 from replace_etcd.kubernetes.edits.patches import added, guarded_delete, guarded_patch
@@ -22,7 +24,7 @@ from replace_etcd.models.data_volume import Claim
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovery import Client, LostNode, RecoveryMember, RecoveryTarget
-from replace_etcd.models.recovery_steps import RecoveryInput
+from replace_etcd.models.recovery_steps import RecoveryInput, RecoveryPodsInput
 from replace_etcd.models.steps import LeftInPlace, StepResult
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.record.fence import Attempt, fenced
@@ -101,6 +103,8 @@ class RecoveryWorkloadActivities(RecoveryActivities):
 
             async def stop(pod: Object) -> None:
                 grace = 0 if pod["spec"].get("nodeName") in lost else MEMBER_GRACE_SECONDS
+                if held_pod.has_finalizer(pod):  # by a replacement that cannot continue without a quorum
+                    await Learner(tools, attempt, target, pod["metadata"]["name"]).hand_over(grace)
                 await delete_pod(tools, attempt, pod, grace=grace)
 
             await gather(*map(stop, pods))
@@ -176,7 +180,7 @@ class RecoveryWorkloadActivities(RecoveryActivities):
         return LeftInPlace.of(*left, note=", ".join(str(each.volume) for each in members))
 
     @step("delete the recovery Pods", attempt=180, total=900, gives_back=True, priority=FIRST)
-    async def delete_recovery_pods(self, input: RecoveryInput) -> StepResult:
+    async def delete_recovery_pods(self, input: RecoveryPodsInput) -> StepResult:
         """Delete the Pods, so that the members can mount their volumes. Idempotent: only existing Pods are deleted.
 
         They are not waited for on their nodes: a node may have died, and no command of theirs is still needed.
@@ -184,6 +188,7 @@ class RecoveryWorkloadActivities(RecoveryActivities):
         cluster, target = self._tools.cluster, input.target
         async with fenced(self._tools, input) as attempt:
             pods = await cluster.find(POD, target.user_cluster, labels=f"{LABEL}={target.stateful_set}")
+            pods = [pod for pod in pods if pod["metadata"]["name"] != input.spared]
             await gather(*(delete_pod(self._tools, attempt, pod, grace=0) for pod in pods))
         return StepResult(note=", ".join(pod["metadata"]["name"] for pod in pods) or "there was none")
 

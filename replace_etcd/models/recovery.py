@@ -442,6 +442,8 @@ class RecoveryTarget(UtilityPodPart, CredentialsPart):
     """0 if this release of etcd cannot bump the revision."""
     snapshot_path: str = ""
     """The source's snapshot on the worker."""
+    copies_later: IfSet[bool] = False
+    """Whether the restore needs no snapshot on the worker, so that any copy is made only once etcd serves."""
     addition: IfSet[Addition | None] = None
     """Set if the remaining members have a quorum, so that the others are added and nothing is restored."""
     held_back: IfSet[HeldBack | None] = None
@@ -469,6 +471,24 @@ class RecoveryTarget(UtilityPodPart, CredentialsPart):
         is_needed = self.renaming and self.has_pre_stop_hook
         mountable = [each for each in self.members if not (each.needs_volume or each.is_exclusive)]
         return [each.pod for each in mountable if is_needed and each.has_pod]
+
+    @property
+    def gives_data_up(self) -> bool:
+        """Whether the old data of a volume that was read does not stay, so that only a copy would keep it."""
+        read = {self.source_pod, *(each.pod for each in self.candidates if each.raft_index)}
+        return any(
+            each.needs_volume or not each.volume.outlives_pod for each in self.members if each.pod in read
+        )
+
+    @property
+    def why_source_pod_must_go(self) -> str:
+        """Why the recovery Pod with the source's snapshot cannot run beside its member; empty if it can."""
+        member = self.member(self.source_pod)
+        if member.is_exclusive or member.needs_volume:
+            return f"{member.pod} cannot share {member.volume} with the recovery Pod"
+        if not member.has_pod and self.resources.get("requests"):
+            return f"{member.pod} may need the room of the recovery Pod"
+        return ""
 
     @property
     def sets_other_history_aside(self) -> bool:

@@ -6,7 +6,8 @@ from replace_etcd.models.internal import Excerpt, Internal
 from replace_etcd.models.plan import Check, Member
 from replace_etcd.models.recovery import RecoveryMember, RecoveryRequest, RecoveryTarget
 from replace_etcd.models.result import Outcome, Snapshot
-from replace_etcd.models.steps import Fence, LeftInPlace, StepInput, StepResult
+from replace_etcd.models.steps import Fence, LeftInPlace, SnapshotToCopy, StepInput, StepResult
+from replace_etcd.models.target import IfSet
 
 
 class RecoveryInput(Message):
@@ -23,6 +24,19 @@ class PodsInput(RecoveryInput):
     """The input of the steps that act on the volumes of some members, by pod name."""
 
     pods: list[str]
+
+
+class RecoveryPodsInput(RecoveryInput):
+    """The input of the step that deletes the recovery Pods."""
+
+    spared: IfSet[str] = ""
+    """The Pod that stays, because its snapshot is still to be copied."""
+
+
+class SnapshotsInput(RecoveryInput):
+    """The input of the step that copies snapshots before the members are stopped."""
+
+    only_running_data: IfSet[bool] = False
 
 
 class SwitchInput(PodsInput):
@@ -54,6 +68,10 @@ class TargetUpdated(StepResult):
     target: RecoveryTarget
     checks: list[Check] = []
     snapshot: Snapshot | None = None
+    to_copy: IfSet[SnapshotToCopy | None] = None
+    """The source's snapshot, if the target `copies_later`."""
+    given: IfSet[Snapshot | None] = None
+    """Instead, the file of the request, which needs no copy."""
 
 
 class SourceConfirmed(StepResult):

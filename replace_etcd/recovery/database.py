@@ -8,11 +8,14 @@ import asyncio
 import json
 import struct
 from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import pairwise
 
+from google.protobuf.message import DecodeError
+
 from replace_etcd.etcd.histories import Write
-from replace_etcd.recovery.protobuf import fields_of
+from replace_etcd.recovery.messages import KeyValue
 
 Read = Callable[[int, int], Awaitable[bytes]]
 """Takes an offset and a size."""
@@ -71,11 +74,11 @@ class Row:
         """The change; `Damaged` if the value cannot be decoded."""
         if not self.value:
             return Write(b"", b"", self.revision)
-        try:
-            numbers, strings = fields_of(self.value)
-            return Write(strings[1], strings.get(5, b""), self.revision, numbers.get(2, 0), numbers.get(4, 0))
-        except (ValueError, KeyError) as error:
-            raise Damaged(f"the row of revision {self.revision} cannot be decoded") from error
+        with suppress(DecodeError):
+            row = KeyValue.FromString(self.value)
+            if key := row.key:
+                return Write(key, row.value, self.revision, row.created, row.version)
+        raise Damaged(f"the row of revision {self.revision} cannot be decoded")
 
 
 def metas_in(beginning: bytes) -> list[Meta]:

@@ -3,7 +3,7 @@
 Nothing here knows of Kubernetes, so that the power-cut explorer runs the same code on directories.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 
@@ -15,11 +15,14 @@ from replace_etcd.models.recovery import SOUND, THE_FILE, Candidate, Loss, Readi
 from replace_etcd.recovery import choice
 from replace_etcd.recovery.answers import with_quorum
 from replace_etcd.recovery.soundness import Soundness
-from replace_etcd.recovery.source import OpenedWay, Reader
+from replace_etcd.recovery.source import OpenedWay, Reader, problems_of
 from replace_etcd.recovery.volume import MemberVolume
 from replace_etcd.recovery.ways import Files, writes_beyond
 from replace_etcd.recovery.witness import VolumeWitness
 from replace_etcd.runtime.gather import gather
+
+SLOW_TO_OPEN = 2**26
+"""From this size on, only the databases that the choice and its proof need are opened."""
 
 
 @dataclass
@@ -41,11 +44,13 @@ class Examination:
     wanted: str | None = None
     has_served: bool = False
     """Whether the wanted member was part of a quorum. It stands for what it has served, with every write since."""
+    unsound: Collection[str] = ()
+    """The pods whose own log shows that they cannot run on their data."""
     candidates: dict[str, Candidate] = field(default_factory=dict)
     _groups: list[Group] = field(default_factory=list)
 
     async def read(self, volumes: Sequence[MemberVolume], statuses: Mapping[str, MemberStatus]) -> None:
-        """Open the data. The older files of the logs are read only if the newer files leave a loss or a doubt.
+        """Open the data. Older entries are read, and every volume is opened, only if less leaves a loss or a doubt.
 
         One member stands for those that have a quorum, unless the request names a member.
         """
@@ -55,14 +60,9 @@ class Examination:
         count = len(volumes) if self.wanted in self.pods else int(bool(idle or self.wanted))
         running = [each for each in volumes if each not in idle][:count]
         volumes = [*idle, *running, *await self._kept_with_wanted(volumes)]
-        for whole in (False, True):
+        if not await self._settle_with_less(await self.reader.read_files(volumes, statuses)):
             await self.reader.close_copies()
-            found = await self.reader.read_members(volumes, statuses, whole=whole)
-            self.candidates = {each.name: each for each in found}
-            await self._group()
-            await self._combine()
-            if self._is_complete or not any(each.skips_files for each in self.reader.files.values()):
-                break
+            await self._examine(await self.reader.read_files(volumes, statuses, whole=True))
         history = next((self.candidates[pod].history for pod in serving if pod in self.candidates), 0)
         for pod, status in serving.items():
             unread = Candidate(
@@ -75,6 +75,33 @@ class Examination:
         shown = question.shown if question else []
         await gather(*(self._describe(each) for each in shown if each.name in read))
 
+    async def _settle_with_less(self, found: Sequence[Files]) -> bool:
+        """Examine the newest entries, and the fewest databases; return False if that is not enough."""
+        skips_entries = any(each.skips_entries for each in found)
+        has_two_databases = sum(any(not one.damage for one in each.databases) for each in found) > 1
+        if (
+            skips_entries and self._needs_proof and not has_two_databases
+        ):  # only whole logs can check one database
+            return False
+        may_vote = [each for each in found if not (problems_of(each) or each.name in self.unsound)]
+        is_lazy = (
+            not (self.wanted or self.reader.serving)
+            and has_two_databases
+            and len(may_vote) < quorum(len(self.pods))
+            and max(each.size for each in found) >= SLOW_TO_OPEN
+        )
+        await self._examine(found, is_lazy=is_lazy)
+        return self._is_complete or not (skips_entries or is_lazy)
+
+    async def _examine(self, found: Sequence[Files], *, is_lazy: bool = False) -> None:
+        read = self.reader.leave_unopened if is_lazy else self.reader.open_alone
+        self.candidates = {each.name: each for each in await gather(*map(read, found))}
+        await self._group()
+        if is_lazy and len(self._groups) == 1:
+            await Soundness(self.reader, self._groups[0].files).open_best_and_witness()
+        if not is_lazy or len(self._groups) == 1:
+            await self._combine()
+
     async def _kept_with_wanted(self, volumes: Sequence[MemberVolume]) -> list[MemberVolume]:
         """Return the wanted data that a run has kept, and what the same run has kept on the other volumes."""
         if not choice.is_kept(self.wanted or ""):
@@ -85,9 +112,13 @@ class Examination:
         ]
 
     @property
+    def _needs_proof(self) -> bool:
+        return not (self.wanted == THE_FILE or (self.reader.serving and not self.wanted))
+
+    @property
     def _is_complete(self) -> bool:
         source = self.source
-        if self.wanted == THE_FILE or (self.reader.serving and not self.wanted):
+        if not self._needs_proof:
             return True
         return bool(source and source.confirmed_by and not (source.is_damaged or self.loss(source).writes))
 

@@ -2,20 +2,20 @@
 
 import asyncio
 import posixpath
-import zlib
-from collections.abc import AsyncIterator, Sequence
-from functools import partial
+from collections.abc import AsyncIterator, Mapping
 from itertools import pairwise
 
 import google_crc32c
 
 from replace_etcd.errors import CommandFailed, NotYet
-from replace_etcd.recovery import database, wal
+from replace_etcd.recovery import database, messages, wal
 from replace_etcd.recovery.requests import is_replayed
 from replace_etcd.recovery.volume import MemberVolume
 from replace_etcd.recovery.ways import Files, Part
 
 LARGEST_LOG_FILE = 2**28
+FIRST_WINDOW = 2**20
+"""How much of the end of a file is read first, where only the entries after a database matter."""
 BATCH_BYTES = 2**23
 LARGEST_ENTRY = 2**25
 READINGS, META_BYTES = 3, 2 * 4096
@@ -32,16 +32,25 @@ for file in "$data"/member/snap/db "$data"/member/snap/*.snap.db "$log"/*.wal "$
 done
 ! grep -qs '"Path":"/1/' "$data"/member/snap/*.snap || echo 0 0 v2
 """
-# The last file of a log is mostly zeros.
-FETCH = r"""
-if command -v gzip >/dev/null; then printf z; gzip -1 <"$log/$1"; else printf -; cat "$log/$1"; fi
+# $1 a file of the log. Prints about where its zeros begin, or 0 if it may have a write of the v2 API, which only
+# the log shows until etcd's next snapshot.
+USED = r"""
+export LC_ALL=C
+low=0 high=$(($(stat -L -c %s "$1") / 4096))
+! grep -aF /1/ "$1" | grep -aqE '(PUT|POST).{2,3}/1/|^/1/' || high=0
+while [ $low -lt $high ]; do
+  middle=$(((low + high) / 2))
+  bytes=$(dd if="$1" bs=4096 skip=$middle count=1 2>/dev/null | tr -d '\0' | wc -c)
+  if [ $bytes -gt 0 ]; then low=$((middle + 1)); else high=$middle; fi
+done
+echo $((low * 4096))
 """
 
 
 async def read_databases(
     volume: MemberVolume, snapshot: str | None = None, leaves: int = database.SAMPLE_LEAVES
-) -> tuple[Files, list[str]]:
-    """Return the files with an empty log, and the names of the log's files. A `snapshot` stands for the database."""
+) -> tuple[Files, dict[str, int]]:
+    """Return the files with an empty log, and the sizes of the log's files. A `snapshot` stands for the database."""
     files, lines = Files(volume.name, wal.Log(volume.name), has_snapshot=bool(snapshot)), []
     try:
         lines = [line.split(" ", 2) for line in (await volume.shell("listing the files", LIST)).splitlines()]
@@ -64,7 +73,7 @@ async def read_databases(
         files.databases += [each for each in states[: 1 if snapshot else 2] if each.index or each.revision]
         files.database_problem = problem
     files.databases.sort(key=lambda each: (each.is_previous, -each.index))
-    return files, sorted(name for *_, name in lines if wal.FILE_NAME.match(name))
+    return files, dict(sorted((name, int(size)) for size, _, name in lines if wal.FILE_NAME.match(name)))
 
 
 async def _states_at_rest(
@@ -81,28 +90,60 @@ async def _states_at_rest(
     return found
 
 
-async def read_log(
-    volume: MemberVolume, files: Files, names: Sequence[str], since: int, one_at_a_time: asyncio.Lock
-) -> None:
-    """Read the files of the log that may have this index or a later one. Each takes 64 MB of memory meanwhile."""
-    current = [name for name in names if wal.FILE_NAME.fullmatch(name)]
+async def read_log(volume: MemberVolume, files: Files, sizes: Mapping[str, int], since: int) -> None:
+    """Read the part of the log that may have this index or a later one. Each file takes 64 MB of memory meanwhile."""
+    current = [name for name in sizes if wal.FILE_NAME.fullmatch(name)]
     ends_before = [name for name, following in pairwise(current) if wal.first_index_of(following) <= since]
-    files.skips_files = bool(ends_before)
-    for name in (name for name in names if not ends_before or name[:33] > ends_before[-1][:33]):
+    files.skips_entries = bool(ends_before)
+    for name in (name for name in sizes if not ends_before or name[:33] > ends_before[-1][:33]):
+        size = min(sizes[name], LARGEST_LOG_FILE)
         try:
-            packed = await volume.fetch(f"reading {name}", FETCH, name, limit=LARGEST_LOG_FILE)
+            if name.endswith(wal.ORIGINAL):
+                original = wal.Log(files.name)
+                await asyncio.to_thread(original.add, name, await _fetch(volume, name, 0, size))
+                files.originals.append(original)
+            elif files.log.files or not await _read_end(volume, files, name, size, since):
+                await asyncio.to_thread(files.log.add, name, await _fetch(volume, name, 0, size))
         except CommandFailed as error:
             files.problem = _of_the_disk(error)
-            continue
-        log = files.log
-        if name.endswith(wal.ORIGINAL):
-            log = wal.Log(files.name)
-            files.originals.append(log)
-        async with one_at_a_time:
-            await asyncio.to_thread(_add, log, name, packed)
 
 
-async def read_identity(volume: MemberVolume, files: Files, names: Sequence[str]) -> None:
+async def _read_end(volume: MemberVolume, files: Files, name: str, size: int, since: int) -> bool:
+    """Begin the log with the end of a file, if that end has the entries from this index on, and a write.
+
+    Return False if the whole file is needed, as it is to judge any damage or overwritten entries in that end.
+    """
+    if since <= wal.first_index_of(name):
+        return False
+    used = int(await volume.shell(f"looking for the end of {name}", USED, posixpath.join(volume.log, name)))
+    window = FIRST_WINDOW
+    while 4 * window <= used:
+        start = used - window
+        log = wal.Log(files.name, has_v2_keys=files.log.has_v2_keys)
+        await asyncio.to_thread(log.add, name, await _fetch(volume, name, start, size), start)
+        if log.damage or len(log.stretches) > 1:
+            return False
+        if log.has_writes and log.stretches[0].first <= since:
+            files.log = log
+            files.skips_entries = True
+            await read_identity(volume, files, {name: size})
+            return True
+        window *= 4
+    return False
+
+
+async def _fetch(volume: MemberVolume, name: str, start: int, size: int) -> bytes:
+    """Return a file of the log, with zeros in place of the bytes before `start`."""
+    pieces = [bytes(start)]
+
+    async def keep(piece: bytes) -> None:
+        pieces.append(piece)
+
+    await volume.receive(posixpath.join(volume.log, name), keep, size=size, start=start)
+    return b"".join(pieces)
+
+
+async def read_identity(volume: MemberVolume, files: Files, names: Mapping[str, int]) -> None:
     """Read only the IDs of the member and of its cluster, with which every file of the log begins."""
     for name in [name for name in names if wal.FILE_NAME.fullmatch(name)][-1:]:
         beginning = wal.Log(files.name)
@@ -118,11 +159,6 @@ def _of_the_disk(error: CommandFailed) -> str:
     return str(error)
 
 
-def _add(log: wal.Log, name: str, packed: bytes) -> None:
-    unpack = partial(zlib.decompressobj(wbits=31).decompress, max_length=LARGEST_LOG_FILE)
-    log.add(name, unpack(packed[1:]) if packed[:1] == b"z" else packed[1:])
-
-
 async def requests_of(part: Part, volume: MemberVolume) -> AsyncIterator[bytes]:
     """Yield the requests of these entries that concern keys, leases, users or alarms."""
     entries, content, start = part.entries, b"", 0
@@ -135,8 +171,8 @@ async def requests_of(part: Part, volume: MemberVolume) -> AsyncIterator[bytes]:
                 content, start = await volume.read(path, place % 2**32, size), place
             if record := wal.record_at(content, place - start):
                 break
-        entry = wal.Entry.of(record) if record else None
-        if not entry or google_crc32c.value(entry.request) != entries.digests[number]:
+        entry = messages.Entry.FromString(record.data) if record and record.kind == wal.ENTRY else None
+        if entry is None or google_crc32c.value(entry.request) != entries.digests[number]:
             raise NotYet(f"the log of {entries.source} has changed while it was read")
         if not entry.changes_members and is_replayed(entry.request):
             yield entry.request

@@ -3,13 +3,12 @@
 Two wiped members can form a new cluster under the old ID, beside a failed member that has the only real data.
 """
 
-import asyncio
 from contextlib import AsyncExitStack
 from functools import partial
 from typing import NamedTuple
 
 from replace_etcd.cluster import Object
-from replace_etcd.errors import CommandFailed, PreconditionFailed
+from replace_etcd.errors import CommandFailed, PreconditionFailed, SnapshotDamaged
 from replace_etcd.etcd.histories import Comparison, Relation, compare
 from replace_etcd.etcd.key_counts import KeyCounts, describe_data
 from replace_etcd.etcd.running_member import RunningMember
@@ -65,10 +64,10 @@ async def _read(volume: MemberVolume) -> Files:
     if files.has_data and not files.database_problem:
         await read_identity(volume, files, names)
     else:
-        await read_log(volume, files, names, 2**63, asyncio.Lock())
-        if files.skips_files and not files.has_data:  # the last file may just have been begun
+        await read_log(volume, files, names, 2**63)
+        if files.skips_entries and not files.has_data:  # the last file may just have been begun
             files, names = await read_databases(volume, leaves=LAST_LEAVES)
-            await read_log(volume, files, names, 0, asyncio.Lock())
+            await read_log(volume, files, names, 0)
         drop_idle_forks([files])
     return files
 
@@ -88,5 +87,5 @@ async def _count_keys(tools: Toolbox, volume: MemberVolume, path: str) -> str:
         async with AsyncExitStack() as stack:
             local = await LocalDatabase.fetch(volume, path, tools.settings.snapshot_dir, stack)
             return str(KeyCounts(await local.live_keys()))
-    except (Damaged, CommandFailed, PreconditionFailed) as error:
+    except (Damaged, CommandFailed, PreconditionFailed, SnapshotDamaged) as error:
         return f"its keys cannot be counted: {error}"

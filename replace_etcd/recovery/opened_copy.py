@@ -37,10 +37,11 @@ from replace_etcd.etcd.key_counts import LIST_KEYS, KeyCounts
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
 from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.models.way_out import WayOut
-from replace_etcd.recovery.pod import ETCD
+from replace_etcd.recovery.pod import ETCD, SHELL
 from replace_etcd.recovery.root_password import PASSWD, Login, log_in, set_password, with_login
 from replace_etcd.recovery.volume import KILLED, LONG_SECONDS, MemberVolume, error_in
 from replace_etcd.runtime.gather import gather
+from replace_etcd.snapshot.transfer import UNLIMITED_SECONDS
 from replace_etcd.step import reporting
 
 COPIES = f"{SCRATCH}/copies"
@@ -49,6 +50,7 @@ LOG_BYTES = 2**16
 QUOTA = 2**36
 """The copy must not raise NOSPACE itself."""
 PROBE_SECONDS = 5
+WITHOUT_LOGIN = 'unset ETCDCTL_USER ETCDCTL_PASSWORD; exec "$@"'
 
 
 class StartTooSlow(PreconditionFailed):
@@ -128,14 +130,22 @@ class OpenedCopy:
         if self.unchanged_snapshot:
             await self.volume.shell("keeping the snapshot", 'mv "$1" "$2"', self.unchanged_snapshot, file)
         else:
-            await self.etcdctl("snapshot", "save", file)
+            await self.save_here(file)
+
+    async def save_here(self, file: str) -> None:
+        """Take a new snapshot of the copy, in its own Pod."""
+        command = self._command("snapshot", "save", file, seconds=UNLIMITED_SECONDS)
+        await self.volume.save_snapshot(ETCD, command, file, self.status.db_size)
 
     async def save_in(self, other: MemberVolume, file: str) -> None:
         """Let another Pod take its own snapshot over the Pods' network. `CommandFailed` if a policy forbids that."""
         await self._trust(other)
-        for words, seconds in ((ENDPOINT_STATUS, PROBE_SECONDS), (["snapshot", "save", file], LONG_SECONDS)):
-            command = self._command(*words, url=self._url_for_pods, seconds=seconds)
-            await other.shell("taking a snapshot", 'unset ETCDCTL_USER ETCDCTL_PASSWORD; exec "$@"', *command)
+        probe = self._command(*ENDPOINT_STATUS, url=self._url_for_pods, seconds=PROBE_SECONDS)
+        await other.shell("reaching the copy", WITHOUT_LOGIN, *probe)
+        save = self._command("snapshot", "save", file, url=self._url_for_pods, seconds=UNLIMITED_SECONDS)
+        await other.save_snapshot(
+            SHELL, ["/bin/sh", "-c", WITHOUT_LOGIN, "sh", *save], file, self.status.db_size
+        )
         await other.shell("chmod", 'chmod a+r "$1"', file)
 
     async def describe_keys(self) -> str:

@@ -4,20 +4,16 @@ A log has requests, not their effects: only one branch of a transaction runs, an
 """
 
 from collections.abc import Collection, Iterator
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
-from replace_etcd.recovery.protobuf import field, fields_in, fields_of, message
+from replace_etcd.recovery import messages
 
-_RANGE, _PUT, _TRANSACTION, _COMPACTION, _LEASE_GRANT, _ALARM, _LEASE_CHECKPOINT = 3, 4, 6, 7, 8, 10, 11
-_DELETION = 5
-_HEADER = 100
-"""Every v3 request has a header."""
-_AUTH_ENABLE, _AUTH_DISABLE, _AUTHENTICATE, _AUTH_STATUS = 1000, 1011, 1012, 1013
-_CLUSTER_VERSION = 1300
-_OF_CLUSTER = {_CLUSTER_VERSION, 1301, 1302, 9900}
-_WITHOUT_DATA = {_RANGE, _COMPACTION, _ALARM, _LEASE_CHECKPOINT, _AUTHENTICATE, _AUTH_STATUS}
-_BEGINNINGS_OF_PUTS = (field(_PUT, b"")[:1], field(_TRANSACTION, b"")[:1])
-_BEGINNING_OF_GRANT = field(_LEASE_GRANT, b"")[:1]
+_OF_CLUSTER = {"cluster_version", "member_attributes", "downgrade", "downgrade_test"}
+_WITHOUT_DATA = {"range", "compaction", "alarm", "lease_checkpoint", "authenticate", "auth_status"}
+_BEGINNING_OF_PUT, _BEGINNING_OF_TRANSACTION, _BEGINNING_OF_GRANT = (
+    messages.Request(**{part: b""}).SerializeToString()[:1] for part in ("put", "transaction", "lease_grant")
+)
+_BEGINNINGS_OF_PUTS = (_BEGINNING_OF_PUT, _BEGINNING_OF_TRANSACTION)
 YEAR_SECONDS = 365 * 24 * 3600
 VERSION_WITHOUT_STORED_CHECKPOINTS = b"3.5.0"
 
@@ -34,38 +30,39 @@ class Put(NamedTuple):
 
 def may_put(request: bytes) -> bool:
     """Whether a request is a put or a transaction."""
-    return request[:1] in _BEGINNINGS_OF_PUTS
+    return request.startswith(_BEGINNINGS_OF_PUTS)
 
 
 def is_replayed(request: bytes) -> bool:
-    """Whether a request is of the v3 API. Others change the members, which a restore replaces, or v2 keys."""
+    """Whether a request is of the v3 API, where each has a header. Others change the members, or v2 keys."""
     if may_put(request):
         return True
-    parts = fields_of(request)[1]
-    return _HEADER in parts and not _OF_CLUSTER & parts.keys()
+    parts = _parts_of(request)
+    return "header" in parts and not _OF_CLUSTER & parts.keys()
 
 
 def is_write(request: bytes) -> bool:
     """Whether a request may change keys, leases or users."""
-    return may_put(request) or (is_replayed(request) and not _WITHOUT_DATA & fields_of(request)[1].keys())
+    return may_put(request) or (is_replayed(request) and not _WITHOUT_DATA & _parts_of(request).keys())
 
 
 def changes_admission(request: bytes) -> bool:
     """Whether a request may turn authentication or an alarm on or off. Action 0 only lists the alarms."""
-    parts = {} if may_put(request) else fields_of(request)[1]
-    changes_alarm = bool(fields_of(parts.get(_ALARM, b""))[0].get(1))
-    return changes_alarm or bool({_AUTH_ENABLE, _AUTH_DISABLE} & parts.keys())
+    parts = {} if may_put(request) else _parts_of(request)
+    changes_alarm = "alarm" in parts and messages.Alarm.FromString(parts["alarm"]).action
+    return bool(changes_alarm or {"auth_enable", "auth_disable"} & parts.keys())
+
+
+def _parts_of(request: bytes) -> dict[str, bytes]:
+    return {field.name: part for field, part in messages.Request.FromString(request).ListFields()}
 
 
 def puts_in(request: bytes) -> Iterator[Put]:
     """Yield the puts of a request, those of both branches of a transaction included."""
-    is_plain = request[:1] == _BEGINNINGS_OF_PUTS[0]
-    for part in _operations(request, _PUT, 2):
-        options, strings = fields_of(part)
-        has_options = bool(options.keys() - {4})  # asking for the previous value changes nothing
-        yield Put(
-            strings.get(1, b""), strings.get(2, b""), is_plain and not has_options, bool(options.get(5))
-        )
+    is_plain = request.startswith(_BEGINNING_OF_PUT)
+    for put in map(messages.Put.FromString, _operations(messages.Request.FromString(request), "put")):
+        has_options = put.lease or put.keeps_value or put.keeps_lease
+        yield Put(put.key, put.value, is_plain and not has_options, bool(put.keeps_value))
 
 
 class Deletion(NamedTuple):
@@ -83,29 +80,26 @@ class Deletion(NamedTuple):
 
 def deletions_in(request: bytes) -> Iterator[Deletion]:
     """Yield the deletions of a request, those of both branches of a transaction included."""
-    for part in _operations(request, _DELETION, 3):
-        strings = fields_of(part)[1]
-        yield Deletion(strings.get(1, b""), strings.get(2, b""))
+    parts = _operations(messages.Request.FromString(request), "deletion")
+    for deletion in map(messages.Deletion.FromString, parts):
+        yield Deletion(deletion.key, deletion.end)
 
 
-def _operations(
-    request: bytes, kind: int, kind_inside: int, transaction: int = _TRANSACTION
-) -> Iterator[bytes]:
-    """An operation in a transaction has other field numbers than a request."""
-    for number, part in fields_in(request):
-        if number == kind and isinstance(part, bytes):
-            yield part
-        elif number == transaction and isinstance(part, bytes):
-            for branch, operation in fields_in(part):
-                if branch in (2, 3) and isinstance(operation, bytes):
-                    yield from _operations(operation, kind_inside, kind_inside, 4)
+def _operations(message: Any, kind: str) -> Iterator[bytes]:
+    """The message is a request, or an operation in a transaction."""
+    if message.HasField(kind):
+        yield getattr(message, kind)
+    elif message.HasField("transaction"):
+        transaction = messages.Transaction.FromString(message.transaction)
+        for operation in (*transaction.success, *transaction.failure):
+            yield from _operations(messages.Operation.FromString(operation), kind)
 
 
 def granted_leases(request: bytes) -> list[int]:
     """Return the ID of the lease that a request grants, if any. etcd fills in the ID before it logs the request."""
-    if request[:1] != _BEGINNING_OF_GRANT:
+    if not request.startswith(_BEGINNING_OF_GRANT):
         return []
-    return [fields_of(fields_of(request)[1][_LEASE_GRANT])[0].get(2, 0)]
+    return [messages.LeaseGrant.FromString(_parts_of(request)["lease_grant"]).id]
 
 
 def suspending_leases(leases: Collection[int], cluster_version: bytes) -> list[bytes]:
@@ -116,13 +110,19 @@ def suspending_leases(leases: Collection[int], cluster_version: bytes) -> list[b
     """
     if not leases:
         return []
-    checkpoints = b"".join(field(1, message(lease, YEAR_SECONDS)) for lease in leases)
-    suspension = _request(_LEASE_CHECKPOINT, checkpoints)
+    each = [
+        messages.LeaseCheckpoint(id=lease, seconds_left=YEAR_SECONDS).SerializeToString() for lease in leases
+    ]
+    suspension = _request("lease_checkpoint", messages.LeaseCheckpoints(checkpoints=each))
     if not cluster_version or cluster_version.startswith((b"3.4.", b"3.5.")):
         return [suspension]
-    lower = _request(_CLUSTER_VERSION, message(VERSION_WITHOUT_STORED_CHECKPOINTS))
-    return [lower, suspension, _request(_CLUSTER_VERSION, message(cluster_version))]
+    lower, as_before = (
+        _request("cluster_version", messages.ClusterVersion(version=version))
+        for version in (VERSION_WITHOUT_STORED_CHECKPOINTS, cluster_version)
+    )
+    return [lower, suspension, as_before]
 
 
-def _request(kind: int, body: bytes) -> bytes:
-    return field(kind, body) + field(_HEADER, message(1))
+def _request(kind: str, body: Any) -> bytes:
+    header = messages.Header(id=1).SerializeToString()
+    return bytes(messages.Request(header=header, **{kind: body.SerializeToString()}).SerializeToString())

@@ -54,6 +54,13 @@ class Soundness:
             if not found.sound.way.damage:
                 return found, unsettled
 
+    async def open_best_and_witness(self) -> None:
+        """Open at the same time the two ways that `best` needs if nothing is damaged."""
+        ways = [way for way in ways_of(self._group, self._group) if not way.damage]
+        await gather(
+            *(self._reader.open(way) for best in ways[:1] for way in (best, *self._replays(best)[:1]))
+        )
+
     def confirmation_of(self, opened: OpenedWay) -> str:
         """Return the independent data that has the same rows as a copy; empty if there is none."""
         if opened.way.database is None:
@@ -66,7 +73,7 @@ class Soundness:
             each for each in own if not each.way.damage and each.way.database is not source.way.database
         ]
         differing = [each for each in others if await self._differ(source, each)]
-        for way in self._replays(source):
+        for way in self._replays(source.way):
             if source.way.damage or (not differing and self.confirmation_of(source)):
                 break
             if (replay := await self._reader.open(way)) and replay not in others and not way.damage:
@@ -86,18 +93,17 @@ class Soundness:
             if other.way.database and not other.way.damage and other.way.host != source.way.host
         }
 
-    def _replays(self, source: OpenedWay) -> list[Way]:
+    def _replays(self, source: Way) -> list[Way]:
         """Return the ways that do without the source's database, the ways from a database first.
 
         Only a way that reaches that database can confirm it. The shorter ways follow, and can still prove it wrong.
         """
-        if (database := source.way.database) is None:
+        if (database := source.database) is None:
             return []
         ways = [
             way
             for way in ways_of(self._group, self._group)
-            if way.database is None
-            or not (way.host == source.way.host or way.database.is_previous or way.damage)
+            if way.database is None or not (way.host == source.host or way.database.is_previous or way.damage)
         ]
         return sorted(ways, key=lambda way: (way.end[1] < database.index, way.database is None))
 

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from replace_etcd.errors import CommandFailed, PreconditionFailed, SnapshotDamaged
 from replace_etcd.etcd.client import output_of
-from replace_etcd.etcd.etcdctl import MemberStatus, etcdctl
+from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, MemberStatus, etcdctl
 from replace_etcd.etcd.histories import EMPTY_REVISION
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH, access_in_utility_pod
 from replace_etcd.models.failure import as_line
@@ -29,10 +29,11 @@ from replace_etcd.settings import Settings
 from replace_etcd.snapshot.archive import unpacked
 from replace_etcd.snapshot.file import DIGEST, SECTOR, size_of_database
 from replace_etcd.snapshot.on_worker import host
+from replace_etcd.snapshot.transfer import UNLIMITED_SECONDS
 
-SAVE_SECONDS = 600
 OF_THE_POD = ("no space left on device", "cannot allocate memory", "disk quota exceeded")
 """Errors that say nothing about the data."""
+NOT_NEEDED = "its files have no write that the source lacks"
 AS_IT_IS_SECONDS, AS_IT_IS_FACTOR = 60, 5
 """An unchanged copy may take a minute to start, and five times as long as the restored copy took."""
 
@@ -99,12 +100,13 @@ class Reader:
 
     async def read_member(self, volume: MemberVolume, status: MemberStatus | None = None) -> Candidate:
         """Read one member; `status` if the member answers."""
-        return (await self.read_members([volume], {volume.name: status} if status else {}))[0]
+        (files,) = await self.read_files([volume], {volume.name: status} if status else {})
+        return await self.open_alone(files)
 
-    async def read_members(
+    async def read_files(
         self, volumes: Sequence[MemberVolume], statuses: Mapping[str, MemberStatus], *, whole: bool = False
-    ) -> list[Candidate]:
-        """Start etcd on a copy of each volume, with that volume's own log and database.
+    ) -> list[Files]:
+        """Read what the files of all volumes say, at the same time, and open nothing.
 
         The logs are read from the oldest index of any database on, unless they are wanted `whole`.
         """
@@ -114,16 +116,13 @@ class Reader:
         listed = await gather(*(read_databases(each, self.snapshots.get(each.name)) for each in volumes))
         found = [files for files, _ in listed]
         since = 0 if whole else min((each.index for files in found for each in files.databases), default=0)
-        lock = asyncio.Lock()
-        await gather(
-            *(read_log(self.volumes[files.name], files, names, since, lock) for files, names in listed)
-        )
+        await gather(*(read_log(self.volumes[files.name], files, sizes, since) for files, sizes in listed))
         for files in (each for each in found if each.name in statuses):
             files.log.cluster_id = statuses[files.name].cluster_id
             files.log.member_id = statuses[files.name].member_id
         drop_idle_forks(found)
         self.files |= {each.name: each for each in found}
-        return [*await gather(*map(self._read_alone, found))]
+        return found
 
     async def close_copies(self) -> None:
         """End every copy and free its room, so that the volumes can be read again. The snapshots stay."""
@@ -135,15 +134,27 @@ class Reader:
         for known in (self.copies, self.used, self._opened, self._rows):
             known.clear()
 
-    async def _read_alone(self, files: Files) -> Candidate:
+    async def open_alone(self, files: Files) -> Candidate:
+        """Start etcd on a copy of a volume, with that volume's own log and database."""
         if files.has_data:
-            # Room for a file, its restored directory, and the snapshot of that.
-            await self.volumes[files.name].must_have_room(SCRATCH, 3 * files.size + WAL_BYTES)
+            await self._must_have_room(files)
             if newest := (await self.open_best(ways_of([files], [files]))).newest:
                 return self.use(newest)
         usual = "no database fits its log" if files.has_data else "it is an empty cluster's"
         problem = problems_of(files) if files.size or files.log.files else "it has no data"
         return _candidate(files, problem=files.problem or problem or usual)
+
+    async def leave_unopened(self, files: Files) -> Candidate:
+        """Return the candidate of a volume whose data is opened only if the choice or its proof needs that."""
+        if not files.has_data:
+            return await self.open_alone(files)
+        await self._must_have_room(files)
+        last = max(files.applied, *(each.last for each in files.logs))
+        return _candidate(files, problem=problems_of(files) or NOT_NEEDED, raft_index=last)
+
+    async def _must_have_room(self, files: Files) -> None:
+        """For a file, its restored directory, and the snapshot of that."""
+        await self.volumes[files.name].must_have_room(SCRATCH, 3 * files.size + WAL_BYTES)
 
     async def open_best(self, ways: Sequence[Way]) -> Best:
         """Open the first way that is not known to be damaged; and the first of the others, if that has more data."""
@@ -193,7 +204,7 @@ class Reader:
         if copy not in self._rows:
             file, directory = f"{new_directory()}.db", self._settings.snapshot_dir
             await copy.volume.must_have_room(SCRATCH, copy.status.db_size)
-            await copy.etcdctl("snapshot", "save", file)
+            await copy.save_here(file)
             self._rows[copy] = await LocalDatabase.fetch(copy.volume, file, directory, self._stack)
             await copy.volume.shell("deleting a snapshot", 'rm -f "$1"', file)
         return self._rows[copy]
@@ -267,12 +278,10 @@ class Reader:
         file = f"{new_directory()}.db"
         await volume.must_have_room(SCRATCH, 3 * status.db_size + WAL_BYTES)
         try:
-            for words, seconds in (
-                (["endpoint", "status"], PROBE_SECONDS),
-                (["snapshot", "save", file], SAVE_SECONDS),
-            ):
-                command = etcdctl(words, access, endpoint=url, seconds=seconds)
-                output_of(f"etcdctl {' '.join(words[:2])}", await volume.run(SHELL, command))
+            probe = etcdctl(ENDPOINT_STATUS, access, endpoint=url, seconds=PROBE_SECONDS)
+            output_of("etcdctl endpoint status", await volume.run(SHELL, probe))
+            save = etcdctl(["snapshot", "save", file], access, endpoint=url, seconds=UNLIMITED_SECONDS)
+            await volume.save_snapshot(SHELL, save, file, status.db_size)
         except CommandFailed:
             return  # the database file on its volume is read instead
         await volume.shell("chmod", 'chmod a+r "$1"', file)

@@ -1,10 +1,7 @@
 """Saves the chosen copy as the snapshot that every member is restored from, and checks that it has room there."""
 
-import asyncio
-import os
 from collections.abc import Collection, Sequence
 from contextlib import suppress
-from pathlib import Path
 
 from replace_etcd.errors import CommandFailed, PreconditionFailed
 from replace_etcd.kubernetes.pods.utility_pod import CLIENT_DIRECTORY, DATA, SCRATCH
@@ -13,7 +10,7 @@ from replace_etcd.models.plan import Check, Judged
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.way_out import RESOLVE_RETRY, START_AGAIN, WayOut
 from replace_etcd.recovery import choice
-from replace_etcd.recovery.database import File, states_of
+from replace_etcd.recovery.database import states_of
 from replace_etcd.recovery.opened_copy import OpenedCopy
 from replace_etcd.recovery.root_password import doubt_about_password
 from replace_etcd.recovery.volume import SOURCE, WAL_BYTES, MemberVolume
@@ -85,24 +82,6 @@ async def _set_password(copy: OpenedCopy) -> Check:
         return Check.warn("authentication", evidence, "correct that, and run recover again afterwards")
     await copy.set_password()
     return Check.warn("authentication", f"{other}; it gets the password of etcd's pods")
-
-
-async def has_snapshot(volume: MemberVolume, path: Path) -> bool:
-    """Whether a Pod's snapshot has the data of the worker's file. Two snapshots of one copy have other checksums."""
-
-    async def read(offset: int, size: int) -> bytes:
-        with await asyncio.to_thread(path.open, "rb") as opened:
-            return await asyncio.to_thread(os.pread, opened.fileno(), size, offset)
-
-    async def last_change(file: File) -> list[object]:
-        states, _ = await states_of(volume.member.pod, file)
-        return [(each.index, each.term, each.last_rows[:1]) for each in states if not each.is_previous]
-
-    if not (size := await volume.size_of(SOURCE)):
-        return False
-    own = await last_change(volume.database_file(SOURCE, size))
-    size = (await asyncio.to_thread(path.stat)).st_size
-    return bool(own) and own == await last_change(File(str(path), size, read))
 
 
 async def with_peer_urls(target: RecoveryTarget, copy: OpenedCopy, listed: Collection[str]) -> RecoveryTarget:

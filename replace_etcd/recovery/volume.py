@@ -8,7 +8,7 @@ import asyncio
 import copy
 import posixpath
 import secrets
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -30,6 +30,13 @@ from replace_etcd.recovery.database import File, in_blocks
 from replace_etcd.recovery.pod import ETCD, SHELL, recovery_pod_name
 from replace_etcd.runtime.gather import gather
 from replace_etcd.snapshot.file import free_bytes, mebibytes, space_needed
+from replace_etcd.snapshot.transfer import (
+    UNLIMITED_SECONDS,
+    Meter,
+    download,
+    until_transferred,
+    while_it_grows,
+)
 from replace_etcd.step import reporting
 from replace_etcd.toolbox import Toolbox
 
@@ -42,8 +49,6 @@ WAL_BYTES = 2 * 64 * 2**20
 IN_USE = 22
 KILLED = 137
 CHUNK_BYTES = 2**18
-BREAKS = 3
-"""How often in a row a transfer may break off without progress."""
 
 # Every script begins with this: `log` is the WAL directory, and `work` is this recovery's directory. `sync` without a
 # file would flush every file system of the node.
@@ -209,6 +214,8 @@ class MemberVolume:
         self._cluster, self._target, self.member = tools.cluster, target, member
         name = pod["metadata"]["name"] if pod else recovery_pod_name(member, tools.settings)
         self._place = (target.user_cluster, name)
+        self.pod_name = name
+        self.pod_uid: str = pod["metadata"].get("uid", "") if pod else ""
         self.name = member.pod
         """The name of the data in `data` and `log`: the pod, or `POD/DIRECTORY` for data that a run has kept."""
         self.data = posixpath.normpath(f"{DATA}/{member.data_path}")
@@ -285,35 +292,43 @@ class MemberVolume:
         facts = await asyncio.to_thread(file.stat)
         incomplete = f"{path}.{facts.st_size}-{facts.st_mtime_ns}"
 
-        async def continue_from(offset: int) -> None:
-            await self._feed(incomplete, offset, facts.st_size - offset, chunks_of(file, offset))
+        meter = Meter(f"sending the snapshot to the Pod for {self.member.pod}", facts.st_size)
 
-        await _until_transferred(continue_from, lambda: self.size_of(incomplete))
+        async def counted_chunks(offset: int) -> AsyncIterator[bytes]:
+            meter.done = offset
+            async for chunk in chunks_of(file, offset):
+                yield chunk
+                meter.done += len(chunk)
+
+        async def continue_from(offset: int) -> None:
+            await self._feed(incomplete, offset, facts.st_size - offset, counted_chunks(offset), meter)
+
+        await until_transferred(continue_from, partial(self.size_of, incomplete))
         await self.shell("renaming a file", 'mv "$1" "$2"', incomplete, path)
 
-    async def receive(self, path: str, sink: Sink) -> None:
-        """Pass a file of the Pod to the sink, and continue where the connection breaks off."""
-        received = 0
+    async def receive(self, path: str, sink: Sink, *, size: int | None = None, start: int = 0) -> None:
+        """Pass a file of the Pod to the sink from `start` on, and continue where the connection breaks off."""
+        size = await self.size_of(path) if size is None else size
+        meter = Meter(f"reading {posixpath.basename(path)} of {self.member.pod}", size, start)
+        await download(partial(self.stream, SHELL, silence=SILENCE_SECONDS), path, sink, meter)
 
-        async def count(chunk: bytes) -> None:
-            nonlocal received
-            await sink(chunk)
-            received += len(chunk)
-
-        async def continue_from(offset: int) -> None:
-            command = ["tail", "-c", f"+{offset + 1}", path]
-            output_of(f"reading {path}", await self.stream(SHELL, command, count, silence=SILENCE_SECONDS))
-
-        async def progress() -> int:
-            return received
-
-        await _until_transferred(continue_from, progress)
-
-    async def _feed(self, path: str, offset: int, size: int, chunks: AsyncIterator[bytes]) -> None:
+    async def _feed(
+        self, path: str, offset: int, size: int, chunks: AsyncIterator[bytes], meter: Meter | None = None
+    ) -> None:
         command = self._script(WRITE, path, str(offset), str(size))
-        with reporting(f"sending {mebibytes(size)} to the recovery Pod of {self.member.pod}"):
+        words = f"sending {mebibytes(size)} to the recovery Pod of {self.member.pod}"
+        with reporting(meter.read if meter else words):
             answer = await self._cluster.feed(*self._place, SHELL, command, chunks, seconds=LONG_SECONDS)
         output_of(f"writing {path}", answer)
+
+    async def save_snapshot(self, container: str, command: list[str], file: str, size: int) -> None:
+        """Run a command with `etcdctl snapshot save FILE`, for as long as that file grows."""
+        what = f"etcdctl snapshot save for {self.member.pod}"
+
+        async def save() -> None:
+            output_of(what, await self.run(container, command, UNLIMITED_SECONDS))
+
+        await while_it_grows(save(), partial(self.size_of, f"{file}.part"), Meter(what, size))
 
     async def size_of(self, path: str) -> int:
         """Return the size of a file; 0 if it does not exist."""
@@ -340,7 +355,7 @@ class MemberVolume:
         ):  # above it, an eviction
             used = int((await self.shell("du", 'du -sk "$1"', directory)).split()[0]) * 1024
             free = min(free, max(0, limit - used))
-        holder = f"pod {self._place[1]}" if self._scratch_limit else self.member.node
+        holder = f"pod {self.pod_name}" if self._scratch_limit else self.member.node
         place = str(self.member.volume) if directory == DATA else f"the ephemeral storage of {holder}"
         if free < (needed := space_needed(size)):
             raise PreconditionFailed(
@@ -505,19 +520,6 @@ class MemberVolume:
     def _script(self, script: str, *arguments: str) -> list[str]:
         places = [self.data, self.log, self._work, self._marker]
         return ["/bin/sh", "-c", PREAMBLE + script, "sh", *places, *arguments]
-
-
-async def _until_transferred(
-    continue_from: Callable[[int], Awaitable[None]], progress: Callable[[], Awaitable[int]]
-) -> None:
-    offsets = [await progress()]
-    while True:
-        try:
-            return await continue_from(offsets[-1])
-        except OutcomeUnknown:
-            offsets.append(await progress())
-            if offsets.count(offsets[-1]) > BREAKS:
-                raise
 
 
 async def chunks_of(path: Path, offset: int = 0) -> AsyncIterator[bytes]:

@@ -8,13 +8,13 @@ import json
 import re
 import struct
 from dataclasses import dataclass, field
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import google_crc32c
+from google.protobuf.message import DecodeError
 
 from replace_etcd.etcd.raft_entries import Entries
-from replace_etcd.recovery import requests
-from replace_etcd.recovery.protobuf import fields_of, message, number_at
+from replace_etcd.recovery import messages, requests
 
 FIRST_FILE = f"{0:016x}-{0:016x}.wal"
 FILE_NAME = re.compile(r"[0-9a-f]{16}-[0-9a-f]{16}\.wal")
@@ -27,8 +27,6 @@ SECTOR = 512
 LONGEST_HOLE = 2**20
 METADATA, ENTRY, STATE, CHECKSUM, SNAPSHOT = range(1, 6)
 _REMOVE_NODE = 1
-_NUMBER = rb"([\x80-\xff]{0,9}[\x00-\x7f])"
-_RECORD = re.compile(rb"\x08([\x01-\x05])(?:\x10%b)?(?:\x1a%b)?" % (_NUMBER, _NUMBER))
 _NEXT_RECORD = re.compile(rb"\x08[\x01-\x05]\x10")
 _V2_WRITE = re.compile(rb".{0,24}\x12(?:\x03PUT|\x04POST)\x1a.{1,2}/1/", re.DOTALL)
 _PEER_URLS = re.compile(rb'\x08.{0,40}{"id":\d+,"peerURLs":\[([^]]+)]', re.DOTALL)
@@ -41,21 +39,6 @@ class Record(NamedTuple):
     checksum: int
     data: bytes
     end: int
-
-
-class Entry(NamedTuple):
-    """One Raft entry."""
-
-    position: int
-    term: int
-    request: bytes
-    changes_members: bool
-
-    @classmethod
-    def of(cls, record: Record) -> "Entry":
-        """Decode a record of the kind `ENTRY`."""
-        numbers, strings = fields_of(record.data)
-        return cls(numbers.get(3, 0), numbers.get(2, 0), strings.get(4, b""), bool(numbers.get(1)))
 
 
 @dataclass
@@ -96,12 +79,15 @@ class Log:
         """The term and the index of that entry."""
         return self.stretches[-1].end if self.stretches else (0, 0)
 
-    def add(self, name: str, content: bytes) -> None:
-        """Read the next file."""
+    def add(self, name: str, content: bytes, start: int = 0) -> None:
+        """Read the next file. The first file may be read from a `start` on; its bytes before that are ignored."""
+        used = _used_of(content)
+        offset = _next_record(content, start, used) if start else 0
         if not self.files:
-            self._checksum = first.checksum if (first := record_at(content, 0)) else None
+            first = record_at(content, offset)
+            self._checksum = first.checksum if first else None
+            offset = first.end if first and start else offset  # nothing verifies that record
         self.files.append(name)
-        offset, used = 0, _used_of(content)
         while offset < used:
             record = record_at(content, offset)
             if record and _follows(record, self._checksum):
@@ -122,46 +108,58 @@ class Log:
 
     def _take(self, record: Record, offset: int) -> None:
         if record.kind == ENTRY:
-            self._append(Entry.of(record), offset)
-            return
-        numbers = fields_of(record.data)[0]
-        if record.kind == STATE:
-            self.committed = max(self.committed, numbers.get(3, 0))
+            self._append(messages.Entry.FromString(record.data), offset)
+        elif record.kind == STATE:
+            self.committed = max(self.committed, messages.HardState.FromString(record.data).commit)
             if self._current:
                 self._current.committed = min(self.committed, self._current.last)
         elif record.kind == METADATA:
-            self.member_id, self.cluster_id = (f"{numbers.get(each, 0):x}" for each in (1, 2))
+            metadata = messages.Metadata.FromString(record.data)
+            self.member_id = f"{metadata.member_id:x}"
+            self.cluster_id = f"{metadata.cluster_id:x}"
         elif record.kind == SNAPSHOT:
-            self.snapshot_index = max(self.snapshot_index, numbers.get(1, 0))
-            self._is_restored |= numbers.get(2) == 1  # the first leader has term 2
+            snapshot = messages.Snapshot.FromString(record.data)
+            self.snapshot_index = max(self.snapshot_index, snapshot.index)
+            self._is_restored |= snapshot.term == 1  # the first leader has term 2
 
-    def _append(self, entry: Entry, offset: int) -> None:
-        index, request = entry.position, entry.request
+    def _append(self, entry: Any, offset: int) -> None:
+        index = entry.index
+        term = entry.term
+        request = entry.request
         entries = self._current
-        if entries is None or not entries.first <= index <= entries.last + 1:
-            self._current = entries = Entries(self.source, index, self.files)
-            self.stretches.append(entries)
-        if index <= entries.last:  # a new leader overwrites what was never committed
-            self._forget_after(entries, index - 1)
-        entries.terms.append(entry.term)
+        if entries is None or index != entries.first + len(entries.terms):
+            entries = self._stretch_for(index)
+        entries.terms.append(term)
         entries.digests.append(google_crc32c.value(request))
         entries.places.append((len(self.files) - 1) << 32 | offset)
-        entries.begins_empty = entries.first == 1 and entry.term > 1 and not self._is_restored
+        entries.begins_empty = entries.first == 1 and term > 1 and not self._is_restored
         self.has_damaged_end = False
         if entry.changes_members:
-            self._change_members(entry)
+            self._change_members(index, request)
+        elif requests.may_put(request):
+            entries.writes.append(index)
+            self.has_writes = True
         elif requests.is_write(request):
             entries.writes.append(index)
-            self.has_writes |= requests.may_put(request)
         elif _V2_WRITE.match(request):
             self.has_v2_keys = True
 
-    def _change_members(self, entry: Entry) -> None:
-        numbers = fields_of(entry.request)[0]
-        if numbers.get(2) == _REMOVE_NODE:
-            self.removals[entry.position] = f"{numbers.get(3, 0):x}"
-        elif found := _PEER_URLS.match(entry.request):
-            self.peer_urls[f"{numbers.get(3, 0):x}"] = found[1].decode(errors="replace").replace('"', "")
+    def _stretch_for(self, index: int) -> Entries:
+        """Return the stretch for an entry that does not simply follow the entry before."""
+        entries = self._current
+        if entries is not None and entries.first <= index <= entries.last:
+            self._forget_after(entries, index - 1)  # a new leader overwrites what was never committed
+            return entries
+        self._current = Entries(self.source, index, self.files)
+        self.stretches.append(self._current)
+        return self._current
+
+    def _change_members(self, index: int, request: bytes) -> None:
+        change = messages.ConfChange.FromString(request)
+        if change.kind == _REMOVE_NODE:
+            self.removals[index] = f"{change.member_id:x}"
+        elif found := _PEER_URLS.match(request):
+            self.peer_urls[f"{change.member_id:x}"] = found[1].decode(errors="replace").replace('"', "")
 
     def end_at(self, index: int) -> None:
         """Forget the entries of the last stretch after this index, and that they were committed."""
@@ -186,10 +184,16 @@ def record_at(content: bytes, offset: int) -> Record | None:
     frame = int.from_bytes(content[offset : offset + 8], "little")
     size = frame & (2**56 - 1)
     end = offset + 8 + size
-    found = _RECORD.match(content, offset + 8, end) if end <= len(content) and frame == _frame(size) else None
-    if found is None or number_at(found[3] or b"")[0] != end - found.end():
+    if end > len(content) or frame != _frame(size):
         return None
-    return Record(found[1][0], number_at(found[2] or b"")[0], content[found.end() : end], end + -size % 8)
+    try:
+        record = messages.Record.FromString(content[offset + 8 : end])
+    except DecodeError:
+        return None
+    kind = record.kind
+    return (
+        Record(kind, record.checksum, record.data, end + -size % 8) if METADATA <= kind <= SNAPSHOT else None
+    )
 
 
 def _used_of(content: bytes) -> int:
@@ -233,26 +237,34 @@ class Writer:
 
     def begin(self, member_id: int, cluster_id: int) -> bytes:
         """Return the records that etcd itself writes first."""
-        records = {CHECKSUM: b"", METADATA: message(member_id, cluster_id), SNAPSHOT: message(0, 0)}
+        metadata = messages.Metadata(member_id=member_id, cluster_id=cluster_id).SerializeToString()
+        snapshot = messages.Snapshot(index=0, term=0).SerializeToString()
+        records = {CHECKSUM: b"", METADATA: metadata, SNAPSHOT: snapshot}
         return b"".join(self._record(kind, data) for kind, data in records.items())
 
     def found_cluster(self) -> bytes:
         """Return the log of a new cluster."""
         member = json.dumps({"id": 1, "peerURLs": ["http://localhost:2380"], "name": "default"}).encode()
-        return self.begin(1, 1) + self.entry(message(0, 0, 1, member), changes_members=True)
+        addition = messages.ConfChange(id=0, kind=0, member_id=1, context=member).SerializeToString()
+        return self.begin(1, 1) + self.entry(addition, changes_members=True)
 
     def entry(self, request: bytes, *, changes_members: bool = False) -> bytes:
         """Return the next entry."""
         self._index += 1
-        return self._record(ENTRY, message(int(changes_members), 1, self._index, request))
+        entry = messages.Entry(
+            changes_members=int(changes_members), term=1, index=self._index, request=request
+        )
+        return self._record(ENTRY, entry.SerializeToString())
 
     def commit(self) -> bytes:
         """Return the record that commits every entry so far."""
-        return self._record(STATE, message(1, 0, self._index))
+        return self._record(STATE, messages.HardState(term=1, vote=0, commit=self._index).SerializeToString())
 
     def _record(self, kind: int, data: bytes) -> bytes:
         self._checksum = google_crc32c.extend(self._checksum, data)
-        record = message(kind, self._checksum, *([data] if data else []))
+        record: bytes = messages.Record(
+            kind=kind, checksum=self._checksum, data=data or None
+        ).SerializeToString()
         return struct.pack("<Q", _frame(len(record))) + record + bytes(-len(record) % 8)
 
 

@@ -29,8 +29,8 @@ class Files:
     fingerprint: str = ""
     written_at: int = 0
     """When the log or the database was last modified, in seconds since the epoch."""
-    skips_files: bool = False
-    """Whether the log has older files, which were not read because every database has applied them."""
+    skips_entries: bool = False
+    """Whether the log has older entries, which were not read because every database has applied them."""
     has_idle_fork: bool = False
     """Whether etcd has continued a log that had lost its end, without a write. Those entries are left out."""
 
@@ -101,6 +101,11 @@ class Files:
         reaches = max(last.last, self.log.snapshot_index) >= max(self.committed, 1)
         has_lost_end = is_short or last.has_damaged_end or last.lacks_last_file
         return reaches and not (has_lost_end or self.problem or (self.has_idle_fork and not original))
+
+    def has_writes_after(self, term: int, index: int) -> bool:
+        """Whether the files may have a write that follows this entry."""
+        writes = ((each.term_at(at), at) for each in self.stretches for at in each.writes[-1:])
+        return self.applied > index or self.committed > index or max(writes, default=(0, 0)) > (term, index)
 
     @property
     def _last_original(self) -> Log | None:

@@ -25,6 +25,7 @@ from tests.support.faults.real_etcd import RealCluster
 AT_ONCE, REAL_AT_ONCE = 20, 12
 WITHIN = 1800.0
 ELSEWHERE = {
+    "keep_source_snapshot": "only reads, and only where a recovery gives data up; tests/activities repeats it",
     "request_cancellation": "asks Temporal, and nothing on the wire",
     "protect_stuck_replacement": "the janitor has tests of its own",
     "let_go_of_deleted_etcd": "leaves no etcd to judge; tests/e2e/test_whole_etcd.py gives it faults",

@@ -34,7 +34,7 @@ async def examine(run: Run) -> None:
     """Open the data on each volume, and choose the source."""
     failed = run.plan.diagnosis.failed if run.plan.diagnosis else []
     unsound = [member.pod for member in failed if member.cause in UNSOUND]
-    await run.step(Source.examine_data, pods=run.with_volume, unsound=unsound)
+    run.examined = await run.step(Source.examine_data, pods=run.with_volume, unsound=unsound)
 
 
 # fmt: off
@@ -43,7 +43,7 @@ async def carry_out(run: Run) -> Failure | str:
     if not run.plan.resume:
         await wait_until_nodes_are_off(run)
         run.steps.enter(Phase.PREPARING)
-        await run.step(Data.keep_source_snapshot)
+        await _keep_snapshots(run)
         if not run.target.is_provisional:                                     # before the first pod stops
             await run.step(Data.restore_beside_old_data, pods=_mountable(run))
         await _stop(run)
@@ -61,14 +61,15 @@ async def _stop(run: Run) -> None:
         await run.step(PeerUrls.unblock_etcd, pods=blocked)
     if was_provisional := run.target.is_provisional:                          # the source has served until now
         await examine(run)
-        await run.step(Data.keep_source_snapshot)
+        await _keep_snapshots(run)
     run.fingerprints = (await run.step(Source.confirm_source, pods=run.with_volume)).fingerprints
     if was_provisional or _mountable(run) != run.with_volume:                 # ReadWriteOncePod
         await run.step(Data.restore_beside_old_data, pods=run.with_volume)
 
 
 async def _switch_and_start(run: Run) -> Failure | str:
-    if not run.is_switched:
+    is_first_start = not run.is_switched
+    if is_first_start:
         is_prepared = not (run.lacks_a_volume or run.target.keeps_pods)       # a deleted pod has a new emptyDir
         if run.steps.furthest is Phase.SWITCHING and versions.recovery_looks_again():
             is_prepared &= await _look_again(run)                             # after a hold or an interruption
@@ -81,16 +82,46 @@ async def _switch_and_start(run: Run) -> Failure | str:
             await run.step(Data.restore_beside_old_data)
         await run.step(Data.switch_data)
     run.steps.enter(Phase.STARTING)
-    await run.step(Workloads.delete_recovery_pods)
+    spared = _pod_with_snapshot(run) if is_first_start else ""
+    await run.step(Workloads.delete_recovery_pods, spared=spared)
     await run.step(Workloads.start_members)
     run.steps.enter(Phase.VERIFYING)
     unverified = await _verify(run)
     run.steps.enter(Phase.RESTORING)
     await run.step(Workloads.start_clients)
+    await _copy_snapshot(run, spared)                                         # etcd serves again
     await run.step(Record.delete_recovery_record)
     aside = SET_ASIDE if run.sets_writes_aside else ""
-    return Failure.of(str(run.target.loss or ""), aside, unverified)
+    return Failure.of(str(run.target.loss or ""), aside, unverified, run.snapshot_copy.warning)
 # fmt: on
+
+
+async def _keep_snapshots(run: Run) -> None:
+    """Copy the data of members that still serve, and the source if the run gives up data that only its copy keeps."""
+    if not run.target.copies_later:
+        await run.step(Data.keep_source_snapshot)
+    elif run.target.running_pod:
+        await run.step(Data.keep_source_snapshot, only_running_data=True)
+
+
+def _pod_with_snapshot(run: Run) -> str:
+    """Return the recovery Pod that stays while the members start."""
+    to_copy = run.examined.to_copy if run.examined else None
+    return to_copy.pod if to_copy and not run.target.why_source_pod_must_go else ""
+
+
+async def _copy_snapshot(run: Run, spared: str) -> None:
+    if run.examined is None or not run.target.copies_later:
+        return
+    if run.examined.given:
+        run.report.snapshot = run.examined.given
+    elif spared:
+        run.snapshot_copy.begin(run.examined.to_copy)
+        await run.snapshot_copy.finish()
+        await run.step(Workloads.delete_recovery_pods)
+    else:
+        why = run.target.why_source_pod_must_go or "the recovery Pod was deleted after the hold"
+        run.snapshot_copy.do_without(Failure(cause=why))
 
 
 async def _verify(run: Run) -> Failure | str:

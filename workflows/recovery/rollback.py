@@ -89,7 +89,7 @@ async def roll_back(run: Run, *, after: Phase | None = None) -> None:
                 await run.compensate(PeerUrls.unblock_etcd, pods=pods)
         elif compensation is not Data.discard_restored_data:
             await run.compensate(compensation)
-        elif run.target.snapshot_path:
+        elif run.target.snapshot_path or run.target.copies_later:
             await run.compensate(Data.discard_restored_data, pods=run.mounted)
     run.steps.to_undo.clear()
 

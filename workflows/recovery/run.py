@@ -8,6 +8,7 @@ from temporalio import workflow
 from workflows.engine.activities import Activity, InputT, ResultT
 from workflows.engine.report import RunReport
 from workflows.engine.run import BaseRun
+from workflows.engine.snapshot_copy import SnapshotCopy
 from workflows.recovery.steps import Steps
 
 with workflow.unsafe.imports_passed_through():
@@ -55,6 +56,9 @@ class Run(BaseRun[RecoveryRequest, Steps, Report]):
         """Whether people were asked about writes that the rest of the switch sets aside."""
         self.observed: MembersObserved | None = None
         """What was found after the last hold or interruption."""
+        self.examined: TargetUpdated | None = None
+        """The last examination of this run, which says where the source's snapshot is."""
+        self.snapshot_copy = SnapshotCopy(self.steps, self.report)
 
     @property
     def with_volume(self) -> list[str]:

@@ -70,7 +70,6 @@ STEPS = {
         "plan_recovery": (READ, "endpoint status"),
         "claim_recovery_record": ("POST .*/configmaps",),
         "examine_data": (CREATE_POD, "snapshot (save|restore) /"),
-        "keep_source_snapshot": ("^tail -c ",),
         "restore_beside_old_data": ("snapshot restore /", r'mv "\$1" "\$work/new"'),
         "confirm_lost_quorum": (READ,),
         "stop_clients": (PATCH_SET,),
@@ -81,6 +80,7 @@ STEPS = {
         "start_members": START_MEMBERS,
         "verify_recovery": (" put /", " del /"),
         "start_clients": (PATCH_SET,),
+        "copy_snapshot": ("tail -c ",),
         "delete_recovery_record": ("DELETE .*/configmaps",),
     },
     Path.HELD: {
@@ -146,7 +146,6 @@ FAULTS = (
 STAGES = {
     "before the switch": {
         (Path.RESTORE, "examine_data"): (Fault.KILLED,),
-        (Path.RESTORE, "keep_source_snapshot"): (Fault.DROPPED,),
         (Path.RESTORE, "restore_beside_old_data"): (Fault.FAILS, Fault.TERMINATED),
         (Path.RESTORE, "stop_clients"): (Fault.HTTP_403,),
         (Path.RESTORE, "stop_members"): (Fault.JANITOR, Fault.CANCELLED),
@@ -161,6 +160,7 @@ STAGES = {
         (Path.RESTORE, "start_members"): (Fault.FAILS, Fault.TERMINATED),
         (Path.RESTORE, "verify_recovery"): (Fault.RESET,),
         (Path.RESTORE, "start_clients"): (Fault.HTTP_403, Fault.JANITOR),
+        (Path.RESTORE, "copy_snapshot"): (Fault.DROPPED,),
     },
     "rollback": {
         (Path.BACK, "discard_restored_data"): (Fault.DROPPED, Fault.KILLED),

@@ -4,23 +4,26 @@ import struct
 
 import google_crc32c
 
-from replace_etcd.recovery import wal
+from replace_etcd.recovery import messages, wal
 from replace_etcd.recovery.database import Database
-from replace_etcd.recovery.protobuf import field, message
 from replace_etcd.recovery.ways import Files
 
 IDLE = "idle"
 """In place of a value: the empty entry with which a leader begins."""
 
 
+def encoded(message, **fields):
+    return getattr(messages, message)(**fields).SerializeToString()
+
+
 def content_of(*records, cluster=1):
     """A record is (index, term), with a value if it is not the usual one; a commit index; or None for damage."""
     content, checksum = b"", 0
-    first = [(wal.CHECKSUM, b""), (wal.METADATA, message(1, cluster))]
+    first = [(wal.CHECKSUM, b""), (wal.METADATA, encoded("Metadata", member_id=1, cluster_id=cluster))]
     for record in [*first, *map(record_of, records)]:
         kind, data = record or (wal.ENTRY, b"lost")
         checksum = google_crc32c.extend(checksum, data)
-        framed = message(kind, checksum, data)
+        framed = encoded("Record", kind=kind, checksum=checksum, data=data)
         frame = struct.pack("<Q", wal._frame(len(framed))) + framed + bytes(-len(framed) % 8)
         content += frame if record else frame.replace(b"lost", b"LOST")
     return content
@@ -29,9 +32,10 @@ def content_of(*records, cluster=1):
 def record_of(record):
     if isinstance(record, tuple):
         index, term, *value = record
-        put = b"" if value == [IDLE] else field(4, message(b"key", repr(value or index).encode()))
-        return wal.ENTRY, message(0, term, index, put)
-    return record and (wal.STATE, message(0, 0, record))
+        put = encoded("Request", put=encoded("Put", key=b"key", value=repr(value or index).encode()))
+        request = b"" if value == [IDLE] else put
+        return wal.ENTRY, encoded("Entry", changes_members=0, term=term, index=index, request=request)
+    return record and (wal.STATE, encoded("HardState", term=0, vote=0, commit=record))
 
 
 def log_of(name, content, file=wal.FIRST_FILE):

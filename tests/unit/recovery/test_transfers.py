@@ -7,6 +7,7 @@ import pytest
 
 from replace_etcd.errors import OutcomeUnknown
 from replace_etcd.recovery.volume import CHUNK_BYTES, SOURCE, MemberVolume
+from replace_etcd.snapshot import transfer
 from tests.support.volume_directories import Directories, member_volumes
 
 CONTENT = os.urandom(5 * CHUNK_BYTES + 7)
@@ -35,7 +36,7 @@ class BreaksOff(Directories):
         return answer
 
     async def stream(self, namespace, pod, container, command, sink, **options):
-        if command[0] != "tail":
+        if transfer.SEND not in command:
             return await super().stream(namespace, pod, container, command, sink, **options)
         content = bytearray()
 
@@ -67,10 +68,12 @@ async def test_no_byte_travels_twice(tmp_path):
     volume = volume_behind(link, tmp_path)
     await volume.send(tmp_path / "file", SOURCE)
     await volume.receive(SOURCE, keep)
-    assert (received == CONTENT, link.carried) == (True, 2 * len(CONTENT))
+    assert received == CONTENT
+    assert link.carried < 2.01 * len(CONTENT)  # with the headers of gzip
 
 
-async def test_link_that_carries_nothing_ends_the_attempt(tmp_path):
+async def test_link_that_carries_nothing_ends_the_attempt(tmp_path, monkeypatch):
+    monkeypatch.setattr(transfer, "PAUSES", (0.0, 0.0))
     volume = volume_behind(BreaksOff(tmp_path, 0), tmp_path)
     with pytest.raises(OutcomeUnknown):
         await volume.send(tmp_path / "file", SOURCE)

@@ -3,9 +3,8 @@
 import pytest
 
 from replace_etcd.recovery import wal
-from replace_etcd.recovery.protobuf import message
 from replace_etcd.recovery.ways import Files, drop_idle_forks, ways_of, writes_beyond
-from tests.unit.recovery.logs import IDLE, content_of, log_of, record_of, volume
+from tests.unit.recovery.logs import IDLE, content_of, encoded, log_of, record_of, volume
 
 
 def best(*volumes):
@@ -160,6 +159,6 @@ def test_log_alone_needs_the_first_write_of_a_cluster_that_was_not_restored():
     new = volume("a", (1, 1), (2, 2))
     restored = Files("a", wal.Log("a"))
     writer = wal.Writer()
-    content = writer.found_cluster() + writer._record(wal.SNAPSHOT, message(1, 1))
+    content = writer.found_cluster() + writer._record(wal.SNAPSHOT, encoded("Snapshot", index=1, term=1))
     restored.log.add(wal.FIRST_FILE, content + writer._record(*record_of((2, 2))))
     assert [len(ways_of([each], [each])) for each in (new, restored)] == [1, 0]

@@ -1,0 +1,65 @@
+"""Only the end of a log travels, unless that end leaves a doubt; with a real shell."""
+
+from pathlib import Path
+
+import pytest
+
+from replace_etcd.recovery import files as reading
+from replace_etcd.recovery import wal
+from replace_etcd.recovery.files import read_databases, read_log, requests_of
+from replace_etcd.recovery.ways import Part
+from tests.support.volume_directories import member_volumes
+from tests.unit.recovery.logs import IDLE, content_of
+
+LAST = 4000
+WRITES = [(index, 2) for index in range(1, LAST + 1)]
+
+
+@pytest.fixture(autouse=True)
+def _small_window(monkeypatch):
+    monkeypatch.setattr(reading, "FIRST_WINDOW", 4096)
+
+
+async def read(directory, content, since):
+    folder = directory / "etcd-0/volume/data/member/wal"
+    folder.mkdir(parents=True)
+    (folder / wal.FIRST_FILE).write_bytes(content.ljust(2**20, b"\0"))
+    _, _, (volume,) = member_volumes(Path("/bin"), directory, 1)
+    files, sizes = await read_databases(volume)
+    await read_log(volume, files, sizes, since)
+    return files, volume
+
+
+@pytest.mark.parametrize("since", [LAST + 5, LAST - 10, LAST - 300])
+async def test_end_has_the_entries_after_the_database_and_the_ids_from_the_beginning(tmp_path, since):
+    files, volume = await read(tmp_path, content_of(*WRITES, LAST, cluster=7), since)
+    (entries,) = files.log.stretches
+    assert LAST / 2 < entries.first <= since
+    assert (entries.last, entries.committed, files.log.cluster_id, files.log.damage) == (LAST, LAST, "7", "")
+    assert files.skips_entries
+    (request,) = [each async for each in requests_of(Part(entries, LAST, LAST), volume)]
+    assert request.endswith(str(LAST).encode())
+
+
+@pytest.mark.parametrize(
+    ("records", "since"),
+    [
+        ([*WRITES], 100),
+        ([*WRITES, None, (LAST + 2, 2)], LAST),
+        ([*WRITES, (10, 3)], LAST),
+        ([(1, 2), *((index, 2, IDLE) for index in range(2, LAST))], LAST),
+        ([(1, 2, b"/1/key"), *WRITES[1:]], 0),
+    ],
+    ids=["old database", "damage", "overwritten entries", "no write", "no database"],
+)
+async def test_whole_file_is_read_if_its_end_is_not_enough(tmp_path, records, since):
+    files, _ = await read(tmp_path, content_of(*records), since)
+    assert (files.log.stretches[0].first, files.skips_entries) == (1, False)
+
+
+async def test_write_of_the_v2_api_is_found_before_the_end(tmp_path):
+    writer = wal.Writer()
+    content = writer.found_cluster() + writer.entry(b"\x08\x01\x12\x03PUT\x1a\x06/1/key")
+    content += b"".join(writer.entry(b'"\x03\n\x01k') for _ in range(LAST))
+    files, _ = await read(tmp_path, content, LAST)
+    assert files.log.has_v2_keys
