@@ -10,6 +10,7 @@ from temporalio import activity
 
 from activities import Activities
 from replace_etcd.cluster import POD
+from replace_etcd.diagnosis.lost_quorum import unless_quorum_is_lost, while_quorum_may_return
 from replace_etcd.diagnosis.waiting import with_diagnosis
 from replace_etcd.errors import (
     NotSent,
@@ -324,6 +325,7 @@ class EtcdMemberActivities(Activities):
         async with (
             fenced(self._tools, input, defer=True) as attempt,
             guarded_edit(self._tools, attempt, target),
+            unless_quorum_is_lost(self._tools, target),
         ):
             added = await add_until_listed(self._tools, self._survivors, attempt, target)
             await attempt.write_down(new_member_id=added.member_id)
@@ -359,6 +361,7 @@ class EtcdMemberActivities(Activities):
                         return done
             try_to_promote = partial(promote, self._survivors, attempt, target, new_id)
             reached = with_diagnosis(try_to_promote, self._tools, target)
+            reached = while_quorum_may_return(reached, self._tools, target)
             await wait_until(reached, f"learner {new_id}", tools=self._tools, seconds=input.patience_seconds)
         return done
 

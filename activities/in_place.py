@@ -7,6 +7,7 @@ from temporalio import activity
 
 from activities import Activities
 from replace_etcd.cluster import POD
+from replace_etcd.diagnosis.lost_quorum import while_quorum_may_return
 from replace_etcd.diagnosis.waiting import with_diagnosis
 from replace_etcd.errors import CannotStart, NoProgress, NotYet, PreconditionFailed, VolumeTaken
 from replace_etcd.etcd import removal
@@ -115,6 +116,7 @@ class InPlaceActivities(Activities):
                 return await promote(self._survivors, attempt, target, new_id, progress)
 
             reached = with_diagnosis(votes, self._tools, target, learner.name)
+            reached = while_quorum_may_return(reached, self._tools, target)
             await wait_until(
                 reached, f"the new member {new_id}", tools=self._tools, seconds=input.patience_seconds
             )

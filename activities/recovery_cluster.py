@@ -27,7 +27,10 @@ from replace_etcd.kubernetes.edits.scale import size_of
 from replace_etcd.kubernetes.fleet_stop import stop_reason
 from replace_etcd.kubernetes.placement.nodes import node_is_ready
 from replace_etcd.kubernetes.placement.scheduling import volume_fits
+from replace_etcd.kubernetes.pods.gated_pod import containers_with_snapshot
+from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
 from replace_etcd.kubernetes.pods.new_pod import new_pod
+from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
 from replace_etcd.models.commands import OtherProgram, ours
 from replace_etcd.models.data_volume import Claim
 from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis, Problem, RootCause
@@ -77,7 +80,7 @@ from replace_etcd.recovery.password_change import plan_password_change
 from replace_etcd.recovery.peer_urls import update_with_quorum
 from replace_etcd.recovery.pod import is_over, recovery_pod_name
 from replace_etcd.recovery.target import plan_target
-from replace_etcd.runs.situations import way_to_diagnose
+from replace_etcd.runs.situations import way_to_diagnose, way_to_fetch_snapshot
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import report_progress, step
 from replace_etcd.temporal.runs import Chain
@@ -213,10 +216,21 @@ class RecoveryPlanActivities:
         )
         if record.phase is Phase.HELD or await self._state_of(record) is not Chain.RUNNING:
             advice = "do not continue that replacement before the recovery has ended"
-            return Judged(True, [Check.warn(name, evidence, advice)])
+            of_snapshot = await self._warn_of_snapshot(namespace, record.replica)
+            return Judged(True, [Check.warn(name, evidence, advice), *of_snapshot])
         stop = OtherProgram(words=["temporal", "workflow", "terminate", "--workflow-id", record.workflow_id])
         way_out = WayOut.of("wait until it holds, or end it", stop)
         return Judged(True, [Check.refuse(name, evidence, way_out)])
+
+    async def _warn_of_snapshot(self, namespace: str, replica: str) -> list[Check]:
+        """A restore deletes the learner Pod, whose snapshot may be all that is left of the survivors' data."""
+        name = learner_pod_name(replica)
+        pod = await self._tools.cluster.get(POD, name, namespace)
+        if pod is None or not (containers := containers_with_snapshot(pod)):
+            return []
+        evidence = f"a restore deletes pod {name}, which may have the only snapshot from before the removal"
+        way_out = way_to_fetch_snapshot(namespace, name, containers, f"{SCRATCH}/*.db")
+        return [Check.warn("snapshot of the replacement", evidence, way_out)]
 
     async def _check_settings(self, *, restores: bool) -> list[Check]:
         checks = []

@@ -118,7 +118,9 @@ def _why_started_member_is_silent(member: MemberEvidence, observed: Observation)
 def _is_removed(member: MemberEvidence, observed: Observation) -> bool:
     """Whether the pod's member was removed: the member list has fewer entries than there are pods, and none for it."""
     listed = observed.majority.members
-    if listed is None or len(listed) >= len(observed.members):
+    if listed is None:
+        return unfinished.has_removed(observed, member)
+    if len(listed) >= len(observed.members):
         return False
     answering = {status.member_id for status in observed.following.values()}
     return not any(belongs_to(each, member.name) for each in listed if each.id not in answering)

@@ -6,11 +6,14 @@ from replace_etcd.kubernetes.held_back_pods import held_back
 from replace_etcd.kubernetes.pods.member_pods import claim_names
 from replace_etcd.models.commands import ours
 from replace_etcd.models.etcd_diagnosis import Cause
+from replace_etcd.models.phase import Phase
 from replace_etcd.models.record import Record
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.replica import STORAGE
 from replace_etcd.observation.value import MemberEvidence, Observation
 
+REMOVED = (Phase.CLEANING, Phase.ADDING)
+"""The phases in which the old member is removed for certain, and the new member has not started."""
 DNS_CACHES = "its peers may have its former address until their DNS cache expires, so do not delete the pod"
 OF_STALE_DNS = (Cause.NETWORK, Cause.CERTIFICATE)
 """How a stale address shows: the peers do not reach the member, and reject its certificate for the new address."""
@@ -49,6 +52,13 @@ def held_back_by_replacement(observed: Observation) -> dict[str, str]:
         for pod, awaited in held_back(observed.stateful_set, observed.pods).items()
         if not (target and pod in target.replicas) and has_claims(observed, observed.member(pod))
     }
+
+
+def has_removed(observed: Observation, member: MemberEvidence) -> bool:
+    """Whether the record shows that a held pod's member is removed, and no successor runs. That needs no quorum."""
+    record = observed.unfinished_replacement
+    is_stopped = member.is_held and not member.learner_pod
+    return bool(is_stopped and record and record.replica == member.name and record.furthest in REMOVED)
 
 
 def why_stopped(member: MemberEvidence, observed: Observation) -> Finding | None:

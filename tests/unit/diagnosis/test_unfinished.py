@@ -6,6 +6,7 @@ import pytest
 
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.models.etcd_diagnosis import Cause, Cure
+from replace_etcd.models.phase import Phase
 from replace_etcd.models.record import Record
 from replace_etcd.observation.value import Logs
 from replace_etcd.preflight.etcd import refuse_needed_learner_pod
@@ -20,6 +21,7 @@ def record(**fields):
     target = TARGET.model_copy(update={"replica": "etcd-1", "in_place": True})
     return Record.model_construct(
         **{"workflow_id": "replace-etcd.tenant", "replica": "etcd-1", "target": target, "held_by": "ann@host"}
+        | {"furthest": Phase.DRAINING}
         | fields
     )
 
@@ -53,6 +55,13 @@ def test_survivor_that_is_held_back_leads_to_the_replacement_and_not_to_a_recove
 def test_survivor_without_its_claim_leaves_the_recovery_in_the_advice():
     observed = changed(observation(["healthy", "damaged", "no pod"]), "etcd-1", is_held=True)
     assert "recover" in str(assess(replace(observed, unfinished_replacement=record())).next.way_out)
+
+
+@pytest.mark.parametrize(("furthest", "is_removed"), [(Phase.ADDING, True), (Phase.DRAINING, False)])
+def test_removed_member_cannot_help_a_survivor_to_a_quorum(furthest, is_removed):
+    observed = changed(observation(["healthy", "damaged", "damaged"]), "etcd-1", is_held=True)
+    diagnosis = assess(replace(observed, unfinished_replacement=record(furthest=furthest)))
+    assert (names(diagnosis.next.way_out) == ["recover"]) == is_removed
 
 
 def test_voter_in_the_learner_pod_counts_for_the_quorum_and_is_not_stopped_then():
