@@ -10,7 +10,7 @@ JOBS ?= 4
 unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: setup demo test tests test-all explore on-call screenshots lint lock clean programs optional-programs lock-programs
-.PHONY: bench bench-replacement bench-fleet bench-node bench-history bench-requests bench-startup bench-diagnose bench-local bench-recovery bench-in-place bench-report
+.PHONY: bench bench-replacement bench-recovery bench-diagnose bench-fleet bench-report
 
 # Programs from conda-forge go into the user's cache. Set-up goes on without one that cannot be fetched, and does not
 # ask an unreachable channel again for an hour; `make programs` asks at once, and fails unless it gets them all.
@@ -88,45 +88,26 @@ screenshots: setup
 	$(BIN)/python -m tests.ui.screenshots
 	$(BIN)/python -m tests.ui.page_screenshots
 
-# Measured on a quiet machine (docs/benchmarks.md); `make bench RUNS=3` takes about twenty minutes.
-RUNS ?= 10
-DATABASE ?= 0
-FLEET ?= 1 10 10real $(if $(filter 1 2 3 4,$(RUNS)),50,100 500)
+# Measured on a quiet machine (docs/benchmarks.md); `make bench` takes about two hours.
+RUNS ?= 3
 BENCH := $(BIN)/python -m benchmarks
 
-bench: bench-startup bench-diagnose bench-local bench-recovery bench-in-place bench-history bench-requests bench-replacement bench-fleet bench-node bench-report
+bench: bench-replacement bench-recovery bench-diagnose bench-fleet bench-report
 
 bench-replacement: setup
-	$(BENCH) replacement --runs $(RUNS) --database-size $(DATABASE) \
-	  --name replacement$(if $(filter-out 0,$(DATABASE)),-$(DATABASE)) $(ARGS)
+	$(BENCH) replacement --runs $(RUNS) --database-size 0
+	$(BENCH) replacement --runs $(RUNS) --database-size 1GB --link
+	$(BENCH) replacement --runs 1 --database-size 4GB
 
-bench-fleet: setup
-	$(BENCH) fleet --sizes $(FLEET)
-
-USER_CLUSTERS ?= 60
-bench-node: setup
-	$(BENCH) node --user-clusters $(USER_CLUSTERS)
-
-bench-requests: setup
-	$(BENCH) requests
-
-bench-history: setup
-	$(BENCH) history
+bench-recovery: setup
+	$(BENCH) recovery --runs $(RUNS) --database-size 1GB --link
+	$(BENCH) recovery --runs 1 --database-size 4GB
 
 bench-diagnose: setup
 	$(BENCH) diagnose --runs $(RUNS)
 
-bench-in-place: setup
-	$(BENCH) in-place --runs $(RUNS)
-
-bench-recovery: setup
-	$(BENCH) recovery --runs $(RUNS)
-
-bench-local: setup
-	$(BENCH) local --runs $(RUNS)
-
-bench-startup: setup
-	$(BENCH) startup --runs $(RUNS)
+bench-fleet: setup
+	$(BENCH) fleet
 
 bench-report: setup
 	$(BENCH) report

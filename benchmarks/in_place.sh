@@ -7,10 +7,10 @@ namespace=$1 pod=kube-etcd-1 certificates=/etcd.local.config/certificates
 
 tenant() { kubectl --namespace "$namespace" "$@"; }
 etcdctl() {
-  tenant exec "$1" --container kube-etcd -- etcdctl --endpoints=https://127.0.0.1:2379 --command-timeout=300s \
+  tenant exec "$1" --container kube-etcd -- etcdctl --endpoints=https://127.0.0.1:2379 --command-timeout=900s \
     --cacert=$certificates/etcdCA.crt --cert=$certificates/etcd.crt --key=$certificates/etcd.key "${@:2}"
 }
-again() { until "$@"; do ((SECONDS < 400)) && sleep 0.5; done; }
+again() { until "$@"; do ((SECONDS < 1800)) && sleep 0.5; done; }
 
 learner=$(tenant get pod $pod --output json | python3 -c '
 import json, sys

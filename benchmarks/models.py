@@ -1,4 +1,4 @@
-"""The format of the files in `benchmarks/results`, from which the tables and the picture are generated."""
+"""The format of the files in `benchmarks/results`, from which the tables are generated."""
 
 from __future__ import annotations
 
@@ -101,61 +101,24 @@ def _processor() -> str:
     )
 
 
-class Span(Model):
-    """A named interval, in seconds since the replacement began."""
+class Timing(Model):
+    """The runs of one way."""
 
-    name: str
-    begin: float
-    end: float
-
-    @property
-    def seconds(self) -> float:
-        """The duration."""
-        return self.end - self.begin
+    seconds: Spread
+    steps: dict[str, float]
+    """The median seconds of each step within those."""
+    peak_mib: float
+    """The most memory of the command's process, which has the worker."""
 
 
-class Measurement(Model):
-    """The measurements of one replacement. `way` is a key of `benchmarks.replacement.NAMES`."""
-
-    way: str
-    seconds: float
-    kubernetes: str = ""
-    etcd: str = ""
-    steps: list[Span] = []
-    outcome: str = ""
-    write_gap: float = 0.0
-    failed_writes: int = 0
-    """Writes that a survivor did not acknowledge. Writes sent to the failed member are not counted."""
-    lost_writes: int = 0
-    restarts: int = 0
-    without_budget: list[Span] = []
-    without_tolerance: list[Span] = []
-    never_tolerant: bool = False
-    """The cluster did not regain three started voters during the replacement or shortly after it."""
-    requests: int | None = None
-    requests_by_verb: dict[str, int] = {}
-    command_seconds: float | None = None
-    """The time during which a command ran in a pod, excluding probes of the failed member."""
-    history_bytes: int | None = None
-    history_events: int | None = None
-    activities: int | None = None
-    waits: dict[str, float] = {}
-    """The unavoidable waits of this run, in seconds."""
-
-
-class Replacements(Model):
-    """The result of the replacement benchmark: its conditions, and every run of every way."""
+class Comparison(Model):
+    """The ways of one benchmark with one size of the database, run in turns."""
 
     machine: Machine
-    kubernetes: str
-    etcd: str
-    replica: str
-    fault: str
-    pod_management: str
-    database_size: int
-    noop_seconds: list[float]
-    """The duration of an empty activity on the same Temporal server, measured after each run of replace-etcd."""
-    walks: list[Measurement]
+    size: str
+    script: Timing | None
+    command: Timing | None
+    through_link: Timing | None
 
 
 def save(name: str, result: Model) -> Path:

@@ -1,103 +1,108 @@
-"""The time without service after a lost quorum: `RecoverEtcd` against the vendor's restore as a script.
+"""The time without service after a lost quorum, on real kubelets: `recover` against the vendor's restore as a script.
 
-Each way gets a new lab with real etcd, in which two of three members are destroyed.
+A restored member has an empty log. So each further run begins with a copy of the data that the lab had at first.
 """
 
 from __future__ import annotations
 
 import asyncio
 import tempfile
-import time
-from collections.abc import Awaitable, Callable
 from pathlib import Path
+from typing import Any
 
-from benchmarks.models import Machine, Model, Spread, machine, save, spread
-from benchmarks.processes import memory_mib
+from benchmarks.command import Run, timed, timing_of
+from benchmarks.models import Comparison, machine, save
 from benchmarks.say import say
-from lab.options import LabOptions
-from replace_etcd.snapshot.file import mebibytes
-from replace_etcd.temporal.replacements import has_worker
-from tests.support.product import NAMESPACE, ProductHarness, product_in_lab, until
-from tests.support.recovery import recover
-from tests.support.restore_script import typed
+from lab.fixture.names import NAMESPACE, REPLICAS, STATEFUL_SET
+from tests.support.backends.real_nodes import RealNodesBackend, eventually, real_nodes_backend
+from tests.support.recovery import read
+from tests.support.way_out import paste
 
 SCRIPT = Path(__file__).with_name("vendor_restore.sh")
+RECOVER = ("recover", "-n", NAMESPACE, "--confirm", STATEFUL_SET)
+FAULTS = {REPLICAS[0]: "corrupt-db", REPLICAS[1]: "corrupt-wal"}
+SURVIVOR = REPLICAS[2]
 SAVED = "/var/lib/etcd/saved.db"
+KEEP = 'cp -a member "$PWD.kept"'
+REWIND = 'rm -rf member .replace-etcd-*; cp -a "$PWD.kept" member'
 
 
-class Recoveries(Model):
-    """The result of the benchmark."""
-
-    machine: Machine
-    vendor_seconds: Spread
-    recover_seconds: Spread
-    worker_peak_mib: dict[str, float] = {}
-    """By the size of the database."""
+async def _cluster_ids(backend: RealNodesBackend) -> list[str]:
+    """Return the cluster ID of each member that answers a linearizable read."""
+    answers = await asyncio.gather(*(read(backend, pod) for pod in REPLICAS))
+    return [answer[0] for answer in answers if answer]
 
 
-async def _by_recover(product: ProductHarness, _: Path) -> None:
-    result = await recover(product, "kube-etcd")
-    if result.outcome != "recovered":
-        raise SystemExit(result.reason)
-    for each in (step for step in result.steps if step.finished_at):
-        say(f"  {each.name}: {(each.finished_at - each.started_at).total_seconds():.1f} s")
+async def _until_all_serve(backend: RealNodesBackend) -> str:
+    async def serve() -> str:
+        found = await _cluster_ids(backend)
+        return found[0] if len(found) == len(REPLICAS) else ""
+
+    return str(await eventually(serve, "every member to serve"))
 
 
-async def _by_vendor(product: ProductHarness, snapshot: Path) -> None:
-    code, said = await typed(product, product.directory, SCRIPT, snapshot)
-    if code:
-        raise SystemExit(said)
+async def _while_stopped(backend: RealNodesBackend, script: str) -> None:
+    await backend.patch({"spec": {"replicas": 0}})
+
+    async def are_gone() -> bool:
+        return not any([await backend.pod(pod) for pod in REPLICAS])
+
+    await eventually(are_gone, "the members to stop")
+    for pod in REPLICAS:
+        await backend.on_volume(f"{script}; sync -f .", pod)
+    await backend.patch({"spec": {"replicas": len(REPLICAS)}})
+    await _until_all_serve(backend)
 
 
-async def _save_snapshot(product: ProductHarness, file: Path) -> None:
-    await product.etcdctl("kube-etcd-2", "snapshot", "save", SAVED, seconds=300)
-    with await asyncio.to_thread(file.open, "wb") as saved:
-        command = ["sh", "-c", f"cat {SAVED}; rm {SAVED}"]
+async def _recovered(backend: RealNodesBackend, *words: str, **how: Any) -> Run:
+    old = await _until_all_serve(backend)
+    for pod, fault in FAULTS.items():
+        await backend.lab.destroy(pod, fault)
+    for pod in FAULTS:
+        await backend.until_waiting("CrashLoopBackOff", pod)
 
-        async def write(chunk: bytes) -> None:
-            saved.write(chunk)
+    async def all_serve_again() -> bool:
+        found = await _cluster_ids(backend)
+        return len(found) == len(REPLICAS) and old not in found
 
-        await product.cluster.stream(
-            NAMESPACE, "kube-etcd-2", "kube-etcd", command, write, seconds=300, silence=60
-        )
-
-
-async def _timed(
-    way: Callable[[ProductHarness, Path], Awaitable[None]], options: LabOptions
-) -> tuple[float, float]:
-    """Return the seconds without service, and the worker's peak of memory."""
-    with tempfile.TemporaryDirectory(prefix="bench-") as name:
-        async with product_in_lab(options, Path(name), REPLACE_ETCD_SNAPSHOT_DIR=name) as product:
-
-            async def is_healthy() -> bool:
-                return (
-                    sum(member.healthy for member in (await product.lab.status()).members) == options.members
-                )
-
-            snapshot = Path(name) / "vendor.db"
-            if way is _by_vendor:
-                await _save_snapshot(product, snapshot)
-            await product.lab.destroy("kube-etcd-0", "corrupt-db")
-            await product.lab.destroy("kube-etcd-1", "corrupt-wal")
-            await until(lambda: has_worker(product.client, "replace-etcd"))
-            began = time.monotonic()
-            await way(product, snapshot)
-            await until(is_healthy)
-            seconds = time.monotonic() - began
-            peak = round(memory_mib(product.worker.pid or 0, "VmHWM"))
-    say(f"{way.__name__.strip('_')}: {seconds:.1f} s, and the worker had {peak} MiB")
-    return seconds, peak
+    return await timed(backend, words, all_serve_again, **how)
 
 
-def run(runs: int, options: LabOptions) -> None:
-    """Run the benchmark, and save the result."""
+async def _save_snapshot(backend: RealNodesBackend, file: Path) -> None:
+    await _until_all_serve(backend)
+    await backend.etcdctl("snapshot", "save", SAVED, member=SURVIVOR)
+    fetch = f"kubectl -n {NAMESPACE} exec {SURVIVOR} -- sh -c 'cat {SAVED}; rm {SAVED}' >{file}"
+    await paste([fetch], backend.lab.kubeconfig, file.parent)
+
+
+async def _compare(runs: int, size: str, *, with_link: bool) -> Comparison:
     here = machine()
-    rounds = [[asyncio.run(_timed(way, options)) for way in (_by_recover, _by_vendor)] for _ in range(runs)]
-    ours, theirs = (spread([seconds for seconds, _ in each]) for each in zip(*rounds, strict=True))
-    small = options.model_copy(update={"database_size": options.database_size // 4})
-    peaks = {
-        mebibytes(small.database_size): asyncio.run(_timed(_by_recover, small))[1],
-        mebibytes(options.database_size): max(each[0][1] for each in rounds),
-    }
-    result = Recoveries(machine=here, vendor_seconds=theirs, recover_seconds=ours, worker_peak_mib=peaks)
-    say(f"written: {save('recovery', result)}")
+    script, near, far = list[Run](), list[Run](), list[Run]()
+    ways = [(near, False), *([(far, True)] if with_link else [])]
+    with tempfile.TemporaryDirectory(prefix="bench-") as name:
+        snapshot = Path(name) / "vendor.db"
+        async with real_nodes_backend(Path(name), database_size=size) as backend:
+            if runs * len(ways) > 1:
+                await _while_stopped(backend, KEEP)
+            for _ in range(runs):
+                for found, is_far in ways:
+                    if near:
+                        await _while_stopped(backend, REWIND)
+                    found.append(await _recovered(backend, *RECOVER, is_far=is_far))
+                if not script:
+                    await _save_snapshot(backend, snapshot)
+                for pod in REPLICAS:
+                    await backend.on_volume("rm -rf .replace-etcd-*", pod)
+                script.append(await _recovered(backend, str(snapshot), script=SCRIPT))
+    return Comparison(
+        machine=here,
+        size=size,
+        script=timing_of(script),
+        command=timing_of(near),
+        through_link=timing_of(far),
+    )
+
+
+def run(runs: int, size: str, *, with_link: bool) -> None:
+    """Run the benchmark, and save the result."""
+    say(f"written: {save(f'recovery-{size}', asyncio.run(_compare(runs, size, with_link=with_link)))}")

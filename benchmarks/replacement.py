@@ -1,105 +1,71 @@
-"""Compares five ways of replacing a member, and no replacement at all.
-
-The runs are interleaved, so that changes in the machine's load affect all ways alike.
-"""
+"""A replacement in place on real kubelets: `start --yes` against a script without any check."""
 
 from __future__ import annotations
 
 import asyncio
 import tempfile
-from collections.abc import AsyncIterator
 from pathlib import Path
+from typing import Any
 
-from benchmarks import floor, ways
-from benchmarks.models import Measurement, Replacements, machine, save
+from benchmarks.command import Run, timed, timing_of
+from benchmarks.models import Comparison, machine, save
 from benchmarks.say import say
-from benchmarks.ways import Case
-from lab.binaries import MissingBinary, control_plane_folder
-from lab.models import Fault
-from lab.options import LabOptions
+from lab.fixture.names import NAMESPACE, REPLICAS
+from lab.observe import is_ready
+from tests.support.backends.real_nodes import FAILED, RealNodesBackend, eventually, real_nodes_backend
 
-WAYS = "abcdef"
-MANY = 5
-NAMES = {
-    "a": "runbook as written",
-    "b": "completed runbook",
-    "c": "replace-etcd",
-    "d": "replace-etcd, PDB kept",
-    "e": "etcd only",
-    "f": "no replacement",
-}
-"""The name of each way, by the letter that stands for it in `--ways` and in the stored results."""
+SCRIPT = Path(__file__).with_name("in_place.sh")
+START = ("start", "-n", NAMESPACE, "--procedure", "in-place", "--yes")
+RESTARTS = 2
+"""After these, Kubernetes has recorded the failure for ten seconds, as it has before any person arrives."""
 
 
-async def measure(
-    runs: int, options: LabOptions, replica: str, fault: Fault, wanted: str = WAYS
-) -> AsyncIterator[Replacements]:
-    """Run each way `runs` times, and yield the results so far after each round. The runbook needs kubectl."""
-    found, noops, here = [], [], machine()
-    if not _kubectl():
-        say("skipping the runbook by hand (ways a and b): kubectl is missing; run `make programs`")
-        wanted = "".join(way for way in wanted if way not in "ab")
+async def _replaced(backend: RealNodesBackend, size: str, *words: str, **how: Any) -> Run:
+    """With data, the goal is the third voter; without, it is that voter in its own Ready pod."""
+    await eventually(lambda: _are_healthy(backend), "three healthy members")
+    old_member = await backend.member_id()
+    await backend.damage()
+    failed = await backend.until_pod(
+        lambda pod: pod["status"]["containerStatuses"][0]["restartCount"] >= RESTARTS
+    )
+
+    async def has_third_voter() -> bool:
+        voters = [each.id for each in await backend.lab.members() if each.started and not each.learner]
+        return len(voters) == len(REPLICAS) and old_member not in voters
+
+    async def has_ready_pod() -> bool:
+        """Both ways promote the member before its next pod starts."""
+        pod = await backend.pod(FAILED)
+        return bool(pod) and pod["metadata"]["uid"] != failed["metadata"]["uid"] and is_ready(pod)
+
+    return await timed(backend, words, has_ready_pod if size == "0" else has_third_voter, **how)
+
+
+async def _are_healthy(backend: RealNodesBackend) -> bool:
+    return sum(member.healthy for member in (await backend.lab.status()).members) == len(REPLICAS)
+
+
+async def _compare(runs: int, size: str, *, with_link: bool) -> Comparison:
+    """With data, the script also saves a snapshot, and leaves the file on a survivor's volume."""
+    here = machine()
+    script, near, far = list[Run](), list[Run](), list[Run]()
     with tempfile.TemporaryDirectory(prefix="bench-") as name:
-        case = Case(options, replica, fault, Path(name))
-        for number in range(runs):
-            for way in _rotated(wanted if runs >= MANY else _short(wanted, number), number):
-                measured, noop = await _measure_way(case.of(f"{way}{number}"), way)
-                found.append(measured)
-                noops += [noop] if noop else []
-                say(f"{number + 1}/{runs} {NAMES[way]}: {_line(measured)}")
-            yield Replacements(
-                machine=here,
-                kubernetes=next((walk.kubernetes for walk in found if walk.kubernetes), ""),
-                etcd=next((walk.etcd for walk in found if walk.etcd), ""),
-                replica=replica,
-                fault=fault,
-                pod_management=options.pod_management,
-                database_size=options.database_size,
-                noop_seconds=[round(noop, 4) for noop in noops],
-                walks=found,
-            )
+        async with real_nodes_backend(Path(name), database_size=size) as backend:
+            for _ in range(runs):
+                words = (NAMESPACE, *(["snapshot"] if size != "0" else []))
+                script.append(await _replaced(backend, size, *words, script=SCRIPT))
+                near.append(await _replaced(backend, size, *START))
+                if with_link:
+                    far.append(await _replaced(backend, size, *START, is_far=True))
+    return Comparison(
+        machine=here,
+        size=size,
+        script=timing_of(script),
+        command=timing_of(near),
+        through_link=timing_of(far),
+    )
 
 
-def _short(wanted: str, number: int) -> str:
-    """In a short benchmark, run the runbook as written only once: it takes a minute and is not a baseline."""
-    return wanted if number == 0 else wanted.replace("a", "") or wanted
-
-
-def _rotated(wanted: str, number: int) -> str:
-    """Rotate the ways, so that each round starts with a different way."""
-    first = number % len(wanted)
-    return wanted[first:] + wanted[:first]
-
-
-async def _measure_way(case: Case, way: str) -> tuple[Measurement, float | None]:
-    if way == "e":
-        options = case.options
-        return await floor.walk(options.etcd, case.scratch, case.replica, options.database_size), None
-    if way in "ab":
-        return await ways.by_hand(case, complete=way == "b"), None
-    if way == "f":
-        return await ways.without_replacement(case), None
-    return await ways.by_product(case, way)
-
-
-def _line(walk: Measurement) -> str:
-    words = [f"{walk.seconds:.1f} s", f"gap {walk.write_gap:.2f} s", f"{walk.restarts} restarts"]
-    words += [f"{walk.requests} requests"] if walk.requests is not None else []
-    return ", ".join([walk.outcome, *words])
-
-
-def _kubectl() -> bool:
-    try:
-        return (control_plane_folder() / "kubectl").is_file()
-    except MissingBinary:
-        return False
-
-
-def run(runs: int, options: LabOptions, *, replica: str, fault: Fault, wanted: str, name: str) -> None:
-    """Run the benchmark, and save the results after each round, so that a late failure does not lose them."""
-
-    async def measured() -> None:
-        async for found in measure(runs, options, replica, fault, wanted):
-            say(f"written: {save(name, found)}")
-
-    asyncio.run(measured())
+def run(runs: int, size: str, *, with_link: bool) -> None:
+    """Run the benchmark, and save the result."""
+    say(f"written: {save(f'replacement-{size}', asyncio.run(_compare(runs, size, with_link=with_link)))}")

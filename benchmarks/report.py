@@ -1,12 +1,12 @@
-"""Writes the generated figures and the timeline picture into docs/benchmarks.md and the README."""
+"""Writes the generated figures into docs/benchmarks.md and the README."""
 
 from __future__ import annotations
 
 import json
 from pathlib import Path
 
-from benchmarks import drawing, tables
-from benchmarks.models import DIRTY, RESULTS, Replacements
+from benchmarks import tables
+from benchmarks.models import DIRTY, RESULTS
 from benchmarks.say import say
 
 README = Path(__file__).parent.parent / "README.md"
@@ -26,14 +26,9 @@ def require_clean_commits(results: Path) -> None:
 
 
 def run() -> None:
-    """Regenerate the picture and the figures from the current results."""
+    """Regenerate the figures from the results."""
     require_clean_commits(RESULTS)
-    results = tables.current()
-    if left_out := [file.name for file in sorted(RESULTS.glob("*.json")) if file.stem not in results]:
-        say(f"left out, because they are old or name no commit: {', '.join(left_out)}")
-    if tables.PICTURED in results:
-        say(f"written: {drawing.write(Replacements.model_validate_json(results[tables.PICTURED]))}")
-    blocks = tables.blocks(results)
+    blocks = tables.blocks()
     for document in (tables.DOCUMENT, README):
         document.write_text(tables.fill(document.read_text(), blocks))
         say(f"written: {document}")

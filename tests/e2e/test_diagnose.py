@@ -10,7 +10,6 @@ import pytest_asyncio
 from temporalio.testing import ActivityEnvironment
 
 from activities.etcd_health import SurveyActivities
-from benchmarks import audit
 from lab.binaries import etcd_assets
 from lab.fixture.names import NAMESPACE, REPLICAS, SECRET
 from lab.options import LabOptions
@@ -18,6 +17,7 @@ from replace_etcd.models.result import ReplacementResult
 from replace_etcd.models.survey import SurveyRequest
 from replace_etcd.observation import kept_data
 from replace_etcd.survey import many_etcds
+from tests.support import audit_log
 from tests.support.activity_harness import ActivityHarness
 from tests.support.backends.lab import lab_backend
 from tests.support.diagnosing import (
@@ -96,7 +96,7 @@ async def test_it_only_reads_from_health_to_a_lost_quorum(tmp_path):
         (reported,) = json.loads((tmp_path / "etcd-report.json").read_text())["etcds"]
         assert "crc mismatch" in str(reported["evidence"]["members"][1])
 
-    requests = audit.requests(log, "replace-etcd", began, time.time())
+    requests = audit_log.requests(log, "replace-etcd", began, time.time())
     assert {each.verb for each in requests if not each.command} == {"get", "list"}
     execs = [each.command for each in requests if each.command]
     batches = [each for each in execs if each[1] == "-c" and each[2] != kept_data.LIST]

@@ -1,0 +1,109 @@
+"""Times one command on real kubelets: a script, or the plugin in local mode, perhaps through a slow link."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import statistics
+import sys
+import tempfile
+import time
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import AsyncExitStack, suppress
+from dataclasses import dataclass
+from datetime import datetime
+from pathlib import Path
+
+from benchmarks.models import Timing, spread
+from benchmarks.processes import memory_mib
+from benchmarks.say import say
+from lab.binaries import control_plane_folder
+from tests.support.backends.real_nodes import RealNodesBackend
+from tests.support.link import link_to
+from tests.support.local_mode import Command, person
+
+VPN = {"bits_per_second": 20e6, "round_trip": 0.05}
+POLL_SECONDS = 0.25
+LONGEST_SECONDS = 3600.0
+Goal = Callable[[], Awaitable[bool]]
+
+
+@dataclass(frozen=True)
+class Run:
+    """One run, from the start of its command until its goal."""
+
+    seconds: float
+    steps: dict[str, float]
+    peak_mib: float
+
+
+async def timed(
+    backend: RealNodesBackend,
+    words: Sequence[str],
+    goal: Goal,
+    *,
+    script: Path | None = None,
+    is_far: bool = False,
+) -> Run:
+    """Run the product's command, or a script, to its end. The link has no limit once the goal is reached."""
+    async with AsyncExitStack() as stack:
+        directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="bench-")))
+        kubeconfig = backend.lab.kubeconfig
+        link = await stack.enter_async_context(link_to(kubeconfig, directory, **VPN)) if is_far else None
+        somebody = person(directory, link.kubeconfig if link else kubeconfig, program=script and [script])
+        user = await stack.enter_async_context(somebody)
+        del user.environment["REPLACE_ETCD_FAILURE_PROBE_SECONDS"]
+        user.environment["PATH"] += f":{control_plane_folder()}:{Path(sys.executable).parent}"
+
+        began = time.time()
+        command = await user.begins(*words, *([] if script else ["--output", "json"]))
+        memory = asyncio.create_task(_peak_of(command))
+        async with asyncio.timeout(LONGEST_SECONDS):
+            while not await goal():
+                if command.code:
+                    sys.exit(command.text)
+                await asyncio.sleep(POLL_SECONDS)
+            reached = time.time()
+            if link:
+                link.lift_limits()
+            peak = await memory
+        await command.ends(0)
+    run = Run(reached - began, {} if script else _steps_until(reached, command.out), peak)
+    way = script.name if script else "through the link" if is_far else "on loopback"
+    steps = ", ".join(f"{name} {seconds:.1f}" for name, seconds in run.steps.items())
+    say(f"{way}: {run.seconds:.1f} s, {peak:.0f} MiB; {steps}")
+    return run
+
+
+async def _peak_of(command: Command) -> float:
+    peak = 0.0
+    while command.code is None:
+        with suppress(OSError, StopIteration):  # the process has just ended
+            peak = memory_mib(command.process.pid, "VmHWM")
+        await asyncio.sleep(POLL_SECONDS)
+    return peak
+
+
+def _steps_until(end: float, result: str) -> dict[str, float]:
+    """Return the seconds of each step before the goal. The copy of the snapshot runs beside the other steps."""
+    seconds = defaultdict[str, float](float)
+    for step in json.loads(result)["steps"]:
+        began, ended = (
+            datetime.fromisoformat(step[each]).timestamp() for each in ("started_at", "finished_at")
+        )
+        if began < end and step["name"] != "copy_snapshot":
+            seconds[step["name"]] += min(ended, end) - began
+    return dict(seconds)
+
+
+def timing_of(runs: Sequence[Run]) -> Timing | None:
+    """Summarize the runs of one way; None if there was none."""
+    if not runs:
+        return None
+    steps = {name: statistics.median(run.steps.get(name, 0) for run in runs) for name in runs[0].steps}
+    return Timing(
+        seconds=spread(run.seconds for run in runs),
+        steps={name: round(seconds, 1) for name, seconds in steps.items()},
+        peak_mib=round(max(run.peak_mib for run in runs)),
+    )
