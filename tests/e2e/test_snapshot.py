@@ -36,6 +36,7 @@ from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import Snapshot
 from replace_etcd.models.steps import SnapshotInput, SnapshotTaken, StepInput
 from replace_etcd.settings import Settings
+from replace_etcd.snapshot import transfer
 from replace_etcd.snapshot.in_pod import LIMITED
 from replace_etcd.toolbox import Toolbox
 from tests.support.activity_harness import IDENTITY, ActivityHarness
@@ -127,7 +128,7 @@ async def prepared() -> AsyncIterator[PreparedSnapshot]:
 
 def is_the_transfer(where: Sequence[Any]) -> bool:
     """Every command goes through `stream`; only one of them reads the file."""
-    return "cat" in where[3]
+    return transfer.SEND in where[3]
 
 
 def in_the_middle(
@@ -242,10 +243,11 @@ class TestOnOneLab:
         with pytest.raises(SnapshotRefused, match="REPLACE_ETCD_SNAPSHOT_DIR is not set"):
             await prepared.take(None, required=True)
 
-    async def test_broken_connection_leaves_no_file_and_the_next_attempt_starts_over(
+    async def test_connection_that_stays_broken_leaves_no_file_and_the_next_attempt_starts_over(
         self, prepared: PreparedSnapshot, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
     ) -> None:
         with monkeypatch.context() as meddled:
+            meddled.setattr(transfer, "PAUSES", (0.0,))
             in_the_middle(prepared, meddled, lambda: prepared.lab.set_agent(NODE, running=False))
             with pytest.raises(OutcomeUnknown):
                 await prepared.take(tmp_path)

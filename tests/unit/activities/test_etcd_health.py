@@ -71,6 +71,7 @@ class FakeAdminCluster:
         on = {"key": "kubernetes.io/hostname", "operator": "In", "values": ["gone"]}
         affinity = {"required": {"nodeSelectorTerms": [{"matchExpressions": [on]}]}}
         return {
+            NODE: next((each for each in self.nodes if each["metadata"]["name"] == name), None),
             CLAIM: {"metadata": {"name": name}, "spec": {"volumeName": "pv"}},
             VOLUME: {"metadata": {"name": name}, "spec": {"nodeAffinity": affinity}},
         }.get(kind, self._etcd)
@@ -145,6 +146,14 @@ async def test_ready_member_that_cannot_be_asked_counts_as_ready() -> None:
     (etcd,) = (await surveyed(cluster)).etcds
     assert cluster.asked == ["kube-etcd-0"]
     assert [member.health for member in etcd.members] == [Health.READY, Health.READY, Health.FAILED]
+
+
+async def test_rejected_password_is_named_although_every_pod_is_ready() -> None:
+    said = "Error: etcdserver: authentication failed, invalid user ID or password"
+    cluster = FakeAdminCluster(lambda *_: CommandResult("", said, 1))
+    cluster.last = pod(2, "True")
+    (etcd,) = (await surveyed(cluster, user_cluster="tenant")).etcds
+    assert etcd.diagnosis.root_cause == "wrong_password"
 
 
 LEARNER = json.dumps([{"Status": {"header": HEADER, "version": "3.5.1", "leader": 3, "isLearner": True}}])
