@@ -48,7 +48,9 @@ class FakeAdminCluster:
         self._etcd = etcd
         self.last = pod(2, "False")
         ready = {"type": "Ready", "status": "True"}
-        self.nodes: list[Object] = [{"metadata": {"name": "n"}, "status": {"conditions": [ready]}}]
+        self.nodes: list[Object] = [
+            {"metadata": {"name": "n"}, "spec": {}, "status": {"conditions": [ready]}}
+        ]
         self.log: str | Exception = ""
         self.ready_status = STATUS
         self.asked: list[str] = []
@@ -71,13 +73,12 @@ class FakeAdminCluster:
         on = {"key": "kubernetes.io/hostname", "operator": "In", "values": ["gone"]}
         affinity = {"required": {"nodeSelectorTerms": [{"matchExpressions": [on]}]}}
         return {
-            NODE: next((each for each in self.nodes if each["metadata"]["name"] == name), None),
             CLAIM: {"metadata": {"name": name}, "spec": {"volumeName": "pv"}},
             VOLUME: {"metadata": {"name": name}, "spec": {"nodeAffinity": affinity}},
         }.get(kind, self._etcd)
 
-    async def find(self, *_: Any, **__: Any) -> list[Object]:
-        return []
+    async def find(self, kind: Kind, *_: Any, **__: Any) -> list[Object]:
+        return self.nodes if kind is NODE else []
 
     async def read_log(self, *_: Any, **__: Any) -> str:
         if isinstance(self.log, Exception):
@@ -148,11 +149,11 @@ async def test_ready_member_that_cannot_be_asked_counts_as_ready() -> None:
     assert [member.health for member in etcd.members] == [Health.READY, Health.READY, Health.FAILED]
 
 
-async def test_rejected_password_is_named_although_every_pod_is_ready() -> None:
+async def test_rejected_password_is_named_although_the_pod_is_ready() -> None:
     said = "Error: etcdserver: authentication failed, invalid user ID or password"
     cluster = FakeAdminCluster(lambda *_: CommandResult("", said, 1))
-    cluster.last = pod(2, "True")
-    (etcd,) = (await surveyed(cluster, user_cluster="tenant")).etcds
+    cluster.last["status"]["containerStatuses"][0] |= CRASHED
+    (etcd,) = (await surveyed(cluster)).etcds
     assert etcd.diagnosis.root_cause == "wrong_password"
 
 

@@ -16,6 +16,7 @@ OF_A_REPLACEMENT = {
         "test_survivor_comes_back_voter_stays_until_its_pod_can_start_and_a_deletion_ends",
         "test_changed_template_that_may_not_start_keeps_the_voter_in_its_pod",
     ],
+    "the quorum is lost": ["test_survivor_dies_while_the_only_snapshot_is_in_our_pod"],
     "the new member's data differs": ["test_run_holds_and_replaces_the_member_again_after_its_removal"],
     "the outcome of the removal is unknown": [
         "test_retry_can_roll_back_once_the_removal_is_known_to_be_lost"
