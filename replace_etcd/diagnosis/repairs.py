@@ -7,7 +7,7 @@ restarts a member that serves while another member is down.
 from collections.abc import Mapping, Sequence
 
 from replace_etcd.cluster import Object
-from replace_etcd.diagnosis import update_strategy
+from replace_etcd.diagnosis import service, update_strategy
 from replace_etcd.diagnosis.as_root import as_root, with_client_pod
 from replace_etcd.diagnosis.changes import Change, Templates, change_for
 from replace_etcd.diagnosis.owners import at_the_source
@@ -155,8 +155,12 @@ def way_to_roll(observed: Observation, change: Change, pods: Sequence[str], *las
     goes_back = len(pods) == len(observed.pods) and _can_go_back_at_once(stateful_set, [change])
     back = [update_strategy.restoring(stateful_set)] if goes_back else []
     questions = {pod: as_root(observed, pod, BY_CONSENSUS, seconds=ANSWER_SECONDS) for pod in pods}
+    publishing = service.before_a_restart(observed)
+    first = ". The first command gives a restarted pod the name that its peers ask for" if publishing else ""
     way_out = WayOut.of(
-        f"{change.sentence}. The long command restarts one member at a time, and waits until that member serves again",
+        f"{change.sentence}{first}. The long command restarts one member at a time, and waits until that member"
+        " serves again",
+        *publishing,
         *_edits(stateful_set, [change]),
         one_at_a_time(observed.namespace, questions, *last, *back),
         afterwards=_afterwards(stateful_set, [change], container, has_gone_back=goes_back),

@@ -92,7 +92,7 @@ def unpublished_names(observed: Observation) -> Explanation | None:
         return None
     findings = findings_of(observed)
     if observed.has_majority:
-        if not any(each.trouble is Trouble.NAME_RESOLUTION for each in findings.values()):
+        if not any(_lacks_a_name(each, observed.member(pod), observed) for pod, each in findings.items()):
             return None
     elif not may_regain_quorum(observed, findings):
         return None
@@ -111,6 +111,13 @@ def unpublished_names(observed: Observation) -> Explanation | None:
     elif pods_held_back(observed):
         remedies.append(by_recovery(observed, STARTS_HELD_BACK))
     return f"The members cannot resolve each other's names: {why}.", joined(remedies)
+
+
+def _lacks_a_name(finding: Finding, member: MemberEvidence, observed: Observation) -> bool:
+    is_symptom = finding.cause is Cause.PROBE or not finding.is_own_cause
+    return finding.trouble is Trouble.NAME_RESOLUTION or (
+        is_symptom and service.is_turned_away(member, observed)
+    )
 
 
 def _are_unready_for_good(observed: Observation) -> bool:

@@ -1,13 +1,15 @@
 """Recognises a headless Service that keeps the members from resolving each other, and corrects it. No I/O."""
 
 from replace_etcd.cluster import Object
-from replace_etcd.diagnosis.etcd_log import unresolved_hosts
+from replace_etcd.diagnosis.etcd_log import peer_errors, unresolved_hosts
 from replace_etcd.kubernetes import kubectl_commands as kubectl
 from replace_etcd.kubernetes.edits.headless_service import ALL_PODS, publishes_all_pods
+from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.models.commands import Command
-from replace_etcd.observation.value import Observation, Unread
+from replace_etcd.observation.value import MemberEvidence, Observation, Unread
 
 PEER_PORT = 2380
+CLOSED_BY_PEER = ("EOF", "connection reset by peer", "broken pipe")
 
 
 def why_no_names(observed: Observation) -> str:
@@ -28,6 +30,20 @@ def hides_unready_pods(observed: Observation) -> bool:
     return isinstance(service, dict) and _is_used(observed) and not publishes_all_pods(service)
 
 
+def is_turned_away(member: MemberEvidence, observed: Observation) -> bool:
+    """With TLS, etcd closes a peer's connection unless a name in the certificate has the peer's address."""
+    errors = peer_errors(member.logs.current) or peer_errors(member.logs.previous)
+    return _has_peer_tls(observed) and any(words in each for each in errors for words in CLOSED_BY_PEER)
+
+
+def before_a_restart(observed: Observation) -> list[Command]:
+    """Return the correction if the peers would turn a restarted member away for good, because its pod has no name."""
+    is_nameless = why_no_names(observed) or (
+        hides_unready_pods(observed) and probes.that_wait_for_quorum(observed.container)
+    )
+    return [correction(observed)] if is_nameless and _has_peer_tls(observed) else []
+
+
 def correction(observed: Observation) -> Command:
     """Return the command after which the Service names every pod. It restarts nothing."""
     namespace, name, service = observed.namespace, _name(observed), observed.service
@@ -44,6 +60,11 @@ def correction(observed: Observation) -> Command:
 
 def _name(observed: Observation) -> str:
     return str(observed.stateful_set["spec"].get("serviceName") or "")
+
+
+def _has_peer_tls(observed: Observation) -> bool:
+    urls = (observed.option_of(each.name, "initial-advertise-peer-urls") for each in observed.members)
+    return any(each.startswith("https:") for each in urls)
 
 
 def _is_used(observed: Observation) -> bool:

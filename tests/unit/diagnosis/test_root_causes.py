@@ -3,11 +3,14 @@
 import pytest
 
 from replace_etcd.diagnosis.cautions import cautions_about
+from replace_etcd.diagnosis.changes import Change
+from replace_etcd.diagnosis.repairs import way_to_roll
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cause, Cure, RootCause
 from replace_etcd.models.plan import Member
 from replace_etcd.observation.value import Logs, MajorityView
 from tests.unit.diagnosis import examples as ex
 from tests.unit.diagnosis.installed import (
+    ADVERTISED,
     KILLED,
     NEEDS_QUORUM,
     RECOVER,
@@ -84,6 +87,36 @@ def test_service_that_withholds_the_names_is_corrected(service, cause, command):
         True,
     )
     assert "network" not in said(diagnosis)
+
+
+@pytest.mark.parametrize(
+    ("scheme", "error", "is_blamed"),
+    [
+        ("https", "EOF", True),
+        ("https", "read tcp 10.0.0.2:4711->10.0.0.1:2380: read: connection reset by peer", True),
+        ("https", "dial tcp 10.0.0.1:2380: i/o timeout", False),
+        ("http", "EOF", False),
+    ],
+)
+def test_service_is_blamed_if_peers_turn_one_member_away_for_its_certificate(scheme, error, is_blamed):
+    etcd = with_hiding_service(scheme)
+    diagnosis = etcd.diagnosis(serves(), serves(), waits(unreachable(error)))
+    assert (diagnosis.root_cause == "unpublished_names") is is_blamed
+    assert ("network" in said(diagnosis)) is not is_blamed
+
+
+@pytest.mark.parametrize(("scheme", "is_corrected"), [("https", True), ("http", False)])
+def test_member_that_serves_is_restarted_only_with_a_name_for_its_certificate(scheme, is_corrected):
+    observed = with_hiding_service(scheme).observation(serves(), serves(), serves())
+    first, *_ = way_to_roll(observed, Change("raise the quota"), ["etcd-0"]).commands
+    assert ("patch service etcd" in first) is is_corrected
+
+
+def with_hiding_service(scheme):
+    advertised = f"--initial-advertise-peer-urls={ADVERTISED.replace('http', scheme)}"
+    etcd = Installed(readinessProbe=NEEDS_QUORUM, args=["--data-dir=/data/etcd", advertised])
+    etcd.service = {"spec": {"selector": {"app": "etcd"}}}
+    return etcd
 
 
 def test_service_is_not_blamed_if_a_majority_is_damaged():
