@@ -48,9 +48,7 @@ class FakeAdminCluster:
         self._etcd = etcd
         self.last = pod(2, "False")
         ready = {"type": "Ready", "status": "True"}
-        self.nodes: list[Object] = [
-            {"metadata": {"name": "n"}, "spec": {}, "status": {"conditions": [ready]}}
-        ]
+        self.nodes: list[Object] = [{"metadata": {"name": "n"}, "status": {"conditions": [ready]}}]
         self.log: str | Exception = ""
         self.ready_status = STATUS
         self.asked: list[str] = []
@@ -77,8 +75,8 @@ class FakeAdminCluster:
             VOLUME: {"metadata": {"name": name}, "spec": {"nodeAffinity": affinity}},
         }.get(kind, self._etcd)
 
-    async def find(self, kind: Kind, *_: Any, **__: Any) -> list[Object]:
-        return self.nodes if kind is NODE else []
+    async def find(self, *_: Any, **__: Any) -> list[Object]:
+        return []
 
     async def read_log(self, *_: Any, **__: Any) -> str:
         if isinstance(self.log, Exception):
@@ -149,7 +147,8 @@ async def test_ready_member_that_cannot_be_asked_counts_as_ready() -> None:
     assert [member.health for member in etcd.members] == [Health.READY, Health.READY, Health.FAILED]
 
 
-async def test_rejected_password_is_named_although_the_pod_is_ready() -> None:
+async def test_rejected_password_is_named_although_the_pod_is_ready(monkeypatch) -> None:
+    monkeypatch.setattr(many_etcds.EtcdSurvey, "_in_full", mock.AsyncMock(return_value=None))
     said = "Error: etcdserver: authentication failed, invalid user ID or password"
     cluster = FakeAdminCluster(lambda *_: CommandResult("", said, 1))
     cluster.last["status"]["containerStatuses"][0] |= CRASHED
