@@ -8,10 +8,13 @@ import signal
 import tempfile
 import traceback
 from collections import Counter
+from contextlib import contextmanager, nullcontext
 from itertools import groupby
 from pathlib import Path
+from unittest import mock
 
 from lab.binaries import etcd_assets
+from replace_etcd.recovery import examination, files
 from tests.robustness.power_cut.fates import volumes_of
 from tests.robustness.power_cut.judge import Outcome, Problem
 from tests.robustness.power_cut.life import SHORT_LEASE, recording_of
@@ -20,11 +23,21 @@ from tests.robustness.power_cut.trial import Trial, try_recovery
 SEEDS_PER_RECORDING = 10
 
 
+@contextmanager
+def as_if_large():
+    """Let the product take the shorter ways that it takes for large databases and full logs."""
+    with mock.patch.object(examination, "SLOW_TO_OPEN", 0), mock.patch.object(files, "FIRST_WINDOW", 4096):
+        yield
+
+
 async def try_seed(seed, recording, directory):
     volumes = await volumes_of(recording, random.Random(seed), directory)
     open_seconds = SHORT_LEASE + 2 if recording.has_short_leases and seed % 3 == 0 else 0
     try:
-        return await try_recovery(recording.cluster.release, volumes, directory, open_seconds=open_seconds)
+        with as_if_large() if seed % 4 else nullcontext():
+            return await try_recovery(
+                recording.cluster.release, volumes, directory, open_seconds=open_seconds
+            )
     except Exception:  # one seed's exception is a finding, and the other seeds still count
         return Trial(
             "exception",
