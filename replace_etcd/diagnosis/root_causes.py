@@ -114,7 +114,7 @@ def unpublished_names(observed: Observation) -> Explanation | None:
 
 
 def _lacks_a_name(finding: Finding, member: MemberEvidence, observed: Observation) -> bool:
-    is_symptom = finding.cause is Cause.PROBE or not finding.is_own_cause
+    is_symptom = finding.cause in (Cause.PROBE, Cause.HANGS) or not finding.is_own_cause
     return finding.trouble is Trouble.NAME_RESOLUTION or (
         is_symptom and service.is_turned_away(member, observed)
     )

@@ -105,6 +105,12 @@ def test_service_is_blamed_if_peers_turn_one_member_away_for_its_certificate(sch
     assert ("network" in said(diagnosis)) is not is_blamed
 
 
+def test_member_that_is_turned_away_beside_a_damaged_member_is_not_replaced():
+    states = [serves(), serves(), serves(), crashes(ex.DAMAGED), waits(unreachable("EOF"))]
+    diagnosis = with_hiding_service("https").diagnosis(*states)
+    assert (diagnosis.root_cause, diagnosis.next.kind) == ("unpublished_names", ActionKind.REPAIR)
+
+
 @pytest.mark.parametrize(("scheme", "is_corrected"), [("https", True), ("http", False)])
 def test_member_that_serves_is_restarted_only_with_a_name_for_its_certificate(scheme, is_corrected):
     observed = with_hiding_service(scheme).observation(serves(), serves(), serves())
