@@ -68,7 +68,8 @@ def has_checksum(content):
 
 async def test_new_member_votes_before_the_copy_has_arrived_and_the_copy_survives_a_broken_link(tmp_path):
     async with behind_a_link(tmp_path) as (backend, link, ann):
-        old = next(each.id for each in await backend.lab.members() if each.name == FAILED)
+        members = await until(backend.lab.members)  # none during an election
+        (old,) = [each.id for each in members if each.name == FAILED]
         start = await ann.begins(*START, terminal=True, COLUMNS="200")
         await start.reaches(link.has_stalled)
         await until_new_voter(backend, old)
