@@ -13,6 +13,7 @@ from lab.options import LabOptions
 from replace_etcd.cli.exits import Exit
 from replace_etcd.snapshot.file import TrailingChecksum
 from tests.support.backends.lab import lab_backend, proxied_lab_backend
+from tests.support.backends.real_nodes import eventually
 from tests.support.faults.proxy import Held, Rule
 from tests.support.faults.user_cluster import FAILED
 from tests.support.link import link_to
@@ -68,7 +69,7 @@ def has_checksum(content):
 
 async def test_new_member_votes_before_the_copy_has_arrived_and_the_copy_survives_a_broken_link(tmp_path):
     async with behind_a_link(tmp_path) as (backend, link, ann):
-        members = await until(backend.lab.members)  # none during an election
+        members = await eventually(backend.lab.members, "a leader")
         (old,) = [each.id for each in members if each.name == FAILED]
         start = await ann.begins(*START, terminal=True, COLUMNS="200")
         await start.reaches(link.has_stalled)
