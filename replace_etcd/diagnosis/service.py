@@ -6,10 +6,9 @@ from replace_etcd.kubernetes import kubectl_commands as kubectl
 from replace_etcd.kubernetes.edits.headless_service import ALL_PODS, publishes_all_pods
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.models.commands import Command
-from replace_etcd.observation.value import MemberEvidence, Observation, Unread
+from replace_etcd.observation.value import CLOSED_BY_PEER, MemberEvidence, Observation, Unread
 
 PEER_PORT = 2380
-CLOSED_BY_PEER = ("EOF", "connection reset by peer", "broken pipe")
 
 
 def why_no_names(observed: Observation) -> str:

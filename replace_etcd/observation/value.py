@@ -28,6 +28,8 @@ from replace_etcd.models.way_out import WayOut
 from replace_etcd.runtime.certificates import Certificate
 
 STATUS = "the status of a member"
+CLOSED_BY_PEER = ("EOF", "connection reset by peer", "broken pipe")
+"""What a member logs if a peer accepts its connection, and then rejects its certificate."""
 _LOOKED_UP = re.compile(r"dial tcp: lookup ([\w-]+)\.")
 T = TypeVar("T")
 

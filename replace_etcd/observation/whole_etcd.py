@@ -6,7 +6,7 @@ from replace_etcd.cluster import SERVICE, AdminCluster
 from replace_etcd.errors import Forbidden
 from replace_etcd.kubernetes.held_back_pods import REVISION
 from replace_etcd.observation.reading import or_unread
-from replace_etcd.observation.value import NOT_NEEDED, Observation
+from replace_etcd.observation.value import CLOSED_BY_PEER, NOT_NEEDED, MemberEvidence, Observation
 
 NOT_RESOLVED = "no such host"
 
@@ -15,7 +15,7 @@ async def with_service_and_templates(cluster: AdminCluster, observed: Observatio
     """Add these objects if they could explain why a member does not serve. A healthy etcd costs no request."""
     failed = [each for each in observed.members if each.name not in observed.following]
     has_alarm = any(status.errors for status in observed.statuses.values())
-    if has_alarm or not observed.has_majority or any(NOT_RESOLVED in each.logs.current for each in failed):
+    if has_alarm or not observed.has_majority or any(map(_may_lack_a_name, failed)):
         observed = await with_service(cluster, observed)
     metadata = observed.stateful_set["metadata"]
     if not failed or metadata.get("generation", 1) == 1:
@@ -30,6 +30,11 @@ async def with_service_and_templates(cluster: AdminCluster, observed: Observatio
         if any(owner["uid"] == metadata["uid"] for owner in each["metadata"].get("ownerReferences") or [])
     ]
     return replace(observed, revisions=sorted(own, key=lambda each: each["revision"], reverse=True))
+
+
+def _may_lack_a_name(member: MemberEvidence) -> bool:
+    log = member.logs.current
+    return NOT_RESOLVED in log or (member.is_running and any(words in log for words in CLOSED_BY_PEER))
 
 
 async def with_service(cluster: AdminCluster, observed: Observation) -> Observation:
