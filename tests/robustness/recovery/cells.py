@@ -146,7 +146,7 @@ FAULTS = (
 STAGES = {
     "before the switch": {
         (Path.RESTORE, "examine_data"): (Fault.KILLED,),
-        (Path.RESTORE, "restore_beside_old_data"): (Fault.FAILS, Fault.TERMINATED),
+        (Path.RESTORE, "restore_beside_old_data"): (Fault.FAILS, Fault.TERMINATED, Fault.DROPPED),
         (Path.RESTORE, "stop_clients"): (Fault.HTTP_403,),
         (Path.RESTORE, "stop_members"): (Fault.JANITOR, Fault.CANCELLED),
         (Path.RESTORE, LAST_BEFORE_THE_SWITCH): (Fault.RESET,),
