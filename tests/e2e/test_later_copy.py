@@ -2,6 +2,7 @@
 
 import hashlib
 import json
+import os
 import shlex
 import zlib
 from contextlib import asynccontextmanager
@@ -16,6 +17,7 @@ from tests.support.backends.lab import lab_backend, proxied_lab_backend
 from tests.support.backends.real_nodes import eventually
 from tests.support.faults.proxy import Held, Rule
 from tests.support.faults.user_cluster import FAILED
+from tests.support.ledger import LEDGER
 from tests.support.link import link_to
 from tests.support.local_mode import hold, person
 from tests.support.recovery import read, write
@@ -102,6 +104,7 @@ async def test_survivor_dies_while_the_only_snapshot_is_in_our_pod(tmp_path):
         proxied_lab_backend(LabOptions(kubernetes="real", pod_management="Parallel"), tmp_path) as backend,
         person(tmp_path, backend.worker_kubeconfig) as ann,
     ):
+        ann.environment |= {name: os.environ[name] for name in (LEDGER, "PYTHONPATH")}  # for `carries_out`
         await write(backend, FIRST, "before")
         await backend.lab.destroy(FAILED, "corrupt-wal")
         rules = backend.proxy.rules[NAMESPACE] = []
