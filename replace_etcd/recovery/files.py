@@ -41,7 +41,7 @@ low=0 high=$(($(stat -L -c %s "$1") / 4096))
 while [ $low -lt $high ]; do
   middle=$(((low + high) / 2))
   bytes=$(dd if="$1" bs=4096 skip=$middle count=1 2>/dev/null | tr -d '\0' | wc -c)
-  if [ $bytes -gt 0 ]; then low=$((middle + 1)); else high=$middle; fi
+  if [ "$bytes" -gt 0 ]; then low=$((middle + 1)); else high=$middle; fi
 done
 echo $((low * 4096))
 """
