@@ -52,6 +52,7 @@ from activities.stateful_set import GuardActivities, StatefulSetActivities
 from activities.utility_pod import UtilityPodActivities
 from activities.verification import VerificationActivities
 from activities.whole_etcd import WholeEtcdActivities
+from replace_etcd.audit.acting_user import ActingUser
 from replace_etcd.audit.keeper import AuditKeeper
 from replace_etcd.audit.receivers import Receivers
 from replace_etcd.cluster import AdminCluster
@@ -131,9 +132,14 @@ async def working(
     its activities there.
     """
     settings = tools.settings
-    groups = [*(kind(tools) for kind in STEPS), ReplacementRunActivities(client, settings.admin_cluster)]
+    of_runs = ReplacementRunActivities(
+        client, settings.admin_cluster, needs_verified_approval=settings.only_verified_approvals
+    )
+    groups = [*(kind(tools) for kind in STEPS), of_runs]
     members = [(name, getattr(steps, name)) for steps in groups for name in dir(steps)]
     activities = {name: each for name, each in members if hasattr(each, "__temporal_activity_definition")}
+    if isinstance(tools.cluster, admin_cluster.KubernetesCluster):  # another program may pass its own client
+        interceptors = [*interceptors, ActingUser(tools.cluster.own_user.name)]
     common: dict[str, Any] = {
         "interceptors": [*interceptors, logs.StepLogs()],
         # Cancellation reaches an activity through its heartbeats, which by default are throttled for 8 of 10 seconds.

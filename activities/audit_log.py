@@ -4,22 +4,35 @@ If the database is unavailable, the step is retried, and the workflow keeps the 
 """
 
 from activities import Activities
-from replace_etcd.models.audit import AuditEvent, EventKind
-from replace_etcd.models.steps import AuditInput, StepResult
+from replace_etcd.audit.receipts import ONLY_OF_THE_API, with_provenance
+from replace_etcd.models.audit import VERIFIED, AuditEvent, EventKind
+from replace_etcd.models.steps import ApprovalChecked, AuditInput, StepResult
 from replace_etcd.step import step
 
 
 class AuditActivities(Activities):
-    """Steps that write to the audit database."""
+    """Steps that use the audit database."""
 
     @step(attempt=10, total=20, waits=True)
     async def append_audit_events(self, input: AuditInput) -> StepResult:
         """Append the events that the database does not have yet. Idempotent: each event of a run has a unique key."""
         if self._tools.audit is None:
             return StepResult(note="no audit is kept, because REPLACE_ETCD_AUDIT is empty")
-        events = [await self._with_starter(event) for event in input.events]
+        events = [
+            await with_provenance(await self._with_starter(event), self._tools.audit, self._tools.runs)
+            for event in input.events
+            if event.kind not in ONLY_OF_THE_API
+        ]
         appended = await self._tools.audit.append(events)
         return StepResult(note=f"{appended} of {len(input.events)} events were new")
+
+    @step(attempt=5, total=8, only_reads=True)
+    async def check_approval(self, approval: AuditEvent) -> ApprovalChecked:
+        """Find out whether the HTTP API has verified the approver's name."""
+        if self._tools.audit is None:
+            return ApprovalChecked(note="this worker keeps no audit, where the HTTP API leaves its proof")
+        proved = await with_provenance(approval, self._tools.audit, self._tools.runs)
+        return ApprovalChecked(is_verified=bool(proved.data.get(VERIFIED)))
 
     async def _with_starter(self, event: AuditEvent) -> AuditEvent:
         """Add the Temporal client's identity to a `started` event whose request names no requester."""

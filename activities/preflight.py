@@ -9,12 +9,12 @@ from dataclasses import replace
 from temporalio import activity
 
 from activities import Activities
-from replace_etcd.kubernetes.cluster_identity import identify_for_plan
 from replace_etcd.models.plan import summary_of
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.steps import PreflightResult
 from replace_etcd.observation.reading import read_once
 from replace_etcd.preflight.attempt import TRIES, Attempt
+from replace_etcd.preflight.maker import as_made_by
 from replace_etcd.preflight.plan import plan_replacement
 from replace_etcd.step import step
 
@@ -37,7 +37,4 @@ class PreflightActivities(Activities):
             may_be_retried=info.attempt < TRIES,
         )
         plan = await plan_replacement(attempt)
-        cluster = await identify_for_plan(self._tools.cluster, self._tools.settings.admin_cluster)
-        return PreflightResult(
-            plan=plan.model_copy(update={"cluster": cluster}), note=summary_of(plan.checks)
-        )
+        return PreflightResult(plan=await as_made_by(self._tools, plan), note=summary_of(plan.checks))

@@ -22,7 +22,6 @@ from replace_etcd.etcd.command_results import denial_in
 from replace_etcd.etcd.health import ClusterHealth, read_statuses
 from replace_etcd.etcd.keyspace import hash_difference
 from replace_etcd.etcd.quorum import quorum
-from replace_etcd.kubernetes.cluster_identity import identify_for_plan
 from replace_etcd.kubernetes.edits.scale import size_of
 from replace_etcd.kubernetes.fleet_stop import stop_reason
 from replace_etcd.kubernetes.placement.nodes import node_is_ready
@@ -56,6 +55,7 @@ from replace_etcd.observation.observe import BRIEFLY, observe, read_objects
 from replace_etcd.observation.reading import if_permitted
 from replace_etcd.observation.replica import TAIL_LINES, visible_nodes, with_unused_volumes
 from replace_etcd.observation.value import Observation
+from replace_etcd.preflight.maker import as_made_by
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.record.node_holders import read_record
 from replace_etcd.record.unfinished_replacement import with_unfinished_replacement
@@ -106,9 +106,8 @@ class RecoveryPlanActivities:
         if plan is None and not any_refusal(checks):
             plan, of_plan = await self._plan(request)
             checks = [*checks, *of_plan]
-        cluster = await identify_for_plan(self._tools.cluster, self._tools.settings.admin_cluster)
-        plan = (plan or _plan()).model_copy(update={"checks": checks, "cluster": cluster})
-        return PreflightResult(plan=plan, note=summary_of(checks))
+        plan = (plan or _plan()).model_copy(update={"checks": checks})
+        return PreflightResult(plan=await as_made_by(self._tools, plan), note=summary_of(checks))
 
     async def _plan(self, request: RecoveryRequest) -> Judged[Plan | None]:
         tools, namespace = self._tools, request.user_cluster

@@ -42,9 +42,12 @@ class ReplacementRunActivities:
     continue-as-new, Temporal no longer reports their results to the workflow.
     """
 
-    def __init__(self, client: Client, admin_cluster: str = "") -> None:
+    def __init__(
+        self, client: Client, admin_cluster: str = "", *, needs_verified_approval: bool = False
+    ) -> None:
         self._client = client
         self._admin_cluster = admin_cluster
+        self._needs_verified_approval = needs_verified_approval
 
     @step(attempt=30, total=120)
     async def find_running_replacements(self, question: RunningQuery) -> RunningReplacements:
@@ -70,6 +73,7 @@ class ReplacementRunActivities:
             replicas={name: replica for name, replica in replicas.items() if replica},
             workflow_ids={name: run.id for name, run in running.items() if run.id not in names},
             admin_cluster=self._admin_cluster,
+            needs_verified_approval=self._needs_verified_approval,
         )
 
     @step(attempt=2 * TURN_SECONDS, waits=True)

@@ -137,6 +137,10 @@ class Settings(BaseSettings):
         description="URL of the audit database, SQLite or PostgreSQL; empty for no audit",
     )
 
+    only_verified_approvals: bool = Field(
+        default=False, description="accept an approval only from the holder of a token of the HTTP API"
+    )
+
     notify_webhook_url: SecretStr | None = Field(
         default=None, description="receives each notification as JSON (docs/audit.md)"
     )

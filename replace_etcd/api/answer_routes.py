@@ -4,7 +4,6 @@ The answer is attributed to the name of the token. Temporal keeps no trace of a 
 it.
 """
 
-import secrets
 from datetime import timedelta
 
 from pydantic import Field
@@ -13,8 +12,11 @@ from replace_etcd.api import lookup
 from replace_etcd.api.authentication import Caller
 from replace_etcd.api.problems import Problem, unavailable
 from replace_etcd.api.services import Services, temporal_errors
+from replace_etcd.audit import receipts
 from replace_etcd.models import Input, Message, shown_question
 from replace_etcd.models.answers import ARGUMENTS
+from replace_etcd.models.audit import KIND_OF_UPDATE, data_of
+from replace_etcd.models.channel import Channel
 from replace_etcd.models.recovery import RecoveryApproval
 from replace_etcd.models.request import Approval, Choice, FreeText, NodeDown, Who
 from replace_etcd.runs.view import FoundRun
@@ -83,7 +85,13 @@ async def answer(
         raise Problem(403, "four-eyes", why)
     run = found.handle(services.client)
     timeout = timedelta(seconds=services.settings.answer_seconds)
-    update_id = shown_question.update_id(question, secrets.token_hex(8)) if question else None
+    update_id = Channel.HTTP_API.new_update_id()
+    if question:
+        update_id = shown_question.update_id(question, Channel.WEB_PAGE.new_update_id())
+    if found.is_running:
+        await _leave_receipt(
+            services, found, caller, update_id, receipts.digest_of(KIND_OF_UPDATE[update], data_of(argument))
+        )
     try:
         async with temporal_errors():
             if question and found.is_running:
@@ -131,6 +139,20 @@ async def _must_be_open(run: replacements.Handle, question: str) -> None:
         raise unavailable("no worker answers for this run, so the answer was not sent")
     if shown_question.question_id(progress.deadline) != question:
         raise replacements.AnswerRejected(shown_question.HAS_CHANGED)
+
+
+async def _leave_receipt(
+    services: Services, found: FoundRun, caller: Caller, update_id: str, digest: str
+) -> None:
+    """Leave the proof that the caller has presented a token. Without the proof, the name counts as only stated."""
+    first_run_id = (found.described and found.described.raw_info.first_run_id) or found.run_id
+    await services.try_to_store(
+        "an answer is sent without the proof of its name",
+        lambda store: store.remember(
+            receipts.key_of(update_id), caller.name, digest, found.workflow_id, first_run_id
+        ),
+        by=caller.name,
+    )
 
 
 async def _record_rejected(

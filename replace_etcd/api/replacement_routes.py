@@ -14,7 +14,8 @@ from replace_etcd.api.authentication import BEARER_TOKEN, Approver, Caller, Oper
 from replace_etcd.api.problems import documented
 from replace_etcd.api.services import InjectedServices, Services
 from replace_etcd.api.state import ReplacementState, state_of
-from replace_etcd.audit.views import Filters, Page, ReplacementDetails
+from replace_etcd.audit.summary import SummarisedDetails, with_summary
+from replace_etcd.audit.views import Filters, Page
 from replace_etcd.models import Input, Message
 from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.models.request import FreeText, Namespace, ReplacementRequest, ReplicaName
@@ -217,9 +218,9 @@ async def show(services: InjectedServices, _caller: Reader, id: Id) -> Replaceme
 
 
 @router.get("/{id}/audit", summary="Show the audit of a replacement", responses=documented(404))
-async def audit(services: InjectedServices, _caller: Reader, id: Id) -> ReplacementDetails:
-    """Who requested and approved the replacement, its plan, each step with its evidence, and every event."""
-    return await lookup.find_details(services, id)
+async def audit(services: InjectedServices, _caller: Reader, id: Id) -> SummarisedDetails:
+    """Who requested and approved the replacement, each plan, each step with its evidence, and every event."""
+    return with_summary(await lookup.find_details(services, id))
 
 
 @answer_route("/{id}/approve", summary="Approve a replacement that waits for approval")

@@ -17,20 +17,13 @@ from temporalio.api.history.v1 import HistoryEvent
 from temporalio.client import WorkflowHistory
 
 from replace_etcd.models import kinds
-from replace_etcd.models.audit import AuditEvent, EventKind
+from replace_etcd.models.audit import KIND_OF_UPDATE, AuditEvent, EventKind
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.shown import member_of
 from replace_etcd.models.steps import StepResult
 from replace_etcd.temporal.encryption import CannotDecrypt, Encryption, decrypt
 
 NOT_STEPS = ("append_audit_events", "send_notification", "request_cancellation", "stand_guard")
-ANSWERS = {
-    "approve": EventKind.APPROVED,
-    "decline": EventKind.DECLINED,
-    "resolve": EventKind.RESOLVED,
-    "confirm_node_down": EventKind.NODE_CONFIRMED_DOWN,
-    "abort": EventKind.ABORTED,
-}
 
 
 class InvalidHistory(Exception):
@@ -99,8 +92,8 @@ class _HistoryReader:
                 update = said.accepted_request.input
                 argument = dict(_decoded(update.args.payloads) or {})
                 by = argument.pop("approver", argument.pop("by", None))
-                if update.name in ANSWERS:
-                    yield self._event(event, ANSWERS[update.name], by=by, **argument)
+                if update.name in KIND_OF_UPDATE:
+                    yield self._event(event, KIND_OF_UPDATE[update.name], by=by, **argument)
             case "cancel_requested":
                 yield self._event(event, EventKind.STOP_REQUESTED, by="a cancel of the workflow")
             case "completed":
@@ -160,7 +153,7 @@ class _HistoryReader:
             attempts=attempts,
             note=result.get("note", ""),
             error=error,
-            **({"typed_excerpt": result["typed_excerpt"]} if "typed_excerpt" in result else {}),
+            **{name: result[name] for name in ("typed_excerpt", "acted_as") if name in result},
             evidence={
                 key: value for key, value in result.items() if key not in {*StepResult.model_fields, "plan"}
             },

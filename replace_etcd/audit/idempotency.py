@@ -8,8 +8,11 @@ the start. If the process dies in between, another process may take over the cla
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 
+import structlog
 from sqlalchemy import Connection, delete, insert, select, update
+from sqlalchemy.exc import ProgrammingError
 
+from replace_etcd.audit.log import Receipt
 from replace_etcd.audit.schema import Database, keys, lock_appends
 
 CLAIM_TIMEOUT = timedelta(seconds=60)
@@ -45,6 +48,19 @@ class Keys(Database):
         """The entry of an idempotency key; None if the key is unknown."""
         with self._read() as connection:
             return _recall(connection, key)
+
+    def receipt(self, key: str) -> Receipt | None:
+        """The receipt of an answer. A role that releases up to 0.4.0 have granted finds none, and can still append."""
+        with self._read() as connection:
+            try:
+                found = _recall(connection, key)
+            except ProgrammingError as error:
+                structlog.get_logger().warning(
+                    "no answer can be verified; run `replace-etcd audit migrate` as the owner of the tables",
+                    reason=str(error.orig),
+                )
+                return None
+        return Receipt(found.request_digest, found.run_id or "", found.claimed_at) if found else None
 
     def claim(self, key: str, token_name: str, request_digest: str, workflow_id: str) -> KeyEntry:
         """Claim the key to start its run, or get the run that it has started; raises `KeyConflict`."""

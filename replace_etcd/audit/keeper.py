@@ -10,6 +10,7 @@ from collections.abc import Callable, Sequence
 from datetime import datetime
 from typing import Self, TypeVar
 
+from replace_etcd.audit.log import Receipt
 from replace_etcd.audit.store import AuditStore, AuditUnavailable
 from replace_etcd.audit.views import ReplacementView
 from replace_etcd.models.audit import AuditEvent
@@ -48,6 +49,10 @@ class AuditKeeper:
     async def unfinished(self, before: datetime) -> Sequence[ReplacementView]:
         """The runs without a recorded end whose last event is older than `before`."""
         return await self.ask(lambda store: store.unfinished(before))
+
+    async def receipt(self, key: str) -> Receipt | None:
+        """The receipt of an answer; None if the API has left none."""
+        return await self.ask(lambda store: store.receipt(key))
 
     async def close(self) -> None:
         """Close the connections."""

@@ -20,6 +20,15 @@ class DeliveryResult:
     """Those of `refused` that reject the notice or no longer exist, so that a retry would get the same response."""
 
 
+@dataclass(frozen=True)
+class Receipt:
+    """The HTTP API's note that it has sent an answer for the holder of a token."""
+
+    digest: str
+    first_run_id: str
+    at: datetime
+
+
 class AuditLog(Protocol):
     """The audit database."""
 
@@ -28,6 +37,9 @@ class AuditLog(Protocol):
 
     async def unfinished(self, before: datetime) -> Sequence[ReplacementView]:
         """The runs without a recorded end whose last event is older than `before`."""
+
+    async def receipt(self, key: str) -> Receipt | None:
+        """The receipt of an answer; None if the API has left none."""
 
 
 class Messenger(Protocol):

@@ -12,14 +12,17 @@ from jinja2 import Environment, PackageLoader, StrictUndefined
 from markupsafe import Markup
 
 from replace_etcd import __version__, shown_values
+from replace_etcd.audit.summary import procedure_of, summary_of
 from replace_etcd.audit.timeline import lasted, timeline_of
 from replace_etcd.audit.views import ReplacementDetails
 from replace_etcd.audit.year import state_of
 from replace_etcd.models.advice_text import printable
 from replace_etcd.models.audit import ANSWERS, AuditEvent, EventKind
+from replace_etcd.models.channel import provenance_of
 from replace_etcd.models.commands import ours
 from replace_etcd.models.internal import without_internal_fields
 from replace_etcd.models.plan import Member
+from replace_etcd.models.plan import summary_of as summary_of_checks
 from replace_etcd.models.step_words import doing
 
 PEOPLE = (EventKind.ALERT, EventKind.ASKED, *ANSWERS, EventKind.REJECTED, EventKind.INTERRUPTED)
@@ -49,6 +52,8 @@ def contents_of(details: ReplacementDetails) -> dict[str, Any]:
     return {
         "details": details,
         "view": view,
+        "summary": summary_of(details),
+        "procedure": procedure_of(details.plans),
         "timeline": timeline_of(details, now),
         "members": member_rows(details.members_before, details.members_after),
         "questions": [event for event in details.events if event.kind in PEOPLE],
@@ -141,6 +146,8 @@ def environment() -> Environment:
         "tomorrow": lambda day: (date.fromisoformat(day) + timedelta(days=1)).isoformat(),
         "css": state_of,
         "text": _text,
+        "provenance": provenance_of,
+        "verdicts": summary_of_checks,
         "doing": doing,
         "printable": printable,
         "prose": _prose,

@@ -198,7 +198,7 @@ def migrate(engine: sa.Engine) -> None:
 def grant(engine: sa.Engine, *, worker: str | None, api: str | None, reader: str | None) -> list[str]:
     """Grant each role its rights, and revoke all others on these tables."""
     rights_by_role: dict[str | None, dict[str, tuple[str, ...]]] = {
-        worker: {"SELECT": ("alembic_version",), "SELECT, INSERT": APPENDED},
+        worker: {"SELECT": ("alembic_version", "idempotency_keys"), "SELECT, INSERT": APPENDED},
         api: {
             "SELECT": ("alembic_version",),
             "SELECT, INSERT": APPENDED,

@@ -8,18 +8,31 @@ import re
 from collections.abc import Iterable
 from typing import TextIO
 
-from replace_etcd.audit.views import ReplacementView
+from replace_etcd.audit.events import text_of
+from replace_etcd.audit.summary import procedure_of, summary_of
+from replace_etcd.audit.views import ReplacementDetails, ReplacementView
 
 BEGINS_A_FORMULA = re.compile(r"""(^|[,;|\t\r\n"'])(?=\s*[=+\-@\uff1d\uff0b\uff0d\uff20])""")
 BYTE_ORDER_MARK = "\ufeff"
 """Excel reads a CSV file as UTF-8 only if the file begins with this mark."""
-ADDED = ("action", "request_reason")
-COLUMNS = (*(name for name in ReplacementView.model_fields if name not in ADDED), "took_seconds", *ADDED)
+ADDED = ("action", "request_reason", "requester_verified", "approval_channel", "approval_verified")
+OF_DETAILS = (
+    *("cause", "procedure", "old_member_id", "new_member_id", "snapshot", "snapshot_sha256"),
+    *("cluster", "evidence", "approved_plan_at", "acted_as", "changed", "lost", "left"),
+)
+COLUMNS = (
+    *(name for name in ReplacementView.model_fields if name not in ADDED),
+    "took_seconds",
+    *ADDED,
+    *OF_DETAILS,
+)
 """Released columns keep their positions."""
+LONGEST_CELL = 32_000
+"""Excel breaks a longer cell into a further row."""
 
 
-def write_csv(target: TextIO, views: Iterable[ReplacementView]) -> None:
-    """Write one line for each replacement."""
+def write_csv(target: TextIO, views: Iterable[ReplacementView | ReplacementDetails]) -> None:
+    """Write one line for each replacement. The last columns stay empty for a run that is given without its details."""
     lines = csv.DictWriter(target, COLUMNS)
     lines.writeheader()
     lines.writerows(_row(view) for view in views)
@@ -30,7 +43,33 @@ def as_text(value: str) -> str:
     return BEGINS_A_FORMULA.sub(r"\1'", value)
 
 
-def _row(view: ReplacementView) -> dict[str, object]:
+def _row(run: ReplacementView | ReplacementDetails) -> dict[str, object]:
+    view = run.replacement if isinstance(run, ReplacementDetails) else run
     seconds = "" if view.took is None else round(view.took.total_seconds(), 1)
-    values = view.model_dump(mode="json") | {"took_seconds": seconds}
-    return {name: as_text(value) if isinstance(value, str) else value for name, value in values.items()}
+    values = view.model_dump(mode="json") | {
+        "took_seconds": seconds,
+        "requester_verified": view.requester_verified,
+    }
+    if isinstance(run, ReplacementDetails):
+        values |= _of_details(run)
+    return {name: _cell(value) if isinstance(value, str) else value for name, value in values.items()}
+
+
+def _of_details(details: ReplacementDetails) -> dict[str, object]:
+    result = details.result
+    snapshot = result.snapshot if result else None
+    planned = next((each.plan.target.member_id for each in details.plans if each.plan.target), None)
+    answers = summary_of(details).model_dump(include=set(OF_DETAILS))
+    return {name: "; ".join(statements) for name, statements in answers.items()} | {
+        "procedure": procedure_of(details.plans),
+        "old_member_id": (result and result.old_member_id) or planned,
+        "new_member_id": result and result.new_member_id,
+        "snapshot": snapshot and f"{snapshot.host}:{snapshot.path}",
+        "snapshot_sha256": snapshot and snapshot.sha256,
+        "approved_plan_at": next((text_of(each.at) for each in details.plans if each.approved_by), None),
+    }
+
+
+def _cell(value: str) -> str:
+    text = as_text(value)
+    return text if len(text) <= LONGEST_CELL else f"{text[:LONGEST_CELL]}…"

@@ -1,7 +1,7 @@
 """The audit database. Its methods block; asyncio code uses `AuditKeeper`."""
 
 import uuid
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 from typing import Self
 
@@ -62,6 +62,10 @@ class AuditStore(queries.Queries, idempotency.Keys):
         """The details of one run; None if the audit has no event of that run."""
         found = self.events_of(run_id)
         return details_of(found) if found else None
+
+    def each_in_detail(self, filters: Filters) -> Iterator[ReplacementDetails]:
+        """The details of every run that matches, the newest first."""
+        return (details_of(self.events_of(view.run_id)) for view in self.each(filters))
 
     def newest_of(
         self, user_cluster: str, admin_cluster: str, workflow_ids: Sequence[str], *, kinds: Sequence[RunKind]

@@ -8,7 +8,8 @@ from typing import Any
 from pydantic import Field, ValidationError, field_serializer
 
 from replace_etcd.models import Input, Message, kinds
-from replace_etcd.models.audit import ANSWERS, AuditEvent, EventKind
+from replace_etcd.models.audit import ANSWERS, CHANNEL, VERIFIED, AuditEvent, EventKind
+from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.notice import event_in_words, subject_in_words
 from replace_etcd.models.plan import Member, Plan
@@ -18,6 +19,11 @@ from replace_etcd.models.shown import to_show
 
 ENDS = (EventKind.FINISHED, EventKind.INTERRUPTED)
 NOT_RECORDED = "not recorded"
+OCCASIONS = {
+    EventKind.APPROVED: "after the approval",
+    EventKind.RESOLVED: "after a hold",
+    EventKind.NODE_CONFIRMED_DOWN: "after the node was confirmed to be off",
+}
 
 
 def in_words(user_cluster: str, admin_cluster: str) -> str:
@@ -65,6 +71,12 @@ class ReplacementView(Message):
     """Set only for a recovery: `restore`, `undo` or `delete_old_data`."""
     request_reason: str = Field(default="", exclude_if=lambda text: not text)
     """Why the requester has started the run."""
+    requester_verified: bool = Field(default=False, exclude_if=lambda is_verified: not is_verified)
+    """Whether the requester has presented a token of the HTTP API."""
+    approval_channel: str = Field(default="", exclude_if=lambda name: not name)
+    """`web_page`, `http_api`, `command_line`, `temporal_update` or `temporal_signal`."""
+    approval_verified: bool | None = Field(default=None, exclude_if=lambda is_verified: is_verified is None)
+    """Whether the approver has presented a token; None without an approval, and in runs of releases up to 0.4.0."""
 
     @property
     def kind(self) -> kinds.RunKind:
@@ -127,6 +139,20 @@ class StepView(Step):
     evidence: dict[str, Any] = {}
     phase: str = ""
     by: str = ""
+    acted_as: str = Field(default="", exclude_if=lambda name: not name)
+    """The Kubernetes user."""
+
+
+class RecordedPlan(Message):
+    """One of a run's plans. A run plans again after an approval and after a hold, and may then find another state."""
+
+    number: int
+    at: datetime
+    occasion: str
+    """What has preceded the plan, in words."""
+    plan: Plan
+    approved_by: str | None = None
+    """Set for the plan that the approver was shown."""
 
 
 class ReplacementDetails(Message):
@@ -136,11 +162,18 @@ class ReplacementDetails(Message):
     request: dict[str, Any] = {}
     versions: dict[str, str] = {}
     plan: Plan | None = None
+    """The latest plan."""
+    plans: list[RecordedPlan] = []
     steps: list[StepView] = []
     result: ReplacementResult | None = None
     members_before: list[Member] = []
     members_after: list[Member] = []
     events: list[AuditEvent] = []
+
+    @property
+    def first_diagnosis(self) -> EtcdDiagnosis | None:
+        """What was broken when the run began."""
+        return next((each.plan.diagnosis for each in self.plans if each.plan.diagnosis), None)
 
     @property
     def janitors_failure(self) -> Failure | None:
@@ -159,13 +192,15 @@ def view_of(events: Sequence[AuditEvent]) -> ReplacementView:
     approved = _last(events, EventKind.APPROVED)
     end = _last(events, *ENDS)
     request = _request(events)
+    requested_by = request.get("requested_by") or (started.data.get("started_by") if started else None)
+    at_api = _last(events, EventKind.REQUESTED)
     return ReplacementView(
         run_id=first.run_id,
         workflow_id=first.workflow_id,
         user_cluster=_known(events, "user_cluster") or "",
         replica=_known(events, "replica"),
         incident=_known(events, "incident"),
-        requested_by=request.get("requested_by") or (started.data.get("started_by") if started else None),
+        requested_by=requested_by,
         approved_by=approved.data.get("by") if approved else None,
         dry_run=bool(request.get("dry_run")),
         started_at=started.at if started else first.at,
@@ -177,26 +212,29 @@ def view_of(events: Sequence[AuditEvent]) -> ReplacementView:
         admin_cluster=_known(events, "admin_cluster") or "",
         action=request.get("action", ""),
         request_reason=request.get("reason") or "",
+        requester_verified=at_api is not None and at_api.data.get("by") == requested_by,
+        approval_channel=approved.data.get(CHANNEL, "") if approved else "",
+        approval_verified=approved.data.get(VERIFIED) if approved else None,
     )
 
 
 def details_of(events: Sequence[AuditEvent]) -> ReplacementDetails:
     """Compute the details of one run from all its events."""
     started = _last(events, EventKind.STARTED)
-    planned = _last(events, EventKind.PLANNED)
+    plans = _plans(events)
     finished = _last(events, EventKind.FINISHED)
     end = _last(events, *ENDS)
-    first_plan = next((event for event in events if event.kind is EventKind.PLANNED), None)
     result = finished.data.get("result") if finished else None
     steps = [StepView.model_validate(event.data) for event in events if event.kind is EventKind.STEP]
     return ReplacementDetails(
         replacement=view_of(events),
         request=_request(events),
         versions=started.data.get("versions", {}) if started else {},
-        plan=_plan(planned),
+        plan=plans[-1].plan if plans else None,
+        plans=plans,
         steps=sorted(steps, key=lambda step: step.started_at),
         result=ReplacementResult.model_validate(result) if result else None,
-        members_before=first.members if (first := _plan(first_plan)) else [],
+        members_before=plans[0].plan.members if plans else [],
         members_after=_members_after(steps, end),
         events=list(events),
     )
@@ -209,8 +247,19 @@ def _request(events: Sequence[AuditEvent]) -> dict[str, Any]:
     return request
 
 
-def _plan(planned: AuditEvent | None) -> Plan | None:
-    return to_show(Plan, planned.data["plan"]) if planned and planned.data.get("plan") else None
+def _plans(events: Sequence[AuditEvent]) -> list[RecordedPlan]:
+    plans = list[RecordedPlan]()
+    occasion = "at the start"
+    for event in events:
+        if event.kind is EventKind.PLANNED and event.data.get("plan"):
+            plan = to_show(Plan, event.data["plan"])
+            plans.append(RecordedPlan(number=len(plans) + 1, at=event.at, occasion=occasion, plan=plan))
+            occasion = "with the data on the volumes" if plan.recovery else "after further steps"
+        elif event.kind is EventKind.APPROVED and plans:
+            plans[-1] = plans[-1].model_copy(update={"approved_by": event.data.get("by")})
+        if plans:
+            occasion = OCCASIONS.get(event.kind, occasion)
+    return plans
 
 
 def _members_after(steps: Sequence[StepView], end: AuditEvent | None) -> list[Member]:

@@ -24,6 +24,7 @@ from replace_etcd.cli.questions import Answer
 from replace_etcd.cli.render.progress import Narrator, ProgressView
 from replace_etcd.cli.wording import Part, line_of, text_of
 from replace_etcd.models import kinds
+from replace_etcd.models.channel import Channel
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.phase_tables import Changes, Standing
 from replace_etcd.models.recovery import RecoveryApproval
@@ -412,7 +413,12 @@ async def _ask(
 async def _send(client: Client, run: Run, answer: Answer) -> bool:
     """Return whether the run has accepted the answer."""
     try:
-        await replacements.answer(replacements.handle(client, run.id, None), *answer, within=ANSWER_TIMEOUT)
+        await replacements.answer(
+            replacements.handle(client, run.id, None),
+            *answer,
+            within=ANSWER_TIMEOUT,
+            update_id=Channel.COMMAND_LINE.new_update_id(),
+        )
     except replacements.AnswerRejected as error:
         print_message(f"the answer was rejected: {error}")
         return False

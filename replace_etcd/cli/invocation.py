@@ -155,6 +155,7 @@ def spelling() -> Spelling:
         program=current.program,
         namespace_option="-n" if is_kubectl() else NAMESPACE,
         selectors=current.selectors,
+        all_namespaces=["-A"] if is_kubectl() else [],
         kubectl=["kubectl", *(word for option in KUBECONFIG_OPTIONS for word in selectors.get(option, []))],
     )
 

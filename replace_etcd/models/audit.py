@@ -6,6 +6,7 @@ from typing import Any
 
 from pydantic import Field
 
+from replace_etcd.models import Input
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.shown import Shown
 
@@ -39,6 +40,25 @@ ANSWERS = (
     EventKind.ABORTED,
     EventKind.STOP_REQUESTED,
 )
+KIND_OF_UPDATE = {
+    "approve": EventKind.APPROVED,
+    "decline": EventKind.DECLINED,
+    "resolve": EventKind.RESOLVED,
+    "confirm_node_down": EventKind.NODE_CONFIRMED_DOWN,
+    "abort": EventKind.ABORTED,
+}
+SENT_AS = "sent_as"
+"""The field in which a workflow names the ID of an answer's update. The stored event has the next two instead."""
+CHANNEL = "channel"
+VERIFIED = "verified"
+IN_PARENT = "in_parent"
+"""The field that names the run of many replicas, if that run has received the approval."""
+
+
+def data_of(answer: Input) -> dict[str, Any]:
+    """Return an answer as the data of its event, in which every answer calls its sender `by`."""
+    data = answer.model_dump(mode="json")
+    return ({"by": data.pop("approver")} if "approver" in data else {}) | data
 
 
 class AuditEvent(Shown):

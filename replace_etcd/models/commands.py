@@ -13,6 +13,8 @@ from pydantic import Field
 from replace_etcd.models import Message
 
 NAMESPACE = "--user-cluster"
+LISTING = ("list", "audit list", "survey", "discover", "diagnose")
+"""The commands that cover every namespace unless they name one. The plugin would take the context's namespace."""
 
 
 @dataclass(frozen=True)
@@ -24,6 +26,7 @@ class Spelling:
     selectors: Mapping[str, Sequence[str]] = field(default_factory=dict)
     """By name, the options that select the cluster or the Temporal, with their values."""
     kubectl: Sequence[str] = ("kubectl",)
+    all_namespaces: Sequence[str] = ()
 
 
 PLAIN = Spelling()
@@ -58,6 +61,8 @@ class OurCommand(_Command):
         for option, value in self.options.items():
             words.append(spelling.namespace_option if option == NAMESPACE else option)
             words += [] if value is None else [value]
+        is_of_all = self.name in LISTING and not self.arguments and NAMESPACE not in self.options
+        words += spelling.all_namespaces if is_of_all else []
         return f"{spelling.program} {shlex.join(words)}"
 
 

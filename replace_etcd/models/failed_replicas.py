@@ -190,6 +190,9 @@ class Continued(Message):
     replicas: list[FailedReplica] = []
     not_seen: list[str] = []
     approved: Approval | None = None
+    approval_sent_as: IfSet[str] = ""
+    """The ID of the approval's update."""
+    needs_verified_approval: IfSet[bool] = False
     node_down: NodeDown | None = None
     incomplete: int = 0
     """How many replacements have failed after the removal since somebody last answered `retry`."""
@@ -231,6 +234,7 @@ class RunningReplacements(StepResult):
     """Only of the replacements that do not have their user cluster's usual ID."""
     admin_cluster: str = ""
     """The worker's admin cluster, which is part of the replacements' workflow IDs. A workflow cannot read settings."""
+    needs_verified_approval: IfSet[bool] = False
 
 
 class ReplacementEnded(StepResult):
@@ -252,6 +256,7 @@ class ApprovedPlan(Message):
     digest: str
     digest_without_node: str = ""
     approval: Approval
+    approval_sent_as: IfSet[str] = ""
     node_down: NodeDown | None = None
     lost_lease: str | None = None
 

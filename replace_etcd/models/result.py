@@ -159,7 +159,7 @@ class Overview(Message):
 class Progress(Shown):
     """The answer to the query `progress`. `reason` says why the replacement waits, or why it ended.
 
-    `cluster`, `diagnosis`, `verdicts`, `actions` and `drained` are copied from the plan.
+    `diagnosis` is that of the first plan. `cluster`, `verdicts`, `actions` and `drained` are those of the latest plan.
     """
 
     phase: Phase

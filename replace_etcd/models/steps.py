@@ -204,6 +204,8 @@ class StepResult(Message):
     """What the step has done, if it knows more than the usual words for its name."""
     etcd: IfSet[EtcdNow | None] = None
     """etcd's health, from a step after which a run holds or ends."""
+    acted_as: IfSet[str] = ""
+    """The Kubernetes user of the worker that has run the step."""
 
 
 class Deletion(StepResult):
@@ -324,6 +326,12 @@ class AuditInput(Message):
     """The input of appending to the audit."""
 
     events: list[AuditEvent]
+
+
+class ApprovalChecked(StepResult):
+    """Whether the HTTP API has verified the name in an approval."""
+
+    is_verified: bool = False
 
 
 class NoticeInput(Message):

@@ -216,6 +216,7 @@ def _from_audit(found: FoundRun) -> RunView:
     view = details.replacement
     told = details.result.situation if details.result else None
     progress = _progress_of(details.plan, told, steps=details.steps, outcome=view.outcome, reason=view.reason)
+    progress = progress.model_copy(update={"diagnosis": details.first_diagnosis})
     if view.waiting_for:
         progress = Progress.model_validate(dict(progress) | _recorded_question(details))
     left = tuple(details.result.left) if details.result else ()

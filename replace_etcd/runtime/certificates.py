@@ -25,6 +25,12 @@ def parse_certificates(pem: str) -> list[Certificate]:
     return [Certificate(subject=_subject(each), not_after=each.not_valid_after_utc) for each in found]
 
 
+def common_name(pem: str) -> str:
+    """Return the common name of a PEM file's first certificate, which Kubernetes takes for the user's name."""
+    subject = x509.load_pem_x509_certificates(pem.encode())[0].subject
+    return "".join(str(each.value) for each in subject.get_attributes_for_oid(x509.NameOID.COMMON_NAME)[-1:])
+
+
 def names_in(pem: str) -> list[str]:
     """Return the DNS names and addresses of a PEM file's first certificate; empty if there is no such certificate."""
     try:

@@ -16,7 +16,7 @@ from replace_etcd.models.janitor import ID_PREFIX, RestoreResult
 from replace_etcd.models.record import Record, may_be_same_temporal
 from replace_etcd.models.result import Outcome
 from replace_etcd.temporal import any_id, replacements
-from replace_etcd.temporal.runs import Chain, UnrecordedEnd
+from replace_etcd.temporal.runs import Chain, Origin, UnrecordedEnd
 
 TIMEOUT = timedelta(seconds=10)
 ENDED: tuple[int, ...] = (
@@ -88,6 +88,22 @@ class TemporalRuns:
         except RPCError:
             return ""
         return await replacements.requested_by(self._client, described)
+
+    async def origin_of(self, workflow_id: str, run_id: str) -> Origin:
+        """Where a run in our namespace comes from; raises `RPCError` if Temporal does not answer."""
+        own = await self._info(workflow_id, run_id)
+        parent = own.parent_execution
+        of_parent = await self._info(parent.workflow_id, parent.run_id) if parent.run_id else None
+        return Origin(own.first_run_id, of_parent.first_run_id if of_parent else "")
+
+    async def _info(self, workflow_id: str, run_id: str) -> WorkflowExecutionInfo:
+        handle = self._client.get_workflow_handle(workflow_id, run_id=run_id)
+        try:
+            return (await handle.describe(rpc_timeout=TIMEOUT)).raw_info
+        except RPCError as error:
+            if error.status not in (RPCStatusCode.NOT_FOUND, RPCStatusCode.INVALID_ARGUMENT):
+                raise
+            return WorkflowExecutionInfo()
 
     async def is_being_replaced(self, task_queue: str, user_cluster: str) -> bool:
         """Whether a replacement of the user cluster is running on this task queue; false if that is unknown."""

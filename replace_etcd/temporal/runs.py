@@ -29,6 +29,14 @@ class UnrecordedEnd:
     reason: str
 
 
+@dataclass(frozen=True)
+class Origin:
+    """The first run IDs of a run's own chain and of its parent's; empty if Temporal has no such run."""
+
+    own: str = ""
+    parent: str = ""
+
+
 class ReplacementRuns(Protocol):
     """The runs in the worker's own Temporal cluster."""
 
@@ -46,6 +54,9 @@ class ReplacementRuns(Protocol):
 
     async def requested_by(self, workflow_id: str, run_id: str) -> str:
         """Who requested a run: the name in its request, else the client's identity; empty if that is unknown."""
+
+    async def origin_of(self, workflow_id: str, run_id: str) -> Origin:
+        """Where a run comes from; raises if Temporal does not answer."""
 
     async def is_being_replaced(self, task_queue: str, user_cluster: str) -> bool:
         """Whether a replacement of the user cluster is running on this task queue; false if that is unknown."""

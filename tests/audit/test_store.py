@@ -218,6 +218,8 @@ def test_no_postgresql_role_can_change_appended_events(store: AuditStore, url: s
     assert as_worker.append(run.whole()) == 4
     as_api.record_rejected_update(workflow_id="w", run_id=run.run_id, update="approve", by="bob", why="late")
     as_api.remember("key", "token", "digest", "w", "r")
+    assert as_worker.receipt("key").first_run_id == "r"
+    assert as_reader.receipt("key") is None  # as for a worker with the grants of release 0.4.0
     as_api.claim("other", "token", "digest", "w")
     as_api.release("other")
     assert as_reader.verify().events == 5

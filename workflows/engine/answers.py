@@ -15,7 +15,7 @@ from temporalio.common import RawValue
 from temporalio.exceptions import ApplicationError, FailureError
 
 from workflows.engine import versions
-from workflows.engine.audit import AuditTrail
+from workflows.engine.audit import ONLY_VERIFIED, AuditTrail
 from workflows.engine.questions import Asker
 
 with workflow.unsafe.imports_passed_through():
@@ -41,8 +41,14 @@ def accept(kind: type[M], submitted: Any) -> M:
         raise ApplicationError(reason, type="InvalidInput", non_retryable=True) from None
 
 
+def _without_stack_trace(error: ApplicationError) -> FailureError:
+    """The Web UI would show the stack trace."""
+    info = ApplicationFailureInfo(type=error.type or "")
+    return FailureError(error.message, failure=Failure(message=error.message, application_failure_info=info))
+
+
 class Rejections:
-    """Shows and audits the signals that a run has rejected."""
+    """Shows and audits the answers that a run has rejected."""
 
     def __init__(self, audit: AuditTrail, changed: Callable[[], None]) -> None:
         self._audit = audit
@@ -50,10 +56,11 @@ class Rejections:
         self.last = ""
         """Why the last signal was rejected; empty once an answer is accepted."""
 
-    def note(self, name: str, by: str, why: str) -> None:
-        """Note a rejected signal."""
+    def note(self, name: str, by: str, why: str, *, is_signal: bool = True) -> None:
+        """Note a rejected answer. The sender of an update hears the reason, so the run does not show that reason."""
         name, why = name[:LONGEST_NAME], why[:LONGEST_REJECTION]
-        self.last = f"the signal {name} was rejected: {why}"
+        if is_signal:
+            self.last = f"the signal {name} was rejected: {why}"
         self._audit.note(EventKind.REJECTED, update=name, by=by, why=why)
         self._audit.deliver()
         self._changed()
@@ -63,7 +70,7 @@ def update(name: str) -> Any:
     """Define the update for one of the answers in a workflow's `ANSWERS`."""
 
     async def handle(self: Any, data: Any = None, *_: Any) -> None:
-        self.accept_answer(name, self.read_answer(name, data))
+        await self.take_update(name, data)
 
     def validate(self: Any, data: Any = None, *_: Any) -> None:
         self.validate_update(name, data)
@@ -100,16 +107,24 @@ class TakesAnswers:
         workflow.set_dynamic_update_handler(self._reject_unknown, validator=self._reject_unknown)
 
     def validate_update(self, name: str, data: Any) -> None:
-        """Reject an update that fails a check. The failure has no stack trace, which the Web UI would show."""
+        """Reject an update that fails a check."""
         try:
             update, question = workflow.current_update_info(), self._asker.open
             if update and is_for_another_question(update.id, question.deadline if question else None):
                 raise ApplicationError(HAS_CHANGED)  # noqa: TRY301 - the answer comes from an outdated page
             self.check_answer(name, self.read_answer(name, data))
         except ApplicationError as error:
-            info = ApplicationFailureInfo(type=error.type or "")
-            failure = Failure(message=error.message, application_failure_info=info)
-            raise FailureError(error.message, failure=failure) from None
+            raise _without_stack_trace(error) from None
+
+    async def take_update(self, name: str, data: Any) -> None:
+        """Accept a validated update. The proof of an approver's name lies in a database, so it takes an activity."""
+        answer = self.read_answer(name, data)
+        if name == "approve" and isinstance(answer, Approval) and self._asker.needs_verified_approval:
+            if why := await self._asker.why_not_accepted(answer):
+                self._rejections.note(name, answer.approver, why, is_signal=False)
+                raise _without_stack_trace(ApplicationError(why))
+            self.validate_update(name, data)  # another answer may have arrived meanwhile
+        self.accept_answer(name, answer)
 
     def read_answer(self, name: str, data: Any) -> Input:
         """Return the validated answer, or raise `InvalidInput` with an example of the data."""
@@ -139,6 +154,8 @@ class TakesAnswers:
             answer = self.read_answer(name, data)
             by = getattr(answer, "by", "") or getattr(answer, "approver", "")
             self.check_answer(name, answer)
+            if name == "approve" and self._asker.needs_verified_approval:
+                raise ApplicationError(ONLY_VERIFIED)  # noqa: TRY301 - the HTTP API sends no signal
         except ApplicationError as error:
             self._rejections.note(name, by, error.message)
         else:

@@ -10,14 +10,20 @@ from datetime import datetime
 from typing import Any, Protocol
 
 from temporalio import workflow
+from temporalio.exceptions import ActivityError
 
 from workflows.engine import delivery, versions
+from workflows.engine.activities import start
+from workflows.engine.errors import failure_of
 from workflows.engine.request import EtcdRequest, Request
 
 with workflow.unsafe.imports_passed_through():
+    from activities.audit_log import AuditActivities
     from replace_etcd import __version__
     from replace_etcd.models import Input, kinds
-    from replace_etcd.models.audit import AuditEvent, EventKind
+    from replace_etcd.models.audit import IN_PARENT, SENT_AS, AuditEvent, EventKind, data_of
+    from replace_etcd.models.channel import AS_SIGNAL
+    from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
     from replace_etcd.models.janitor import Restored
     from replace_etcd.models.notice import Notice, WaitReason
     from replace_etcd.models.phase import Phase
@@ -28,6 +34,16 @@ with workflow.unsafe.imports_passed_through():
 
 # The fields of a result that the audit gets as events of their own.
 SEPARATE_EVENTS = {"steps", "plan", "replicas"}
+ONLY_VERIFIED = (
+    "this worker accepts only verified approvals (REPLACE_ETCD_ONLY_VERIFIED_APPROVALS):"
+    " sign in and approve on the run's web page, or through the HTTP API"
+)
+
+
+def current_update_id() -> str:
+    """Return the ID of the update whose answer is being handled, or the word that stands for a signal."""
+    update = workflow.current_update_info()
+    return update.id if update else AS_SIGNAL
 
 
 class Parent(Protocol):
@@ -50,13 +66,14 @@ class AuditTrail:
         self._requested_by: str | None = None
         self._dry_run = False
         self._action = ""
-        self._diagnosis = ""
         self._delivery: asyncio.Task[None] | None = None
         self._sending: asyncio.Task[None] | None = None
         self._last_notice: Notice | None = None
         self._earlier_events = 0
         self.parent: Parent | None = None
         """The parent workflow, if there is one; the parent sends the notification of the outcome."""
+        self.first_diagnosis: EtcdDiagnosis | None = None
+        """What was broken. A later plan may find a healthy etcd, or the run's own changes."""
         self.situation: Callable[[], Situation] = Situation
         """Returns what the run tells people at this moment."""
 
@@ -103,22 +120,33 @@ class AuditTrail:
         left_out = {*StepResult.model_fields, "plan"}
         evidence = result.model_dump(mode="json", exclude=left_out) if result else {}
         data = step.model_dump(mode="json") | {"phase": phase.value, "evidence": evidence}
+        if result and result.acted_as:
+            data["acted_as"] = result.acted_as
         self.note(EventKind.STEP, **data)
         if isinstance(result, PreflightResult):
             self.note(EventKind.PLANNED, plan=result.plan.model_dump(mode="json"))
-            if result.plan.diagnosis:
-                self._diagnosis = result.plan.diagnosis.summary
+            self.first_diagnosis = self.first_diagnosis or result.plan.diagnosis
 
-    def note_answer(self, kind: EventKind, answer: Input) -> None:
+    def note_answer(self, kind: EventKind, answer: Input, sent_as: str | None = None) -> None:
         """Note an accepted answer. An answer that arrives before the start event is noted right after that event."""
-        data = answer.model_dump(mode="json")
-        data = ({"by": data.pop("approver")} if "approver" in data else {}) | data
+        data = data_of(answer) | {SENT_AS: current_update_id() if sent_as is None else sent_as}
+        if sent_as is not None and (parent := workflow.info().parent):
+            data[IN_PARENT] = parent.workflow_id
         if not self._subject:
             versions.mark_early_answer_deferred()
             self._answered_before_start.append((kind, data))
             return
         self.note(kind, **data)
         self.deliver()
+
+    async def why_not_verified(self, approval: Input, sent_as: str) -> str:
+        """Ask the audit database whether the HTTP API has verified an approval; empty if it has."""
+        event = self._event(EventKind.APPROVED, None, data_of(approval) | {SENT_AS: sent_as})
+        try:
+            checked = await start(AuditActivities.check_approval, event, "check the approver's name")
+        except ActivityError as error:
+            return f"the approver's name could not be verified: {failure_of(error).description}"
+        return "" if checked.is_verified else "; ".join(filter(None, [ONLY_VERIFIED, checked.note]))
 
     def note_question(self, asks: WaitReason, reason: str, choices: list[str], deadline: datetime) -> None:
         """Note that the run waits for an answer, and send a notification."""
@@ -142,18 +170,19 @@ class AuditTrail:
 
     def note(self, kind: EventKind, *, outcome: Outcome | None = None, **data: Any) -> None:
         """Note an event. Its key is its number in the run, so that the database ignores a repeated delivery."""
+        self._events.append(self._event(kind, outcome, data))
+
+    def _event(self, kind: EventKind, outcome: Outcome | None, data: dict[str, Any]) -> AuditEvent:
         info = workflow.info()
-        self._events.append(
-            AuditEvent(
-                run_id=info.first_execution_run_id if self._earlier_events else info.run_id,
-                workflow_id=info.workflow_id,
-                key=f"{self.event_count + 1:04}",
-                kind=kind,
-                at=workflow.now(),
-                outcome=outcome,
-                data=data,
-                **self._subject,
-            )
+        return AuditEvent(
+            run_id=info.first_execution_run_id if self._earlier_events else info.run_id,
+            workflow_id=info.workflow_id,
+            key=f"{self.event_count + 1:04}",
+            kind=kind,
+            at=workflow.now(),
+            outcome=outcome,
+            data=data,
+            **self._subject,
         )
 
     def deliver(self) -> None:
@@ -204,7 +233,7 @@ class AuditTrail:
             run_id=info.run_id,
             requested_by=self._requested_by,
             action=self._action,
-            diagnosis=self._diagnosis,
+            diagnosis=self.first_diagnosis.summary if self.first_diagnosis else "",
             reason=reason,
             situation=self.situation(),
             **self._subject,

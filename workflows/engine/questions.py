@@ -7,7 +7,7 @@ from datetime import datetime, timedelta
 from temporalio import workflow
 from temporalio.exceptions import ApplicationError
 
-from workflows.engine.audit import AuditTrail
+from workflows.engine.audit import AuditTrail, current_update_id
 from workflows.engine.steps import StepRunner
 
 with workflow.unsafe.imports_passed_through():
@@ -44,6 +44,7 @@ class Asker:
         self._audit = audit
         self._changed = changed
         self.open: Question | None = None
+        self.needs_verified_approval = False
         self.declined: Approval | None = None
         self._resolved: Resolution | None = None
 
@@ -55,6 +56,10 @@ class Asker:
     def must_wait_for(self, choice: str) -> None:
         """Raise `ApplicationError` unless the run accepts this choice now."""
         raise NotImplementedError
+
+    async def why_not_accepted(self, approval: Approval) -> str:
+        """Say why the approval that is arriving does not count as verified; empty if it does."""
+        return await self._audit.why_not_verified(approval, current_update_id())
 
     def decline(self, approval: Approval) -> None:
         """Accept that the plan is declined, and add that answer to the audit."""
@@ -110,10 +115,10 @@ class Questions(Asker):
         """Who has sent `abort`, and why; empty after a cancellation of the workflow, which names nobody."""
         return f" by {self.aborted.by}: {self.aborted.reason or '-'}" if self.aborted else ""
 
-    def approve(self, approval: Approval) -> None:
-        """Accept an approval, and add it to the audit."""
+    def approve(self, approval: Approval, sent_as: str | None = None) -> None:
+        """Accept an approval, and add it to the audit. `sent_as` is the ID of the update that a parent has received."""
         self.approved = approval
-        self._audit.note_answer(EventKind.APPROVED, approval)
+        self._audit.note_answer(EventKind.APPROVED, approval, sent_as)
 
     def confirm_node_down(self, reason: NodeDown) -> None:
         """Accept the confirmation that the machine is off, and add it to the audit."""

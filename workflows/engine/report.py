@@ -108,7 +108,7 @@ class RunReport(Generic[RequestT]):
             deadline=question.deadline if question else None,
             reason=question.why if question else self._reason,
             cluster=self.plan.cluster if self.plan else None,
-            diagnosis=self.plan.diagnosis if self.plan else None,
+            diagnosis=self._audit.first_diagnosis,
             verdicts=self.plan.checks if self.plan else [],
             actions=self.plan.actions if self.plan else [],
             drained=self.plan.drained if self.plan else [],

@@ -67,6 +67,7 @@ class BaseRun(Generic[RequestT, StepsT, ReportT_co]):
         `unchanged` says that the run has changed nothing, which a person who declines knows already.
         """
         self.steps.enter(Phase.WAITING_FOR_APPROVAL)
+        self.questions.needs_verified_approval = self.plan.needs_verified_approval
         is_answered = await self.questions.wait_for_approval(limit)
         why = self.questions.why_declined(limit, is_answered=is_answered)
         if not is_answered:

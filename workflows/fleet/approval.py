@@ -5,7 +5,7 @@ from collections.abc import Callable
 from temporalio import workflow
 from temporalio.exceptions import ApplicationError
 
-from workflows.engine.audit import AuditTrail
+from workflows.engine.audit import AuditTrail, current_update_id
 from workflows.engine.questions import APPROVAL, HELD, NODE_DOWN, RESOLVE, Asker
 from workflows.fleet.replicas import FailedReplicas
 
@@ -38,6 +38,7 @@ class FleetApproval(Asker):
     def approve(self, approval: Approval) -> None:
         """Accept the approval of all plans, and add it to the audit."""
         self._replicas.state.approved = approval
+        self._replicas.state.approval_sent_as = current_update_id()
         self._audit.note_answer(EventKind.APPROVED, approval)
 
     def confirm_node_down(self, reason: NodeDown) -> None:
@@ -71,6 +72,7 @@ class FleetApproval(Asker):
             in_words(state.replicas), *state.not_seen, *lost, replaced, _claims_and_volumes(planned)
         )
         answers = ["approve", "decline"]
+        self.needs_verified_approval = state.needs_verified_approval
         limit = request.limits.approval
         is_answered = await self._ask(APPROVAL, answers, limit, why, self._is_answered)
         return self.why_declined(limit, is_answered=is_answered)

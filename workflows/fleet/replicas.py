@@ -90,6 +90,7 @@ class FailedReplicas:
             why = failure_of(error).prefixed("cannot find the failed replicas")
             raise ApplicationError(str(why), non_retryable=True) from error
         self.state.admin_cluster = running.admin_cluster
+        self.state.needs_verified_approval = running.needs_verified_approval
         self.state.cluster = found.cluster
         rows = [self._row(each, running) for each in etcds[:MOST_REPLICAS]]
         fitting = sum(size <= ROOM_FOR_REPLICAS for size in accumulate(map(self._room_for, rows)))
@@ -326,6 +327,7 @@ class FailedReplicas:
             digest=row.approved_digest,
             digest_without_node=row.digest_without_node,
             approval=approval,
+            approval_sent_as=self.state.approval_sent_as,
             node_down=self.state.node_down if row.lost_lease is not None else None,
             lost_lease=row.lost_lease,
         )

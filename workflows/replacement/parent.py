@@ -24,6 +24,7 @@ class Parent:
 
     def __init__(self, approved: ApprovedPlan) -> None:
         self.approval = approved.approval
+        self.approval_sent_as = approved.approval_sent_as
         self._approved = approved
         self._node_down = approved.node_down
 

@@ -55,7 +55,11 @@ async def take_approval_of_parent(run: Run, parent: Parent) -> None:
         await make_plan(run)
     if not is_approved():
         run.report.fail(Outcome.REFUSED, CHANGED_SINCE_APPROVAL, nothing_changed())
-    run.questions.approve(parent.approval)
+    if run.plan.needs_verified_approval and (
+        why := await run.audit.why_not_verified(parent.approval, parent.approval_sent_as)
+    ):
+        run.report.fail(Outcome.REFUSED, why, nothing_changed())
+    run.questions.approve(parent.approval, parent.approval_sent_as)
 
 
 async def plan_again(run: Run, *, locked_node: str | None = None, pod_was_moved: bool = False) -> None:

@@ -73,7 +73,9 @@ async def table(
 ) -> Response:
     """Every replacement that matches the filters, as a CSV file."""
     text = io.StringIO(newline="")
-    await lookup.filtered(services, query.filters, lambda store: write_csv(text, store.each(query.filters)))
+    await lookup.filtered(
+        services, query.filters, lambda store: write_csv(text, store.each_in_detail(query.filters))
+    )
     headers = {"Content-Disposition": 'attachment; filename="replacements.csv"'}
     return Response(BYTE_ORDER_MARK + text.getvalue(), media_type="text/csv", headers=headers)
 

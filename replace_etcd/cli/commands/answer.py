@@ -18,6 +18,7 @@ from replace_etcd.cli.render.replacements import print_ending
 from replace_etcd.cli.render.text import new_console, print_lines
 from replace_etcd.models import Input, kinds, recovery
 from replace_etcd.models.answers import ARGUMENTS
+from replace_etcd.models.channel import Channel
 from replace_etcd.models.commands import ours
 from replace_etcd.models.request import NodeDown, SignedReason
 from replace_etcd.runs.answers import about_run, command
@@ -172,7 +173,9 @@ async def _send(
 ) -> None:
     run = replacements.handle(client, described.id, described.run_id)
     try:
-        await replacements.answer(run, update, argument, within=TIMEOUT)
+        await replacements.answer(
+            run, update, argument, within=TIMEOUT, update_id=Channel.COMMAND_LINE.new_update_id()
+        )
     except replacements.AnswerRejected as error:
         raise CliError(f"the answer was rejected: {error}", Exit.REFUSED) from None
     except TimeoutError as error:

@@ -18,9 +18,11 @@ from replace_etcd.audit import history_import, schema
 from replace_etcd.audit.page import replacement_page
 from replace_etcd.audit.spreadsheet import BYTE_ORDER_MARK, write_csv
 from replace_etcd.audit.store import AuditStore, AuditUnavailable, BadCursor
+from replace_etcd.audit.summary import with_summary
 from replace_etcd.audit.views import Filters
 from replace_etcd.audit.year import year_of
 from replace_etcd.cli import connection, invocation, requests
+from replace_etcd.cli.context_namespace import say_which_namespace
 from replace_etcd.cli.exits import CliError, Exit, async_command, print_message
 from replace_etcd.cli.options import AsJson, OutcomeName, Since, Text, time_option, with_admin_cluster
 from replace_etcd.cli.render.audit import print_details, print_page, print_verification, print_year
@@ -97,6 +99,7 @@ def list_(
     as_json: AsJson = False,
 ) -> int:
     """List replacements, the newest first, including those that were refused or terminated."""
+    say_which_namespace()
     with _open_store() as store:
         try:
             page = store.list(given.filters(), limit=limit, cursor=cursor)
@@ -121,6 +124,7 @@ def year(
     as_json: AsJson = False,
 ) -> int:
     """Show a year at a glance: a calendar, the outcomes, and the members that were replaced more than once."""
+    say_which_namespace()
     with _open_store() as store:
         summary = year_of(store, number or datetime.now(UTC).year, given.filters())
     if as_json:
@@ -148,7 +152,7 @@ def show(
     html: Annotated[Path | None, "Write one self-contained page for a post-mortem.", "FILE"] = None,
     as_json: AsJson = False,
 ) -> int:
-    """Show one replacement: its plan, each step with its evidence, the answers, and the outcome."""
+    """Show one run: what was broken, who asked and approved, each plan, and what was changed, lost and left."""
     with _open_store() as store:
         details = store.show(_newest_run(store, name))
         if details is None and (several := store.runs_beginning_with(name)):
@@ -167,7 +171,7 @@ def show(
             file.write(replacement_page(details))
         print_message(f"wrote {html}")
     elif as_json:
-        print_json(details.model_dump(mode="json"))
+        print_json(with_summary(details).model_dump(mode="json"))
     else:
         print_details(details)
     return Exit.OK
@@ -190,14 +194,15 @@ def export(
     output: Annotated[Path | None, "File to write. Default: standard output.", "FILE"] = None,
 ) -> int:
     """Export replacements as JSON Lines or CSV."""
+    say_which_namespace()
     with _open_store() as store, _opened(output, "--output") as file:
-        views = store.each(given.filters())
+        filters = given.filters()
         if form == "excel":
             file.write(BYTE_ORDER_MARK)
         if form in ("csv", "excel"):
-            write_csv(file, views)
+            write_csv(file, store.each_in_detail(filters))
             return Exit.OK
-        for view in views:
+        for view in store.each(filters):
             for row in store.rows(view.run_id):  # with its internal fields, because the hash covers them
                 event = asdict(row) | {"body": json.loads(row.body)}
                 file.write(json.dumps(event, ensure_ascii=False) + "\n")

@@ -11,6 +11,7 @@ from temporalio.common import SearchAttributeKey
 
 from replace_etcd.audit.views import NOT_RECORDED
 from replace_etcd.cli import connection, options
+from replace_etcd.cli.context_namespace import say_which_namespace
 from replace_etcd.cli.exits import Exit, async_command
 from replace_etcd.cli.options import Text
 from replace_etcd.cli.render import json_output
@@ -50,6 +51,7 @@ async def list_replacements(
     as_json: options.AsJson = False,
 ) -> int:
     """List running and ended replacements and recoveries, for as long as Temporal keeps them."""
+    say_which_namespace()
     settings = connection.settings()
     if settings.admin_cluster:
         filters = replace(filters, task_queue=settings.task_queue)

@@ -1,14 +1,17 @@
 """The text and tables that the `audit` commands print."""
 
 from calendar import month_abbr
+from collections.abc import Sequence
 
+from rich.console import Console
 from rich.table import Column, Table
 from rich.text import Text
 
 from replace_etcd import shown_values
 from replace_etcd.audit.chain import Verification
+from replace_etcd.audit.summary import summary_of
 from replace_etcd.audit.timeline import lasted
-from replace_etcd.audit.views import NOT_RECORDED, Page, ReplacementDetails, ReplacementView
+from replace_etcd.audit.views import NOT_RECORDED, Page, RecordedPlan, ReplacementDetails, ReplacementView
 from replace_etcd.audit.year import Year
 from replace_etcd.cli.render.text import (
     lines_of_failure,
@@ -18,11 +21,14 @@ from replace_etcd.cli.render.text import (
     print_situation,
 )
 from replace_etcd.models.audit import ANSWERS, AuditEvent
+from replace_etcd.models.channel import provenance_of
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import counted
+from replace_etcd.models.overview import changes_of
 
 SHORT_ID = 13
 """The number of characters of a run id that distinguishes runs started in the same minute."""
+LABEL_WIDTH = 17
 UNLIMITED = 10_000
 COLOURS = {"good": "green", "mild": "yellow", "open": "blue", "bad": "red"}
 
@@ -95,7 +101,7 @@ def print_year(year: Year) -> None:
 
 
 def print_details(details: ReplacementDetails) -> None:
-    """Print one replacement with a table of its steps."""
+    """Print one run: its outcome, the summary, each plan, the answers, and a table of its steps."""
     console = new_console()
     view = details.replacement
     for line in (f"{_what(view)}, {_who(view)}", f"{view.workflow_id}, run {view.run_id}"):
@@ -104,8 +110,11 @@ def print_details(details: ReplacementDetails) -> None:
         print_situation(console, details.result.situation, Text(view.state))
     elif view.reason:
         print_lines(console, lines_of_failure(_why_ended(details)))
-    if view.request_reason:
-        print_prose(console, f"reason of the request: {view.request_reason}")
+    console.print()
+    for label, statements in summary_of(details).rows:
+        _print_answer(console, label, statements)
+    console.print()
+    _print_plans(console, details.plans)
     for answer in (event for event in details.events if event.kind in ANSWERS):
         print_prose(console, _answer(answer))
     table = Table("UTC", "took", "attempts", Column("step", overflow="fold"), Column("", overflow="fold"))
@@ -121,6 +130,31 @@ def print_details(details: ReplacementDetails) -> None:
     console.print("everything on one page: --html FILE; for programs: --json", markup=False)
 
 
+def _print_answer(console: Console, label: str, statements: Sequence[str]) -> None:
+    for number, statement in enumerate(statements):
+        margin = Text(f"{'' if number else label:<{LABEL_WIDTH}}", "bold")
+        print_prose(console, statement, label=margin + ("- " if len(statements) > 1 else ""))
+
+
+def _print_plans(console: Console, plans: Sequence[RecordedPlan]) -> None:
+    """Print the diagnosis where it has changed, and the steps of the approved plan, or else of the first."""
+    proposed = [each for each in plans if each.approved_by] or [each for each in plans if each.plan.actions][
+        :1
+    ]
+    indent = Text("  ")
+    known = plans[0].plan.diagnosis.summary if plans and plans[0].plan.diagnosis else ""
+    for each in plans:
+        approved = f", approved by {each.approved_by}" if each.approved_by else ""
+        print_prose(console, f"{each.at:%H:%M:%S} plan {each.number}, {each.occasion}{approved}")
+        if (diagnosis := each.plan.diagnosis) and diagnosis.summary != known:
+            known = diagnosis.summary
+            print_prose(console, f"diagnosis then: {known}", label=indent)
+        if refusals := each.plan.refusals:
+            print_prose(console, f"refused by: {', '.join(check.name for check in refusals)}", label=indent)
+        for number, change in enumerate(changes_of(each.plan) if each in proposed else [], start=1):
+            print_prose(console, change, label=indent + f"{number}. ")
+
+
 def _why_ended(details: ReplacementDetails) -> Failure:
     """The failure of a run without a situation, such as one that the janitor has ended."""
     failure = details.janitors_failure or shown_values.failure_in_reason(details.replacement.reason)
@@ -131,6 +165,7 @@ def _answer(event: AuditEvent) -> str:
     what = " ".join(filter(None, [event.kind.value.replace("_", " "), event.data.get("choice")]))
     why = event.data.get("comment") or event.data.get("reason")
     line = f"{event.at:%H:%M:%S} {what} by {event.data.get('by') or NOT_RECORDED}"
+    line += f" ({provenance})" if (provenance := provenance_of(event)) else ""
     return f"{line}: {why}" if why else line
 
 

@@ -28,6 +28,7 @@ from replace_etcd.kubernetes.client.configuration import ConfigException, Config
 from replace_etcd.kubernetes.client.connection import Connection
 from replace_etcd.kubernetes.client.credentials import Credentials
 from replace_etcd.kubernetes.client.kubeconfig import default_kubeconfig
+from replace_etcd.kubernetes.client.own_user import OwnUser
 from replace_etcd.kubernetes.client.responses import (
     command_result,
     is_undecided,
@@ -59,6 +60,7 @@ class KubernetesCluster:
         limit = limit or TokenBucket(0, 1)
         self._server = ApiServer(self._connection, limit)
         self._websockets = WebSockets(self._connection, limit)
+        self.own_user = OwnUser(self._connection, self._server)
 
     async def close(self) -> None:
         """Close the connections."""

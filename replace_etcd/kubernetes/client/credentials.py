@@ -11,6 +11,7 @@ from binascii import Error as Base64Error
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
+from typing import Any
 
 import structlog
 
@@ -151,11 +152,18 @@ def basic(name: str, password: str) -> Headers:
     return (("Authorization", f"Basic {encoded}"),)
 
 
+def claims_of(token: str) -> dict[str, Any]:
+    """Return the claims of a JSON Web Token, without checking its signature; none for a token of another kind."""
+    try:
+        payload = token.split(".")[1]
+        return dict(json.loads(base64.urlsafe_b64decode(payload + "=" * (-len(payload) % 4))))
+    except (IndexError, TypeError, ValueError, Base64Error):
+        return {}
+
+
 def expiry_of(token: str) -> datetime | None:
     """Return when a JSON Web Token expires; None for a token of another kind, or one that does not expire."""
     try:
-        payload = token.split(".")[1]
-        claims = json.loads(base64.urlsafe_b64decode(payload + "=" * (-len(payload) % 4)))
-        return datetime.fromtimestamp(float(claims["exp"]), UTC)
-    except (IndexError, KeyError, TypeError, ValueError, OverflowError, Base64Error):
+        return datetime.fromtimestamp(float(claims_of(token)["exp"]), UTC)
+    except (KeyError, TypeError, ValueError, OverflowError):
         return None

@@ -1,0 +1,164 @@
+"""Answers an auditor's eight questions about one run. The terminal, the page and the export all show these. No I/O."""
+
+from collections.abc import Sequence
+from datetime import datetime
+
+from replace_etcd import shown_values
+from replace_etcd.audit.consequences import changes_of, leftovers_of, losses_of
+from replace_etcd.audit.views import NOT_RECORDED, RecordedPlan, ReplacementDetails
+from replace_etcd.models import Message, kinds
+from replace_etcd.models.audit import IN_PARENT, EventKind
+from replace_etcd.models.channel import provenance_of
+from replace_etcd.models.plan import Plan
+from replace_etcd.models.recovery import Candidate
+
+IN_EACH_RUN = "each replacement is a run of its own in the audit"
+LABELS = {
+    "cluster": "cluster",
+    "cause": "what was broken",
+    "evidence": "evidence",
+    "requested": "requested by",
+    "approved": "approved by",
+    "acted_as": "acted as",
+    "changed": "changed",
+    "lost": "lost",
+    "left": "left",
+}
+
+
+class Summary(Message):
+    """The answers in words, each as a list of statements."""
+
+    cluster: list[str]
+    cause: list[str]
+    evidence: list[str]
+    requested: list[str]
+    approved: list[str]
+    acted_as: list[str]
+    """The Kubernetes users."""
+    changed: list[str]
+    lost: list[str]
+    left: list[str]
+
+    @property
+    def rows(self) -> list[tuple[str, list[str]]]:
+        """The answers with their labels."""
+        return [(label, getattr(self, name)) for name, label in LABELS.items()]
+
+
+class SummarisedDetails(ReplacementDetails):
+    """Everything about one run, with the answers to an auditor's questions."""
+
+    summary: Summary
+
+
+def with_summary(details: ReplacementDetails) -> SummarisedDetails:
+    """Return the details as the JSON of the command line and of the API has them."""
+    return SummarisedDetails(**dict(details), summary=summary_of(details))
+
+
+def summary_of(details: ReplacementDetails) -> Summary:
+    """Return the answers for a run of any kind and release. What the audit lacks is called not recorded."""
+    is_of_many = kinds.of_audited(details.request, details.replacement.action).has_children
+    unknown = [IN_EACH_RUN if is_of_many else NOT_RECORDED]
+    return Summary(
+        cluster=_cluster(details, is_of_many=is_of_many),
+        cause=_cause(details) or unknown,
+        evidence=_evidence(details) or unknown,
+        requested=_requested(details),
+        approved=[_approved(details)],
+        acted_as=[*dict.fromkeys(step.acted_as for step in details.steps if step.acted_as)] or unknown,
+        changed=changes_of(details),
+        lost=unknown if is_of_many else losses_of(details),
+        left=leftovers_of(details),
+    )
+
+
+def procedure_of(plans: Sequence[RecordedPlan]) -> str:
+    """Return the name of the procedure that the latest of these plans has chosen; empty if none has."""
+    for plan in (each.plan for each in reversed(plans)):
+        if plan.target:
+            return plan.target.procedure.name.value
+        if plan.recovery:
+            return plan.recovery.procedure.name.lower().replace("_", "-")
+    return ""
+
+
+def _cluster(details: ReplacementDetails, *, is_of_many: bool) -> list[str]:
+    view = details.replacement
+    plans = [each.plan for each in details.plans]
+    name = next((target.stateful_set for plan in plans if (target := plan.target or plan.recovery)), "")
+    etcd = f"StatefulSet {name} in namespace" if name else "namespace"
+    named = [str(plan.cluster) for plan in plans if plan.cluster]
+    named += [f"cluster {view.admin_cluster}"] if view.admin_cluster and not named else []
+    return [
+        f"the failed replicas of {view.user_cluster}" if is_of_many else f"{etcd} {view.user_cluster}",
+        *(f"Kubernetes {each}" for each in dict.fromkeys(named or [f"cluster {NOT_RECORDED}"])),
+    ]
+
+
+def _cause(details: ReplacementDetails) -> list[str]:
+    diagnosis = details.first_diagnosis
+    resume = details.plans[0].plan.resume if details.plans else None
+    earlier = ", ".join(resume.previous_run_ids) if resume else ""
+    continues = f"this run continues the run {earlier}, which has the first diagnosis" if earlier else ""
+    return [*filter(None, [diagnosis.summary if diagnosis else "", continues])]
+
+
+def _evidence(details: ReplacementDetails) -> list[str]:
+    """What Kubernetes and etcd said of each failed member, and for a recovery what each volume had."""
+    diagnosis = details.first_diagnosis
+    found = []
+    for member in diagnosis.failed if diagnosis else []:
+        found += [
+            f"{member.pod} ({member.cause.value}): {member.finding}",
+            *(f"log of {member.pod}: {line}" for line in member.log),
+        ]
+    found += [f"{each.pod} {each.finding}" for each in diagnosis.doubts] if diagnosis else []
+    recovery = details.plan.recovery if details.plan else None
+    found += [_of_volume(each) for each in recovery.candidates] if recovery else []
+    return found or _of_checks(details.plans[0].plan) if details.plans else []
+
+
+def _of_volume(data: Candidate) -> str:
+    revision = f"revision {data.revision}" if data.revision else ""
+    facts = dict.fromkeys(filter(None, [revision, data.problem, data.verdict]))
+    return f"data of {data.name}: {'; '.join(facts) or data.reading.value}"
+
+
+def _of_checks(plan: Plan) -> list[str]:
+    """A plan of release 0.1.0 has no diagnosis, and neither has a plan that was refused early."""
+    about_member = [check for check in plan.checks if check.name in ("failed member", "failed replica")]
+    return [
+        f"{check.name}: {shown_values.reason_of_replicas(check)}" for check in about_member or plan.refusals
+    ]
+
+
+def _requested(details: ReplacementDetails) -> list[str]:
+    view = details.replacement
+    trust = "name verified by a token of the HTTP API" if view.requester_verified else "name only stated"
+    who = f"{view.requested_by} ({trust})" if view.requested_by else f"somebody ({NOT_RECORDED})"
+    return [
+        f"{who} at {_moment(view.started_at)}",
+        *([f"incident: {view.incident}"] if view.incident else []),
+        *([f"reason of the request: {view.request_reason}"] if view.request_reason else []),
+    ]
+
+
+def _approved(details: ReplacementDetails) -> str:
+    view = details.replacement
+    approval = next((each for each in reversed(details.events) if each.kind is EventKind.APPROVED), None)
+    if approval is None:
+        kind = kinds.of_audited(details.request, view.action)
+        is_needed = details.request.get("require_approval") or kind.has_children or view.action
+        return "nobody" if is_needed else "nobody; the request has asked for no approval"
+    who = f"{view.approved_by} ({provenance_of(approval) or 'not recorded whether the name was verified'})"
+    if parent := approval.data.get(IN_PARENT):
+        return f"{who}, for many replicas at once, in the run {parent}"
+    plan = next((each for each in details.plans if each.approved_by), None)
+    which = f": plan {plan.number} of {_moment(plan.at)}" if plan else ""
+    return f"{who} at {_moment(approval.at)}{which}"
+
+
+def _moment(at: datetime) -> str:
+    return f"{at:%Y-%m-%d %H:%M:%S} UTC"
