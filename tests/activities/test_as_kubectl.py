@@ -223,7 +223,9 @@ async def product_is(kubeconfig: str) -> str:
     except ConfigException:
         return ""
     try:
-        return (await cluster.create(WHO_AM_I, REVIEW))["status"]["userInfo"]["username"]
+        name = (await cluster.create(WHO_AM_I, REVIEW))["status"]["userInfo"]["username"]
+        assert await cluster.own_user.name() == name, "the name in the audit"
+        return name
     except ReplacementError:
         return ""
     finally:

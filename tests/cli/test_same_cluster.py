@@ -332,7 +332,10 @@ async def test_plan_names_the_admin_cluster_else_the_context_else_the_uid(cluste
     cluster = await connect(str(clusters[0]), None)
     try:
         context = yaml.safe_load(clusters[0].read_text())["current-context"]
-        for settings, name in ((Settings(admin_cluster="berlin"), "berlin"), (Settings(), context)):
+        for settings, name in (
+            (Settings(admin_cluster="berlin", only_verified_approvals=True), "berlin"),
+            (Settings(), context),
+        ):
             tools, run = (
                 Toolbox(cluster, settings, TemporalIdentity("t", "default"), None),
                 ActivityEnvironment().run,
@@ -345,6 +348,9 @@ async def test_plan_names_the_admin_cluster_else_the_context_else_the_uid(cluste
             )
             node = await run(SurveyActivities(tools).survey_etcd, SurveyRequest(user_cluster="default"))
             assert {each.cluster.name for each in (replacement.plan, recovery.plan, node)} == {name}
+            assert {each.plan.needs_verified_approval for each in (replacement, recovery)} == {
+                name == "berlin"
+            }
         cluster.configuration = Configuration(host="https://ann:secret@10.96.0.1/")
         uid = (await cluster.get(NAMESPACE, "kube-system"))["metadata"]["uid"]
         assert (

@@ -50,8 +50,13 @@ async def test_two_of_five_are_replaced_and_then_one_by_a_tenant(tmp_path, kuber
         async with person(tmp_path, await tenant_of(product, tmp_path)) as ann:
             await ann.runs("diagnose", "-n", NAMESPACE, code=1)
             said = await ann.runs("start", "-n", NAMESPACE, "--yes")
+            audited = json.loads((await ann.runs("audit", "show", "-n", NAMESPACE, "--json")).out)
         report = await product.judgement()
     assert "in place" in said.text
+    (acted_as,) = audited["summary"]["acted_as"]
+    assert f'"username":"{acted_as}"' in audit_log.read_text(), (
+        "as the API server's own audit names the tenant"
+    )
     assert (report.traffic.acknowledged > 0, report.judgement.lost_writes) == (True, 0)
     assert set(report.judgement.restarted) == {*replicas[1::2]}, "the judge knows only the last failed member"
     assert [each.healthy and not each.learner for each in report.members] == [True] * 5

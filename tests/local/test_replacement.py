@@ -39,6 +39,21 @@ async def test_start_shows_the_plan_asks_and_replaces(ann, etcd):
     audit = await ann.runs("audit", "show", "-n", etcd.namespace, "-o", "json")
     assert "replaced" in audit.out
     assert "ann" in audit.out
+    summary = json.loads(audit.out)["summary"]
+    assert "with the command line, name only stated" in summary["approved"][0]
+    assert summary["acted_as"] != ["not recorded"]
+
+    listed = await ann.runs("audit", "list")
+    assert "only the namespace default of your context is searched" in listed.text
+    assert (etcd.namespace in listed.out, "kubectl replace-etcd audit list -A" in listed.text) == (
+        False,
+        True,
+    )
+    everywhere = await ann.runs("audit", "list", "-A")
+    assert (etcd.namespace in everywhere.out, "is searched" in everywhere.text) == (True, False)
+    assert "list all with: kubectl replace-etcd list -A" in (await ann.runs("list")).out
+    for command in ("export", "year"):
+        assert f"audit {command} -A" in (await ann.runs("audit", command)).text
     assert ann.states == [state]
 
 

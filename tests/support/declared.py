@@ -27,6 +27,6 @@ FORWARD_STEPS = (
     - REPORTING
     - JANITOR
     - OF_RECOVERY
-    - {"diagnose", "discover_etcd", "survey_etcd"}
+    - {"diagnose", "discover_etcd", "survey_etcd", "check_approval"}
 )
 """The forward steps of a replacement."""

@@ -11,6 +11,7 @@ from temporalio.client import (
 )
 from temporalio.exceptions import ApplicationError, CancelledError
 
+from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Plan
 from replace_etcd.models.result import Outcome, ReplacementResult
@@ -544,3 +545,17 @@ async def test_utility_pod_that_does_not_terminate_does_not_delay_the_hold_forev
     assert "the utility Pod is not gone, and the node stays cordoned" in result.reason
     assert result.reason in scripted.script.inputs["close_replacement_record"]["reason"]
     assert UNCORDON not in scripted.script.calls
+
+
+async def test_diagnosis_stays_that_of_the_start_after_a_retry(scripted: ScriptedWorker) -> None:
+    def finding(summary: str) -> PreflightResult:
+        diagnosis = EtcdDiagnosis(cure=Cure.REPLACE, summary=summary)
+        return PreflightResult(plan=PLAN.model_copy(update={"diagnosis": diagnosis}))
+
+    scripted.script.answers["preflight"] = finding("the log is damaged")
+    handle = await held(scripted, "verify_replacement")
+    scripted.script.answers["preflight"] = finding("all are healthy")
+    await handle.execute_update("resolve", {"choice": "retry", "by": "ann"})
+    await handle.result()
+    assert (await asked(handle)).diagnosis.summary == "the log is damaged"
+    assert scripted.script.notices[-1].diagnosis == "the log is damaged"

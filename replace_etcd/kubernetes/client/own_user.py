@@ -48,7 +48,7 @@ class OwnUser:
                 if error.status not in NOT_OFFERED:
                     raise
             else:
-                return str(answer["status"]["userInfo"].get("username", ""))
+                return str(answer.get("status", {}).get("userInfo", {}).get("username", ""))
         return ""
 
 
