@@ -26,6 +26,7 @@ from replace_etcd.etcd import removal
 from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.command_results import CommandOutcome, answer_of
 from replace_etcd.etcd.etcdctl import CORRUPT
+from replace_etcd.etcd.idle import with_raft_entries
 from replace_etcd.etcd.joining import (
     add_until_listed,
     promote,
@@ -360,7 +361,8 @@ class EtcdMemberActivities(Activities):
                     if await promote_when_it_answers(self._survivors, attempt, target, new_id):
                         return done
             try_to_promote = partial(promote, self._survivors, attempt, target, new_id)
-            reached = with_diagnosis(try_to_promote, self._tools, target)
+            reached = with_raft_entries(try_to_promote, partial(self._survivors.alarms, target))
+            reached = with_diagnosis(reached, self._tools, target)
             reached = while_quorum_may_return(reached, self._tools, target)
             await wait_until(reached, f"learner {new_id}", tools=self._tools, seconds=input.patience_seconds)
         return done
@@ -396,7 +398,8 @@ class EtcdMemberActivities(Activities):
                 progress.report(f"member {new_id} serves, and pod {target.replica} has {flag}")
                 return flag == target.flag.existing or not target.procedure.uses_template
 
-            reached = with_diagnosis(is_healthy, self._tools, target)
+            reached = with_raft_entries(is_healthy, partial(self._survivors.alarms, target))
+            reached = with_diagnosis(reached, self._tools, target)
             await wait_until(reached, f"voter {new_id}", tools=self._tools, seconds=input.patience_seconds)
             await fill_member_id_file(self._tools, attempt, target, new_id)
         return MembersSeen(members=members, note=f"{target.member_name} is {new_id}, {len(members)} voters")

@@ -2,6 +2,7 @@
 
 import time
 from datetime import UTC, datetime, timedelta
+from functools import partial
 
 from temporalio import activity
 
@@ -12,6 +13,7 @@ from replace_etcd.diagnosis.waiting import with_diagnosis
 from replace_etcd.errors import CannotStart, NoProgress, NotYet, PreconditionFailed, VolumeTaken
 from replace_etcd.etcd import removal
 from replace_etcd.etcd.failure_watch import seconds_to_watch
+from replace_etcd.etcd.idle import with_raft_entries
 from replace_etcd.etcd.joining import promote
 from replace_etcd.etcd.learner import Learner
 from replace_etcd.etcd.progress import Progress, wait_until
@@ -115,7 +117,8 @@ class InPlaceActivities(Activities):
                     raise NotYet(f"{pod} does not answer yet: its etcd starts, or receives the snapshot")
                 return await promote(self._survivors, attempt, target, new_id, progress)
 
-            reached = with_diagnosis(votes, self._tools, target, learner.name)
+            reached = with_raft_entries(votes, partial(self._survivors.alarms, target))
+            reached = with_diagnosis(reached, self._tools, target, learner.name)
             reached = while_quorum_may_return(reached, self._tools, target)
             await wait_until(
                 reached, f"the new member {new_id}", tools=self._tools, seconds=input.patience_seconds

@@ -31,6 +31,7 @@ from replace_etcd.etcd.command_results import denial_in, error_message
 from replace_etcd.etcd.etcdctl import USER_LIST
 from replace_etcd.etcd.health import read_health
 from replace_etcd.etcd.histories import compare
+from replace_etcd.etcd.idle import with_raft_entries
 from replace_etcd.etcd.learner import Learner
 from replace_etcd.etcd.progress import Progress, wait_until
 from replace_etcd.etcd.running_member import RunningMember
@@ -296,8 +297,12 @@ class RecoveryLearnerActivities(RecoveryActivities):
                     return (await ask_voters(tools, target)).votes(name)
             raise await self._why_silent(target, pod, time.monotonic() - began)
 
+        async def list_alarms() -> None:
+            await self._survivors.alarms_by(target, (await ask_voters(tools, target)).leader)
+
         async with fenced(tools, input) as attempt:
-            await wait_until(votes, f"the learner of {name}", tools=tools, seconds=input.patience_seconds)
+            reached = with_raft_entries(votes, list_alarms)
+            await wait_until(reached, f"the learner of {name}", tools=tools, seconds=input.patience_seconds)
         return StepResult(note=f"{name} is a voter")
 
     @step(

@@ -31,7 +31,8 @@ etcdctl kube-etcd-0 member remove "$(etcdctl kube-etcd-0 member list | awk -F', 
 again etcdctl kube-etcd-0 member add $pod --learner --peer-urls=https://$pod.kube-etcd:2380
 tenant create --filename - <<<"$learner"
 id=$(etcdctl kube-etcd-0 member list | awk -F', ' '$6 == "true" {print $1}')
-serves() { tenant logs $pod-learner | grep --quiet 'ready to serve client requests'; }
+# In an idle etcd, a member that has received a snapshot serves only after the next Raft entry, such as `alarm list`.
+serves() { etcdctl kube-etcd-0 alarm list && etcdctl $pod-learner endpoint status --command-timeout=2s; }
 again serves
 again etcdctl kube-etcd-0 member promote "$id"
 tenant delete pod $pod-learner

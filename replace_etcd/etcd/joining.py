@@ -15,6 +15,7 @@ from replace_etcd.errors import (
 )
 from replace_etcd.etcd.command_results import answer_of, error_message
 from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, MEMBER_LIST, MemberStatus, same_member
+from replace_etcd.etcd.idle import with_raft_entries
 from replace_etcd.etcd.progress import TRANSIENT_ERRORS, Progress, Reached, wait_until
 from replace_etcd.etcd.survivors import Survivors, pods_of_survivors
 from replace_etcd.kubernetes.edits.cordon import keep_cordoned
@@ -99,10 +100,9 @@ async def wait_for_image(
         found = MemberAdded(member_id=added.id, members=members, note=f"{added.id}, added by the image")
         return True
 
+    reached = explained(with_raft_entries(has_started, partial(survivors.alarms, target)))
     try:
-        await wait_until(
-            explained(has_started), f"{target.replica} to join by itself", tools=tools, seconds=IMAGE_SECONDS
-        )
+        await wait_until(reached, f"{target.replica} to join by itself", tools=tools, seconds=IMAGE_SECONDS)
     except CannotStart:
         raise
     except NoProgress as error:
