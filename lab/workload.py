@@ -30,6 +30,8 @@ BYTES_FOR_A_KEY = 4096 // 3
 """Three such keys fit into a page of the database."""
 KEYS_AT_ONCE = 120
 SHARE_OF_SINGLE_PUTS = 16
+MOST_SINGLE_PUTS = 50_000
+"""These fill about one file of the log."""
 FILL_AT_ONCE = 4
 SINGLE_PUTS_AT_ONCE = 32
 
@@ -162,7 +164,7 @@ class Workload:
         Most keys are written in transactions. The last come one by one, so that the log ends with small entries.
         """
         count = size // BYTES_FOR_A_KEY + 1
-        in_transactions = count - count // SHARE_OF_SINGLE_PUTS
+        in_transactions = count - min(count // SHARE_OF_SINGLE_PUTS, MOST_SINGLE_PUTS)
         for numbers, step in ((range(in_transactions), KEYS_AT_ONCE), (range(in_transactions, count), 1)):
             batches = (numbers[first : first + step] for first in range(0, len(numbers), step))
             members = itertools.islice(

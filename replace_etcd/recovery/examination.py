@@ -60,7 +60,9 @@ class Examination:
         count = len(volumes) if self.wanted in self.pods else int(bool(idle or self.wanted))
         running = [each for each in volumes if each not in idle][:count]
         volumes = [*idle, *running, *await self._kept_with_wanted(volumes)]
-        if not await self._settle_with_less(await self.reader.read_files(volumes, statuses)):
+        spared = {} if self.wanted or serving else _with_large_database(volumes, statuses)
+        asked = {pod: status for pod, status in statuses.items() if pod not in spared}
+        if not await self._settle_with_less(await self.reader.read_files(volumes, asked), spared):
             await self.reader.close_copies()
             await self._examine(await self.reader.read_files(volumes, statuses, whole=True))
         history = next((self.candidates[pod].history for pod in serving if pod in self.candidates), 0)
@@ -75,8 +77,11 @@ class Examination:
         shown = question.shown if question else []
         await gather(*(self._describe(each) for each in shown if each.name in read))
 
-    async def _settle_with_less(self, found: Sequence[Files]) -> bool:
-        """Examine the newest entries, and the fewest databases; return False if that is not enough."""
+    async def _settle_with_less(self, found: Sequence[Files], spared: Mapping[str, MemberStatus]) -> bool:
+        """Examine the newest entries, and the fewest databases; return False if that is not enough.
+
+        The `spared` members run, but have sent no snapshot. So their files have to show all that they report.
+        """
         skips_entries = any(each.skips_entries for each in found)
         has_two_databases = sum(any(not one.damage for one in each.databases) for each in found) > 1
         if (
@@ -90,7 +95,11 @@ class Examination:
             and len(may_vote) < quorum(len(self.pods))
             and max(each.size for each in found) >= SLOW_TO_OPEN
         )
+        if spared and not (is_lazy and all(_bear_out(self.reader.files[pod], spared[pod]) for pod in spared)):
+            return False
         await self._examine(found, is_lazy=is_lazy)
+        if (source := self.source) and any(each.revision > source.revision for each in spared.values()):
+            return False
         return self._is_complete or not (skips_entries or is_lazy)
 
     async def _examine(self, found: Sequence[Files], *, is_lazy: bool = False) -> None:
@@ -319,6 +328,21 @@ class Examination:
 
     def _change(self, name: str, **fields: object) -> None:
         self.candidates[name] = self.candidates[name].model_copy(update=fields)
+
+
+def _with_large_database(
+    volumes: Sequence[MemberVolume], statuses: Mapping[str, MemberStatus]
+) -> dict[str, MemberStatus]:
+    """Return the running members whose snapshot would take long, and whose files can be read instead."""
+    mounted = {each.name for each in volumes if each.has_data}
+    return {pod: each for pod, each in statuses.items() if pod in mounted and each.db_size >= SLOW_TO_OPEN}
+
+
+def _bear_out(files: Files, status: MemberStatus) -> bool:
+    """Whether the files are sound, and are those of the running member, which may have lost its files."""
+    log = files.log
+    is_own = (log.cluster_id, log.member_id) == (status.cluster_id, status.member_id)
+    return is_own and not problems_of(files) and files.has_whole_log and log.last >= status.raft_index
 
 
 def last_written(files: Files) -> str:
