@@ -92,6 +92,7 @@ services:
     environment:
       TEMPORAL_ADDRESS: temporal:7233
       TEMPORAL_DEFAULT_NAMESPACE: ${TEMPORAL_NAMESPACE:-default}
+      TEMPORAL_DISABLE_NEWS_FETCH: "true"  # by default, the browser asks an outside host for news
     networks: [temporal]
     ports:
       - "127.0.0.1:8080:8080"
@@ -133,7 +134,9 @@ services:
     volumes:
       - &kubeconfig
         type: bind
-        source: ${KUBECONFIG:?name the kubeconfig of the admin cluster}
+        # An exported variable overrides .env, and many shells export KUBECONFIG. That name is only the fallback, for
+        # an .env of release 0.4.0 or older.
+        source: &kubeconfig-on-host ${WORKER_KUBECONFIG:-${KUBECONFIG:-}}
         target: /kubeconfig
         read_only: true
         bind: {create_host_path: false}
@@ -149,7 +152,7 @@ services:
       - /check-files.sh
       - kubeconfig
       - /kubeconfig
-      - ${KUBECONFIG}
+      - *kubeconfig-on-host
       - file of keys
       - /encryption-keys
       - ${ENCRYPTION_KEYS:-}

@@ -15,10 +15,11 @@ if [ -e "$root/.env" ]; then
 fi
 sh "$here/check-files.sh" kubeconfig "$1" "$1"
 kubeconfig=$(cd "$(dirname "$1")" && pwd)/$(basename "$1")
+sh "$here/check-server.sh" "$kubeconfig"
 
 while IFS= read -r line; do
   case "$line" in
-    KUBECONFIG=) line="KUBECONFIG='$kubeconfig'" ;;
+    WORKER_KUBECONFIG=) line="$line'$kubeconfig'" ;;
     WORKER_USER= | API_USER=) line="$line$(id -u):$(id -g)" ;;
     *_PASSWORD=) line="$line$(od -An -N16 -tx1 /dev/urandom | tr -d ' \n')" ;;
   esac

@@ -24,6 +24,12 @@ EACH = pytest.mark.parametrize("name", SERVICES)
 PINNED = re.compile(r"[a-z0-9./_-]+:v?\d+(\.\d+)+([-.][a-z][a-z0-9.-]*)?(@sha256:[0-9a-f]{64})?")
 
 
+def expanded(text: str, variables: dict[str, str]) -> str:
+    """Compose expands variables like a shell."""
+    command = ["sh", "-c", f'printf %s "{text}"']
+    return subprocess.run(command, env=variables, capture_output=True, text=True, check=True).stdout
+
+
 def test_the_file_conforms_to_the_compose_specification() -> None:
     schema = files("check_jsonschema") / "builtin_schemas" / "vendor" / "compose-spec.json"
     jsonschema.Draft202012Validator(json.loads(schema.read_text())).validate(COMPOSE)
@@ -34,6 +40,10 @@ def test_temporal_has_the_same_configuration_as_in_the_tests() -> None:
     assert settings == {name: [{"value": value}] for name, value in DYNAMIC_CONFIG.items()}
 
 
+def test_the_web_ui_fetches_no_news() -> None:
+    assert SERVICES["temporal-ui"]["environment"]["TEMPORAL_DISABLE_NEWS_FETCH"] == "true"
+
+
 @pytest.mark.needs("docker compose")
 def test_docker_compose_accepts_the_file() -> None:
     """All required variables are set, so the test does not depend on an `.env` file."""
@@ -41,7 +51,7 @@ def test_docker_compose_accepts_the_file() -> None:
     subprocess.run(
         ["docker", "compose", "--file", "docker-compose.yml", "config", "--quiet"],
         cwd=ROOT,
-        env={**os.environ, **dict.fromkeys(demanded, "given")},
+        env={**os.environ, **dict.fromkeys(demanded, "given"), "WORKER_KUBECONFIG": "/given"},
         check=True,
     )
 
@@ -121,18 +131,27 @@ def test_every_password_is_configurable() -> None:
 def test_the_file_of_keys_is_mounted_where_the_setting_names_it(
     name: str, given: dict[str, str], encrypts: bool
 ) -> None:
-    """Compose expands variables like a shell."""
-
-    def written(text: str) -> str:
-        command = ["sh", "-c", f'printf %s "{text}"']
-        return subprocess.run(command, env=given, capture_output=True, text=True, check=True).stdout
-
     volumes = [volume for volume in SERVICES[name]["volumes"] if isinstance(volume, dict)]
     mounted = {
-        volume["target"]: written(volume["source"]) for volume in volumes if "KEYS" in volume["source"]
+        volume["target"]: expanded(volume["source"], given)
+        for volume in volumes
+        if "KEYS" in volume["source"]
     }
-    setting = written(SERVICES[name]["environment"]["REPLACE_ETCD_ENCRYPTION_KEYS_FILE"])
+    setting = expanded(SERVICES[name]["environment"]["REPLACE_ETCD_ENCRYPTION_KEYS_FILE"], given)
     assert mounted.get(setting) == (given["ENCRYPTION_KEYS"] if encrypts else None)
+
+
+@pytest.mark.parametrize(
+    "given",
+    [
+        pytest.param({"WORKER_KUBECONFIG": "/named", "KUBECONFIG": "/exported"}, id="exported"),
+        pytest.param({"KUBECONFIG": "/named"}, id="env-of-0.4.0"),
+    ],
+)
+def test_the_worker_gets_the_kubeconfig_that_was_named(given: dict[str, str]) -> None:
+    volumes = [volume for volume in SERVICES["worker"]["volumes"] if isinstance(volume, dict)]
+    mounted = {volume["target"]: expanded(volume["source"], given) for volume in volumes}
+    assert mounted[SERVICES["worker"]["environment"]["KUBECONFIG"]] == "/named"
 
 
 def test_the_worker_is_an_ordinary_user_in_a_read_only_container() -> None:

@@ -1,5 +1,6 @@
 """The scripts that write and check the settings of `docker-compose.yml`."""
 
+import json
 import os
 import re
 import shutil
@@ -7,6 +8,9 @@ import subprocess
 from pathlib import Path
 
 import pytest
+import yaml
+
+from lab.binaries import control_plane_folder
 
 ROOT = Path(__file__).parents[3]
 USED = set(re.findall(r"\$\{(\w+)", (ROOT / "docker-compose.yml").read_text()))
@@ -26,7 +30,7 @@ def create(tmp_path: Path) -> Path:
 
 
 def test_the_example_has_every_variable_and_no_password() -> None:
-    assert set(re.findall(r"^#?([A-Z_]+)=", EXAMPLE, re.MULTILINE)) == USED
+    assert set(re.findall(r"^#?([A-Z_]+)=", EXAMPLE, re.MULTILINE)) == USED - {"KUBECONFIG"}
     assert re.findall(r"PASSWORD=.+", EXAMPLE) == []
 
 
@@ -42,7 +46,7 @@ def test_create_env_fills_in_the_kubeconfig_the_user_and_new_passwords(create: P
     assert run(create, kubeconfig).returncode == 0
     written = tmp_path / ".env"
     values = dict(re.findall(r"^([A-Z_]+)=(.*)$", written.read_text(), re.MULTILINE))
-    assert values["KUBECONFIG"] == f"'{kubeconfig}'"
+    assert values["WORKER_KUBECONFIG"] == f"'{kubeconfig}'"
     assert values["WORKER_USER"] == values["API_USER"] == f"{os.getuid()}:{os.getgid()}"
     assert (tmp_path / "tokens").is_dir()
     passwords = [value for name, value in values.items() if name.endswith("_PASSWORD")]
@@ -71,6 +75,93 @@ def test_an_unusable_kubeconfig_is_reported_in_one_sentence(
     done = run(create, tmp_path / "kubeconfig")
     assert (done.returncode, done.stderr) == (1, f"The kubeconfig {tmp_path}/kubeconfig {problem}.\n")
     assert not (tmp_path / ".env").exists()
+
+
+def kubeconfig_with(**clusters: dict[str, str]) -> dict[str, object]:
+    """Return a kubeconfig whose current context has the cluster `current`."""
+    return {
+        "apiVersion": "v1",
+        "kind": "Config",
+        "clusters": [{"name": name, "cluster": cluster} for name, cluster in clusters.items()],
+        "contexts": [{"name": name, "context": {"cluster": name}} for name in clusters],
+        "current-context": "current",
+    }
+
+
+@pytest.fixture
+def without_kubectl(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Hide any kubectl behind a program that exits like a missing one."""
+    (tmp_path / "kubectl").write_text("#!/bin/sh\nexit 127\n")
+    (tmp_path / "kubectl").chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
+
+
+@pytest.mark.usefixtures("without_kubectl")
+@pytest.mark.parametrize("dump", [yaml.safe_dump, json.dumps])
+@pytest.mark.parametrize(
+    "address",
+    [
+        "127.0.0.1:6443",
+        "127.8.9.10",
+        "127.1:6443",
+        "0.0.0.0:6443",
+        "localhost:6443",
+        "LocalHost.",
+        "kind.localhost:6443",
+        "localhost.localdomain:6443",
+        "[::1]:6443",
+        "[::]:6443",
+        "[0:0:0:0:0:0:0:1]",
+        "[::ffff:127.0.0.1]:6443",
+    ],
+)
+def test_a_server_on_the_loopback_is_refused(create: Path, tmp_path: Path, address: str, dump) -> None:
+    (tmp_path / "admin").write_text(dump(kubeconfig_with(current={"server": f"https://{address}/path"})))
+    done = run(create, tmp_path / "admin")
+    assert done.returncode == 1
+    assert f"connects to {address}, which inside a container is the container itself" in done.stderr
+    assert "tls-server-name" in done.stderr
+    assert not (tmp_path / ".env").exists()
+
+
+@pytest.mark.usefixtures("without_kubectl")
+@pytest.mark.parametrize("host", ["127.example", "localhost.example", "192.0.2.127", "[2001:db8::1]"])
+def test_another_server_is_accepted(create: Path, tmp_path: Path, host: str) -> None:
+    cluster = {"server": f"https://{host}:6443", "tls-server-name": "localhost"}
+    text = yaml.safe_dump(kubeconfig_with(current=cluster))
+    (tmp_path / "admin").write_text(f"{text}# server: https://127.0.0.1:6443\n")
+    assert run(create, tmp_path / "admin").returncode == 0
+
+
+LOOPBACK, ELSEWHERE = {"server": "https://127.0.0.1:6443"}, {"server": "https://api.example"}
+
+
+@pytest.mark.usefixtures("without_kubectl")
+def test_without_kubectl_a_file_with_both_kinds_of_server_is_refused(create: Path, tmp_path: Path) -> None:
+    (tmp_path / "admin").write_text(yaml.safe_dump(kubeconfig_with(current=ELSEWHERE, other=LOOPBACK)))
+    done = run(create, tmp_path / "admin")
+    assert done.returncode == 1
+    assert "also names api.example. Install kubectl" in done.stderr
+
+
+@pytest.mark.needs("kubectl")
+@pytest.mark.parametrize(
+    ("current", "other", "code"),
+    [
+        (LOOPBACK, ELSEWHERE, 1),
+        (ELSEWHERE, LOOPBACK, 0),
+        (ELSEWHERE | {"proxy-url": "socks5://ann:secret@localhost:1080"}, ELSEWHERE, 1),
+        (LOOPBACK | {"proxy-url": "socks5://bastion.example:1080"}, LOOPBACK, 0),
+    ],
+)
+def test_kubectl_finds_the_address_of_the_current_context(
+    create: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, current, other, code: int
+) -> None:
+    monkeypatch.setenv("PATH", str(control_plane_folder()), prepend=os.pathsep)
+    (tmp_path / "admin").write_text(yaml.safe_dump(kubeconfig_with(another=other, current=current)))
+    done = run(create, tmp_path / "admin")
+    assert done.returncode == code
+    assert "secret" not in done.stderr
 
 
 def test_each_file_is_checked_by_its_name_on_the_host(tmp_path: Path) -> None:
