@@ -9,10 +9,12 @@ import asyncio
 import json
 import random
 import socket
+import subprocess
 import uuid
 from collections.abc import AsyncIterator, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -33,6 +35,8 @@ ONE_PARTITION = ("matching.numTaskqueueReadPartitions", "matching.numTaskqueueWr
 # By default the server contacts a Temporal host at start-up and daily, to check for a newer release.
 VERSION_CHECK = "frontend.enableServerVersionCheck"
 DYNAMIC_CONFIG: dict[str, int | bool] = {**dict.fromkeys(ONE_PARTITION, 1), VERSION_CHECK: False}
+# By default the Web UI, since its release 2.50.1, has the browser fetch news from a Temporal host.
+NO_NEWS = "--ui-disable-news-fetch"
 # The server's heap is small, so by default it collects garbage many times a second.
 FEWER_COLLECTIONS = {"GOGC": "400"}
 
@@ -50,6 +54,13 @@ class TemporalServer:
     http: str
     process: Component
     """The server's process. After a restart it has the same address and, with a database, the same histories."""
+
+
+@cache
+def options_against_news(program: Path) -> tuple[str, ...]:
+    """Return the options of `server start-dev` that turn the news off. A CLI from before the news rejects the flag."""
+    usage = subprocess.run([program, "server", "start-dev", "--help"], capture_output=True, check=False)
+    return (NO_NEWS,) if NO_NEWS.encode() in usage.stdout else ()
 
 
 @asynccontextmanager
@@ -80,8 +91,9 @@ async def _on_free_ports(
     mark = (
         f"own-{uuid.uuid4().hex}"  # a namespace that only our server has: another one may answer on the port
     )
-    command: list[str | Path] = [temporal_program(), "server", "start-dev", "--ip", "127.0.0.1"]
-    command += ["--log-level", "error"]
+    program = temporal_program()
+    command: list[str | Path] = [program, "server", "start-dev", "--ip", "127.0.0.1", "--log-level", "error"]
+    command += await asyncio.to_thread(options_against_news, program)
     for setting, value in DYNAMIC_CONFIG.items():
         command += ["--dynamic-config-value", f"{setting}={json.dumps(value)}"]
     for namespace in (mark, *namespaces):

@@ -11,7 +11,7 @@ from pathlib import Path
 from playwright.async_api import Locator, Page, async_playwright, expect
 
 WITHIN_MS = 60_000
-# Chromium contacts its vendor's hosts for updates, and the Web UI contacts a host of Temporal for news.
+# Chromium contacts its vendor's hosts for updates.
 NO_OTHER_HOST = "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"
 FORM = "start-workflow?workflowId={}&taskQueue=replace-etcd&workflowType=ReplaceEtcdReplica"
 
