@@ -35,11 +35,17 @@ readNamespaces: null  # read Namespace objects
 # The permissions for `replace-etcd recover`: scale every workload in these namespaces, and list those of all others.
 recovery: false
 
-# Settings of the worker and the API, as text (docs/settings.md, docs/api.md). Secret values belong in a Secret.
+# Settings of the worker and the API, by name (docs/settings.md, docs/api.md). Secret values belong in the Secrets
+# replace-etcd-worker and replace-etcd-api. So does REPLACE_ETCD_AUDIT, without which no audit is kept.
 settings: {}
 
-# A PersistentVolumeClaim for snapshots that all workers can mount.
+# A PersistentVolumeClaim for snapshots that all workers can mount. If empty, no snapshot is taken.
 snapshotClaim: ""
+
+# The requests and limits of the worker's container. If empty, it requests 100m of CPU and 256Mi, and has no limits.
+resources: {}
+# Those of the API's container. If empty, it requests 50m of CPU and 128Mi, and has no limits.
+apiResources: {}
 
 # Merged into the spec of every Pod: nodeSelector, tolerations, imagePullSecrets.
 pod: {}

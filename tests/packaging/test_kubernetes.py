@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import json
 import re
+import shlex
 import subprocess
+from base64 import b64decode
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -111,6 +113,72 @@ def test_the_chart_follows_its_values() -> None:
     assert {"name": "snapshots", "persistentVolumeClaim": {"claimName": "kept"}} in volumes
 
 
+def dry_run(*options: str) -> tuple[dict[str, Json], str]:
+    """Return the workloads and the settings of a Helm installation by their names, and its notes."""
+    command = ["helm", "install", *options, "--dry-run=client", "--output", "json"]
+    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False, timeout=120)
+    assert done.returncode == 0, done.stderr
+    release = json.loads(done.stdout)
+    objects = [one for one in yaml.safe_load_all(release["manifest"]) if one]
+    found = {one["metadata"]["name"]: one for one in objects if one["kind"] in ("Deployment", "ConfigMap")}
+    return found, release["info"]["notes"]
+
+
+def documented_options(way: str) -> list[str]:
+    """The arguments of `helm install` in a section of docs/install.md."""
+    (commands,) = commands_of(way)
+    return shlex.split(commands.partition("helm install")[2].replace("\\\n", ""))
+
+
+def container_of(deployment: Json) -> Json:
+    (container,) = deployment["spec"]["template"]["spec"]["containers"]
+    return container
+
+
+@pytest.mark.needs("helm")
+@pytest.mark.parametrize(
+    ("values", "said", "not_said"),
+    [
+        ("recovery=false", "The audit is OFF", "SQLite"),
+        ("recovery=false", "Snapshots are OFF", "Snapshots have no claim"),
+        ("recovery=false", "Recovery is OFF", "The API has no audit"),
+        ("recovery=true", "The HTTP API is OFF", "Recovery is OFF"),
+        ("api=true", "The API has no audit", "The HTTP API is OFF"),
+        ("events=false", "These permissions are OFF: drainNodes, events.", "readLogs"),
+        ("snapshotClaim=kept", "The audit is OFF", "Snapshots"),
+        ("settings.REPLACE_ETCD_SNAPSHOT_DIR=/snapshots", "Snapshots have no claim", "Snapshots are OFF"),
+        ("settings.REPLACE_ETCD_AUDIT=postgresql://db.example/audit", "Snapshots are OFF", "audit"),
+        ("settings.REPLACE_ETCD_AUDIT=sqlite:////tmp/audit.db", "a SQLite file", "The audit is OFF"),
+    ],
+)
+def test_the_notes_name_what_is_off(values: str, said: str, not_said: str) -> None:
+    _, notes = dry_run(*documented_options("Helm"), "--set", values)
+    assert said in notes
+    assert not_said not in notes
+
+
+@pytest.mark.needs("helm")
+@pytest.mark.parametrize(
+    ("value", "changed", "unchanged", "file"),
+    [("resources", "worker", "api", "api/api.yaml"), ("apiResources", "api", "worker", "worker.yaml")],
+)
+def test_resources_replace_those_of_one_container(
+    value: str, changed: str, unchanged: str, file: str
+) -> None:
+    found, _ = dry_run(*documented_options("Helm"), "--set", f"api=true,{value}.limits.memory=100Mi")
+    assert container_of(found[f"replace-etcd-{changed}"])["resources"] == {"limits": {"memory": "100Mi"}}
+    (default,) = pod_of(file)["containers"]
+    assert container_of(found[f"replace-etcd-{unchanged}"])["resources"] == default["resources"]
+
+
+@pytest.mark.needs("helm")
+def test_a_setting_may_be_a_boolean_or_a_number() -> None:
+    given = {"YES": True, "NO": False, "LARGE": 10_000_000, "SMALL": 0.5, "TEXT": "a", "EMPTY": ""}
+    found, _ = dry_run(*documented_options("Helm"), "--set-json", f"settings={json.dumps(given)}")
+    settings = found["replace-etcd-settings"]["data"]
+    assert [settings[name] for name in given] == ["true", "false", "10000000", "0.5", "a", ""]
+
+
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[AdminShell]:
     with run_control_plane("real", tmp_path / "control-plane", AdminPki(tmp_path)) as control_plane:
@@ -159,6 +227,32 @@ def test_the_commands_install_a_worker_with_its_rights(cluster: AdminShell, way:
         metadata = {**template["metadata"], "generateName": "admitted-", "namespace": "replace-etcd"}
         pod = {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": template["spec"]}
         cluster.run("kubectl create --dry-run=server --filename -", json.dumps(pod))
+
+
+@pytest.mark.tier("ci")
+@pytest.mark.timeout(600)
+@pytest.mark.needs("kubectl", "helm")
+def test_the_commands_install_a_worker_that_keeps_an_audit_and_snapshots(cluster: AdminShell) -> None:
+    (commands,) = commands_of("Helm with an audit and snapshots")
+    notes = cluster.run(f"WORKER_PASSWORD=unguessable\n{commands}")
+    assert not re.search("audit|Snapshots|unguessable", notes)
+
+    (worker,) = cluster.get("deployments", "-n replace-etcd")
+    container, environment = container_of(worker), {}
+    named = {one["metadata"]["name"]: one for one in cluster.get("configmaps,secrets", "-n replace-etcd")}
+    for source in container["envFrom"]:
+        ((kind, reference),) = source.items()
+        for name, value in named[reference["name"]]["data"].items():
+            environment[name] = b64decode(value).decode() if kind == "secretRef" else value
+    assert environment["REPLACE_ETCD_AUDIT"].startswith("postgresql://replace_etcd_worker@")
+    assert environment["PGPASSWORD"] == "unguessable"
+
+    mounts = {mount["mountPath"]: mount["name"] for mount in container["volumeMounts"]}
+    volumes = {volume["name"]: volume for volume in worker["spec"]["template"]["spec"]["volumes"]}
+    (claim,) = cluster.get("persistentvolumeclaims", "-n replace-etcd")
+    volume = volumes[mounts[environment["REPLACE_ETCD_SNAPSHOT_DIR"]]]
+    assert volume["persistentVolumeClaim"] == {"claimName": claim["metadata"]["name"]}
+    assert claim["spec"]["accessModes"] == ["ReadWriteMany"]
 
 
 @pytest.mark.tier("all")

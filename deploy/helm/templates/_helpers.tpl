@@ -24,3 +24,15 @@
 ---
 {{ toYaml $object }}
 {{- end }}
+
+{{- /* The URL of the audit, of which a Secret's overrides the settings'. The argument is (list $ SECRET).
+       Without a cluster, as in a dry run on the client, no Secret is found. */}}
+{{- define "replace-etcd.audit" }}
+  {{- $root := first . }}
+  {{- $secret := (lookup "v1" "Secret" $root.Release.Namespace (last .)).data | default dict }}
+  {{- if hasKey $secret "REPLACE_ETCD_AUDIT" }}
+    {{- b64dec $secret.REPLACE_ETCD_AUDIT }}
+  {{- else }}
+    {{- dig "REPLACE_ETCD_AUDIT" "" ($root.Values.settings | default dict) }}
+  {{- end }}
+{{- end }}

@@ -14,7 +14,10 @@
 {{- if eq (toString .Values.clusterWide) "false" }}
   {{- $_ := set $settings "REPLACE_ETCD_STOP_CONFIG_MAP" (printf "%s/replace-etcd-stop" .Release.Namespace) }}
 {{- end }}
-{{- $settings = mergeOverwrite $settings .Values.settings }}
+{{- range $name, $value := .Values.settings }}
+  {{- /* A ConfigMap holds only text. toString would write a large number with an exponent. */}}
+  {{- $_ := set $settings $name (ternary $value (toJson $value) (kindIs "string" $value)) }}
+{{- end }}
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -32,6 +35,8 @@ data: {{- toYaml $settings | nindent 2 }}
     {{- $pod := mergeOverwrite $object.spec.template.spec $.Values.pod }}
     {{- range $pod.containers }}
       {{- $_ := set . "image" ($.Values.image | default .image) }}
+      {{- /* Not merged: a limit below the default request would be invalid. */}}
+      {{- $_ := set . "resources" (ternary $.Values.apiResources $.Values.resources (eq .name "api") | default .resources) }}
     {{- end }}
     {{- range $pod.volumes }}
       {{- if and (eq .name "snapshots") $.Values.snapshotClaim }}
