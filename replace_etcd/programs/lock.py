@@ -27,6 +27,7 @@ class Program(StrEnum):
     HELM = "helm"
     POSTGRESQL = "postgresql"
     SHELLCHECK = "shellcheck"
+    ACTIONLINT = "actionlint"
     KUBERNETES_1_22 = "kubernetes-1.22"
     KUBERNETES_1_25 = "kubernetes-1.25"
     KUBERNETES_1_30 = "kubernetes-1.30"
@@ -46,6 +47,7 @@ REQUIREMENTS = {
     Program.HELM: ("kubernetes-helm",),
     Program.POSTGRESQL: ("postgresql",),
     Program.SHELLCHECK: ("shellcheck",),
+    Program.ACTIONLINT: ("actionlint",),
     **{
         program: (f"kubernetes-server={release}", f"kubernetes-node={release}")
         for release, program in OLDER_KUBERNETES.items()

@@ -130,6 +130,7 @@ NEEDS = {
     "promtool": Need(lambda: shutil.which("promtool") is not None, "no promtool: apt install prometheus"),
     "git": Need(lambda: shutil.which("git") is not None, "no git"),
     "helm": Need(lambda: shutil.which("helm") is not None, "no helm for the chart: make programs"),
+    "actionlint": _fetched(Program.ACTIONLINT),
     "docker compose": Need(_docker_compose, "no docker with its compose plugin"),
     "real nodes": Need(lambda: not what_is_missing(), what_is_missing()),
     "root": Need(lambda: os.geteuid() == 0, "not root"),
