@@ -8,6 +8,7 @@ from pydantic import Field
 from replace_etcd.api.authentication import BEARER_TOKEN, Reader
 from replace_etcd.api.problems import documented, unavailable
 from replace_etcd.api.services import InjectedServices, Services, temporal_errors
+from replace_etcd.models import BUILT_AT_ONCE
 from replace_etcd.models.survey import ID_PREFIX, Survey, SurveyRequest
 from replace_etcd.settings import AdminClusterName
 from replace_etcd.temporal import replacements
@@ -24,6 +25,8 @@ router = APIRouter(
 
 class SurveyQuery(SurveyRequest):
     """The query of a survey: its filters, and the cluster whose worker runs it."""
+
+    model_config = BUILT_AT_ONCE
 
     admin_cluster: AdminClusterName | None = Field(
         default=None, description="the cluster to survey, if the API serves several"

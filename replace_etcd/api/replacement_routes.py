@@ -15,7 +15,7 @@ from replace_etcd.api.problems import documented
 from replace_etcd.api.services import InjectedServices, Services
 from replace_etcd.api.state import ReplacementState, state_of
 from replace_etcd.audit.views import Filters, Page, ReplacementDetails
-from replace_etcd.models import Input, Message
+from replace_etcd.models import BUILT_AT_ONCE, Input, Message
 from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.models.request import FreeText, Namespace, ReplacementRequest, ReplicaName
 from replace_etcd.models.result import Outcome
@@ -101,6 +101,8 @@ START_EXAMPLES = {
 class StartRequest(ReplacementRequest):
     """The body of a start: the replacement request, and the Kubernetes cluster of its namespace."""
 
+    model_config = BUILT_AT_ONCE
+
     admin_cluster: AdminClusterName | None = Field(
         default=None, description="Kubernetes cluster of the namespace, if the API serves several"
     )
@@ -114,6 +116,8 @@ class StartRequest(ReplacementRequest):
 
 class ListQuery(Input):
     """The query of the list of replacements: filters and paging."""
+
+    model_config = BUILT_AT_ONCE
 
     admin_cluster: AdminClusterName | None = None
     user_cluster: Namespace | None = None
@@ -160,6 +164,8 @@ async def start(
 
 class StartRecovery(RecoveryRequest):
     """The body of a start: the recovery request, and the Kubernetes cluster of its namespace."""
+
+    model_config = BUILT_AT_ONCE
 
     admin_cluster: AdminClusterName | None = Field(
         default=None, description="Kubernetes cluster of the namespace, if the API serves several"

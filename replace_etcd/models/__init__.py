@@ -11,6 +11,9 @@ from typing import Any
 
 from pydantic import BaseModel, ConfigDict, Field
 
+BUILT_AT_ONCE = ConfigDict(defer_build=False)
+"""For the parameters of routes: FastAPI suppresses a spurious warning only while it declares a route."""
+
 
 class Input(BaseModel):
     """The base of models that a person or a tool sends. Unknown fields are rejected."""
