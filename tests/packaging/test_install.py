@@ -71,6 +71,7 @@ def test_the_wheel_contains_the_product_and_the_lab_as_an_extra(tmp_path: Path) 
         held = {name for name in wheel.namelist() if ".dist-info/" not in name}
     product = set().union(*map(files_of, PRODUCT))
     assert held == product | {name.replace("lab", LAB, 1) for name in files_of("lab")}
+    assert {f"{package}/py.typed" for package in PRODUCT if (ROOT / package).is_dir()} <= held
 
 
 @pytest.mark.parametrize("words", [["demo"], ["lab", "status", "--dir", "x"]])
