@@ -136,7 +136,7 @@ services:
         type: bind
         # An exported variable overrides .env, and many shells export KUBECONFIG. That name is only the fallback, for
         # an .env of release 0.4.0 or older.
-        source: &kubeconfig-on-host ${WORKER_KUBECONFIG:-${KUBECONFIG:-}}
+        source: ${WORKER_KUBECONFIG:-${KUBECONFIG:-/dev/null}}
         target: /kubeconfig
         read_only: true
         bind: {create_host_path: false}
@@ -152,7 +152,7 @@ services:
       - /check-files.sh
       - kubeconfig
       - /kubeconfig
-      - *kubeconfig-on-host
+      - ${WORKER_KUBECONFIG:-${KUBECONFIG:-variable WORKER_KUBECONFIG}}
       - file of keys
       - /encryption-keys
       - ${ENCRYPTION_KEYS:-}

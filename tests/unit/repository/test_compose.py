@@ -51,7 +51,7 @@ def test_docker_compose_accepts_the_file() -> None:
     subprocess.run(
         ["docker", "compose", "--file", "docker-compose.yml", "config", "--quiet"],
         cwd=ROOT,
-        env={**os.environ, **dict.fromkeys(demanded, "given"), "WORKER_KUBECONFIG": "/given"},
+        env={**os.environ, **dict.fromkeys(demanded, "given")},
         check=True,
     )
 
@@ -152,6 +152,14 @@ def test_the_worker_gets_the_kubeconfig_that_was_named(given: dict[str, str]) ->
     volumes = [volume for volume in SERVICES["worker"]["volumes"] if isinstance(volume, dict)]
     mounted = {volume["target"]: expanded(volume["source"], given) for volume in volumes}
     assert mounted[SERVICES["worker"]["environment"]["KUBECONFIG"]] == "/named"
+
+
+def test_without_a_kubeconfig_the_check_of_the_files_names_the_variable() -> None:
+    check = SERVICES["files"]
+    mounted, name = expanded(check["volumes"][0]["source"], {}), expanded(check["entrypoint"][4], {})
+    command = ["sh", ROOT / "deploy/compose/check-files.sh", "kubeconfig", mounted, name]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert (done.returncode, done.stderr) == (1, "The kubeconfig variable WORKER_KUBECONFIG is empty.\n")
 
 
 def test_the_worker_is_an_ordinary_user_in_a_read_only_container() -> None:
