@@ -13,7 +13,7 @@ from replace_etcd.api.authentication import Caller
 from replace_etcd.api.problems import Problem, unavailable
 from replace_etcd.api.services import Services, temporal_errors
 from replace_etcd.audit import receipts
-from replace_etcd.models import Input, Message, shown_question
+from replace_etcd.models import BUILT_AT_ONCE, Input, Message, shown_question
 from replace_etcd.models.answers import ARGUMENTS
 from replace_etcd.models.audit import KIND_OF_UPDATE, data_of
 from replace_etcd.models.channel import Channel
@@ -52,6 +52,8 @@ class NodeDownBody(ReasonBody):
 
 class ResolveBody(ReasonBody):
     """The body of resolve."""
+
+    model_config = BUILT_AT_ONCE
 
     choice: Choice
 

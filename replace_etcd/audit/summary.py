@@ -15,10 +15,10 @@ from replace_etcd.models.recovery import Candidate
 IN_EACH_RUN = "each replacement is a run of its own in the audit"
 LABELS = {
     "cluster": "cluster",
-    "cause": "what was broken",
+    "cause": "broken",
     "evidence": "evidence",
-    "requested": "requested by",
-    "approved": "approved by",
+    "requested": "requested",
+    "approved": "approved",
     "acted_as": "acted as",
     "changed": "changed",
     "lost": "lost",

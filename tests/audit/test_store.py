@@ -226,7 +226,7 @@ def test_no_postgresql_role_can_change_appended_events(store: AuditStore, url: s
     with pytest.raises(AuditUnavailable, match="permission denied"):
         as_reader.append(Run().whole())
     with pytest.raises(AuditUnavailable, match="permission denied"):
-        as_worker.claim("key", "token", "digest", "w")
+        as_worker.claim("new", "token", "digest", "w")
     for name in names.values():
         other = schema.engine_of(url.replace("owner@", f"{name}@"))
         for table in ("audit_events", "audit_heads"):

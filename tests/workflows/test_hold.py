@@ -557,5 +557,5 @@ async def test_diagnosis_stays_that_of_the_start_after_a_retry(scripted: Scripte
     scripted.script.answers["preflight"] = finding("all are healthy")
     await handle.execute_update("resolve", {"choice": "retry", "by": "ann"})
     await handle.result()
-    assert (await asked(handle)).diagnosis.summary == "the log is damaged"
+    assert (await handle.query("progress"))["diagnosis"]["summary"] == "the log is damaged"
     assert scripted.script.notices[-1].diagnosis == "the log is damaged"

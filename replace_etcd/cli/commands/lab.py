@@ -150,16 +150,18 @@ def usage(layout: Layout, options: LabOptions) -> str:
     from lab.binaries import temporal_program
     from lab.fixture import etcdctl_options, facts_of
     from lab.fixture.names import NAMESPACE, node_of
+    from lab.temporal_server import options_against_news
 
     shape = facts_of(options)
     first, second, *_ = shape.replicas(options.members)
     etcdctl = " ".join(["etcdctl", *etcdctl_options(options, first)])
     directory = shlex.quote(str(layout.directory))
+    temporal = temporal_program()
+    server = shlex.join([str(temporal), "server", "start-dev", *options_against_news(temporal)])
     sections = {
         "First, in each other terminal:": _environment(layout),
         "Leave these two running:": [
-            f"{shlex.quote(str(temporal_program()))} server start-dev --http-port 7243"
-            " --dynamic-config-value frontend.enableServerVersionCheck=false",
+            f"{server} --http-port 7243 --dynamic-config-value frontend.enableServerVersionCheck=false",
             "python -m worker",
         ],
         "Destroy a member, and replace it:": [

@@ -28,7 +28,7 @@ from replace_etcd.models.overview import changes_of
 
 SHORT_ID = 13
 """The number of characters of a run id that distinguishes runs started in the same minute."""
-LABEL_WIDTH = 17
+LABEL_WIDTH = 11
 UNLIMITED = 10_000
 COLOURS = {"good": "green", "mild": "yellow", "open": "blue", "bad": "red"}
 

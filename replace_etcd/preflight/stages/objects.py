@@ -71,7 +71,7 @@ class _AdminCluster:
 
 async def examine_objects(attempt: Attempt) -> ExaminedObjects:
     """Find and check the StatefulSet, its etcd container, `--initial-cluster-state` and the PodDisruptionBudget."""
-    report_progress("check admin cluster")
+    report_progress("checking the cluster")
     admin = await _examine_admin_cluster(attempt)
     checks = [*admin.checks, *await _delete_left_over_trial(attempt)]
 

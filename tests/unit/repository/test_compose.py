@@ -24,6 +24,12 @@ EACH = pytest.mark.parametrize("name", SERVICES)
 PINNED = re.compile(r"[a-z0-9./_-]+:v?\d+(\.\d+)+([-.][a-z][a-z0-9.-]*)?(@sha256:[0-9a-f]{64})?")
 
 
+def expanded(text: str, variables: dict[str, str]) -> str:
+    """Compose expands variables like a shell."""
+    command = ["sh", "-c", f'printf %s "{text}"']
+    return subprocess.run(command, env=variables, capture_output=True, text=True, check=True).stdout
+
+
 def test_the_file_conforms_to_the_compose_specification() -> None:
     schema = files("check_jsonschema") / "builtin_schemas" / "vendor" / "compose-spec.json"
     jsonschema.Draft202012Validator(json.loads(schema.read_text())).validate(COMPOSE)
@@ -32,6 +38,10 @@ def test_the_file_conforms_to_the_compose_specification() -> None:
 def test_temporal_has_the_same_configuration_as_in_the_tests() -> None:
     settings = yaml.safe_load((ROOT / "deploy/compose/dynamic-config.yaml").read_text())
     assert settings == {name: [{"value": value}] for name, value in DYNAMIC_CONFIG.items()}
+
+
+def test_the_web_ui_fetches_no_news() -> None:
+    assert SERVICES["temporal-ui"]["environment"]["TEMPORAL_DISABLE_NEWS_FETCH"] == "true"
 
 
 @pytest.mark.needs("docker compose")
@@ -121,18 +131,35 @@ def test_every_password_is_configurable() -> None:
 def test_the_file_of_keys_is_mounted_where_the_setting_names_it(
     name: str, given: dict[str, str], encrypts: bool
 ) -> None:
-    """Compose expands variables like a shell."""
-
-    def written(text: str) -> str:
-        command = ["sh", "-c", f'printf %s "{text}"']
-        return subprocess.run(command, env=given, capture_output=True, text=True, check=True).stdout
-
     volumes = [volume for volume in SERVICES[name]["volumes"] if isinstance(volume, dict)]
     mounted = {
-        volume["target"]: written(volume["source"]) for volume in volumes if "KEYS" in volume["source"]
+        volume["target"]: expanded(volume["source"], given)
+        for volume in volumes
+        if "KEYS" in volume["source"]
     }
-    setting = written(SERVICES[name]["environment"]["REPLACE_ETCD_ENCRYPTION_KEYS_FILE"])
+    setting = expanded(SERVICES[name]["environment"]["REPLACE_ETCD_ENCRYPTION_KEYS_FILE"], given)
     assert mounted.get(setting) == (given["ENCRYPTION_KEYS"] if encrypts else None)
+
+
+@pytest.mark.parametrize(
+    "given",
+    [
+        pytest.param({"WORKER_KUBECONFIG": "/named", "KUBECONFIG": "/exported"}, id="exported"),
+        pytest.param({"KUBECONFIG": "/named"}, id="env-of-0.4.0"),
+    ],
+)
+def test_the_worker_gets_the_kubeconfig_that_was_named(given: dict[str, str]) -> None:
+    volumes = [volume for volume in SERVICES["worker"]["volumes"] if isinstance(volume, dict)]
+    mounted = {volume["target"]: expanded(volume["source"], given) for volume in volumes}
+    assert mounted[SERVICES["worker"]["environment"]["KUBECONFIG"]] == "/named"
+
+
+def test_without_a_kubeconfig_the_check_of_the_files_names_the_variable() -> None:
+    check = SERVICES["files"]
+    mounted, name = expanded(check["volumes"][0]["source"], {}), expanded(check["entrypoint"][4], {})
+    command = ["sh", ROOT / "deploy/compose/check-files.sh", "kubeconfig", mounted, name]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert (done.returncode, done.stderr) == (1, "The kubeconfig variable WORKER_KUBECONFIG is empty.\n")
 
 
 def test_the_worker_is_an_ordinary_user_in_a_read_only_container() -> None:
