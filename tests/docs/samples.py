@@ -1,158 +1,154 @@
-"""The sample output in the README, produced by the real commands during one replacement on the lab.
+"""The transcripts in the manual, produced by the real commands in local mode, on one lab.
 
-`python -m tests.docs.samples` rewrites the sample; test_samples.py checks that it is current.
+`python -m tests.docs.samples` rewrites every `console` block; test_samples.py checks that they are current. Both need
+etcd 3.6 in ETCD_ASSETS.
 """
 
 import asyncio
-import os
 import re
 import shlex
-import sys
-from contextlib import asynccontextmanager
+import socket
+import textwrap
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from lab.binaries import distributed_etcd_folder
+from lab.binaries import etcd_assets
+from lab.fixture import facts_of
 from lab.options import LabOptions
-from lab.processes import Component
-from lab.runner import running_lab
-from lab.temporal_server import running_temporal
+from tests.support.backends.lab import proxied_lab_backend
+from tests.support.diagnosing import diagnosed_when, is_healthy
+from tests.support.documents import ROOT
+from tests.support.lab.kubectl import Kubectl
+from tests.support.local_mode import hold, person
+from tests.support.product import NAMESPACE
+from tests.support.tenant import tenant_of
 
-PAGE = Path(__file__).parents[2] / "README.md"
 SAMPLE = re.compile(r"^```console\n\$ ([^\n]*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
-FAILED = "kube-etcd-1"
-TIMEOUT_SECONDS = 300
-DIAGNOSE = "kubectl replace-etcd diagnose -n user-cluster-1"
-PLAN = "replace-etcd plan --user-cluster user-cluster-1"
-COMMANDS = (
-    DIAGNOSE,
-    "replace-etcd discover",
-    "replace-etcd doctor --user-cluster user-cluster-1",
-    "replace-etcd survey",
-    PLAN,
-    "replace-etcd start --user-cluster user-cluster-1 --incident INC-77 --watch",
-    "replace-etcd status user-cluster-1",
-    "replace-etcd list",
-    "replace-etcd audit list",
-    "replace-etcd audit show user-cluster-1",
-)
-"""The commands in the order in which they run."""
-SHOWN = {DIAGNOSE: (1, 2)}
-"""The commands that the page shows, with the number of their first and last lines."""
-EXIT_CODES = {DIAGNOSE: 1}
-"""The commands that do not end with 0."""
-OMITTED = "..."
-VARIABLE = re.compile(r"(?:\b[\d.]+ ?(?:ms|s|min)\b ?)+|\b[0-9a-f]{4,}\b|\d+(?:\.\d+)*")
-"""Durations, ids and numbers, which include times, ports and versions."""
-
-
-@asynccontextmanager
-async def cluster_with_failed_member(directory):
-    """Run Temporal, a lab and a worker; yield the environment for commands.
-
-    Control plane and etcd are those that every checkout has, so that the output is the same on every machine.
-    """
-    options = LabOptions(kubernetes="simulated", etcd=distributed_etcd_folder())
-    (directory / "snapshots").mkdir()
-    async with running_temporal(directory) as temporal, running_lab(options, directory / "lab") as lab:
-        environment = {
-            "TEMPORAL_ADDRESS": temporal.address,
-            "TEMPORAL_CONFIG_FILE": os.devnull,
-            "KUBECONFIG": str(lab.kubeconfig),
-            "REPLACE_ETCD_AUDIT": f"sqlite:///{directory / 'audit.db'}",
-            "REPLACE_ETCD_SNAPSHOT_DIR": str(directory / "snapshots"),
-            "REPLACE_ETCD_FAILURE_PROBE_SECONDS": "0",
-            "REPLACE_ETCD_JANITOR_INTERVAL_SECONDS": str(
-                365 * 24 * 3600
-            ),  # doctor shows the janitor's last run
-            "PATH": os.environ["PATH"],
-            "HOME": str(directory),
-            "LOGNAME": "ann",
-            "COLUMNS": "130",
-            "TZ": "UTC",
-        }
-        variables = [f"{name}={value}" for name, value in environment.items()]
-        worker = Component(
-            "worker", ["env", "-i", *variables, sys.executable, "-m", "worker"], directory=directory
-        )
-        await worker.start()
-        try:
-            await lab.destroy(FAILED, "corrupt-wal")
-            await _wait_for_failure(lab)
-            while (await _run("replace-etcd discover", environment))[
-                0
-            ] != 0:  # exit code 1 until the worker polls
-                pass
-            yield environment
-        finally:
-            await worker.stop()
-
-
-async def _wait_for_failure(lab):
-    """Wait until the survivors have a leader and the failed pod is not Ready."""
-    while True:
-        status = await lab.status()
-        if status.leader not in (None, FAILED) and FAILED not in {
-            pod.name for pod in status.pods if pod.ready
-        }:
-            return
-        await asyncio.sleep(0.1)
-
-
-async def _run(command, environment):
-    if command == PLAN:
-        environment = environment | {"COLUMNS": "80"}
-    program, *words = shlex.split(command.replace("kubectl replace-etcd", "kubectl-replace_etcd"))
-    process = await asyncio.create_subprocess_exec(
-        Path(sys.executable).with_name(program),
-        *words,
-        stdin=asyncio.subprocess.DEVNULL,
-        stdout=asyncio.subprocess.PIPE,
-        stderr=asyncio.subprocess.STDOUT,
-        env=environment,
-    )
-    output, _ = await process.communicate()
-    return process.returncode, output.decode()
+DIAGNOSE = "kubectl replace-etcd diagnose -n milvus"
+PLAN = "kubectl replace-etcd plan -n milvus"
+START = "kubectl replace-etcd start -n milvus --yes"
+STATUS = "kubectl replace-etcd status -n milvus"
+RECOVER = "kubectl replace-etcd recover -n milvus --dry-run"
+PAGES = {
+    "README.md": (DIAGNOSE, PLAN),
+    "docs/start.md": (START,),
+    "docs/when-it-stops.md": (STATUS,),
+    "docs/tenant.md": (PLAN,),
+    "docs/restore.md": (RECOVER,),
+}
+"""The commands that each page shows."""
+VARIABLE = re.compile(r"(?:\b[\d.]+ ?(?:ms|s|min)\b ?)+|\b[0-9a-f]{4,}\b|\d+(?:\.\d+)*|leader|follower")
+"""Durations, ids, the result of an election, and numbers, which include times, ports and versions."""
+WIDTH = 96
+WAIT = re.compile(r"[\d. mins]+… ")
 
 
 async def capture(directory):
-    """Run each command, and return its output."""
-    outputs = {}
-    async with asyncio.timeout(TIMEOUT_SECONDS), cluster_with_failed_member(directory) as environment:
-        for command in COMMANDS:
-            code, output = await _run(command, environment)
-            assert code == EXIT_CODES.get(command, 0), f"{command} ended with {code}:\n{output}"
-            outputs[command] = output
-    return outputs
+    """Cause each incident of the manual, and return the transcripts by page and command."""
+    etcd = [folder for folder in etcd_assets() if folder.name.startswith("3.6.")]
+    assert etcd, "the transcripts need etcd 3.6 in ETCD_ASSETS"
+    options = LabOptions(kubernetes="real", shape="kcp", etcd=etcd[-1], database_size="5MB")
+    first, second, third = facts_of(options).replicas(3)
+    transcripts = {}
+
+    async def record(page, somebody, command, code=0):
+        ended = await somebody.runs(*_arguments(command), code=code)
+        transcripts[page, command] = as_shown(ended.out, somebody.home)
+
+    async with (
+        proxied_lab_backend(options, directory) as backend,
+        person(directory, backend.worker_kubeconfig, "ann") as ann,
+        person(directory, await tenant_of(backend, directory), "bob") as tenant,
+    ):
+        await _damage(backend.lab, "corrupt-wal", second)
+        await record("README.md", ann, DIAGNOSE, code=1)
+        await record("README.md", ann, PLAN)
+        await record("docs/tenant.md", tenant, PLAN)
+        await record("docs/start.md", ann, START)
+
+        await _damage(backend.lab, "corrupt-wal", third)
+        kubectl = Kubectl(backend.lab.kubeconfig, NAMESPACE, directory)
+        node = await kubectl("get", "pod", third, "--output=jsonpath={.spec.nodeName}")
+        addition = hold(backend.proxy.rules.setdefault(NAMESPACE, []), "member add")
+        start = await ann.begins(*_arguments(START))
+        await start.reaches(addition.arrived)
+        await kubectl("cordon", node)
+        addition.release()
+        await start.ends(6)
+        await record("docs/when-it-stops.md", ann, STATUS)
+        await kubectl("uncordon", node)
+        await ann.runs("resolve", "retry", "-n", NAMESPACE)
+
+        await _damage(backend.lab, "corrupt-db", first, second)
+        await record("docs/restore.md", ann, RECOVER)
+    return transcripts
 
 
-def renamed(text):
-    """Replace the lab's names, which are those of GKE on-prem, with names that the README's reader might have."""
-    return text.replace("user-cluster-1", "milvus").replace("kube-etcd", "prod-etcd")
+async def _damage(lab, fault, *pods):
+    """Damage the data of members of a healthy etcd, and wait until the diagnosis has found the damage."""
+
+    def is_found(etcd):
+        causes = {failed["pod"]: failed["cause"] for failed in etcd["diagnosis"]["failed"]}
+        return all(causes.get(pod) in ("damaged_data", "lost_data") for pod in pods)
+
+    await diagnosed_when(lab.kubeconfig, NAMESPACE, is_healthy)
+    for pod in pods:
+        await lab.destroy(pod, fault)
+    await diagnosed_when(lab.kubeconfig, NAMESPACE, is_found)
 
 
-def outdated_lines(sample, output):
-    """Return the lines of a sample that the output does not contain, apart from numbers, ids and spacing."""
-    lines = [_words(line) for line in output.splitlines()]
-    return [line for line in sample.splitlines() if line != OMITTED and _words(line) not in lines]
+def _arguments(command):
+    return shlex.split(command.replace("milvus", NAMESPACE))[2:]
 
 
-def _words(line):
-    return VARIABLE.sub(" # ", line).split()
+def as_shown(output, home):
+    """Give the lab and this machine names that the reader might have, and omit the lines that only report a wait.
+
+    How many such lines a command prints depends on the speed of the machine. The StatefulSet's new name is as long as
+    its name in the lab, so that columns stay aligned.
+    """
+    names = {str(home): "~", NAMESPACE: "milvus", "kcp-etcd": "app-etcd"}
+    for old, new in names.items():
+        output = output.replace(old, new)
+    output = re.sub(r"https?://127\.0\.0\.1:\S+", "https://kubernetes.example", output)
+    output = re.sub(rf"(?<=[ @]){re.escape(socket.gethostname())}(?![\w-])", "laptop", output)
+    lines = [_folded(line.rstrip()) for line in output.splitlines() if not WAIT.match(line)]
+    return "\n".join(lines).strip("\n") + "\n"
 
 
-def rewrite_page():
-    """Replace each sample in the page with the current output of its command."""
-    with TemporaryDirectory() as name:
-        outputs = asyncio.run(capture(Path(name)))
-    samples = {}
-    for command, (first, last) in SHOWN.items():
-        lines = renamed(outputs[command]).rstrip().splitlines()
-        samples[renamed(command)] = "\n".join([*lines[:first], OMITTED, *lines[-last:]])
-    PAGE.write_text(
-        SAMPLE.sub(lambda old: f"```console\n$ {old[1]}\n{samples[old[1]]}\n```", PAGE.read_text())
-    )
+def _folded(line):
+    """Break a long sentence, so that the reader need not scroll. Commands and rows of columns stay whole."""
+    if "  " in line:
+        return line
+    return textwrap.fill(line, WIDTH, break_long_words=False, break_on_hyphens=False)
+
+
+def samples_of(page):
+    """Return the output that a page shows, by command."""
+    return dict(SAMPLE.findall((ROOT / page).read_text()))
+
+
+def differences(sample, output):
+    """Return the lines that only one of the two texts has, apart from variable words, spacing and line breaks."""
+    return [
+        line
+        for one, other in ((sample, output), (output, sample))
+        for line in one.splitlines()
+        if _words(line) not in _words(other)
+    ]
+
+
+def _words(text):
+    return " ".join(re.sub(r"(?:#\s*)+", "# ", VARIABLE.sub(" # ", text)).split())
+
+
+def rewrite_pages(transcripts):
+    """Replace each sample with the transcript of its command."""
+    for (page, command), output in transcripts.items():
+        old, new = (f"```console\n$ {command}\n{text}```" for text in (samples_of(page)[command], output))
+        (ROOT / page).write_text((ROOT / page).read_text().replace(old, new))
 
 
 if __name__ == "__main__":
-    rewrite_page()
+    with TemporaryDirectory() as name:
+        rewrite_pages(asyncio.run(capture(Path(name))))
