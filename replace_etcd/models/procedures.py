@@ -155,7 +155,7 @@ class InPlace:
         image_adds = phase in JOINING and not target.joining.workflow_adds_member
         if phase in REJOINED or image_adds or of_joining[-1:] == ["wait_for_voter"]:
             return [f"the old member is removed, and {target.replica} is handed back to the StatefulSet"]
-        if [*steps[-2:]] == ["run_learner", "hand_over_member"]:
+        if of_joining[-1:] == ["run_learner"] and steps[-1] == "hand_over_member":
             held = ", ".join(target.replicas)
             return ["the new member is a voter", f"until the hand-over, a finalizer keeps {held} stopped"]
         member = "the member is removed" if removed else "nobody can tell whether the member is removed"
