@@ -1,6 +1,6 @@
 """Runs the survey for `diagnose` and `status`: in the command's process, with the person's kubeconfig. Only reads."""
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -24,6 +24,7 @@ from replace_etcd.models.diagnosed import Diagnosed, DiagnosedEtcd, DiagnosedMem
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cure
 from replace_etcd.models.failure import as_line
 from replace_etcd.models.invalid import did_you_mean
+from replace_etcd.models.record import Record
 from replace_etcd.models.survey import SurveyedMember
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.kept_data import Kept, find_kept_data
@@ -38,7 +39,7 @@ from replace_etcd.survey.conclusions import urgency_key
 from replace_etcd.survey.hosted_etcds import Describe, some_of
 from replace_etcd.survey.many_etcds import ExaminedEtcd
 from replace_etcd.survey.ticket import evidence_for_ticket
-from replace_etcd.survey.unfinished import Unfinished, find_unfinished
+from replace_etcd.survey.unfinished import Unfinished, find_unfinished, records_in, way_to_finish
 from replace_etcd.temporal.runs import ReplacementRuns
 from replace_etcd.toolbox import TemporalIdentity, Toolbox
 
@@ -112,8 +113,11 @@ async def _survey(tools: Toolbox, namespace: str | None, describe: Describe) -> 
     in_detail = is_thorough(namespace, len(etcds), trusts_ready=False)
     kept = await gather(*(_kept_data(tools, each, in_detail=in_detail) for each in etcds))
     cautions = await gather(*(_cautions(tools, each.evidence if in_detail else None) for each in etcds))
+    healthy = {each.etcd.namespace for each in etcds if _state(each) is State.HEALTHY}
+    found_records = await records_in(tools, healthy, are_few=in_detail)
+    records = [found_records.get(each.etcd.namespace, []) for each in etcds]
     result = Diagnosed(
-        etcds=[*map(_diagnosed, etcds, kept, cautions)],
+        etcds=[*map(_diagnosed, etcds, kept, cautions, records)],
         not_seen=[without_passwords(each) for each in not_seen],
         not_read=[without_passwords(each) for each in found.not_read],
         made_at=datetime.now(UTC),
@@ -159,7 +163,9 @@ def _state(found: ExaminedEtcd) -> State:
     return State.HEALTHY if is_proved else State.UNKNOWN
 
 
-def _diagnosed(found: ExaminedEtcd, kept: dict[str, Kept], cautions: list[str]) -> DiagnosedEtcd:
+def _diagnosed(
+    found: ExaminedEtcd, kept: dict[str, Kept], cautions: list[str], records: Sequence[Record] = ()
+) -> DiagnosedEtcd:
     surveyed, state = found.surveyed, _state(found)
     statuses = found.evidence.statuses if found.evidence else {}
     return DiagnosedEtcd(
@@ -170,7 +176,9 @@ def _diagnosed(found: ExaminedEtcd, kept: dict[str, Kept], cautions: list[str]) 
         members=[_member(each, statuses.get(each.pod)) for each in surveyed.members],
         replacement=surveyed.replacement,
         diagnosis=surveyed.diagnosis,
-        next=next_step(found) if state in (State.UNHEALTHY, State.UNKNOWN) else _last_step(found, state),
+        next=next_step(found)
+        if state in (State.UNHEALTHY, State.UNKNOWN)
+        else _last_step(found, state, records),
         cautions=cautions,
         kept=[
             KeptData(
@@ -207,11 +215,12 @@ def next_step(found: ExaminedEtcd) -> WayOut:
     return WayOut.of(sentence, *commands, afterwards=step.afterwards_parts)
 
 
-def _last_step(found: ExaminedEtcd, state: State) -> WayOut | None:
-    """Return what a remedy has left to do until every member is healthy again."""
+def _last_step(found: ExaminedEtcd, state: State, records: Sequence[Record]) -> WayOut | None:
+    """Return what is left to do for a healthy etcd. An unfinished run comes first: it restores its own changes."""
     if (observed := found.evidence) is None or state is not State.HEALTHY:
         return None
-    return way_for_live_data(observed, observed.following) or way_back(observed.stateful_set)
+    unfinished = way_to_finish(observed.stateful_set, records)
+    return unfinished or way_for_live_data(observed, observed.following) or way_back(observed.stateful_set)
 
 
 def _summary(found: ExaminedEtcd, state: State) -> str:

@@ -1,15 +1,26 @@
-"""Describes an unfinished replacement from the cluster alone, for a machine whose Temporal does not have the run."""
+"""Describes an unfinished run from the cluster alone, for a machine whose Temporal does not have the run."""
 
+from collections.abc import Collection
+from contextlib import suppress
 from dataclasses import dataclass
 
-from replace_etcd.cluster import POD
+from replace_etcd.cluster import CONFIG_MAP, POD, Object
 from replace_etcd.diagnosis.unfinished import way_to_continue
+from replace_etcd.errors import Forbidden
 from replace_etcd.kubernetes.edits.held_pod import FINALIZER, has_finalizer
+from replace_etcd.kubernetes.pods.member_pods import pod_names
+from replace_etcd.models import kinds
+from replace_etcd.models.commands import ours
 from replace_etcd.models.failure import Failure
+from replace_etcd.models.phase import Phase
 from replace_etcd.models.record import Record
+from replace_etcd.models.way_out import WayOut
+from replace_etcd.observation.reading import if_permitted
 from replace_etcd.record.letting_go import find_deleted
+from replace_etcd.record.unfinished_recovery import how_to_continue
 from replace_etcd.record.unfinished_replacement import readable_record
 from replace_etcd.runs.situations import way_to_let_go
+from replace_etcd.runtime.gather import gather
 from replace_etcd.toolbox import Toolbox
 
 
@@ -38,6 +49,43 @@ async def find_unfinished(tools: Toolbox, namespace: str) -> Unfinished | None:
     return Unfinished(
         record, facts.with_remedies(way_to_continue(namespace, replica, record, may_ask_temporal=False))
     )
+
+
+async def records_in(
+    tools: Toolbox, namespaces: Collection[str], *, are_few: bool
+) -> dict[str, list[Record]]:
+    """Return the readable records of runs by namespace. For many namespaces, one listing finds those that have any."""
+    found: dict[str, list[Record]] = {namespace: [] for namespace in namespaces}
+
+    async def read(name: str, namespace: str) -> None:
+        with suppress(Forbidden, KeyError, ValueError):
+            if config_map := await tools.cluster.get(CONFIG_MAP, name, namespace):
+                found[namespace].append(Record.to_show(config_map["data"]))
+
+    for name in (tools.settings.record + kind.record_suffix for kind in kinds.OF_ONE_ETCD):
+        wanted = set(found)
+        if wanted and not are_few:
+            listed = await if_permitted(tools.cluster.find(CONFIG_MAP, fields=f"metadata.name={name}"))
+            wanted &= {each["metadata"]["namespace"] for each in listed or []}
+        await gather(*(read(name, namespace) for namespace in wanted))
+    return found
+
+
+def way_to_finish(stateful_set: Object, records: Collection[Record]) -> WayOut | None:
+    """Return how a run is finished that still locks this etcd, although every member is healthy."""
+    namespace, name = stateful_set["metadata"]["namespace"], stateful_set["metadata"]["name"]
+    for record in records:
+        subject = record.recovery.stateful_set if record.recovery else record.replica
+        if subject not in (name, *pod_names(stateful_set)):
+            continue
+        if record.outcome is None and not record.held_by:
+            run = f"the {record.kind.noun} of {subject}"
+            state = "is held, and waits for a decision" if record.phase is Phase.HELD else "has not finished"
+            return WayOut.of(f"{run} {state}; see where it stands", ours("status", record.workflow_id))
+        if record.recovery:
+            return how_to_continue(namespace, name, record)
+        return way_to_continue(namespace, record.replica, record)
+    return None
 
 
 def _state_of(record: Record) -> str:

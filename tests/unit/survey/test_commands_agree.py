@@ -24,14 +24,16 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.recovery import Action
 from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import StepResult
 from replace_etcd.models.survey import Replacement, SurveyedEtcd, SurveyRequest
 from replace_etcd.preflight.attempt import Attempt
 from replace_etcd.preflight.stages.objects import examine_objects
 from replace_etcd.preflight.template import describe
 from replace_etcd.step import step
-from replace_etcd.survey import direct
+from replace_etcd.survey import all_etcds, direct
 from tests.support import stateful_sets as sets
+from tests.support.records import record
 from tests.support.scripted_etcd import NAMES, ScriptedEtcd
 from tests.support.scripted_recovery import recovery_record
 
@@ -289,6 +291,36 @@ async def test_the_record_alone_shows_a_recovery_of_this_etcd_that_has_stopped_s
         assert ("a recovery holds" in said) is is_named
     (etcd,) = (await direct._survey(cluster.tools(), None, describe)).result.etcds
     assert ("the clients are stopped" in etcd.summary) is is_named
+
+
+HELD = {"phase": Phase.HELD, "furthest": Phase.ADDING}
+
+
+@pytest.mark.parametrize("is_one_of_many", [False, True])
+@pytest.mark.parametrize(
+    ("left", "words", "command"),
+    [
+        (record(**HELD), "replacement of kube-etcd-1 is held", "status replace-etcd.user-cluster-1"),
+        (record(**HELD, held_by="ann@laptop"), "ann@laptop", "start --user-cluster tenant"),
+        (record(**HELD, outcome=Outcome.LEFT_INCOMPLETE), "continue it", "start --user-cluster tenant"),
+        (recovery_record(Phase.HELD), "recovery of kube-etcd is held", "status recover-etcd.user-cluster-1"),
+        (record(**HELD, replica="other-1"), None, None),
+    ],
+)
+async def test_diagnose_names_a_held_run_of_a_healthy_etcd(left, words, command, is_one_of_many, monkeypatch):
+    monkeypatch.setattr(all_etcds, "FEW_ETCDS", 0)
+    cluster = AdminCluster(sets.KUBECEPTION)
+    cluster.members[1].answers = True
+    cluster.objects[POD.plural, "kube-etcd-1"]["status"]["conditions"][0]["status"] = "True"
+    metadata = {"name": f"kube-etcd-replacement{left.kind.record_suffix}", "namespace": "tenant"}
+    cluster.objects[CONFIG_MAP.plural, metadata["name"]] = {"metadata": metadata, "data": left.to_data()}
+    namespace = None if is_one_of_many else "tenant"
+    (etcd,) = (await direct._survey(cluster.tools(), namespace, describe)).result.etcds
+    assert etcd.state is State.HEALTHY
+    if words is None:
+        assert etcd.next is None
+    else:
+        assert (words in etcd.next.sentence, command in etcd.next.commands[0]) == (True, True), etcd.next
 
 
 def with_recovery(made: Object, phase: Phase | None, action: Action, name: str = "kube-etcd") -> AdminCluster:
