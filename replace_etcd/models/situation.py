@@ -48,7 +48,13 @@ class Situation(Message):
         """The cause, after the step that has failed."""
         return f"{doing(self.step)} failed: {self.cause}" if self.step else self.cause
 
+    @property
+    def dated_state(self) -> str:
+        """The state with its time, if that is known."""
+        is_dated = self.state and self.seen_at
+        return f"{self.state} (as of {self.seen_at:%Y-%m-%d %H:%M} UTC)" if is_dated else self.state
+
     def state_at(self, now: datetime) -> str:
         """The state, with its time if it is no longer current."""
         is_old = self.state and self.seen_at and now - self.seen_at > STILL_CURRENT
-        return f"{self.state} (as of {self.seen_at:%Y-%m-%d %H:%M} UTC)" if is_old else self.state
+        return self.dated_state if is_old else self.state

@@ -18,7 +18,7 @@ from tests.support.api import Api, standing, working
 from tests.support.audit_store import Run
 from tests.support.site import DIAGNOSIS, awaiting_approval, script, signed_in, started
 from tests.support.waiting import until
-from tests.support.whole_node import etcd
+from tests.support.whole_node import etcd, has_failed, replacing
 
 __all__ = ["script"]
 
@@ -64,6 +64,26 @@ async def test_first_page_has_what_is_not_healthy_then_what_waits_then_the_runs(
         assert f"of {user_cluster}-b planned" in (await bob.sees(plan.path, "Start the replacement")).text
         await bob.press(await bob.open(path), "Decline")
         await bob.sees("/", "No run waits for an answer")
+
+
+@pytest.mark.tier("ci")
+@pytest.mark.parametrize("workflow_type", ["ReplaceEtcdReplica", "ReplaceFailedReplicas"])
+async def test_etcd_whose_run_waits_leads_to_that_run_and_offers_no_plan(
+    client, api, script, user_cluster, workflow_type, monkeypatch
+):
+    monkeypatch.setattr(health, "REUSE_ERROR_SECONDS", 0)  # the worker may not be polling yet
+    has_failed(script, user_cluster)
+    is_one = workflow_type == "ReplaceEtcdReplica"
+    request = {"user_cluster": user_cluster, "require_approval": True} if is_one else {}
+    async with replacing(client, script, script.queue):
+        ann = await signed_in(api, "ann")
+        await ann.sees("/", "Make a plan")
+        run = await client.start_workflow(workflow_type, request, id=user_cluster, task_queue=script.queue)
+        state = "waiting for approval" if is_one else "this replica has not begun"
+        for path in ("/", "/etcd-clusters"):
+            page = await ann.sees(path, f"has been started: {state}")
+            assert (page.offers, page.links[state]) == (set(), f"/replacements/{run.first_execution_run_id}")
+        await run.terminate()
 
 
 @pytest.mark.tier("all")

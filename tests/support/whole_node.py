@@ -14,6 +14,7 @@ from replace_etcd.models.survey import Health, Replacement, SurveyedEtcd, Survey
 from replace_etcd.temporal.task_queues import waits_of
 from tests.support.script import Script
 from workflows.engine.delivery import DeliverAudit
+from workflows.inspections import SurveyEtcd
 from workflows.replace_etcd_replica import ReplaceEtcdReplica
 from workflows.replace_failed_replicas import ReplaceFailedReplicas
 
@@ -38,7 +39,7 @@ async def replacing(client: Client, script: Script, queue: str) -> AsyncIterator
         Worker(
             client,
             task_queue=queue,
-            workflows=[ReplaceFailedReplicas, ReplaceEtcdReplica, DeliverAudit],
+            workflows=[ReplaceFailedReplicas, ReplaceEtcdReplica, DeliverAudit, SurveyEtcd],
             activities=[script.play],
             workflow_runner=UnsandboxedWorkflowRunner(),
         ),

@@ -12,7 +12,8 @@ from replace_etcd.api import idempotent_start
 from replace_etcd.api.authentication import Reader, Starter
 from replace_etcd.api.etcd_cluster_routes import SurveyQuery, survey
 from replace_etcd.api.problems import Problem
-from replace_etcd.api.services import InjectedServices, Services
+from replace_etcd.api.services import InjectedServices, Services, temporal_errors
+from replace_etcd.api.site import open_runs
 from replace_etcd.api.site.forms import SessionForm, validated
 from replace_etcd.api.site.render import page, redirect
 from replace_etcd.audit.views import ReplacementView
@@ -35,10 +36,14 @@ async def survey_page(
     chosen = services.of(
         query.admin_cluster or services.admin_cluster or next(iter(services.task_queues), None)
     )
+    surveyed = await survey(chosen, query)
+    async with temporal_errors():
+        by_etcd = await open_runs.by_etcd(chosen, await open_runs.running_in(chosen))
     return page(
         request,
         "etcd_clusters.html",
-        survey=await survey(chosen, query),
+        survey=surveyed,
+        open_runs=by_etcd,
         admin_cluster=chosen.admin_cluster,
         admin_clusters=services.task_queues,
     )

@@ -16,7 +16,7 @@ from replace_etcd.api import incidents
 from replace_etcd.api.authentication import Reader
 from replace_etcd.api.problems import Problem
 from replace_etcd.api.services import InjectedServices, Services, temporal_errors
-from replace_etcd.api.site import render
+from replace_etcd.api.site import open_runs, render
 from replace_etcd.audit.store import AuditStore, AuditUnavailable
 from replace_etcd.audit.views import Filters, ReplacementView, details_of, in_words
 from replace_etcd.audit.year import BAD, GOOD
@@ -30,9 +30,7 @@ from replace_etcd.models.situation import Situation
 from replace_etcd.runs.answers import APPROVAL, question_of
 from replace_etcd.runs.view import title_of
 from replace_etcd.temporal import replacements, search_attributes
-from replace_etcd.temporal.any_id import of_kinds
 
-MOST_RUNNING = 1000
 MOST_QUERIES = 20
 MOST_ENDED = 500
 MOST_RECENT = 8
@@ -56,6 +54,8 @@ class Need:
     tone: str
     since: datetime | None = None
     why: str = ""
+    offered_for: open_runs.Etcd | None = None
+    """Set for a plan, which needs nobody while a run attends to its etcd."""
 
 
 @dataclass
@@ -65,6 +65,7 @@ class Runs:
     needs: list[Need] = field(default_factory=list)
     running: dict[str, str] = field(default_factory=dict)
     """The state of each running run, by its id."""
+    open: dict[open_runs.Etcd, open_runs.OpenRun] = field(default_factory=dict)
     recent: list[ReplacementView] | None = None
     problems: list[str] = field(default_factory=list)
 
@@ -79,6 +80,7 @@ async def home(request: Request, services: InjectedServices, _caller: Reader) ->
         _noting_problems(runs, "the audit database", _add_ended(runs, services)),
     )
     health = await asyncio.gather(*(request.app.state.surveys.of(each, runs.recent or ()) for each in served))
+    runs.needs = [need for need in runs.needs if need.offered_for not in runs.open]
     runs.needs.sort(key=lambda need: (need.tone != "bad", need.since or render.now()))
     return render.page(request, "home.html", runs=runs, health=health)
 
@@ -95,19 +97,23 @@ async def _noting_problems(runs: Runs, source: str, reading: Awaitable[object]) 
 
 async def _add_running(runs: Runs, services: Services) -> None:
     """Add the runs of one admin cluster that wait for an answer, or for a worker."""
-    query = f"{of_kinds(kinds.ALL)} AND ExecutionStatus = 'Running' AND TaskQueue = {services.task_queue!r}"
-    running = [run async for run in services.client.list_workflows(query, limit=MOST_RUNNING)]
-    runs.running |= {run.run_id: (_phase(run) or "running").replace("_", " ") for run in running}
+    running = await open_runs.running_in(services)
+    runs.running |= {run.run_id: open_runs.state_of(run) for run in running}
     if running and not await replacements.has_worker(services.client, services.task_queue):
         why = str(replacements.no_worker(services.task_queue))
         runs.needs += [
             Need(run.run_id, _title(run, services), "no worker", "bad", why=why) for run in running
         ]
+        runs.open.update(await open_runs.by_etcd(services, running, has_worker=False))
         return
     # The run of a whole node does not publish its phase, so only its query tells whether it waits.
     asked = [run for run in running if kinds.of_type(run.workflow_type).has_children]
     waiting = [run for run in running if _may_wait(run)]
-    needs = await asyncio.gather(*(_ask(run, services) for run in (*asked, *waiting[:MOST_QUERIES])))
+    needs, by_etcd = await asyncio.gather(
+        asyncio.gather(*(_ask(run, services) for run in (*asked, *waiting[:MOST_QUERIES]))),
+        open_runs.by_etcd(services, running),
+    )
+    runs.open |= by_etcd
     runs.needs += [*filter(None, needs), *(_by_phase(run, services) for run in waiting[MOST_QUERIES:])]
 
 
@@ -123,7 +129,7 @@ async def _ask(run: WorkflowExecution, services: Services) -> Need | None:
         progress.diagnosis.summary if progress.diagnosis else ""
     )
     # The state that the run has seen may be older than the survey at the top of the page.
-    why = one_line(cause or told.state_at(render.now()))
+    why = one_line(cause or told.dated_state)
     return Need(run.run_id, _title(run, services), asked.state, asked.tone, progress.waiting_since, why)
 
 
@@ -200,4 +206,14 @@ def _of_plan(events: Sequence[AuditEvent]) -> list[Need]:
         return []
     state, tone = ("ready to start", "open") if view.outcome is Outcome.PLANNED else ("plan refused", "bad")
     why = plan.diagnosis.summary if plan and plan.diagnosis else view.reason
-    return [Need(view.run_id, title_of(view), state, tone, view.finished_at, why)]
+    return [
+        Need(
+            view.run_id,
+            title_of(view),
+            state,
+            tone,
+            view.finished_at,
+            why,
+            (view.admin_cluster, view.user_cluster),
+        )
+    ]
