@@ -196,11 +196,13 @@ class ReplaceFailedReplicas(TakesAnswers):
 
     def _situation(self) -> Situation:
         told = (self._approval.open and self._approval.open.situation) or self._ending
-        return told.model_copy(update={"state": health_in_words(self._replicas.state)})
+        question = self._approval.open
+        planned_at = question.since if question and question.waiting_for == APPROVAL else None
+        return told.model_copy(update={"state": health_in_words(self._replicas.state), "seen_at": planned_at})
 
     def _publish(self) -> None:
         rows, choices = self._replicas.state.replicas, self._approval.choices
-        shown = page(workflow.info().workflow_id, rows, self._situation(), choices)
+        shown = page(workflow.info().workflow_id, rows, self._situation(), choices, self._replicas.request)
         above = [*rejection(self._rejections.last), *in_cluster(self._replicas.state.cluster)]
         show_page("\n".join([*above, shown]))
 

@@ -107,4 +107,6 @@ def paragraphs(notice: Notice) -> str:
     for way_out in told.remedy:
         commands = [each for each in way_out.commands if each not in notice.commands]
         lines += [f"Next: {way_out.sentence}{':' if commands else ''}", *commands, way_out.afterwards]
+    if notice.event is WaitReason.WAITING_FOR_APPROVAL and notice.requested_by:
+        lines.append(f"Requested by {one_line(notice.requested_by)}")
     return "\n".join(filter(None, [*lines, *_answers(notice), notice.link, *notice.commands]))

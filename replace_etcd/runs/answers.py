@@ -35,6 +35,16 @@ def question_of(waiting_for: str) -> Question:
     return _QUESTIONS.get(waiting_for, unknown)
 
 
+def who_and_why(person: str | None, incident: str | None, reason: str | None) -> list[str]:
+    """What an approver has to know about the request, one line for each fact."""
+    for_incident = f" for the incident {incident}" if incident else ""
+    lines = [
+        f"Requested by {person or 'an unnamed client'}{for_incident}",
+        f"Reason: {reason or 'none given'}",
+    ]
+    return [" ".join(line.split()) for line in lines]
+
+
 def user_cluster_of(workflow_id: str) -> str:
     """The shortest name for the command line: the user cluster, or the workflow id.
 

@@ -4,6 +4,7 @@ import json
 import re
 import shlex
 from collections.abc import Sequence
+from itertools import accumulate
 from typing import Protocol
 
 from pydantic import BaseModel, ValidationError
@@ -26,7 +27,7 @@ from replace_etcd.models.result import Progress, Step
 from replace_etcd.models.situation import Situation
 from replace_etcd.models.step_words import doing
 from replace_etcd.models.way_out import WayOut
-from replace_etcd.runs.answers import command, question_of
+from replace_etcd.runs.answers import APPROVAL, command, question_of, who_and_why
 from replace_etcd.shown_values import Line
 
 VERDICTS = {Verdict.OK: "ok", Verdict.WARN: "**warn**", Verdict.REFUSE: "**refuse**"}
@@ -34,11 +35,30 @@ WORST_FIRST = [Verdict.REFUSE, Verdict.WARN, Verdict.OK]
 
 MOST_ROWS = 60
 """The server refuses a page of more than 20,000 bytes."""
+MOST_BYTES_OF_ROWS = 8_000
+"""The answers follow the rows, and must not be cut off."""
 LONGEST_REASON = 120
+LONGEST_REQUEST = 400
 HELD = "Held: a person has to decide"
 
 
-class Request(Protocol):
+class Requested(Protocol):
+    """The fields that the input of every kind of run has."""
+
+    @property
+    def requested_by(self) -> str | None:
+        """Who has requested the run."""
+
+    @property
+    def incident(self) -> str | None:
+        """The incident that the run belongs to."""
+
+    @property
+    def reason(self) -> str | None:
+        """Why the run was requested."""
+
+
+class Request(Requested, Protocol):
     """The input of a run that changes one etcd."""
 
     @property
@@ -47,7 +67,10 @@ class Request(Protocol):
 
 
 def details(workflow_id: str, request: Request, plan: Plan | None, progress: Progress) -> str:
-    """Render the page of a replacement: how etcd is, any pending question, the steps, the diagnosis and the plan."""
+    """Render the page of a replacement: how etcd is, any pending question, the steps, the diagnosis and the plan.
+
+    The means to approve follow the request, the plan and its warnings.
+    """
     kind = kinds.of_request(request)
     subject = kind.subject(request, plan)
     outcome = f": {event_in_words(progress.outcome, kind.action_of(request))}" if progress.outcome else ""
@@ -55,14 +78,19 @@ def details(workflow_id: str, request: Request, plan: Plan | None, progress: Pro
     lines += _situation(progress.situation or Situation(cause=progress.reason))
     lines += in_cluster(progress.cluster)
     lines += rejection(progress.rejected_signal)
-    if progress.waiting_for:
-        lines += _question(workflow_id, kind, progress)
-    lines += _checklist(progress.steps, progress.current)
-    if progress.diagnosis:
-        lines += _diagnosis(progress.diagnosis)
-    if plan is not None:
-        lines += _plan(plan, subject)
-    return "\n".join(lines)
+    lines += _question(progress) if progress.waiting_for else []
+    answers = _answers(progress.choices, workflow_id, kind) if progress.waiting_for else []
+    steps = _checklist(progress.steps, progress.current)
+    diagnosis = _diagnosis(progress.diagnosis) if progress.diagnosis else []
+    if plan is None:
+        return "\n".join([*lines, *answers, *steps, *diagnosis])
+    planned = [*diagnosis, *_actions(plan, subject)]
+    if progress.waiting_for != APPROVAL:
+        return "\n".join([*lines, *answers, *steps, *planned, *_checks("Checks", plan.checks)])
+    passed = [each for each in plan.checks if each.verdict is Verdict.OK]
+    warnings = [each for each in plan.checks if each.verdict is not Verdict.OK]
+    lines += [*_requested(request), *planned, *([*_checks("Warnings", warnings), ""] if warnings else [])]
+    return "\n".join([*lines, "#### Your answer", "", *answers, *steps, *_checks("Checks", passed)])
 
 
 def _cell(text: str) -> str:
@@ -88,7 +116,7 @@ def rejection(text: str) -> list[str]:
 
 def _situation(told: Situation) -> list[str]:
     account = shown_values.account_of(told)
-    lines = _paragraphs([told.state, account.what_happened + ":" * bool(account.said)])
+    lines = _paragraphs([told.dated_state, account.what_happened + ":" * bool(account.said)])
     lines += [f"> {as_markdown(account.said)}", ""] if account.said else []
     lines += _paragraphs([*account.findings, *account.stays])
     return [*lines, *(line for way_out in account.remedies for line in _remedy("Next", way_out))]
@@ -115,12 +143,19 @@ def _diagnosis(diagnosis: EtcdDiagnosis) -> list[str]:
     return lines
 
 
-def _question(workflow_id: str, kind: RunKind, progress: Progress) -> list[str]:
-    """Render the pending question, and the commands for each possible answer."""
+def _requested(request: Requested) -> list[str]:
+    lines = who_and_why(request.requested_by, request.incident, request.reason)
+    return _paragraphs([line[:LONGEST_REQUEST] + "…" * (len(line) > LONGEST_REQUEST) for line in lines])
+
+
+def _checks(heading: str, checks: list[Check]) -> list[str]:
+    return [f"#### {heading}", "", checks_table(checks)]
+
+
+def _question(progress: Progress) -> list[str]:
     waits = question_of(progress.waiting_for or "").waits
     heading = HELD if progress.waiting_for == "resolve" else f"{waits[0].upper()}{waits[1:]}"
-    until = f"**{heading}** (until {progress.deadline:%Y-%m-%d %H:%M} UTC)."
-    return [until, "", *_answers(progress.choices, workflow_id, kind)]
+    return [f"**{heading}** (until {progress.deadline:%Y-%m-%d %H:%M} UTC).", ""]
 
 
 def _answers(choices: Sequence[str], workflow_id: str, kind: RunKind) -> list[str]:
@@ -163,14 +198,14 @@ def _checklist(steps: list[Step], current: str | None) -> list[str]:
     return [*lines, ""]
 
 
-def _plan(plan: Plan, subject: str) -> list[str]:
+def _actions(plan: Plan, subject: str) -> list[str]:
     lines = []
     if plan.actions:
         lines += [f"#### Plan for {subject}", ""]
         lines += [f"{number}. {as_markdown(action)}" for number, action in enumerate(plan.actions, 1)] + [""]
     if evicted := [f"{pod.namespace}/{pod.name}" for pod in plan.drained if pod.evict]:
         lines += [f"The drain evicts: {', '.join(evicted)}", ""]
-    return [*lines, "#### Checks", "", checks_table(plan.checks)]
+    return lines
 
 
 def checks_table(checks: list[Check]) -> str:
@@ -198,15 +233,33 @@ def restored_details(records: list[Restored], steps: list[Step], current: str | 
     return "\n".join([*lines, "", *_checklist(steps, current)])
 
 
-def page(workflow_id: str, replicas: Sequence[FailedReplica], told: Situation, choices: Sequence[str]) -> str:
-    """Render the page of `ReplaceFailedReplicas`: its question, then the replicas in their order of replacement."""
+def page(
+    workflow_id: str,
+    replicas: Sequence[FailedReplica],
+    told: Situation,
+    choices: Sequence[str],
+    request: Requested | None = None,
+) -> str:
+    """Render the page of `ReplaceFailedReplicas`: the replicas in their order of replacement, and any question.
+
+    The means to approve follow the request and the replicas; other answers come first.
+    """
     lines = [f"### Failed replicas: {in_words(replicas) or 'none'}", "", *_situation(told)]
-    lines += _answers(choices, workflow_id, kinds.FLEET)
-    lines += ["| namespace | replica | node | state | |", "|---|---|---|---|---|"]
-    lines += [_row(each) for each in replicas[:MOST_ROWS]]
-    if (more := len(replicas) - MOST_ROWS) > 0:
+    answers = _answers(choices, workflow_id, kinds.FLEET)
+    if "approve" not in choices:
+        return "\n".join([*lines, *answers, *_table(replicas)])
+    lines += _requested(request) if request else []
+    return "\n".join([*lines, *_table(replicas), "", "#### Your answer", "", *answers])
+
+
+def _table(replicas: Sequence[FailedReplica]) -> list[str]:
+    rows = [_row(each) for each in replicas[:MOST_ROWS]]
+    sizes = accumulate(len(json.dumps(row)) for row in rows)
+    rows = [row for row, size in zip(rows, sizes, strict=True) if size <= MOST_BYTES_OF_ROWS]
+    lines = ["| namespace | replica | node | state | |", "|---|---|---|---|---|", *rows]
+    if more := len(replicas) - len(rows):
         lines += ["", f"and {more} more; the query `replicas` lists all of them"]
-    return "\n".join(lines)
+    return lines
 
 
 def _row(one: FailedReplica) -> str:

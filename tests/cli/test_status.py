@@ -49,7 +49,9 @@ async def test_running_replacement_shows_its_steps(
 async def test_waiting_replacement_shows_the_decision_it_waits_for(
     client: Client, terminal: Terminal, script: Script, user_cluster: str
 ) -> None:
-    waiting = ReplacementRequest(user_cluster=user_cluster, require_approval=True)
+    waiting = ReplacementRequest(
+        user_cluster=user_cluster, require_approval=True, requested_by="ann", reason="disk"
+    )
     starts = Check(
         name="survivors' last start", verdict=Verdict.WARN, evidence="1 min ago", way_out="find out why"
     )
@@ -66,6 +68,8 @@ async def test_waiting_replacement_shows_the_decision_it_waits_for(
         answer = await terminal("status", user_cluster)
         programs = await terminal("status", user_cluster, "--json")
     assert "waits for approval until 20" in answer.out
+    order = ["Requested by ann\nReason: disk\n", "will  remove member", "replace-etcd approve"]
+    assert sorted(order, key=answer.out.index) == order
     assert f"carry out this plan:\n  replace-etcd approve {user_cluster}\n" in answer.out
     assert f"change nothing:\n  replace-etcd decline {user_cluster}\n" in answer.out
     assert "warn  survivors' last start: 1 min ago (find out why)\n" in answer.out

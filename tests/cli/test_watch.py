@@ -42,6 +42,18 @@ async def test_watch_shows_earlier_steps_and_current_progress(
     assert (rest.code, rest.err) == (4, "")
 
 
+@pytest.mark.tier("ci")
+async def test_watch_names_the_requester_before_the_means_to_approve(client, terminal, script, user_cluster):
+    request = ReplacementRequest(user_cluster=user_cluster, require_approval=True, requested_by="ann")
+    async with working(client, script):
+        run = await replacements.start(client, request, script.queue)
+        process = await terminal.begin("watch", user_cluster)
+        lines = [line.decode() async for line in _until(process.stdout, "replace-etcd approve")]
+        await run.execute_update("decline", {"approver": "bob"})
+        await terminal.end(process)
+    assert "Requested by ann\nReason: none given\n" in "".join(lines)
+
+
 async def _until(stream: asyncio.StreamReader, words: str) -> AsyncIterator[bytes]:
     async with asyncio.timeout(60):
         while True:

@@ -30,5 +30,9 @@ class EtcdRequest(Request, Protocol):
         """The namespace of the etcd pods."""
 
     @property
+    def reason(self) -> str | None:
+        """Why the run was requested."""
+
+    @property
     def failed_replica(self) -> str | None:
         """The replica that the request names, if any."""

@@ -1,12 +1,13 @@
 """`replace-etcd watch` and `status`: the progress of a running replacement, or the outcome of an ended one."""
 
 import os
+from collections.abc import Mapping
 from contextlib import closing
 from dataclasses import replace
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
-from temporalio.client import Client, WorkflowExecutionStatus
+from temporalio.client import Client, WorkflowExecution, WorkflowExecutionStatus
 
 from replace_etcd.audit.views import ReplacementDetails
 from replace_etcd.cli import attend, completion, connection, invocation, options
@@ -19,7 +20,7 @@ from replace_etcd.cli.render.text import lines_of_failure, new_console, print_li
 from replace_etcd.errors import ReplacementError
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.record import Record, may_be_same_temporal
-from replace_etcd.runs.answers import user_cluster_of
+from replace_etcd.runs.answers import user_cluster_of, who_and_why
 from replace_etcd.runs.view import FoundRun, read_run
 from replace_etcd.temporal import any_id, replacements, service
 from replace_etcd.temporal.search_attributes import PHASE
@@ -48,8 +49,13 @@ async def watch(*, name: Name, verbose: Verbose = False, as_json: options.AsJson
         if described.status is WorkflowExecutionStatus.RUNNING:
             await connection.warn_without_worker(client, described.task_queue)
         narrator = Narrator(new_console(stderr=as_json), began=described.start_time)
+        requested = await _requested(client, described, await any_id.request_of(client, described))
         with ProgressView(
-            narrator, workflow_id=run.id, workflow_type=described.workflow_type, verbose=verbose
+            narrator,
+            workflow_id=run.id,
+            workflow_type=described.workflow_type,
+            verbose=verbose,
+            requested=requested,
         ) as view:
             ending = await follow(run, view)
     if as_json:
@@ -86,15 +92,22 @@ async def status(*, name: Name, verbose: Verbose = False, as_json: options.AsJso
         elif found.is_running:
             has_worker = await connection.warn_without_worker(client, described.task_queue)
         run = await read_run(client, found, has_worker=has_worker)
+        requested = await _requested(client, described, run.request) if run.progress.waiting_for else []
     if as_json:
         json_output.print_json(json_output.status(run, has_worker=has_worker))
         if suspension:
             print_message(suspension)
     else:
-        print_status(run, described, suspension, verbose=verbose)
+        print_status(run, described, suspension, verbose=verbose, requested=requested)
         if run.ending:
             report_ending(run.ending)
     return Exit.OK
+
+
+async def _requested(client: Client, run: WorkflowExecution, request: Mapping[str, Any]) -> list[str]:
+    """Who has requested a run, and why. Without a name in the request, the client that started the run is named."""
+    person = request.get("requested_by") or await replacements.requested_by(client, run)
+    return who_and_why(person, request.get("incident"), request.get("reason"))
 
 
 async def _show_run_elsewhere(name: str, *, as_json: bool, besides: Client | None = None) -> bool:

@@ -50,12 +50,16 @@ def print_plan(console: Console, plan: Plan, *, verbose: bool = False) -> None:
         print_line(console, check.way_out, "bold green")
 
 
-def print_plan_to_approve(console: Console, progress: Progress, *, verbose: bool = False) -> None:
-    """If the run waits for approval, print its plan as `print_plan` does."""
+def print_plan_to_approve(
+    console: Console, progress: Progress, *, verbose: bool = False, requested: Sequence[str] = ()
+) -> None:
+    """If the run waits for approval, print who has requested it and why, and its plan as `print_plan` does."""
     if progress.waiting_for != "approval":
         return
     overview = progress.overview or Overview()
     console.print()
+    for line in requested:
+        print_prose(console, line)
     print_diagnosis(console, progress.diagnosis)
     if verbose:
         steps = [] if progress.actions == overview.changes else progress.actions  # as in a recovery

@@ -6,7 +6,7 @@ Finished steps are printed once, above the status line, so that they remain in t
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -24,10 +24,10 @@ from replace_etcd.cli.invocation import is_local
 from replace_etcd.cli.render.plan import print_plan_to_approve
 from replace_etcd.cli.render.text import (
     lines_of_failure,
+    print_account,
     print_line,
     print_lines,
     print_prose,
-    print_situation,
 )
 from replace_etcd.cli.wording import text_of
 from replace_etcd.models import kinds
@@ -95,8 +95,13 @@ class ProgressView:
         verbose: bool = False,
         is_approved: bool = False,
         since: datetime | None = None,
+        requested: Sequence[str] = (),
     ) -> None:
-        """`is_approved` if an option approves the plan; steps that have ended before `since` are not printed."""
+        """`is_approved` if an option approves the plan; steps that have ended before `since` are not printed.
+
+        `requested` says who has requested the run and why, for a person who has not started it.
+        """
+        self._requested = requested
         self._narrator = narrator
         self._is_approved = self._owes_plan = is_approved
         self._since = since or datetime.min.replace(tzinfo=UTC)
@@ -248,7 +253,10 @@ class ProgressView:
     def _print_question(self, workflow_id: str, progress: Progress, about: str = "") -> None:
         if progress.waiting_for and workflow_id not in self._questions:
             self._questions[workflow_id] = progress
-            print_plan_to_approve(self._narrator.console, progress, verbose=self._verbose)
+            requested = self._requested if workflow_id == self._workflow_id else ()
+            print_plan_to_approve(
+                self._narrator.console, progress, verbose=self._verbose, requested=requested
+            )
             kind = self.kind if workflow_id == self._workflow_id else kinds.REPLACEMENT  # a child
             print_question(self._narrator.console, workflow_id, kind, progress, about=about)
 
@@ -352,8 +360,14 @@ def print_question(
     until = f" until {progress.deadline.astimezone():%Y-%m-%d %H:%M %Z}" if progress.deadline else ""
     told = progress.situation or Situation(cause=progress.reason)
     if progress.waiting_for == APPROVAL and progress.diagnosis:  # the plan above begins with the diagnosis
-        told = Situation(state="" if told.state == progress.diagnosis.summary else told.state)
-    print_situation(console, told, Text(f"{about}{_waiting(progress)}{until}", "bold yellow"))
+        told = Situation(
+            state="" if told.state == progress.diagnosis.summary else told.state, seen_at=told.seen_at
+        )
+    # A person may repair etcd within seconds of a hold, and the run does not ask etcd again while it waits.
+    is_approval = progress.waiting_for == APPROVAL
+    print_lines(console, [told.state_at(datetime.now(UTC)) if is_approval else told.dated_state], "bold")
+    label = Text(f"{about}{_waiting(progress)}{until}", "bold yellow")
+    print_account(console, shown_values.account_of(told), label)
     answers = kind.answers
     for choice in (each for each in progress.choices if each in answers):
         print_prose(console, f"{answers[choice].meaning}:")

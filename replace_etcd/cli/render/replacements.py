@@ -83,7 +83,12 @@ def _state(run: WorkflowExecution) -> str:
 
 
 def print_status(
-    run: RunView, described: WorkflowExecutionDescription, suspension: str, *, verbose: bool = False
+    run: RunView,
+    described: WorkflowExecutionDescription,
+    suspension: str,
+    *,
+    verbose: bool = False,
+    requested: Sequence[str] = (),
 ) -> None:
     """Print a run once: its steps, and how it has ended, or its current step and the decision that it waits for."""
     console = new_console()
@@ -100,7 +105,7 @@ def print_status(
         seconds = (now - (progress.current_since or now)).total_seconds()
         step = progress.current if verbose else doing(progress.current)
         console.print(f"now: {step} for {seconds:.1f} s{attempt_note(run.attempt)}", soft_wrap=True)
-    print_plan_to_approve(console, progress, verbose=verbose)
+    print_plan_to_approve(console, progress, verbose=verbose, requested=requested)
     print_question(console, described.id, kinds.of_type(described.workflow_type), progress)
     if suspension:
         console.print(suspension, markup=False)
@@ -146,7 +151,7 @@ def print_ending(console: Console, ending: Ending, *, verbose: bool = False) -> 
     )
     if result and (news := news_of_result(result)):
         label = Text(news, "bold green")
-        state = told.state if result.etcd else ""
+        state = told.state_at(datetime.now(UTC)) if result.etcd else ""
         account = shown_values.account_of(with_left(Situation.of(""), shown_values.left_by(result)))
     if result and result.old_member_id and result.new_member_id and ending.outcome is Outcome.REPLACED:
         replaced = f"{result.replica}: member {result.old_member_id} was replaced by {result.new_member_id}"

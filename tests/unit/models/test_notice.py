@@ -2,7 +2,7 @@
 
 from datetime import UTC, datetime, timedelta
 
-from replace_etcd.models.notice import Notice, paragraphs, sentence
+from replace_etcd.models.notice import Notice, WaitReason, paragraphs, sentence
 from replace_etcd.models.situation import Situation
 from replace_etcd.models.way_out import WayOut
 
@@ -47,3 +47,8 @@ def test_state_that_is_no_longer_current_has_its_time():
 def test_notice_of_an_earlier_release_has_its_reason():
     old = RECOVERED.model_copy(update={"situation": None, "reason": "why", "action": "undo"})
     assert sentence(old) == "the undoing of the recovery of milvus: undone: why"
+
+
+def test_request_for_approval_names_the_requester_before_the_answers():
+    asked = {"event": WaitReason.WAITING_FOR_APPROVAL, "requested_by": "ann", "choices": ["approve"]}
+    assert "Requested by ann\nPossible answers: approve" in paragraphs(RECOVERED.model_copy(update=asked))
