@@ -2,17 +2,17 @@
 
 import asyncio
 import shlex
-import shutil
-import sys
 from dataclasses import dataclass
+from importlib.util import find_spec
 from pathlib import Path
+from typing import NoReturn
 
 from rich.console import Console
 from rich.markup import escape
 
 from lab.binaries import fallbacks, temporal_program
 from lab.demo import report
-from lab.demo.system import DemoSystem, audit_url, describe_programs, running_system
+from lab.demo.system import DemoSystem, audit_url, describe_programs, list_of_runs, program, running_system
 from lab.fixture import facts_of
 from lab.fixture.names import USER_CLUSTER
 from lab.models import LabReport
@@ -49,12 +49,16 @@ class DemoOptions:
     json_file: Path | None
     default_control_plane: bool = False
     """Whether `--kubernetes` was left out, so that a simulated control plane is a fallback."""
+    team: bool = False
 
 
 async def run_demo(options: DemoOptions) -> int:
     """Run the demo; the exit code is 0 only if every check of the result passes."""
     lab, task_queue = lab_options(options.lab), connection.task_queue()
     replica = _replica(options, lab)
+    if options.team:
+        _check_team(options)
+    keeps_snapshots = options.team or options.fault == "quorum"
     narrator = Narrator(new_console())
     narrator.say(f"starting Temporal and a lab ({lab.kubernetes} control plane)")
     async with lab_errors():
@@ -63,7 +67,7 @@ async def run_demo(options: DemoOptions) -> int:
     async with (
         lab_errors(),
         connection.expected_errors(),
-        running_system(lab, task_queue, narrator, keeps_snapshots=options.fault == "quorum") as system,
+        running_system(lab, task_queue, narrator, keeps_snapshots=keeps_snapshots) as system,
     ):
         for line in await describe_programs(lab, await system.lab.status()):
             narrator.say(line)
@@ -74,6 +78,8 @@ async def run_demo(options: DemoOptions) -> int:
             await system.lab.destroy(second, "corrupt-db")
             narrator.say(f"{second} is destroyed, too: corrupt-db. The quorum is lost")
             code = await _recover(facts.stateful_set, options, system, narrator)
+        elif options.team:
+            await _play_team(replica, options.fault, system, narrator)
         else:
             failed = await _destroy(replica, options.fault, system, narrator)
             code = await _replace(failed, options, system, narrator)
@@ -96,9 +102,32 @@ def _replica(options: DemoOptions, lab: LabOptions) -> str:
     return replica
 
 
-async def _destroy(replica: str, fault: FaultName, system: DemoSystem, narrator: Narrator) -> str:
-    await system.lab.start_traffic()
-    narrator.say("writing to etcd without a pause")
+def _check_team(options: DemoOptions) -> None:
+    """Refuse what `--team` cannot do, before any process is started."""
+    if options.fault == "quorum":
+        raise CliError("--team: no alert starts a recovery; leave out --fault quorum")
+    if options.pdb or options.drain:
+        raise CliError("--team: an alert starts a replacement with the defaults; leave out --pdb and --drain")
+    if options.json_file:
+        raise CliError("--team: no report is made; leave out --json")
+    if not (find_spec("fastapi") and find_spec("uvicorn")):
+        raise CliError("--team needs the API: install replace-etcd[lab,api]")
+
+
+async def _play_team(replica: str, fault: FaultName, system: DemoSystem, narrator: Narrator) -> NoReturn:
+    from lab.demo import team  # noqa: PLC0415 - needs the extra `api`
+
+    async with team.running_api(system) as api:
+        failed = await _destroy(replica, fault, system, narrator, writes=False)
+        await team.play(system, api, failed, fault, narrator)
+
+
+async def _destroy(
+    replica: str, fault: FaultName, system: DemoSystem, narrator: Narrator, *, writes: bool = True
+) -> str:
+    if writes:
+        await system.lab.start_traffic()
+        narrator.say("writing to etcd without a pause")
     name, _ = await asyncio.gather(
         system.lab.destroy(replica, fault), system.while_worker_lives(system.until_worker_polls())
     )
@@ -138,8 +167,7 @@ async def _start(
 ) -> replacements.Handle:
     wanted_id = replacements.workflow_id(request, connection.settings().admin_cluster)
     run = await replacements.start(system.client, request, system.task_queue, wanted_id=wanted_id)
-    page = f"namespaces/{system.client.namespace}/workflows/{run.id}/{run.run_id}/history"
-    narrator.say(f"started {run.id}: {system.temporal.ui}/{page}")
+    narrator.say(f"started {run.id}: {system.page_of(run)}")
     return run
 
 
@@ -198,20 +226,15 @@ def usage(system: DemoSystem) -> str:
         (
             "",
             "Everything keeps running until Ctrl-C. To inspect it:",
-            f"  Web UI: {system.temporal.ui}",
+            f"  Web UI: {list_of_runs(system.temporal.ui)}",
             f"  export TEMPORAL_ADDRESS={system.temporal.address}",
             f"  {temporal} workflow show --workflow-id {replacements.workflow_id_of(USER_CLUSTER)}",
-            f"  {_program('replace-etcd')} status {USER_CLUSTER}",
-            f"  export REPLACE_ETCD_AUDIT={shlex.quote(audit_url(system.worker.log.parent))}",
-            f"  {_program('replace-etcd')} audit show {USER_CLUSTER}",
+            f"  {program('replace-etcd')} status {USER_CLUSTER}",
+            f"  export REPLACE_ETCD_AUDIT={shlex.quote(audit_url(system.directory))}",
+            f"  {program('replace-etcd')} audit show {USER_CLUSTER}",
             f"  export KUBECONFIG={shlex.quote(str(system.lab.kubeconfig))}",
             f"  kubectl -n {USER_CLUSTER} get pods -o wide",
-            f"  {_program('replace-etcd')} lab status --dir {shlex.quote(str(directory))}",
+            f"  {program('replace-etcd')} lab status --dir {shlex.quote(str(directory))}",
             f"  tail -f {shlex.quote(str(system.worker.log))}",
         )
     )
-
-
-def _program(name: str) -> str:
-    """The program's name if the program is on PATH, else its path in this virtual environment."""
-    return name if shutil.which(name) else str(Path(sys.executable).with_name(name))

@@ -2,14 +2,16 @@
 
 import asyncio
 import os
+import shutil
 import sys
 import tempfile
-from collections.abc import AsyncIterator, Awaitable
+from collections.abc import AsyncIterator, Awaitable, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 from importlib.util import find_spec
 from pathlib import Path
 from typing import TypeVar
+from urllib.parse import quote
 
 from temporalio.client import Client
 
@@ -22,6 +24,7 @@ from lab.runner import running_lab
 from lab.temporal_server import TemporalServer, running_temporal
 from replace_etcd.cli.exits import CliError, Exit
 from replace_etcd.cli.render.progress import Narrator
+from replace_etcd.models import kinds
 from replace_etcd.runtime.gather import first_of, gather
 from replace_etcd.temporal import replacements
 from replace_etcd.temporal.encryption import Encryption, data_converter
@@ -41,6 +44,20 @@ class DemoSystem:
     lab: LabClient
     worker: Component
     task_queue: str
+
+    @property
+    def directory(self) -> Path:
+        """The temporary directory with the logs and the audit database."""
+        return self.worker.log.parent
+
+    @property
+    def workflows_url(self) -> str:
+        """The address below which the Web UI has the workflows."""
+        return f"{self.temporal.ui}/namespaces/{self.client.namespace}/workflows"
+
+    def page_of(self, run: replacements.Handle) -> str:
+        """The address of a run in the Web UI."""
+        return f"{self.workflows_url}/{run.id}/{run.run_id}/history"
 
     async def until_worker_polls(self) -> None:
         """Wait until the worker polls its task queue."""
@@ -93,34 +110,68 @@ def audit_url(directory: Path) -> str:
     return f"sqlite:///{directory / 'audit.db'}"
 
 
+def list_of_runs(web_ui: str) -> str:
+    """The address of the Web UI's list without the janitor's runs and the surveys, which soon outnumber the others."""
+    query = " OR ".join(f'WorkflowType="{kind.workflow_type}"' for kind in kinds.ALL)
+    return f"{web_ui}/namespaces/default/workflows?query={quote(query)}"
+
+
+def program(name: str) -> str:
+    """The program's name if the program is on PATH, else its path in this virtual environment."""
+    return name if shutil.which(name) else str(Path(sys.executable).with_name(name))
+
+
 def worker_process(
     directory: Path, temporal: str, kubeconfig: Path, task_queue: str, **settings: object
 ) -> Component:
-    """Build the worker's process. It does not inherit the TEMPORAL_* variables, which may name another server."""
+    """Build the worker's process."""
     spec = find_spec("worker")
     if spec is None or spec.origin is None:
         raise CliError("worker.py is not installed; run the demo from a checkout with: make demo")
-    inherited = [name for name in os.environ if name.startswith("TEMPORAL_")]
+    own = {"KUBECONFIG": kubeconfig} | {
+        f"REPLACE_ETCD_{name.upper()}": value for name, value in settings.items()
+    }
+    command = _with_environment(directory, temporal, task_queue, own)
+    return Component("worker", [*command, sys.executable, Path(spec.origin)], directory=directory)
+
+
+def api_process(system: DemoSystem, tokens_file: Path) -> Component:
+    """Build the API's process, which shares the worker's audit database, and takes a free port of the loopback."""
+    own = {
+        "REPLACE_ETCD_API_LISTEN": "127.0.0.1:0",
+        "REPLACE_ETCD_API_TOKENS_FILE": tokens_file,
+        "REPLACE_ETCD_API_ALERT_ACTION": "require_approval",
+    }
+    command = _with_environment(
+        system.directory, system.temporal.address, system.task_queue, own, "REPLACE_ETCD_API_"
+    )
+    command += [sys.executable, "-m", "replace_etcd.cli", "api"]
+    return Component("api", command, directory=system.directory)
+
+
+def _with_environment(
+    directory: Path, temporal: str, task_queue: str, own: Mapping[str, object], *not_inherited: str
+) -> list[str | Path]:
+    """The start of a command. It inherits no TEMPORAL_* variable, since those may name another server."""
+    inherited = [name for name in os.environ if name.startswith(("TEMPORAL_", *not_inherited))]
     command: list[str | Path] = ["env", *(word for name in inherited for word in ("-u", name))]
     variables: dict[str, object] = {
         "TEMPORAL_ADDRESS": temporal,
         "TEMPORAL_CONFIG_FILE": os.devnull,
-        "KUBECONFIG": kubeconfig,
         "REPLACE_ETCD_TASK_QUEUE": task_queue,
         "REPLACE_ETCD_LOG_FORMAT": "json",
         "REPLACE_ETCD_ENCRYPTION_KEYS_FILE": "",  # the demo's own client has no keys
         "REPLACE_ETCD_AUDIT": audit_url(directory),
         "TMPDIR": directory,  # the Kubernetes client keeps its keys in temporary files
+        **own,
     }
-    variables |= {f"REPLACE_ETCD_{name.upper()}": value for name, value in settings.items()}
-    command += [f"{name}={value}" for name, value in variables.items()]
-    return Component("worker", [*command, sys.executable, Path(spec.origin)], directory=directory)
+    return [*command, *(f"{name}={value}" for name, value in variables.items())]
 
 
 @asynccontextmanager
 async def _announced_temporal(directory: Path, narrator: Narrator) -> AsyncIterator[TemporalServer]:
     async with running_temporal(directory) as temporal:
-        narrator.say(f"Temporal answers; its Web UI: {temporal.ui}")
+        narrator.say(f"Temporal answers; its Web UI: {list_of_runs(temporal.ui)}")
         yield temporal
 
 

@@ -17,6 +17,11 @@ Fault = Annotated[
     " corrupt-wal; hang for bitnami, whose image repairs the other faults.",
 ]
 Keep = Annotated[bool, "Keep everything running at the end, until Ctrl-C."]
+Team = Annotated[
+    bool,
+    "Also start the API, and send an alert. You approve the replacement in a browser, and read the audit;"
+    " everything keeps running until Ctrl-C.",
+]
 JsonFile = Annotated[
     Path | None, typer.Option("--json", metavar="FILE", help="Write the report as JSON to this file.")
 ]
@@ -32,6 +37,7 @@ async def demo(
     drain: options.Drain = None,
     keep: Keep = False,
     json_file: JsonFile = None,
+    team: Team = False,
 ) -> int:
     """Destroy an etcd member of a lab and replace it, while a client keeps writing.
 
@@ -56,5 +62,6 @@ async def demo(
         keep=keep,
         default_control_plane=lab.kubernetes is None,
         json_file=json_file,
+        team=team,
     )
     return await run.run_demo(chosen)
