@@ -11,7 +11,7 @@ from rich.console import Console
 from rich.markup import escape
 
 from lab.binaries import fallbacks, temporal_program
-from lab.demo import report
+from lab.demo import report, team
 from lab.demo.system import DemoSystem, audit_url, describe_programs, list_of_runs, program, running_system
 from lab.fixture import facts_of
 from lab.fixture.names import USER_CLUSTER
@@ -115,8 +115,6 @@ def _check_team(options: DemoOptions) -> None:
 
 
 async def _play_team(replica: str, fault: FaultName, system: DemoSystem, narrator: Narrator) -> NoReturn:
-    from lab.demo import team  # noqa: PLC0415 - needs the extra `api`
-
     async with team.running_api(system) as api:
         failed = await _destroy(replica, fault, system, narrator, writes=False)
         await team.play(system, api, failed, fault, narrator)

@@ -6,10 +6,12 @@ No client writes to etcd here, because the person may take hours to approve.
 import asyncio
 import json
 import shlex
+import sys
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from pathlib import Path
 from typing import NoReturn
 from urllib.parse import urlencode
 
@@ -28,8 +30,6 @@ from lab.demo.system import (
 )
 from lab.fixture.names import USER_CLUSTER
 from lab.processes import Component
-from replace_etcd.api import tokens
-from replace_etcd.api.tokens import Role
 from replace_etcd.cli import connection
 from replace_etcd.cli.exits import CliError, Exit
 from replace_etcd.cli.follow import follow
@@ -44,7 +44,7 @@ from replace_etcd.temporal import replacements
 
 PERSON = "on-call"
 ALERTMANAGER = "alertmanager"
-ROLES = {PERSON: (Role.READ, Role.START, Role.APPROVE), ALERTMANAGER: (Role.ALERT,)}
+ROLES = {PERSON: ("read", "start", "approve"), ALERTMANAGER: ("alert",)}
 ALERT = "KubePodCrashLooping"
 
 
@@ -70,16 +70,39 @@ class Api:
 @asynccontextmanager
 async def running_api(system: DemoSystem) -> AsyncIterator[Api]:
     """Run the API during the block; it may not be listening yet."""
-    file, secrets = system.directory / "tokens", {}
-    for name, roles in ROLES.items():
-        secrets[name], token = tokens.new_token(name, roles)
-        tokens.add(file, token)
+    file = system.directory / "tokens"
+    secrets = {name: await _new_token(name, file) for name in ROLES}
     process = api_process(system, file)
     try:
         await process.start()
         yield Api(process, secrets)
     finally:
         await process.stop()
+
+
+async def _new_token(name: str, file: Path) -> str:
+    """Create a token as an administrator does; the command prints its secret last."""
+    roles = [word for role in ROLES[name] for word in ("--role", role)]
+    words: list[str | Path] = [
+        sys.executable,
+        "-m",
+        "replace_etcd.cli",
+        "api",
+        "token",
+        name,
+        *roles,
+        "--file",
+        file,
+    ]
+    command = Component(f"token-of-{name}", words, directory=file.parent)
+    try:
+        await command.start()
+        await command.wait()
+    finally:
+        await command.stop()
+    if command.exit_code:
+        raise CliError(f"no token could be created: {command.last_words()}", Exit.FAILED)
+    return command.last_words(1)
 
 
 async def play(system: DemoSystem, api: Api, failed: str, fault: str, narrator: Narrator) -> NoReturn:

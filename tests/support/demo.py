@@ -73,7 +73,7 @@ class Demo:
         return [command for pid, command in marked_processes(str(self.directory)) if pid != self._pid]
 
     @property
-    def ismarked_processes(self) -> bool:
+    def is_running(self) -> bool:
         return self._process is not None and self._process.returncode is None
 
     @property
