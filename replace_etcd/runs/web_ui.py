@@ -84,12 +84,15 @@ def details(workflow_id: str, request: Request, plan: Plan | None, progress: Pro
     diagnosis = _diagnosis(progress.diagnosis) if progress.diagnosis else []
     if plan is None:
         return "\n".join([*lines, *answers, *steps, *diagnosis])
-    planned = [*diagnosis, *_actions(plan, subject)]
+    actions = _actions(plan, subject)
     if progress.waiting_for != APPROVAL:
-        return "\n".join([*lines, *answers, *steps, *planned, *_checks("Checks", plan.checks)])
+        return "\n".join([*lines, *answers, *steps, *diagnosis, *actions, *_checks("Checks", plan.checks)])
     passed = [each for each in plan.checks if each.verdict is Verdict.OK]
     warnings = [each for each in plan.checks if each.verdict is not Verdict.OK]
-    lines += [*_requested(request), *planned, *([*_checks("Warnings", warnings), ""] if warnings else [])]
+    if progress.diagnosis and as_markdown(progress.diagnosis.summary) in lines:
+        diagnosis = _logs(progress.diagnosis)
+    lines += [*_requested(request), *diagnosis, *actions]
+    lines += [*_checks("Warnings", warnings), ""] if warnings else []
     return "\n".join([*lines, "#### Your answer", "", *answers, *steps, *_checks("Checks", passed)])
 
 
@@ -136,7 +139,11 @@ def _remedy(heading: str, way_out: WayOut) -> list[str]:
 
 
 def _diagnosis(diagnosis: EtcdDiagnosis) -> list[str]:
-    lines = ["#### Diagnosis at the start", "", as_markdown(diagnosis.summary), ""]
+    return ["#### Diagnosis at the start", "", as_markdown(diagnosis.summary), "", *_logs(diagnosis)]
+
+
+def _logs(diagnosis: EtcdDiagnosis) -> list[str]:
+    lines = []
     for member in diagnosis.failed:
         if member.log:
             lines += [f"The last lines of the log of {member.pod}:", "", *_block(member.log), ""]
