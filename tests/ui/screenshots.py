@@ -21,17 +21,20 @@ ASKED = {
     "user_cluster": USER_CLUSTER,
     "failed_replica": "kube-etcd-1",
     "incident": "INC-77",
+    "requested_by": "ann",
+    "reason": "kube-etcd-1 crashes after a power cut",
+    "procedure": "in-place",
     "require_approval": True,
 }
-# The window is tall enough for the request and, below it, the plan.
-TALL = 1250
+# The window is tall enough for the request, the plan and, below them, the means to approve.
+TALL = 1650
 
 
 async def take() -> None:
     """Destroy a member, start its replacement from the form, approve it, and take a screenshot at each stage."""
     narrator = Narrator(Console(highlight=False))
     async with (
-        running_system(LabOptions(), "replace-etcd", narrator) as system,
+        running_system(LabOptions(), "replace-etcd", narrator, keeps_snapshots=True) as system,
         web_ui(system.temporal.ui, height=TALL) as ui,
     ):
         await system.until_worker_polls()
@@ -39,7 +42,7 @@ async def take() -> None:
         await ui.fill_in_the_start_form(ID, json.dumps(ASKED))
         await ui.start()
         await ui.timeline(ID, "waits for: approve or decline")
-        await ui.details(ID, "replace-etcd approve user-cluster-1", "Verdicts")
+        await ui.details(ID, "replace-etcd approve user-cluster-1", "Plan for kube-etcd-1")
         await ui.picture(IMAGES / "waiting-for-approval.png")
         run = replacements.handle(system.client, ID, None)
         await run.execute_update("approve", {"approver": "alice"})
