@@ -16,6 +16,9 @@ from tests.ui.browser import DESKTOP, PHONE, chromium, follow, has_state, press,
 __all__ = ["demo"]
 
 GUIDE = (Path(__file__).parents[2] / "docs" / "api.md").read_text()
+# In one call, because the page replaces its parts when it refreshes.
+TOPS = """texts => texts.map(text => [...document.querySelectorAll("p, h2, label")]
+    .find(each => each.textContent.includes(text)).getBoundingClientRect().top)"""
 
 
 def printed(demo, label):
@@ -49,7 +52,7 @@ async def test_person_approves_watches_and_reads_the_audit(demo):
         for width in (PHONE, DESKTOP):
             await page.set_viewport_size({"width": width, "height": 800})
             texts = ("requested by alertmanager", "Reason:", "Planned steps", "Comment for the audit")
-            tops = [(await page.get_by_text(text).first.bounding_box())["y"] for text in texts]
+            tops = await page.evaluate(TOPS, list(texts))
             assert tops == sorted(tops), width
         await press(page, "Approve")
         await demo.until("keeps running until Ctrl-C")
