@@ -65,9 +65,9 @@ class Runs:
     needs: list[Need] = field(default_factory=list)
     running: dict[str, str] = field(default_factory=dict)
     """The state of each running run, by its id."""
-    open: dict[open_runs.Etcd, open_runs.OpenRun] = field(default_factory=dict)
     recent: list[ReplacementView] | None = None
     problems: list[str] = field(default_factory=list)
+    open: dict[open_runs.Etcd, open_runs.OpenRun] = field(default_factory=dict)
 
 
 @router.get("/")
