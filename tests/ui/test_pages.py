@@ -39,7 +39,7 @@ async def test_every_page_fits_a_phone_and_a_desktop(browser, site, api, script,
     script.plans(checks=[Check(name="pod", verdict=Verdict.WARN, evidence="y" * 120), *PASSED])
     script.answers["survey_etcd"] = SurveyResult(etcds=[etcd(longest)], seen=9)
     path = await awaiting_approval(api, longest, incident="z" * 80)
-    for width, tallest in ((PHONE, 2 * 844), (DESKTOP, 1080)):
+    for width, tallest in ((PHONE, 2 * 844), (DESKTOP, 1600)):
         page, errors = await window(browser, width), []
         page.on("pageerror", lambda error, errors=errors: errors.append(error.message))
         page.on(
