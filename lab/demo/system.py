@@ -152,8 +152,10 @@ def api_process(system: DemoSystem, tokens_file: Path) -> Component:
 def _with_environment(
     directory: Path, temporal: str, task_queue: str, own: Mapping[str, object], *not_inherited: str
 ) -> list[str | Path]:
-    """The start of a command. It inherits no TEMPORAL_* variable, since those may name another server."""
-    inherited = [name for name in os.environ if name.startswith(("TEMPORAL_", *not_inherited))]
+    """The start of a command. It inherits no variable that names a real Temporal, or real people to notify."""
+    inherited = [
+        name for name in os.environ if name.startswith(("TEMPORAL_", "REPLACE_ETCD_NOTIFY_", *not_inherited))
+    ]
     command: list[str | Path] = ["env", *(word for name in inherited for word in ("-u", name))]
     variables: dict[str, object] = {
         "TEMPORAL_ADDRESS": temporal,

@@ -116,6 +116,8 @@ async def test_each_channel_is_recorded(team, terminal, user_cluster):
         summary = summary_of(await team.details(run.run_id))
         assert ("name verified" in summary.approved[0]) == is_verified
         assert "ann (name verified" in summary.requested[0]
+        page = await (await signed_in(team.api, "reader")).open(f"/replacements/{run.run_id}")
+        assert ("approved by bob (name only stated)" in page.text) != is_verified
 
 
 async def test_id_of_an_update_cannot_claim_a_verified_name(team, user_cluster):
