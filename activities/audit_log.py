@@ -30,7 +30,7 @@ class AuditActivities(Activities):
     async def check_approval(self, approval: AuditEvent) -> ApprovalChecked:
         """Find out whether the HTTP API has verified the approver's name."""
         if self._tools.audit is None:
-            return ApprovalChecked(note="this worker keeps no audit, where the HTTP API leaves its proof")
+            return ApprovalChecked(note="no approval can be verified, because REPLACE_ETCD_AUDIT is empty")
         proved = await with_provenance(approval, self._tools.audit, self._tools.runs)
         return ApprovalChecked(is_verified=bool(proved.data.get(VERIFIED)))
 

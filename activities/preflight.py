@@ -9,12 +9,12 @@ from dataclasses import replace
 from temporalio import activity
 
 from activities import Activities
+from replace_etcd.kubernetes.plan_maker import as_made_by
 from replace_etcd.models.plan import summary_of
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.steps import PreflightResult
 from replace_etcd.observation.reading import read_once
 from replace_etcd.preflight.attempt import TRIES, Attempt
-from replace_etcd.preflight.maker import as_made_by
 from replace_etcd.preflight.plan import plan_replacement
 from replace_etcd.step import step
 

@@ -26,6 +26,7 @@ from replace_etcd.kubernetes.edits.scale import size_of
 from replace_etcd.kubernetes.fleet_stop import stop_reason
 from replace_etcd.kubernetes.placement.nodes import node_is_ready
 from replace_etcd.kubernetes.placement.scheduling import volume_fits
+from replace_etcd.kubernetes.plan_maker import as_made_by
 from replace_etcd.kubernetes.pods.gated_pod import containers_with_snapshot
 from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
 from replace_etcd.kubernetes.pods.new_pod import new_pod
@@ -55,7 +56,6 @@ from replace_etcd.observation.observe import BRIEFLY, observe, read_objects
 from replace_etcd.observation.reading import if_permitted
 from replace_etcd.observation.replica import TAIL_LINES, visible_nodes, with_unused_volumes
 from replace_etcd.observation.value import Observation
-from replace_etcd.preflight.maker import as_made_by
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.record.node_holders import read_record
 from replace_etcd.record.unfinished_replacement import with_unfinished_replacement

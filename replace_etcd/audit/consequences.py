@@ -5,6 +5,7 @@ from replace_etcd.audit.views import NOT_RECORDED, ReplacementDetails, StepView
 from replace_etcd.models.audit import EventKind
 from replace_etcd.models.recovery import Procedure, RecoveryTarget
 from replace_etcd.models.result import Outcome
+from replace_etcd.models.shown import is_known
 from replace_etcd.models.step_words import AUXILIARY
 
 NOTHING = "nothing"
@@ -57,6 +58,8 @@ def _of_replacement(details: ReplacementDetails) -> list[str]:
 
 
 def _of_recovery(details: ReplacementDetails, target: RecoveryTarget) -> list[str]:
+    if not is_known(target.action):
+        return [f"not known to this release, which has no action {target.action.value}"]
     if _has_tried(details, "delete_kept_data"):
         return ["the data that earlier recoveries had kept on the volumes"]
     if _has_tried(details, "add_learner") and target.sets_other_history_aside:

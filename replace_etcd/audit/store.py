@@ -64,8 +64,9 @@ class AuditStore(queries.Queries, idempotency.Keys):
         return details_of(found) if found else None
 
     def each_in_detail(self, filters: Filters) -> Iterator[ReplacementDetails]:
-        """The details of every run that matches, the newest first."""
-        return (details_of(self.events_of(view.run_id)) for view in self.each(filters))
+        """The details of every run that matches, the newest first, each with its line of the list."""
+        for view in self.each(filters):
+            yield details_of(self.events_of(view.run_id)).model_copy(update={"replacement": view})
 
     def newest_of(
         self, user_cluster: str, admin_cluster: str, workflow_ids: Sequence[str], *, kinds: Sequence[RunKind]

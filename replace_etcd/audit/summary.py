@@ -3,7 +3,6 @@
 from collections.abc import Sequence
 from datetime import datetime
 
-from replace_etcd import shown_values
 from replace_etcd.audit.consequences import changes_of, leftovers_of, losses_of
 from replace_etcd.audit.views import NOT_RECORDED, RecordedPlan, ReplacementDetails
 from replace_etcd.models import Message, kinds
@@ -11,6 +10,7 @@ from replace_etcd.models.audit import IN_PARENT, EventKind
 from replace_etcd.models.channel import provenance_of
 from replace_etcd.models.plan import Plan
 from replace_etcd.models.recovery import Candidate
+from replace_etcd.models.shown import is_known
 
 IN_EACH_RUN = "each replacement is a run of its own in the audit"
 LABELS = {
@@ -80,7 +80,9 @@ def procedure_of(plans: Sequence[RecordedPlan]) -> str:
         if plan.target:
             return plan.target.procedure.name.value
         if plan.recovery:
-            return plan.recovery.procedure.name.lower().replace("_", "-")
+            action = plan.recovery.action
+            name = plan.recovery.procedure.name if is_known(action) else action.value
+            return name.lower().replace("_", "-")
     return ""
 
 
@@ -129,9 +131,7 @@ def _of_volume(data: Candidate) -> str:
 def _of_checks(plan: Plan) -> list[str]:
     """A plan of release 0.1.0 has no diagnosis, and neither has a plan that was refused early."""
     about_member = [check for check in plan.checks if check.name in ("failed member", "failed replica")]
-    return [
-        f"{check.name}: {shown_values.reason_of_replicas(check)}" for check in about_member or plan.refusals
-    ]
+    return [f"{check.name}: {check.evidence}" for check in about_member or plan.refusals]
 
 
 def _requested(details: ReplacementDetails) -> list[str]:

@@ -139,7 +139,7 @@ async def test_stale_page_does_not_answer_a_newer_question(
         pass
 
     if checked_by == "the API":
-        monkeypatch.setattr(answer_routes.shown_question, "update_id", lambda *_: None)
+        monkeypatch.setattr(answer_routes.shown_question, "update_id", lambda _, unique: unique)
     else:
         monkeypatch.setattr(answer_routes, "_must_be_open", nothing)
     script.fail("add_member")
@@ -207,7 +207,7 @@ async def test_machine_is_confirmed_to_be_off(client, api, script, user_cluster)
         await bob.press(page, "Confirm: the machine is off", out_of_service="on", comment="unplugged")
         await standing(api, id_of(path), running=False)
     (said,) = [each.data for each in script.events if each.kind is EventKind.NODE_CONFIRMED_DOWN]
-    assert said == {"by": "bob", "reason": "unplugged", "out_of_service": True}
+    assert said == {"by": "bob", "reason": "unplugged", "out_of_service": True, "sent_as": said["sent_as"]}
 
 
 async def test_plan_starts_one_replacement_that_waits_for_a_second_person(client, api, script, user_cluster):

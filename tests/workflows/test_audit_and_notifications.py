@@ -68,7 +68,7 @@ async def test_question_and_answer_are_audited_at_once(scripted: ScriptedWorker)
     await handle.execute_update("approve", {"approver": "bob", "comment": "go"})
     await handle.result()
     approved = next(event for event in scripted.script.events if event.kind is EventKind.APPROVED)
-    assert approved.data == {"by": "bob", "comment": "go"}
+    assert approved.data == {"by": "bob", "comment": "go", "sent_as": approved.data["sent_as"]}
 
 
 async def test_hold_and_its_end_are_reported(scripted: ScriptedWorker) -> None:

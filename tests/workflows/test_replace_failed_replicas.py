@@ -129,7 +129,7 @@ async def test_one_approval_replaces_all(whole):
     ]
     shown = replacement_page(details_of(events))
     assert "<h1>2 failed replicas of node-2</h1>" in shown
-    assert "<dt>approved by</dt><dd>ann</dd>" in shown
+    assert "<dt>approved</dt>\n<dd>ann (" in shown
     for each in result.replicas:
         child = replacements.handle(whole.client, f"replace-etcd.{each.user_cluster}", each.run_id)
         ended = await child.result()

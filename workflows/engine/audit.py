@@ -146,7 +146,7 @@ class AuditTrail:
             checked = await start(AuditActivities.check_approval, event, "check the approver's name")
         except ActivityError as error:
             return f"the approver's name could not be verified: {failure_of(error).description}"
-        return "" if checked.is_verified else "; ".join(filter(None, [ONLY_VERIFIED, checked.note]))
+        return "" if checked.is_verified else checked.note or ONLY_VERIFIED
 
     def note_question(self, asks: WaitReason, reason: str, choices: list[str], deadline: datetime) -> None:
         """Note that the run waits for an answer, and send a notification."""

@@ -25,7 +25,7 @@ class OpenRun:
     run_id: str
     noun: str
     state: str
-    is_recovery: bool = False
+    replaces_members: bool = True
 
 
 async def running_in(services: Services) -> list[WorkflowExecution]:
@@ -45,14 +45,14 @@ async def by_etcd(
     """The open run of each etcd. A recovery hides a replacement, and either hides the run of many replicas."""
     found: dict[Etcd, OpenRun] = {}
     for kind in (kinds.FLEET, kinds.REPLACEMENT, kinds.RECOVERY):
-        for run in (each for each in running if each.workflow_type == kind.workflow_type):
+        for run in (each for each in running if kinds.of_type(each.workflow_type) is kind):
             if kind.has_children:
                 namespaces = await _not_begun(services, run) if has_worker else []
                 shown = OpenRun(run.run_id, "run of many replicas", "this replica has not begun")
             else:
                 namespace = run.typed_search_attributes.get(search_attributes.USER_CLUSTER)
                 namespaces = [namespace] if namespace and not run.id.startswith(kinds.PLAN_PREFIX) else []
-                shown = OpenRun(run.run_id, kind.noun, state_of(run), kind is kinds.RECOVERY)
+                shown = OpenRun(run.run_id, kind.noun, state_of(run), kind.replaces_members)
             found |= {(services.admin_cluster, each): shown for each in namespaces}
     return found
 

@@ -274,7 +274,7 @@ def test_token_is_in_no_printed_command(received, typed):
     received(f"kubectl {typed} plan -n x")
     assert invocation.current.overrides == {"token": "hunter2"}
     assert line_of(UNCORDON) == "kubectl --token TOKEN uncordon n"
-    assert line_of(ours("list")) == "kubectl replace-etcd --token TOKEN list"
+    assert line_of(ours("list")) == "kubectl replace-etcd --token TOKEN list -A"
     assert invocation.without_kubectl() == ["replace-etcd", "plan", "--user-cluster", "x"]
     assert "hunter2" not in repr(invocation.current)
 

@@ -136,7 +136,7 @@ class TestPages:
 class TestEveryDocument:
     def test_link_targets_exist(self, document: Path) -> None:
         for target in re.findall(r"""(?:\]\(|<img src=")([^)"]+)""", document.read_text()):
-            if target.startswith("https://"):
+            if target.startswith(("https://", "http://127.0.0.1:")):
                 continue
             path, _, anchor = target.partition("#")
             file = (document.parent / path) if path else document
