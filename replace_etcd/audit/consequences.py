@@ -65,6 +65,10 @@ def _of_recovery(details: ReplacementDetails, target: RecoveryTarget) -> list[st
     if _has_tried(details, "add_learner") and target.sets_other_history_aside:
         others = ", ".join(each.name for each in target.candidates if each.has_other_history)
         return [f"the writes that only {others} had are set aside"]
+    return _of_switch(details, target)
+
+
+def _of_switch(details: ReplacementDetails, target: RecoveryTarget) -> list[str]:
     is_switched = _has_tried(details, "switch_data") or bool(details.plan and details.plan.resume)
     if not (is_switched and target.procedure.switches_data):
         return []

@@ -13,6 +13,7 @@ from replace_etcd.models.recovery import Candidate
 from replace_etcd.models.shown import is_known
 
 IN_EACH_RUN = "each replacement is a run of its own in the audit"
+CHECKS_OF_THE_FAILURE = ("exactly one failed member", "the failed member is silent")
 LABELS = {
     "cluster": "cluster",
     "cause": "broken",
@@ -130,7 +131,7 @@ def _of_volume(data: Candidate) -> str:
 
 def _of_checks(plan: Plan) -> list[str]:
     """A plan of release 0.1.0 has no diagnosis, and neither has a plan that was refused early."""
-    about_member = [check for check in plan.checks if check.name in ("failed member", "failed replica")]
+    about_member = [check for check in plan.checks if check.name in CHECKS_OF_THE_FAILURE]
     return [f"{check.name}: {check.evidence}" for check in about_member or plan.refusals]
 
 

@@ -224,10 +224,11 @@ async def product_is(kubeconfig: str) -> str:
         return ""
     try:
         name = (await cluster.create(WHO_AM_I, REVIEW))["status"]["userInfo"]["username"]
-        assert await cluster.own_user.name() == name, "the name in the audit"
-        return name
     except ReplacementError:
         return ""
+    else:
+        assert await cluster.own_user.name() == name, "the name in the audit"
+        return name
     finally:
         await cluster.close()
 

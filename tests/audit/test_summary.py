@@ -132,6 +132,11 @@ def test_stored_runs_have_every_answer(file, tmp_path):
         assert "Summary" in replacement_page(details)
 
 
+def test_run_of_the_first_release_has_its_checks_as_evidence(tmp_path):
+    evidence = summary_of(stored(STATE / "0.1.0/audit.db.xz", tmp_path)[0]).evidence
+    assert "the failed member is silent: its endpoint does not answer" in evidence
+
+
 def test_stored_recovery_says_what_was_lost(tmp_path):
     undone, recovered, *_ = map(summary_of, stored(STATE / "0.4.0/recoveries/restore/audit.db.xz", tmp_path))
     assert undone.lost == ["the writes since the recovery are set aside"]
