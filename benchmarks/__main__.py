@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import os
 import re
 
 from benchmarks import diagnose, fleet, recovery, replacement, report
@@ -50,6 +51,7 @@ def _size(text: str) -> str:
 def main() -> None:
     """Run the chosen benchmark."""
     asked = arguments()
+    os.environ["LAB_DNS_CACHE_SECONDS"] = "0"  # the cache would add up to 30 s to any run, at random
     match asked.part:
         case "replacement":
             replacement.run(asked.runs, asked.database_size, with_link=asked.link)

@@ -20,7 +20,7 @@ from tests.support.way_out import paste
 
 SCRIPT = Path(__file__).with_name("vendor_restore.sh")
 RECOVER = ("recover", "-n", NAMESPACE, "--confirm", STATEFUL_SET)
-FAULTS = {REPLICAS[0]: "corrupt-db", REPLICAS[1]: "corrupt-wal"}
+FAULTS = {REPLICAS[0]: "corrupt-wal", REPLICAS[1]: "corrupt-db"}
 SURVIVOR = REPLICAS[2]
 SAVED = "/var/lib/etcd/saved.db"
 KEEP = 'cp -a member "$PWD.kept"'

@@ -6,6 +6,7 @@ differs: a name that has never existed is not cached, because every new etcd of 
 
 from __future__ import annotations
 
+import os
 import random
 import time
 from collections.abc import Callable
@@ -13,7 +14,7 @@ from dataclasses import dataclass
 
 from lab.nodes.dns import Resolve
 
-SECONDS = 30.0
+SECONDS = float(os.environ.get("LAB_DNS_CACHE_SECONDS", "30"))
 
 
 @dataclass(frozen=True)
