@@ -33,9 +33,10 @@ UNLIMITED_SECONDS = 24 * HOUR
 RATE_SECONDS = 10.0
 PIECE_BYTES = 2**20
 BY_SIGNAL = 128
-# $1 the file, $2 the number of its first byte to send. The output is for `Unpacker`.
+# $1 the file, $2 the number of its first byte to send. The output is for `Unpacker`. etcd may need the same CPU.
 SEND = r"""
-if command -v gzip >/dev/null; then printf z; tail -c "+$2" "$1" | gzip -1; else printf -; tail -c "+$2" "$1"; fi
+pack() { if command -v nice >/dev/null; then nice -n 19 gzip -1; else gzip -1; fi; }
+if command -v gzip >/dev/null; then printf z; tail -c "+$2" "$1" | pack; else printf -; tail -c "+$2" "$1"; fi
 """
 
 
