@@ -39,14 +39,14 @@ def leftovers_of(details: ReplacementDetails) -> list[str]:
         found = next((each.data.get("found") for each in ends), None)
         return (found.get("left") or [NOTHING]) if found else [NOT_RECORDED]
     left = [each.description for each in shown_values.left_by(result)]
+    at_end = [f"etcd at the end: {result.etcd}"] if result.etcd else []
+    snapshot = result.snapshot
+    copy = [f"a snapshot with all of etcd's data: {snapshot.host}:{snapshot.path}"] if snapshot else []
     if result.outcome is Outcome.LEFT_INCOMPLETE:
         left.insert(0, "the repair is not finished")
     remedies = result.situation.remedy if result.situation else []
     left += [f"to do: {each.sentence}" for each in remedies]
-    return [
-        *([f"etcd at the end: {result.etcd}"] if result.etcd else []),
-        *(left or ["nothing stays behind"]),
-    ]
+    return [*at_end, *(left or ["nothing stays behind in the cluster"]), *copy]
 
 
 def _of_replacement(details: ReplacementDetails) -> list[str]:

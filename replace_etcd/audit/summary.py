@@ -6,7 +6,7 @@ from datetime import datetime
 from replace_etcd.audit.consequences import changes_of, leftovers_of, losses_of
 from replace_etcd.audit.views import NOT_RECORDED, RecordedPlan, ReplacementDetails
 from replace_etcd.models import Message, kinds
-from replace_etcd.models.audit import IN_PARENT, EventKind
+from replace_etcd.models.audit import IN_PARENT, AuditEvent, EventKind
 from replace_etcd.models.channel import provenance_of
 from replace_etcd.models.plan import Plan
 from replace_etcd.models.recovery import Candidate
@@ -14,6 +14,7 @@ from replace_etcd.models.shown import is_known
 
 IN_EACH_RUN = "each replacement is a run of its own in the audit"
 CHECKS_OF_THE_FAILURE = ("exactly one failed member", "the failed member is silent")
+UNKNOWN_PROVENANCE = "not recorded whether the name was verified"
 LABELS = {
     "cluster": "cluster",
     "cause": "broken",
@@ -67,7 +68,7 @@ def summary_of(details: ReplacementDetails) -> Summary:
         cause=_cause(details) or unknown,
         evidence=_evidence(details) or unknown,
         requested=_requested(details),
-        approved=[_approved(details)],
+        approved=[_approved(details), *_later_decisions(details)],
         acted_as=[*dict.fromkeys(step.acted_as for step in details.steps if step.acted_as)] or unknown,
         changed=changes_of(details),
         lost=unknown if is_of_many else losses_of(details),
@@ -125,7 +126,8 @@ def _evidence(details: ReplacementDetails) -> list[str]:
 
 def _of_volume(data: Candidate) -> str:
     revision = f"revision {data.revision}" if data.revision else ""
-    facts = dict.fromkeys(filter(None, [revision, data.problem, data.verdict]))
+    log = f"its log reaches entry {data.facts.last_index}" if data.facts and data.facts.last_index else ""
+    facts = dict.fromkeys(filter(None, [revision, log, data.problem, data.verdict]))
     return f"data of {data.name}: {'; '.join(facts) or data.reading.value}"
 
 
@@ -153,12 +155,29 @@ def _approved(details: ReplacementDetails) -> str:
         kind = kinds.of_audited(details.request, view.action)
         is_needed = details.request.get("require_approval") or kind.has_children or view.action
         return "nobody" if is_needed else "nobody; the request has asked for no approval"
-    who = f"{view.approved_by} ({provenance_of(approval) or 'not recorded whether the name was verified'})"
+    who = _sender_of(approval)
     if parent := approval.data.get(IN_PARENT):
         return f"{who}, for many replicas at once, in the run {parent}"
     plan = next((each for each in details.plans if each.approved_by), None)
     which = f": plan {plan.number} of {_moment(plan.at)}" if plan else ""
     return f"{who} at {_moment(approval.at)}{which}"
+
+
+def _later_decisions(details: ReplacementDetails) -> list[str]:
+    """A retry and the confirmation that a node is off also let a run go on."""
+    kinds_in_words = {
+        EventKind.RESOLVED: "decided a hold",
+        EventKind.NODE_CONFIRMED_DOWN: "confirmed a node to be off",
+    }
+    return [
+        f"{_sender_of(each)} {kinds_in_words[each.kind]} at {_moment(each.at)}"
+        for each in details.events
+        if each.kind in kinds_in_words
+    ]
+
+
+def _sender_of(answer: AuditEvent) -> str:
+    return f"{answer.data.get('by')} ({provenance_of(answer) or UNKNOWN_PROVENANCE})"
 
 
 def _moment(at: datetime) -> str:

@@ -22,6 +22,7 @@ from replace_etcd.models.step_words import AUXILIARY, STEP_WORDS
 from tests.support.audit_store import Run
 from tests.support.declared import DECLARED
 from tests.support.script import PLAN
+from tests.support.scripted_recovery import SNAPSHOT
 
 STATE = Path(__file__).parents[1] / "compatibility" / "state"
 DAMAGED = MemberDiagnosis(pod="kube-etcd-1", cause=Cause.DAMAGED_DATA, finding="crashes: walpb: crc mismatch")
@@ -37,6 +38,7 @@ def held_and_retried():
         return run.event(EventKind.PLANNED, plan=plan.model_dump(mode="json"))
 
     result = {"outcome": "replaced", "user_cluster": "a", "new_member_id": "b2", "left": ["a kept volume"]}
+    result["snapshot"] = SNAPSHOT.model_dump()
     return details_of(
         [
             run.event(EventKind.STARTED, request={"requested_by": "ann"}, versions={"namespace": "default"}),
@@ -86,7 +88,11 @@ def test_every_medium_has_every_answer(capsys, monkeypatch):
     assert "crc mismatch" in summary.evidence[0]
     assert summary.approved[0].startswith("bob (in a Temporal update, name only stated)")
     assert "plan 1" in summary.approved[0]
-    assert summary.left == ["a kept volume"]
+    assert "ann (not recorded whether the name was verified) decided a hold" in summary.approved[1]
+    assert summary.left == [
+        "a kept volume",
+        "a snapshot with all of etcd's data: worker-1:/snapshots/recovery.db",
+    ]
 
     monkeypatch.setenv("COLUMNS", "500")
     print_details(details)
@@ -97,6 +103,15 @@ def test_every_medium_has_every_answer(capsys, monkeypatch):
         assert row[name] == "; ".join(getattr(summary, name))
     assert (row["procedure"], row["old_member_id"], row["new_member_id"]) == ("runbook", "b1", "b2")
     assert (row["approval_channel"], row["approval_verified"]) == ("temporal_update", "False")
+
+
+def test_terminal_has_plans_and_answers_in_their_order(capsys, monkeypatch):
+    monkeypatch.setenv("COLUMNS", "500")
+    print_details(held_and_retried())
+    shown = capsys.readouterr().out
+    order = ["approved by bob (name only stated)", "plan 1, at the start", "the same steps as plan 1"]
+    places = [shown.index(each) for each in (*order, "resolved retry", "diagnosis then: All three")]
+    assert places == sorted(places)
 
 
 def test_run_without_its_own_end_does_not_claim_that_nothing_was_lost():

@@ -20,11 +20,12 @@ from replace_etcd.cli.render.text import (
     print_prose,
     print_situation,
 )
-from replace_etcd.models.audit import ANSWERS, AuditEvent
+from replace_etcd.models.audit import ANSWERS, AuditEvent, EventKind
 from replace_etcd.models.channel import provenance_of
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import counted
 from replace_etcd.models.overview import changes_of
+from replace_etcd.models.plan import Plan, Verdict
 
 SHORT_ID = 13
 """The number of characters of a run id that distinguishes runs started in the same minute."""
@@ -114,9 +115,7 @@ def print_details(details: ReplacementDetails) -> None:
     for label, statements in summary_of(details).rows:
         _print_answer(console, label, statements)
     console.print()
-    _print_plans(console, details.plans)
-    for answer in (event for event in details.events if event.kind in ANSWERS):
-        print_prose(console, _answer(answer))
+    _print_plans_and_answers(console, details)
     table = Table("UTC", "took", "attempts", Column("step", overflow="fold"), Column("", overflow="fold"))
     for step in details.steps:
         table.add_row(
@@ -124,7 +123,7 @@ def print_details(details: ReplacementDetails) -> None:
             lasted((step.finished_at - step.started_at).total_seconds()),
             str(step.attempts or "-"),
             Text(step.summary or step.name),
-            Text(shown_values.error_of(step) or shown_values.note_of(step)),
+            Text(f"failed: {shown_values.error_of(step)}" if step.error else shown_values.note_of(step)),
         )
     console.print(table)
     console.print("everything on one page: --html FILE; for programs: --json", markup=False)
@@ -136,23 +135,35 @@ def _print_answer(console: Console, label: str, statements: Sequence[str]) -> No
         print_prose(console, statement, label=margin + ("- " if len(statements) > 1 else ""))
 
 
-def _print_plans(console: Console, plans: Sequence[RecordedPlan]) -> None:
-    """Print the diagnosis where it has changed, and the steps of the approved plan, or else of the first."""
-    proposed = [each for each in plans if each.approved_by] or [each for each in plans if each.plan.actions][
-        :1
-    ]
+def _print_plans_and_answers(console: Console, details: ReplacementDetails) -> None:
+    plans = iter(details.plans)
+    before = None
+    for event in details.events:
+        if event.kind in ANSWERS:
+            print_prose(console, _answer(event))
+        elif event.kind is EventKind.PLANNED and event.data.get("plan"):
+            _print_plan(console, recorded := next(plans), before)
+            before = recorded.plan
+
+
+def _print_plan(console: Console, recorded: RecordedPlan, before: Plan | None) -> None:
+    """Print the plan's diagnosis and its steps, where they differ from those of the plan before."""
+    plan = recorded.plan
     indent = Text("  ")
-    known = plans[0].plan.diagnosis.summary if plans and plans[0].plan.diagnosis else ""
-    for each in plans:
-        approved = f", approved by {each.approved_by}" if each.approved_by else ""
-        print_prose(console, f"{each.at:%H:%M:%S} plan {each.number}, {each.occasion}{approved}")
-        if (diagnosis := each.plan.diagnosis) and diagnosis.summary != known:
-            known = diagnosis.summary
-            print_prose(console, f"diagnosis then: {known}", label=indent)
-        if refusals := each.plan.refusals:
-            print_prose(console, f"refused by: {', '.join(check.name for check in refusals)}", label=indent)
-        for number, change in enumerate(changes_of(each.plan) if each in proposed else [], start=1):
-            print_prose(console, change, label=indent + f"{number}. ")
+    approved = f", approved by {recorded.approved_by}" if recorded.approved_by else ""
+    print_prose(console, f"{recorded.at:%H:%M:%S} plan {recorded.number}, {recorded.occasion}{approved}")
+    earlier = before.diagnosis.summary if before and before.diagnosis else ""
+    if before and plan.diagnosis and plan.diagnosis.summary != earlier:
+        print_prose(console, f"diagnosis then: {plan.diagnosis.summary}", label=indent)
+    for verdict, words in ((Verdict.REFUSE, "refused by"), (Verdict.WARN, "warnings about")):
+        if names := [check.name for check in plan.checks if check.verdict is verdict]:
+            print_prose(console, f"{words}: {', '.join(names)}", label=indent)
+    changes = changes_of(plan)
+    if changes and before and changes == changes_of(before):
+        print_prose(console, f"the same steps as plan {recorded.number - 1}", label=indent)
+        return
+    for number, change in enumerate(changes, start=1):
+        print_prose(console, change, label=indent + f"{number}. ")
 
 
 def _why_ended(details: ReplacementDetails) -> Failure:
@@ -177,6 +188,7 @@ def _who(view: ReplacementView) -> str:
     incident = f"{view.incident}, " if view.incident else ""
     requested = f"requested by {view.requested_by or f'somebody ({NOT_RECORDED})'}"
     approved = f", approved by {view.approved_by}" if view.approved_by else ""
+    approved += " (name only stated)" if view.approval_verified is False else ""
     return f"{incident}{requested}{approved}"
 
 
