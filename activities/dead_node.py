@@ -238,6 +238,8 @@ class VolumeClaimActivities(Activities):
                 if target.trial_claim:
                     await trial.pass_on()
                 await guarded_delete(self._tools, attempt, CLAIM, claim)
+            elif target.trial_claim and not (claim and claim["spec"].get("volumeName")):
+                await trial.pass_on()  # an interrupted run has deleted the old claim
             await self._delete_pod(attempt, target, has_old_claim=is_old)
             await release_node(self._tools, attempt, target)
             node = await self._wait_for_node(target)

@@ -90,3 +90,22 @@ async def test_a_member_that_is_still_listed_keeps_its_claim(
     assert claim is not None
     assert "deletionTimestamp" not in claim["metadata"]
     assert (volume or {})["spec"]["persistentVolumeReclaimPolicy"] == "Delete"
+
+
+async def test_tried_volume_is_passed_on_although_an_interrupted_run_has_deleted_the_old_claim(
+    leaving: ActivityHarness, scratch: ScratchNamespace, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("activities.dead_node.NEW_VOLUME_SECONDS", 0.5)
+    with pytest.raises(NotYet, match="has no node yet"):
+        await release(leaving, monkeypatch)
+    tried = await scratch.volume("trial", await scratch.node("elsewhere"))
+    trial = await leaving.cluster.get(CLAIM, "trial", scratch.namespace)
+    bound = {"namespace": scratch.namespace, "name": "trial", "uid": trial["metadata"]["uid"]}
+    await leaving.cluster.patch(
+        VOLUME, tried, None, [{"op": "add", "path": "/spec/claimRef", "value": bound}]
+    )
+    leaving.target = leaving.target.model_copy(update={"trial_claim": "trial"})
+
+    with pytest.raises(NotYet, match="has no node yet"):
+        await release(leaving, monkeypatch)
+    assert (await leaving.cluster.get(VOLUME, tried))["spec"]["claimRef"]["name"] == leaving.target.claim

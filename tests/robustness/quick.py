@@ -47,6 +47,7 @@ ELSEWHERE = {
     "discover_etcd": "only reads, in a workflow of its own",
     "survey_etcd": "only reads, in a workflow of its own",
     "append_audit_events": "writes into the audit, which has tests of its own",
+    "check_approval": "only reads the audit; see tests/api/test_verified_answers.py",
     "send_notification": "asks receivers, and nothing of the admin cluster",
 }
 
