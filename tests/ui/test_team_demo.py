@@ -59,7 +59,9 @@ async def test_person_approves_watches_and_reads_the_audit(demo):
         await has_state(page, "replaced")
 
         await page.goto(printed(demo, "Read the audit"))
-        await expect(page.locator("dt:text-is('approved by') + dd").first).to_contain_text("on-call")
+        await expect(page.locator("dt:text-is('approved') + dd")).to_contain_text(
+            "on-call (on the web page, name verified"
+        )
 
         await add_run_of_the_janitor(printed(demo, "--address"))
         page = await window(browser, DESKTOP)
