@@ -112,12 +112,22 @@ class Runbook:
             member = "nobody can tell whether the member is removed: the node stays cordoned"
             state = [f"{member}, and {EDIT_STAYS}"]
         if not target.edit_policy.allows_edits:
-            return [member, "StatefulSet and PodDisruptionBudget were not changed"]
+            return [member, *_volumes_of_move(target), "StatefulSet and PodDisruptionBudget were not changed"]
+        state += _volumes_of_move(target)
         if service := target.service_to_widen:
             state.append(f"Service {service} names pods that are not Ready until the replacement is finished")
         if phase in JOINING:
             return [*state, "the PodDisruptionBudget admits no eviction until the replacement is finished"]
         return [*state, "the PodDisruptionBudget is restored"]
+
+
+def _volumes_of_move(target: _Target) -> list[str]:
+    """Describe the old and the new volume of an unfinished `--new-volume`."""
+    if not target.volume_to_leave:
+        return []
+    old = f"the old data stays on PersistentVolume {target.volume_to_leave}"
+    new = f"claim {target.trial_claim}, if it exists, keeps the new volume for {target.replica}"
+    return [old, new] if target.trial_claim else [old]
 
 
 class InPlace:
@@ -160,9 +170,7 @@ class InPlace:
             return ["the new member is a voter", f"until the hand-over, a finalizer keeps {held} stopped"]
         member = "the member is removed" if removed else "nobody can tell whether the member is removed"
         if target.volume_to_leave:
-            stays = [member, f"the old data stays on PersistentVolume {target.volume_to_leave}"]
-            kept = f"claim {target.trial_claim}, if it exists, keeps the new volume for {target.replica}"
-            return [*stays, kept] if target.trial_claim else stays
+            return [member, *_volumes_of_move(target)]
         return [
             member,
             f"until its successor is a voter, a finalizer keeps {', '.join(target.replicas)} stopped",

@@ -40,6 +40,7 @@ RESTING = replace(
     pods={**AT_FIRST.pods, FAILED: Pod("existing", ready=False)},
     recorded="it did not rejoin",
 )
+MOVING = replace(RESTING, trial=("claim: next",), recorded="claim next keeps the new volume")
 SURVIVORS_READ = {NAMES[0]: KEYS, NAMES[2]: KEYS}
 REPLACED = ObservedScenario(
     failed=FAILED,
@@ -80,6 +81,7 @@ GOOD = {
     ),
     "left incomplete": LEFT,
     "interrupted": replace(LEFT, outcome=Outcome.INTERRUPTED),
+    "interrupted during a move": replace(LEFT, after=MOVING, outcome=Outcome.INTERRUPTED),
     "left incomplete with a learner": replace(
         LEFT,
         after=replace(
@@ -135,6 +137,8 @@ BAD = {
     ),
     "an annotation": (ends(REPLACED, marks=("node n: replace-etcd/cordon.x",)), "an annotation is left"),
     "a utility Pod": (ends(ROLLED_BACK, utility_pods=("etcd-utility-1",)), "the utility Pod"),
+    "a trial": (ends(ROLLED_BACK, trial=MOVING.trial), "the trial of a new volume is left"),
+    "a trial without a reason": (ends(LEFT, trial=MOVING.trial), "the trial of a new volume is left"),
     "a record": (ends(REPLACED, recorded=""), "the record is left"),
     "no reason": (ends(LEFT, recorded=""), "no reason is recorded"),
     "no record": (ends(LEFT, recorded=None), "no reason is recorded"),

@@ -97,8 +97,15 @@ def judge(scenario: ObservedScenario) -> list[str]:
     else:
         found += _at_rest(scenario)
     found += [f"pod {name} is left from the procedure in place" for name in scenario.after.held]
-    found += [f"the trial of a new volume is left: {name}" for name in scenario.after.trial]
+    if not _says_why_trial_stays(scenario):
+        found += [f"the trial of a new volume is left: {name}" for name in scenario.after.trial]
     return found
+
+
+def _says_why_trial_stays(scenario: ObservedScenario) -> bool:
+    """After the removal, the trial keeps the new volume for the run that finishes the replacement."""
+    is_unfinished = scenario.outcome not in (Outcome.REPLACED, *EVERYTHING_BACK)
+    return is_unfinished and "keeps the new volume" in (scenario.after.recorded or "")
 
 
 def _never(scenario: ObservedScenario) -> Iterator[str]:
