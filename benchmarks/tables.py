@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 from benchmarks.diagnose import Diagnoses
@@ -47,8 +48,12 @@ def comparisons(results: Sequence[Comparison]) -> str:
     return table(head, [row for result in results for row in _rows_of(result)])
 
 
+def _size_of(result: Comparison) -> str:
+    return "empty" if result.size == "0" else result.size
+
+
 def _rows_of(result: Comparison) -> Iterator[Row]:
-    size = "empty" if result.size == "0" else result.size
+    size = _size_of(result)
     for name, against, theirs, ours in (
         (size, "the script", result.script, result.command),
         (f"{size}, through the link", "loopback", result.command, result.through_link),
@@ -105,16 +110,13 @@ def summary(results: Sequence[Comparison]) -> str:
     )
 
 
-def conditions(machines: Sequence[Machine]) -> str:
-    """Return the hardware and the commits of all results."""
-    hardware = {
-        f"{each.processor}, {each.cores} cores, {each.memory_gib:.0f} GiB, Python {each.python}, {each.temporal}"
-        for each in machines
-    }
-    commits = dict.fromkeys(
-        f"`{each.commit}`" for each in sorted(machines, key=lambda each: each.measured_at)
-    )
-    return f"The machine: {'; '.join(sorted(hardware))}.\nThe commits: {', '.join(commits)}."
+def conditions(machines: Mapping[str, Machine]) -> str:
+    """Return each machine, with the results that were measured on it and their commits."""
+    results = defaultdict[str, list[str]](list)
+    for name, each in machines.items():
+        hardware = f"{each.processor}, {each.cores} cores, {each.memory_gib:.0f} GiB"
+        results[f"{hardware}, Python {each.python}, {each.temporal}"].append(f"{name} (`{each.commit}`)")
+    return table(("machine", "results"), [[machine, "; ".join(names)] for machine, names in results.items()])
 
 
 def blocks(results: Path = RESULTS) -> dict[str, str]:
@@ -135,7 +137,12 @@ def blocks(results: Path = RESULTS) -> dict[str, str]:
         "diagnose": diagnoses(diagnosed),
         "fleet": fleet(fleets),
         "conditions": conditions(
-            [*(each.machine for each in (*replacements, *recoveries)), diagnosed.machine, fleets.machine]
+            {
+                **{f"replacement, {_size_of(each)}": each.machine for each in replacements},
+                **{f"recovery, {_size_of(each)}": each.machine for each in recoveries},
+                "diagnosis": diagnosed.machine,
+                "many replacements": fleets.machine,
+            }
         ),
     }
 
