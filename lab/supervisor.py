@@ -35,6 +35,8 @@ from lab.relay import Relay
 
 EXPECTED = (MissingBinary, ControlPlaneFailed, CommandFailed, OSError, TimeoutError)
 START_WITHIN = {"simulated": 180.0, "real": 360.0}
+SLOWEST_FILL = 1e6
+"""Bytes in a second, at which the start may also fill the database."""
 """The time in seconds that a lab may take to start, by the kind of nodes."""
 
 
@@ -104,7 +106,8 @@ class Supervisor:
         write_kubeconfig(self._layout.kubeconfig, server=server, ca=cluster.pki.ca, client=cluster.pki.admin)
         relay, control = Relay(listener, API_PORT), ControlApi(cluster)
         try:
-            async with asyncio.timeout(START_WITHIN[self._handed.options.nodes]):
+            options = self._handed.options
+            async with asyncio.timeout(START_WITHIN[options.nodes] + options.database_size / SLOWEST_FILL):
                 await relay.start()
                 await cluster.start()
             await control.start(self._layout.control_socket)
