@@ -19,6 +19,7 @@ from benchmarks.models import Timing, spread
 from benchmarks.processes import memory_mib
 from benchmarks.say import say
 from lab.binaries import control_plane_folder
+from lab.options import parse_size
 from tests.support.backends.real_nodes import RealNodesBackend
 from tests.support.link import link_to
 from tests.support.local_mode import Command, person
@@ -26,7 +27,13 @@ from tests.support.local_mode import Command, person
 VPN = {"bits_per_second": 20e6, "round_trip": 0.05}
 POLL_SECONDS = 0.25
 LONGEST_SECONDS = 3600.0
+LARGEST_IN_MEMORY = parse_size("1GB")
 Goal = Callable[[], Awaitable[bool]]
+
+
+def needs_disk(size: str) -> bool:
+    """Whether the lab's files have to be on the disk. A recovery has the database there about ten times."""
+    return parse_size(size) > LARGEST_IN_MEMORY
 
 
 @dataclass(frozen=True)

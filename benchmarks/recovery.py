@@ -10,7 +10,7 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
-from benchmarks.command import Run, timed, timing_of
+from benchmarks.command import Run, needs_disk, timed, timing_of
 from benchmarks.models import Comparison, machine, save
 from benchmarks.say import say
 from lab.fixture.names import NAMESPACE, REPLICAS, STATEFUL_SET
@@ -81,7 +81,7 @@ async def _compare(runs: int, size: str, *, with_link: bool) -> Comparison:
     ways = [(near, False), *([(far, True)] if with_link else [])]
     with tempfile.TemporaryDirectory(prefix="bench-") as name:
         snapshot = Path(name) / "vendor.db"
-        async with real_nodes_backend(Path(name), database_size=size) as backend:
+        async with real_nodes_backend(Path(name), database_size=size, on_disk=needs_disk(size)) as backend:
             if runs * len(ways) > 1:
                 await _while_stopped(backend, KEEP)
             for _ in range(runs):

@@ -7,7 +7,7 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
-from benchmarks.command import Run, timed, timing_of
+from benchmarks.command import Run, needs_disk, timed, timing_of
 from benchmarks.models import Comparison, machine, save
 from benchmarks.say import say
 from lab.fixture.names import NAMESPACE, REPLICAS
@@ -50,7 +50,7 @@ async def _compare(runs: int, size: str, *, with_link: bool) -> Comparison:
     here = machine()
     script, near, far = list[Run](), list[Run](), list[Run]()
     with tempfile.TemporaryDirectory(prefix="bench-") as name:
-        async with real_nodes_backend(Path(name), database_size=size) as backend:
+        async with real_nodes_backend(Path(name), database_size=size, on_disk=needs_disk(size)) as backend:
             for _ in range(runs):
                 words = (NAMESPACE, *(["snapshot"] if size != "0" else []))
                 script.append(await _replaced(backend, size, *words, script=SCRIPT))
