@@ -195,10 +195,13 @@ class ReplaceFailedReplicas(TakesAnswers):
         )
 
     def _situation(self) -> Situation:
-        told = (self._approval.open and self._approval.open.situation) or self._ending
+        """While a question is open, only the end of a replacement brings news of an etcd."""
         question = self._approval.open
-        planned_at = question.since if question and question.waiting_for == APPROVAL else None
-        return told.model_copy(update={"state": health_in_words(self._replicas.state), "seen_at": planned_at})
+        state = self._replicas.state
+        told = (question and question.situation) or self._ending
+        ends = (each.ended_at for each in state.replicas if each.ended_at)
+        seen_at = max([question.since, *ends]) if question else None
+        return told.model_copy(update={"state": health_in_words(state), "seen_at": seen_at})
 
     def _publish(self) -> None:
         rows, choices = self._replicas.state.replicas, self._approval.choices

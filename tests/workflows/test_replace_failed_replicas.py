@@ -199,6 +199,7 @@ async def test_after_three_refusals_somebody_decides_about_the_rest(whole):
     progress = await asked(run)
     assert progress.choices == ["resolve retry", "resolve abandon"]
     assert progress.reason == "3 were refused or rolled back, so 1 more is not started"
+    assert progress.situation.seen_at == progress.waiting_since
     whole.finds()
     await run.execute_update("resolve", {"choice": "retry", "by": "ann"})
     result = await whole.failed(run)
