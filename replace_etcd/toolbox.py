@@ -45,3 +45,5 @@ class Toolbox:
     """Limits concurrent polls, so that hundreds of waiting steps leave API server capacity for the other steps."""
     has_default_snapshot_dir: bool = False
     """Whether nobody has named the snapshot directory, as in local mode. A removal then need not wait for the copy."""
+    database_bytes: dict[str, int] = field(default_factory=dict)
+    """By user cluster, the largest database that a member has reported. It decides how long a hash may take."""

@@ -47,6 +47,8 @@ BY_HAND_SECONDS = 8
 TURN_SECONDS = 1.0
 THROUGH_SECONDS = 2.0
 """The timeout for querying a member from another member's pod. After it, the member is queried in its own pod."""
+SLOWEST_HASH = 10**8
+"""Bytes in a second. `hashkv` reads the whole database, and has to read it from the disk if it is not cached."""
 QUOTED_CHARACTERS = 380
 """How much of a failed attempt as root is quoted, so that the denial after it fits into an error message."""
 Known = dict[tuple[str, ...], CommandResult | ReplacementError]
@@ -124,7 +126,7 @@ class EtcdClient:
         client Pod that is cut off from the members cannot make them look failed. The exec goes through the API server
         (`replace_etcd/kubernetes/client/admin_cluster.py`).
         """
-        limit = seconds or self.tools.settings.command_timeout_seconds
+        limit = seconds or self._seconds_for(place, arguments)
         if isinstance(place, Target) and needs_client_pod(place, arguments):
             return await self._run_as_root(place, pod, arguments, endpoint, limit)
         access = self._access(place)
@@ -167,6 +169,14 @@ class EtcdClient:
             raise NotStarted("there is no client Pod")
         access = access_in_client_pod(place, self.tools.settings)
         return await self._client_pod.execute(place, command(access), arguments, seconds=limit)
+
+    def seconds_to_hash(self, place: Place) -> int:
+        """Return how much longer than other commands `hashkv` may take, according to the statuses read so far."""
+        return self.tools.database_bytes.get(place.user_cluster, 0) // SLOWEST_HASH
+
+    def _seconds_for(self, place: Place, arguments: list[str]) -> int:
+        is_hash = arguments[:2] == ["endpoint", "hashkv"]
+        return self.tools.settings.command_timeout_seconds + (self.seconds_to_hash(place) if is_hash else 0)
 
     def command_by_hand(self, place: Place, pod: str, arguments: list[str]) -> EtcdctlInPod:
         """Return the command with which a person does the same as `run`."""
@@ -276,11 +286,14 @@ class EtcdClient:
         if len(questions) < 2 or place.user_cluster in self.tools.without_shell:
             return {}
         access = self._access(place)
-        limit, endpoint = self.tools.settings.command_timeout_seconds, access.endpoint_in(pod)
-        commands = [etcdctl(question, access, endpoint=endpoint, seconds=limit) for question in questions]
+        limits = [self._seconds_for(place, question) for question in questions]
+        commands = [
+            etcdctl(question, access, endpoint=access.endpoint_in(pod), seconds=limit)
+            for question, limit in zip(questions, limits, strict=True)
+        ]
         keys = [tuple(question) for question in questions]
         try:
-            answers = await self._run_batch(place, pod, commands, seconds=limit * len(commands))
+            answers = await self._run_batch(place, pod, commands, seconds=sum(limits))
         except (ConnectionLost, NotSent) as error:
             return dict.fromkeys(keys, error)
         return dict(zip(keys, answers, strict=False))
@@ -334,7 +347,10 @@ class EtcdClient:
                 answer = await only_of_own_member(
                     self.tools.cluster, place.user_cluster, self._runs_in(pod), answer
                 )
-        return parse_status(output_of("etcdctl endpoint status", answer))
+        status = parse_status(output_of("etcdctl endpoint status", answer))
+        sizes = self.tools.database_bytes
+        sizes[place.user_cluster] = max(sizes.get(place.user_cluster, 0), status.db_size)
+        return status
 
     async def probe(self, place: Place, pod: str, url: str, *, seconds: float | None = None) -> CommandResult:
         """Run `endpoint status` in a pod against another member. That may be slow, so it stays out of the queue."""

@@ -25,8 +25,9 @@ async def hash_difference(etcd: EtcdClient, place: Place, pods: Sequence[str]) -
 async def read_hashes(etcd: EtcdClient, place: Place, pods: Sequence[str]) -> dict[str, HashKv]:
     """Return the members' hashes at one revision, by pod; `NotYet` if no comparable hashes can be read in time."""
     why = Failure(cause="")
+    seconds = HASH_SECONDS + 2 * etcd.seconds_to_hash(place)  # the first member, and then the others
     try:
-        async with asyncio.timeout(HASH_SECONDS):
+        async with asyncio.timeout(seconds):
             for _ in range(HASH_TRIES):
                 try:
                     return await _comparable_hashes(etcd, place, pods)
@@ -34,7 +35,7 @@ async def read_hashes(etcd: EtcdClient, place: Place, pods: Sequence[str]) -> di
                     why = error.failure
                 await asyncio.sleep(HASH_PAUSE_SECONDS)
     except TimeoutError:
-        raise NotYet(f"hashkv of {', '.join(pods)} takes more than {HASH_SECONDS:.0f} s") from None
+        raise NotYet(f"hashkv of {', '.join(pods)} takes more than {seconds:.0f} s") from None
     raise NotYet(why.prefixed(f"hashkv of {', '.join(pods)} could not be compared at one revision"))
 
 
