@@ -63,6 +63,7 @@ class ScriptedMember:
     hash: int = 99
     hashes: bool = True
     compacted: int = 1
+    database_bytes: int = 1 << 20
     listed: list[int] = field(default_factory=lambda: [10, 11, 12])
 
     @property
@@ -90,7 +91,7 @@ class ScriptedMember:
                 "leader": self.leader,
                 "isLearner": self.learner,
             }
-            return [{"Status": status | {"raftIndex": self.raft_index, "dbSize": 1 << 20}}]
+            return [{"Status": status | {"raftIndex": self.raft_index, "dbSize": self.database_bytes}}]
         if words == "endpoint hashkv":
             return [{"HashKV": {"header": header, "hash": self.hash, "compact_revision": self.compacted}}]
         if words == "alarm list":

@@ -10,6 +10,7 @@ from replace_etcd.cluster import CommandResult
 from replace_etcd.errors import NotYet
 from replace_etcd.etcd.client import END, EtcdClient, in_one_command, split_results
 from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, MEMBER_LIST
+from replace_etcd.etcd.health import read_health, read_statuses
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.models.target import ReplacementTarget
 from tests.support.recheck import TARGET
@@ -66,6 +67,26 @@ class EtcdWithShell(ScriptedEtcd):
             if answer.exit_code:
                 break
         return CommandResult(output, errors, 0)
+
+
+@pytest.mark.parametrize("fake", [ScriptedEtcd, EtcdWithShell])
+async def test_only_the_hash_of_a_large_database_gets_more_time(fake, monkeypatch):
+    etcd, pods, limits = fake(), ["kube-etcd-0", "kube-etcd-2"], set()
+    etcd.members[2].database_bytes = 4 * 10**9
+    client, execute = EtcdClient(etcd.tools()), ScriptedEtcd.execute
+
+    async def noting(self, namespace, pod, container, command, *, seconds):
+        answer = await execute(self, namespace, pod, container, command, seconds=seconds)
+        limit = next(word for word in command if word.startswith("--command-timeout="))
+        limits.add(("hashkv" in command, limit.partition("=")[2], seconds > 48))
+        return answer
+
+    await read_statuses(client, TARGET, pods)
+    monkeypatch.setattr(ScriptedEtcd, "execute", noting)
+    await read_health(client, TARGET, pods, listed_by=pods)
+
+    assert {(limit, exec_waits) for is_hash, limit, exec_waits in limits if is_hash} == {("48s", True)}
+    assert {limit for is_hash, limit, _ in limits if not is_hash} == {"8s"}
 
 
 def reached_at(url: str) -> ReplacementTarget:
