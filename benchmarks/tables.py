@@ -98,11 +98,11 @@ def fleet(result: Fleets) -> str:
 
 
 def summary(results: Sequence[Comparison]) -> str:
-    """Return the README's sentences about the time of a replacement."""
+    """Return the README's sentences about the time of a replacement, from the results that have a median."""
     times = [
         f"{each.command.seconds.median:.0f} s with {'an empty database' if each.size == '0' else each.size}"
         for each in results
-        if each.command
+        if each.command and each.command.seconds.runs > 1
     ]
     return (
         f"From the command until etcd has its spare member again, a replacement takes {', '.join(times)}.\n"
