@@ -44,12 +44,17 @@ async def release(harness: ActivityHarness, monkeypatch: pytest.MonkeyPatch, *li
     return await harness.run(activities.release_volume_claim, harness.input(StepInput, Phase.CLEANING))
 
 
+async def release_without_new_pod(harness: ActivityHarness, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Release the claim, up to the wait for a pod that nothing schedules."""
+    monkeypatch.setattr("activities.dead_node.NEW_VOLUME_SECONDS", 0.5)
+    with pytest.raises(NotYet, match="has no node yet"):
+        await release(harness, monkeypatch)
+
+
 async def test_volume_outlives_its_claim_and_records_the_reason(
     leaving: ActivityHarness, scratch: ScratchNamespace, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("activities.dead_node.NEW_VOLUME_SECONDS", 0.5)
-    with pytest.raises(NotYet, match="has no node yet"):
-        await release(leaving, monkeypatch)
+    await release_without_new_pod(leaving, monkeypatch)
     assert await leaving.cluster.get(CLAIM, leaving.target.claim, scratch.namespace) is None
     # Its successor is left alone by the next attempt.
     await scratch.volume(leaving.target.claim, elsewhere := await scratch.node("elsewhere"))
@@ -95,9 +100,7 @@ async def test_a_member_that_is_still_listed_keeps_its_claim(
 async def test_tried_volume_is_passed_on_although_an_interrupted_run_has_deleted_the_old_claim(
     leaving: ActivityHarness, scratch: ScratchNamespace, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("activities.dead_node.NEW_VOLUME_SECONDS", 0.5)
-    with pytest.raises(NotYet, match="has no node yet"):
-        await release(leaving, monkeypatch)
+    await release_without_new_pod(leaving, monkeypatch)
     tried = await scratch.volume("trial", await scratch.node("elsewhere"))
     trial = await leaving.cluster.get(CLAIM, "trial", scratch.namespace)
     bound = {"namespace": scratch.namespace, "name": "trial", "uid": trial["metadata"]["uid"]}
@@ -106,6 +109,5 @@ async def test_tried_volume_is_passed_on_although_an_interrupted_run_has_deleted
     )
     leaving.target = leaving.target.model_copy(update={"trial_claim": "trial"})
 
-    with pytest.raises(NotYet, match="has no node yet"):
-        await release(leaving, monkeypatch)
+    await release_without_new_pod(leaving, monkeypatch)
     assert (await leaving.cluster.get(VOLUME, tried))["spec"]["claimRef"]["name"] == leaving.target.claim
