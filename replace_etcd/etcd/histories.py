@@ -39,6 +39,8 @@ class Comparison:
     why: str
     behind: str = ""
     """The name of the side that is behind."""
+    doubts_value: bool = False
+    """Whether `why` names a key whose value may be damaged on one side."""
 
     @property
     def is_one_history(self) -> bool:
@@ -241,16 +243,19 @@ async def _by_writes(one: Witness, other: Witness) -> Comparison:
     if contradicted or len(diverging) > 1:
         return Comparison(Relation.ANOTHER, _difference([*contradicted, *diverging][0]))
     if diverging:
-        return Comparison(Relation.UNKNOWN, f"{_difference(diverging[0])}, and one of them may be damaged")
+        return _in_doubt(diverging[0])
+    doubt = next(map(_in_doubt, changed.values()), None)
     if later.revision > earlier.revision > 0 and later.applied <= earlier.applied and not later.serves:
-        return Comparison(Relation.UNKNOWN, f"{later.name} has more writes in no more Raft entries")
+        return doubt or Comparison(Relation.UNKNOWN, f"{later.name} has more writes in no more Raft entries")
     if has_last_write:
         return _one_history(earlier, later, f"{later.name} has the last write of {earlier.name}")
     shares_log = any(a.agrees_with(b) for a, b in product(earlier.log, later.log))
     shares_key = any(trace in (_Trace.PRESENT, _Trace.RELATED) for _, trace in traces)
     if (shares_log or shares_key) and _are_of_one_cluster(earlier, later):
         return _one_history(earlier, later, "they share a past, and are members of one cluster")
-    return Comparison(Relation.UNKNOWN, "no log entry and no write that both still have shows their order")
+    return doubt or Comparison(
+        Relation.UNKNOWN, "no log entry and no write that both still have shows their order"
+    )
 
 
 def _are_of_one_cluster(one: Past, other: Past) -> bool:
@@ -309,6 +314,11 @@ def _trace_of(write: Write, found: Versions) -> _Trace:  # noqa: PLR0911 - one f
 
 def _difference(write: Write) -> str:
     return f"they differ in the key {shown_key(write.key)} at revision {write.revision}"
+
+
+def _in_doubt(write: Write) -> Comparison:
+    why = f"{_difference(write)}, and one of them may be damaged"
+    return Comparison(Relation.UNKNOWN, why, doubts_value=True)
 
 
 def _one_history(one: Past, other: Past, why: str) -> Comparison:

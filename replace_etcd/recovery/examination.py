@@ -6,6 +6,7 @@ Nothing here knows of Kubernetes, so that the power-cut explorer runs the same c
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
+from itertools import product
 
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.etcd.histories import Comparison, Relation, compare
@@ -48,6 +49,7 @@ class Examination:
     """The pods whose own log shows that they cannot run on their data."""
     candidates: dict[str, Candidate] = field(default_factory=dict)
     _groups: list[Group] = field(default_factory=list)
+    _comparisons: dict[tuple[str, str], Comparison] = field(default_factory=dict)
 
     async def read(self, volumes: Sequence[MemberVolume], statuses: Mapping[str, MemberStatus]) -> None:
         """Open the data. Older entries are read, and every volume is opened, only if less leaves a loss or a doubt.
@@ -201,6 +203,7 @@ class Examination:
         """
         with_data = [each for each in self.reader.files.values() if each.has_data]
         groups = list[Group]()
+        self._comparisons.clear()
         for files in sorted(with_data, key=lambda each: (each.name in self.reader.serving, each.committed))[
             ::-1
         ]:
@@ -209,37 +212,44 @@ class Examination:
         self._groups = [
             group for group in groups if group in usable or await self._contradicts_all(group, usable)
         ]
-        if self._groups:
-            self._groups[0].comparison = None
+        for count, group in enumerate(self._groups[1:], start=1):
+            group.comparison = _weightiest(await self._compare_groups(group, *self._groups[:count]))
 
     async def _add_to(self, groups: list[Group], files: Files) -> None:
-        refusals = list[Comparison]()
         for group in groups:
             found = [await self._compare(files, each) for each in group.files]
-            another = [each for each in found if each.relation is Relation.ANOTHER]
+            another = any(each.relation is Relation.ANOTHER for each in found)
             # To be ahead of a member that lags says nothing about the rest of that member's history.
             is_within = any(each.is_one_history and not each.has_more(files.name) for each in found)
             if not another and (is_within or found[0].is_one_history):
                 group.files.append(files)
                 return
-            refusals += another or found[:1]
-        proved = [each for each in refusals if each.relation is Relation.ANOTHER]
-        groups.append(Group([files], next(iter(proved or refusals), None)))
+        groups.append(Group([files]))
 
     async def _contradicts_all(self, group: Group, others: Sequence[Group]) -> bool:
         for other in others:
-            found = [await self._compare(own, theirs) for own in group.files for theirs in other.files]
-            if not any(each.relation is Relation.ANOTHER for each in found):
+            if not any(
+                each.relation is Relation.ANOTHER for each in await self._compare_groups(group, other)
+            ):
                 return False
         return True
+
+    async def _compare_groups(self, group: Group, *others: Group) -> list[Comparison]:
+        pairs = product(group.files, (files for other in others for files in other.files))
+        return [await self._compare(*pair) for pair in pairs]
 
     async def _compare(self, one: Files, other: Files) -> Comparison:
         serving, volumes = self.reader.serving, self.reader.volumes
         if one.name in serving and other.name in serving:
             return Comparison(Relation.SAME, "they follow one leader")
-        return await compare(
-            *(VolumeWitness(each, volumes[each.name], serves=each.name in serving) for each in (one, other))
-        )
+        if (names := (one.name, other.name)) not in self._comparisons:
+            self._comparisons[names] = await compare(
+                *(
+                    VolumeWitness(each, volumes[each.name], serves=each.name in serving)
+                    for each in (one, other)
+                )
+            )
+        return self._comparisons[names]
 
     def _can_be_source(self, files: Files) -> bool:
         return choice.can_be_source(self.candidates[files.name])
@@ -328,6 +338,16 @@ class Examination:
 
     def _change(self, name: str, **fields: object) -> None:
         self.candidates[name] = self.candidates[name].model_copy(update=fields)
+
+
+def _weightiest(found: Sequence[Comparison]) -> Comparison:
+    """Return what keeps groups apart: a proof; or else each key whose value is in doubt; or else a lack of evidence."""
+    apart = [each for each in found if not each.is_one_history]
+    proofs = [each for each in apart if each.relation is Relation.ANOTHER]
+    doubts = dict.fromkeys(each.why for each in apart if each.doubts_value)
+    if doubts and not proofs:
+        return Comparison(Relation.UNKNOWN, "; ".join(doubts), doubts_value=True)
+    return (proofs or apart)[0]
 
 
 def _with_large_database(

@@ -320,6 +320,11 @@ def _check_values(target: RecoveryTarget, source: Candidate) -> list[Check]:
         return [Check.ok("values", f"the data of {source.name} is confirmed by {source.confirmed_by}")]
     if disputes:
         return [Check.warn("values", f"{source.name} or another database has a wrong value: {disputes[0]}")]
+    if doubts := [each.difference for each in target.candidates if each.relation == Relation.UNKNOWN]:
+        evidence = (
+            f"no second copy confirms the values of {source.name}, because the volumes cannot be compared"
+        )
+        return [Check.warn("values", f"{evidence}: {'; '.join(dict.fromkeys(doubts))}")]
     evidence = (
         f"nothing shows a wrong value in the database of {source.name}, but no second copy confirms its values"
         " either, and no log can be replayed from the first write"

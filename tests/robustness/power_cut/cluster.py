@@ -314,6 +314,10 @@ class Cluster:
         await self.save_snapshot(file)
         await self.kill()
         self._token += "-restored"
+        await self.restore_from(file, *options)
+
+    async def restore_from(self, file, *options):
+        """Restore the stopped members. With the same token, they get the IDs that they had."""
         for member in range(self.size):
             shutil.rmtree(self.data(member))
             identity = self._identity(member, self.data(member))

@@ -46,10 +46,16 @@ class Remains:
         return bool(requests or self.rows.items() & other.rows.items())
 
     def contradicts(self, other):
+        """One row that differs only in its value is no contradiction, because a disk can have changed that value."""
         own_entries = {(each.term, each.index): each for each in self.entries}
         own_rows = self.rows
         in_logs = any(own_entries.get((each.term, each.index), each) != each for each in other.entries)
-        return in_logs or any(own_rows.get(at, row) != row for at, row in other.rows.items())
+        differing = [(own_rows[at], row) for at, row in other.rows.items() if own_rows.get(at, row) != row]
+        return (
+            in_logs
+            or len(differing) > 1
+            or any(own._replace(value=row.value) != row for own, row in differing)
+        )
 
 
 def remains_of(volumes):

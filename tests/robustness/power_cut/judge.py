@@ -274,11 +274,20 @@ class Judge:
         """Whether one database stands against another, and the question names the key and offers its true value."""
         holders = self._in_databases(match)
         is_one_against_one = len(holders) == 1 and holders != [restore.pod]
-        is_tie = is_one_against_one and not (match.has_zeros or self._is_in_a_log(match))
+        is_proved = match.has_zeros or (self._is_in_a_log(match) and not self._may_be_fork(match, restore))
+        is_tie = is_one_against_one and not is_proved
         others = [self._match(each.database, each.pod) for each in outcome.restores if each.database]
         is_offered = any(not each.wrong_keys & match.wrong_keys for each in others)
         is_named = any(key[:SHOWN_OF_A_KEY].decode() in outcome.wording for key in match.wrong_keys)
         return is_tie and is_offered and is_named
+
+    def _may_be_fork(self, match, restore):
+        """Whether only members that end with the wrong write have its entry, so that it may be of their own history."""
+        revision = min(at[0] for at in match.true_changes)
+        entry = match.line.writes[revision]
+        holders = [each for each in self._of(match.history) if entry in each.entries]
+        source = self._remains[restore.pod]
+        return all(max(each.writes) == revision and not each.entries & source.entries for each in holders)
 
     def _of_loss(self, restore, match, outcome):
         loss, history = restore.loss, match.history

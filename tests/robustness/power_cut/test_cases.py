@@ -221,6 +221,35 @@ async def test_person_chooses_between_damaged_and_older_data(case):
     }
 
 
+@pytest.mark.parametrize("cause", ["damage", pytest.param("fork", marks=pytest.mark.tier("all"))])
+async def test_person_is_told_the_key_if_only_the_last_write_of_a_member_differs(case, cause):
+    """The files are alike whether a disk has changed that value, or the others were restored without that write."""
+    cluster = await case.start(snapshot_count=10_000)
+    await cluster.fill("/config", 20)
+    await cluster.save_snapshot(before := case.directory / "before.db")
+    await cluster.put("/password", "the value of day 0")
+    await cluster.flush()
+    await cluster.keep("early")
+    early = volume_of(cluster, cluster.history, 2, case.directory, "early")
+    if cause == "fork":
+        await cluster.cut(0)
+        await cluster.restore_from(before)
+        await cluster.put("/password", "the value of day 1")
+    await cluster.purge()
+    await cluster.keep("late")
+    history = await cluster.cut()
+    with_log = volume_of(cluster, history, 0, case.directory)
+    with_log.delete(with_log.database)
+    with_database = volume_of(cluster, history, 1, case.directory, "late")
+    with_database.delete(with_database.log[0])
+    if cause == "damage":
+        with_database.change_value(b"the value of day 0")
+    case.volumes = [with_log, with_database, early]
+    outcome = await case.ends("asked: cannot be compared")
+    assert "they differ in the key '/password'" in outcome.wording
+    assert not outcome.damaged
+
+
 async def test_log_with_a_hole_proves_a_wrong_value_before_that_hole(case):
     cluster = await case.start(1, snapshot_count=10_000)
     await cluster.put("/password", "the value that was written")

@@ -176,6 +176,7 @@ def test_data_of_a_quorum_is_chosen_by_a_replacement():
         ({"confirmed_by": "etcd-1"}, {}, "ok", "confirmed by etcd-1"),
         ({}, {}, "warn", "no second copy"),
         ({}, DISPUTED, "warn", "the key 'a'"),
+        ({}, INCOMPARABLE, "warn", "cannot be compared: nothing shows their order"),
     ],
 )
 def test_plan_says_what_is_known_about_the_values(own, other, verdict, words):
