@@ -37,7 +37,7 @@ from replace_etcd.models.result import Snapshot
 from replace_etcd.models.steps import SnapshotInput, SnapshotTaken, StepInput
 from replace_etcd.settings import Settings
 from replace_etcd.snapshot import transfer
-from replace_etcd.snapshot.in_pod import LIMITED
+from replace_etcd.snapshot.in_pod import LIMITED, SnapshotInPod
 from replace_etcd.toolbox import Toolbox
 from tests.support.activity_harness import IDENTITY, ActivityHarness
 from tests.support.product import NAMESPACE
@@ -156,14 +156,22 @@ def in_the_middle(
 def before_the_stream(
     prepared: PreparedSnapshot, monkeypatch: pytest.MonkeyPatch, event: Callable[[], Awaitable[object]]
 ) -> None:
-    """Run an action between the inspection of the file and its transfer."""
+    """Let the transfer wait for the inspection of the file, and run an action between the two."""
     stream: Streamed = prepared.cluster.stream
+    status, inspected = SnapshotInPod.status, asyncio.Event()
+
+    async def inspect(source):
+        found = await status(source)
+        inspected.set()
+        return found
 
     async def meddled(*where: Any, **limits: Any) -> CommandResult:
         if is_the_transfer(where):
+            await inspected.wait()
             await event()
         return await stream(*where, **limits)
 
+    monkeypatch.setattr(SnapshotInPod, "status", inspect)
     monkeypatch.setattr(prepared.cluster, "stream", meddled)
 
 
