@@ -33,7 +33,7 @@ from replace_etcd.models.phase import IRREVERSIBLE, Phase
 from replace_etcd.models.record import Record
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import StepResult
-from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.models.target import UNSEEN, ReplacementTarget
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.reading import if_permitted
 from replace_etcd.preflight.credentials.rights import GRANT_LIST
@@ -100,7 +100,7 @@ class JanitorActivities(Activities):
         or if the record has an outcome and no person has asked for the takeover.
         """
         record = await self._take(input)
-        target = _target_of(record)
+        target, unseen = await self._within_permissions(_target_of(record))
         creation = await bring_back_survivors(self._tools, target)  # the next steps need their quorum
         backup = record.backup
         if backup is None:  # a re-created record has none, but the temporary PodDisruptionBudget stores it
@@ -111,8 +111,16 @@ class JanitorActivities(Activities):
             backup=backup,
             furthest=record.furthest,
             previous_run_ids=record.previous_run_ids,
-            note=as_line(taken, creation),
+            note=as_line(taken, creation, unseen),
         )
+
+    async def _within_permissions(self, target: ReplacementTarget) -> tuple[ReplacementTarget, str]:
+        """A run in place has no cordon to lift, so somebody who may not read nodes can take it over."""
+        is_unchanged = target.procedure.cordons_node or target.node_uid == UNSEEN
+        if is_unchanged or await self._tools.cluster.permitted("get", "", NODE.plural, None):
+            return target, ""
+        note = f"nodes may not be read, so if the run has tainted {target.node} as out of service, that taint stays"
+        return target.model_copy(update={"node_uid": UNSEEN}), note
 
     @step(attempt=150, total=900, priority=FIRST)
     async def take_over_recovery(self, input: TakeOverInput) -> RecoveryTakenOver:
