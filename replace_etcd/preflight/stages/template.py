@@ -1,6 +1,7 @@
 """The fourth stage: whether a new member can start from the pod template, and be reached by its name."""
 
 from replace_etcd.errors import ReplacementError
+from replace_etcd.models.etcd_diagnosis import Cure
 from replace_etcd.observation.permissions import HeadlessService, observe_service
 from replace_etcd.preflight.attempt import Attempt
 from replace_etcd.preflight.facts import Judged
@@ -18,7 +19,15 @@ async def examine_template(attempt: Attempt, procedure: PlannedProcedure, etcd: 
     cause = etcd.members.cause_of(etcd.replica)
     original = etcd.original_flag(procedure)
     checks = [
-        check_rollout(etcd.manifest, procedure, etcd.failure, etcd.resumption, cause=cause, original=original)
+        check_rollout(
+            etcd.manifest,
+            procedure,
+            etcd.failure,
+            etcd.resumption,
+            cause=cause,
+            original=original,
+            has_repair=_has_repair(etcd),
+        )
     ]
     if not procedure.needs_service(etcd.resumption):
         return Judged("", checks)
@@ -26,6 +35,14 @@ async def examine_template(attempt: Attempt, procedure: PlannedProcedure, etcd: 
     return Judged(
         service_to_widen, [*checks, *verdicts, check_probes(etcd.manifest, procedure, etcd.members.statuses)]
     )
+
+
+def _has_repair(etcd: ExaminedEtcd) -> bool:
+    """Whether the plan is refused with commands that repair the member."""
+    found = etcd.members.diagnosis.of(etcd.replica)
+    if found is None or etcd.failure.may_move or etcd.resumption.is_half_done:
+        return False
+    return found.cause.cure is Cure.REPAIR and bool(found.way_out and found.way_out.commands)
 
 
 async def examine_service(attempt: Attempt, procedure: PlannedProcedure, etcd: ExaminedEtcd) -> Judged[str]:

@@ -22,6 +22,7 @@ from replace_etcd.preflight.members.resume import only_the_flag_differs
 from replace_etcd.preflight.procedure import PlannedProcedure
 
 NAME = "no rollout"
+REPAIR_FIRST = "repair the cause of the failure first"
 _CAUSES_IN_THE_DATA = (
     *(Cause.DAMAGED_DATA, Cause.LOST_DATA, Cause.OTHER_CLUSTER),
     *(Cause.DIFFERENT_DATA, Cause.REMOVED),
@@ -41,8 +42,12 @@ def check_rollout(
     *,
     cause: Cause | None,
     original: FlagPlace,
+    has_repair: bool = False,
 ) -> Check:
-    """Refuse while a rollout can restart a survivor, or if nothing shows that etcd starts from the template."""
+    """Refuse while a rollout can restart a survivor, or if nothing shows that etcd starts from the template.
+
+    If the plan `has_repair` commands, this check prints none: a rollback renumbers the revision that they name.
+    """
     behind = _pods_behind(manifest)
     if not behind:
         return Check.ok(NAME, "every pod has the template's revision")
@@ -54,7 +59,7 @@ def check_rollout(
         return Check.refuse(NAME, [evidence, doubt], "wait until the rollout has ended")
     if behind == [failure.replica]:
         return Check.warn(NAME, [evidence, "it is re-created with the template's revision"])
-    return check_outdated_survivors(manifest, procedure, failure, cause, evidence)
+    return check_outdated_survivors(manifest, procedure, failure, cause, evidence, has_repair=has_repair)
 
 
 def _pods_behind(manifest: Manifest) -> list[str]:
@@ -85,7 +90,13 @@ def _unfinished_replacement(
 
 
 def check_outdated_survivors(
-    manifest: Manifest, procedure: PlannedProcedure, failure: Failure, cause: Cause | None, evidence: str
+    manifest: Manifest,
+    procedure: PlannedProcedure,
+    failure: Failure,
+    cause: Cause | None,
+    evidence: str,
+    *,
+    has_repair: bool = False,
 ) -> Check:
     """Judge the case that at least one survivor has an older revision than the template."""
     replica = failure.replica
@@ -107,7 +118,8 @@ def check_outdated_survivors(
         doubt = "no pod has started from the template, which the new member needs"
         if replica not in _pods_behind(manifest):
             doubt = f"only {replica} has the template, which may be why it fails"
-        return Check.refuse(NAME, [evidence, doubt], way_back_to_template(manifest, failure, cause))
+        remedy = REPAIR_FIRST if has_repair else way_back_to_template(manifest, failure, cause)
+        return Check.refuse(NAME, [evidence, doubt], remedy)
     if waiting:
         statements = [evidence, f"the rollout stands at {replica}", proof]
         return Check.warn(NAME, statements, procedure.after_stuck_rollout(waiting))

@@ -195,3 +195,13 @@ def test_partition_counts_from_the_first_ordinal() -> None:
     check = judged(*in_rollout(UPGRADE, partition(2), "Oon", first=5))
     assert check.verdict is Verdict.WARN
     assert check.evidence.startswith("partition: 2 keeps kube-etcd-5, kube-etcd-6 at an older template")
+
+
+@pytest.mark.parametrize("has_repair", [False, True])
+def test_a_plan_has_one_return_to_the_earlier_template(has_repair):
+    manifest, failure = in_rollout(UPGRADE, ROLLING, "ooN")
+    procedure = PlannedRunbook(Product(), FLAG)
+    check = check_rollout(
+        manifest, procedure, failure, Resumption(), cause=Cause.IMAGE, original=FLAG, has_repair=has_repair
+    )
+    assert (check.verdict, bool(check.commands)) == ("refuse", not has_repair)
