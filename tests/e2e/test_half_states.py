@@ -204,14 +204,14 @@ async def test_hold_reason_names_a_pod_that_cannot_be_created(tmp_path):
         await deny(admin, "tonight", "CREATE", "pods", but=others, message=message)
         await until_said(product.cluster, message)
         handle = await product.start(limits={"rejoin": "PT5S"})
-        _, what_happened, _, _, way_out, _ = await why_held(product, handle)
+        _, what_happened, _, _, way_out, *_ = await why_held(product, handle)
         assert what_happened.startswith(f"{FAILED} has no pod")
         assert message in what_happened
         assert way_out == "when that is repaired, resolve retry"
 
         await remove(product.cluster)
         await handle.execute_update("resolve", {"choice": "retry", "by": "ann"})
-        what_happened, _, try_again, way_out, _ = await why_held(product, handle)
+        what_happened, _, try_again, way_out, *_ = await why_held(product, handle)
         assert what_happened.startswith(f"{FAILED} has no pod")
         assert message in what_happened
         assert way_out == "then resolve retry"
