@@ -5,7 +5,6 @@ opens it as a copy, and the other Pods take their snapshots of that copy.
 """
 
 import asyncio
-import os
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -38,7 +37,8 @@ async def state_on_worker(path: Path) -> State | None:
 
     async def read(offset: int, size: int) -> bytes:
         with await asyncio.to_thread(path.open, "rb") as file:
-            return await asyncio.to_thread(os.pread, file.fileno(), size, offset)
+            file.seek(offset)
+            return await asyncio.to_thread(file.read, size)
 
     if not await asyncio.to_thread(path.is_file):
         return None
