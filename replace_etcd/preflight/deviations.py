@@ -180,8 +180,11 @@ def _must_have_pods(
     elif not target.data_volume.follows_replica and (pod is None or pod["metadata"]["uid"] != target.pod_uid):
         raise PreconditionFailed(f"pod {target.replica} was deleted or re-created since the plan")
     ours = (target.replica, learner_pod_name(target.replica), utility)
-    users = [each["metadata"]["name"] for each in pods if uses_data(each, target)]
-    others = [f"pod {name} uses {target.data_volume}" for name in users if name not in ours]
+    users = [each["metadata"] for each in pods if uses_data(each, target)]
+    strangers = [
+        each for each in users if each["name"] not in ours and each["uid"] != target.stray_utility_uid
+    ]
+    others = [f"pod {each['name']} uses {target.data_volume}" for each in strangers]
     if wrong := [*_changed_survivors(pods, target), *others]:
         raise PreconditionFailed(Failure.of(*wrong))
 

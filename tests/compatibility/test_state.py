@@ -147,7 +147,8 @@ async def finish(product, names):
 @pytest_asyncio.fixture(loop_scope="module", scope="module")
 async def results(product, interrupted):
     """One run was interrupted before the removal, and one of each procedure after it."""
-    return await finish(product, {"uc-draining", "uc-removed", "in-place-removed"}.intersection(interrupted))
+    names = {"uc-draining", "uc-removed", "in-place-snapshotting", "in-place-removed"}
+    return await finish(product, names.intersection(interrupted))
 
 
 @pytest.mark.tier("ci")
