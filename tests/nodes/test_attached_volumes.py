@@ -5,6 +5,7 @@ import pytest
 from lab.real_nodes import provisioner
 from tests.nodes.chart import PODS, Chart
 from tests.support.backends.real_nodes import ON_REAL_NODES, eventually
+from tests.support.recovery import recover
 
 pytestmark = [*ON_REAL_NODES, pytest.mark.tier("all")]
 
@@ -48,3 +49,16 @@ async def test_an_attached_volume_follows_its_pod_within_its_zone(product):
     assert await eventually(lambda: chart.kubectl("exec", PODS[1], "--", "ls", "/disk/mark"), "the next pod")
     other_node, same_volume = await placement(product, PODS[1])
     assert (other_node != node, same_volume) == (True, volume)
+
+
+async def test_recovery_gives_its_copy_up_if_the_source_starts_on_another_node(product):
+    chart = await Chart(product).install(has_scripts=False, is_provisioned=True)
+    node, _ = await placement(product, PODS[1])
+    await chart.damage("corrupt-db", PODS[0])
+    await chart.damage("corrupt-db", PODS[2])
+    await chart.kubectl("cordon", node)
+    result = await recover(product, "vault", "vault", source=PODS[1])
+    assert (result.outcome, result.snapshot) == ("recovered", None), result.reason
+    assert "was deleted, and the snapshot with that Pod" in result.reason
+    assert (await placement(product, PODS[1]))[0] != node
+    assert (await chart.etcdctl(PODS[1], "get", "key")).split() == ["key", "kept"]
