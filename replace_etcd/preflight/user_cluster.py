@@ -11,11 +11,12 @@ import re
 from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
 from replace_etcd.kubernetes.shapes.known_shapes import KUBECEPTION
-from replace_etcd.models.plan import Check
+from replace_etcd.models.phase import Phase
+from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.value import Unread
 from replace_etcd.preflight.credentials.rights import GRANT
-from replace_etcd.preflight.facts import Manifest
+from replace_etcd.preflight.facts import Manifest, Unfinished
 from replace_etcd.settings import Settings
 
 OF_VENDOR = ("kubeception", "release of GKE on-prem", "user cluster", "no upgrade")
@@ -65,6 +66,15 @@ def check_owner_is_known(owner: Object | Unread | None, name: str, settings: Set
         missing = f"onpremuserclusters {name}{settings.management_namespace_suffix}/{name}"
         return [Check.warn("user cluster", f"there is no {missing} that says whether this is kubeception")]
     return []
+
+
+def for_resumption(checks: list[Check], unfinished: Unfinished) -> list[Check]:
+    """Only warn if a run in place has removed the member: etcd needs the new member, and the run edits no template."""
+    record, target = unfinished.record, unfinished.target
+    is_removed = record and unfinished.is_past_the_removal and record.furthest is not Phase.REMOVING
+    if is_removed and target and not target.procedure.uses_template:
+        return [each.model_copy(update={"verdict": Verdict.WARN}) for each in checks]
+    return checks
 
 
 def for_product(checks: list[Check], manifest: Manifest) -> list[Check]:

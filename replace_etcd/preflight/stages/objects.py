@@ -81,7 +81,7 @@ async def examine_objects(attempt: Attempt) -> ExaminedObjects:
         return ExaminedObjects(manifest, checks=[*checks, *refusals], is_fatal=True)
     checks = user_cluster.for_product(checks, manifest)
     if manifest.is_vendors:
-        checks += admin.checks_if_vendors
+        checks += user_cluster.for_resumption(admin.checks_if_vendors, admin.unfinished)
 
     found = await examine_manifest(attempt, manifest, admin.unfinished)
     found = replace(found, checks=[*checks, *found.checks], unfinished=admin.unfinished)
