@@ -79,7 +79,6 @@ from replace_etcd.recovery.members import (
 from replace_etcd.recovery.password_change import plan_password_change
 from replace_etcd.recovery.peer_urls import update_with_quorum
 from replace_etcd.recovery.pod import is_over, recovery_pod_name
-from replace_etcd.recovery.pods import give_way
 from replace_etcd.recovery.target import plan_target
 from replace_etcd.runs.situations import way_to_diagnose, way_to_fetch_snapshot
 from replace_etcd.runtime.gather import gather
@@ -372,7 +371,7 @@ class RecoveryVerificationActivities(RecoveryActivities):
     async def verify_recovery(self, input: RecoveryInput) -> Verified:
         """Check members, cluster ID, hashes, alarms and one write. Idempotent: the key is deleted again."""
         async with fenced(self._tools, input) as attempt:
-            target, health = await self._until_all_follow_one_leader(attempt, input.target)
+            target, health = await self._until_all_follow_one_leader(input.target)
             if health.denied:
                 return await self._by_logs(target, health)
             first, pods = target.members[0].pod, list(health.statuses)
@@ -396,7 +395,7 @@ class RecoveryVerificationActivities(RecoveryActivities):
         return Verified(members=members, note=f"{note}, equal hashkv, no alarm, one write")
 
     async def _until_all_follow_one_leader(
-        self, attempt: Attempt, target: RecoveryTarget
+        self, target: RecoveryTarget
     ) -> tuple[RecoveryTarget, ClusterHealth]:
         """Return the target with the `etcdctl` options that work, which no member could confirm before."""
         deadline = time.monotonic() + START_SECONDS
@@ -412,10 +411,6 @@ class RecoveryVerificationActivities(RecoveryActivities):
                 have_answered = len(asked.statuses) + len(asked.health.denied) == len(running)
                 if have_answered and (asked.health.leader or asked.health.denied):
                     return target, asked.health
-            planned = [member.pod for member in target.members]
-            for member in objects.members:
-                if member.pod and member.name in planned and not member.is_running:
-                    await give_way(self._tools, attempt, target, member.pod)
             if time.monotonic() > deadline:
                 raise NoProgress(why_no_leader(diagnose(await observe(self._tools, objects))))
             report_progress(

@@ -254,6 +254,8 @@ class RecoveryMember(Message):
     has_pod: bool = True
     is_exclusive: bool = False
     """Whether the volume can be mounted only after the member has stopped, as a ReadWriteOncePod claim in use."""
+    admits_one_pod: IfSet[bool] = False
+    """Whether the claim is `ReadWriteOncePod`, also while no pod uses that claim."""
     needs_volume: bool = False
     """Whether the member starts on a new volume: it has no claim or `emptyDir`, or its volume is lost or unusable."""
     volume_problem: IfSet[str] = ""
@@ -484,7 +486,7 @@ class RecoveryTarget(UtilityPodPart, CredentialsPart):
     def why_source_pod_must_go(self) -> str:
         """Why the recovery Pod with the source's snapshot cannot run beside its member; empty if it can."""
         member = self.member(self.source_pod)
-        if member.is_exclusive or member.needs_volume:
+        if member.is_exclusive or member.admits_one_pod or member.needs_volume:
             return f"{member.pod} cannot share {member.volume} with the recovery Pod"
         if not member.has_pod and self.resources.get("requests"):
             return f"{member.pod} may need the room of the recovery Pod"

@@ -134,11 +134,14 @@ async def _place(
     if lost:
         kept = member.model_copy(update={"claim_uid": claim["metadata"]["uid"], "volume_to_keep": name})
         return await on_lost_node(cluster, kept, lost)
-    is_exclusive = bool(member.node) and "ReadWriteOncePod" in claim["spec"]["accessModes"]
+    admits_one_pod = "ReadWriteOncePod" in claim["spec"]["accessModes"]
+    is_exclusive = bool(member.node) and admits_one_pod
     is_exclusive |= any(_relabels(node, replica) for node in ready if node["metadata"]["name"] == member.node)
     # A pod may be Pending because the only node of its volume is cordoned. The data is there all the same.
     node = member.node or (places[0] if len(places) == 1 else "")
-    return member.model_copy(update={"is_exclusive": is_exclusive, "node": node})
+    return member.model_copy(
+        update={"is_exclusive": is_exclusive, "admits_one_pod": admits_one_pod, "node": node}
+    )
 
 
 def can_move(volume: Object) -> bool:

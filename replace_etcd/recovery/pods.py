@@ -84,21 +84,6 @@ async def delete_pod(tools: Toolbox, attempt: Attempt, pod: Object, *, grace: in
     await until_gone(tools, POD, name, namespace, uid, seconds=GONE_SECONDS)
 
 
-async def give_way(tools: Toolbox, attempt: Attempt, target: RecoveryTarget, pod: Object) -> None:
-    """Delete the recovery Pod that has stayed for the copy of its snapshot, if it keeps this pod from its claim."""
-    member, namespace = target.member(pod["metadata"]["name"]), target.user_cluster
-    if not isinstance(member.volume, Claim):
-        return
-    own = await tools.cluster.get(POD, recovery_pod_name(member, tools.settings), namespace)
-    if own is None or LABEL not in labels_of(own):
-        return
-    claim = await tools.cluster.get(CLAIM, member.volume.name, namespace)
-    modes = claim["spec"]["accessModes"] if claim else []
-    is_elsewhere = pod["spec"].get("nodeName") not in (None, "", own["spec"].get("nodeName"))
-    if "ReadWriteOncePod" in modes or (is_elsewhere and "ReadWriteMany" not in modes):
-        await delete_pod(tools, attempt, own, grace=0)
-
-
 async def with_its_pod(cluster: AdminCluster, member: RecoveryMember, namespace: str) -> RecoveryMember:
     """An `emptyDir` is that of the pod that exists now."""
     pod = await cluster.get(POD, member.pod, namespace)

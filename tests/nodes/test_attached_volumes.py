@@ -51,14 +51,13 @@ async def test_an_attached_volume_follows_its_pod_within_its_zone(product):
     assert (other_node != node, same_volume) == (True, volume)
 
 
-async def test_recovery_gives_its_copy_up_if_the_source_starts_on_another_node(product):
+async def test_recovery_starts_the_source_beside_the_pod_that_keeps_its_volume_attached(product):
     chart = await Chart(product).install(has_scripts=False, is_provisioned=True)
     node, _ = await placement(product, PODS[1])
     await chart.damage("corrupt-db", PODS[0])
     await chart.damage("corrupt-db", PODS[2])
     await chart.kubectl("cordon", node)
     result = await recover(product, "vault", "vault", source=PODS[1])
-    assert (result.outcome, result.snapshot) == ("recovered", None), result.reason
-    assert "was deleted, and the snapshot with that Pod" in result.reason
-    assert (await placement(product, PODS[1]))[0] != node
+    assert (result.outcome, bool(result.snapshot)) == ("recovered", True), result.reason
+    assert (await placement(product, PODS[1]))[0] == node
     assert (await chart.etcdctl(PODS[1], "get", "key")).split() == ["key", "kept"]
