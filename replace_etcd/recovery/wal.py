@@ -39,6 +39,8 @@ class Record(NamedTuple):
     checksum: int
     data: bytes
     end: int
+    has_padding: bool
+    """Whether the frame states the padding that follows from its length. Otherwise etcd cannot read on."""
 
 
 @dataclass
@@ -91,12 +93,14 @@ class Log:
         while offset < used:
             record = record_at(content, offset)
             if record and _follows(record, self._checksum):
+                if not record.has_padding:
+                    self._note_damage(name, offset)
                 self._take(record, offset)
             else:
                 end = _next_record(content, offset + 8, used)
                 if end == used and _is_unused(content, offset, used):
                     break
-                self.damage = self.damage or f"byte {offset} of {name}, after entry {self.last}"
+                self._note_damage(name, offset)
                 self._current = None
                 self.has_damaged_end = True
                 if record is None or end < min(record.end, used):  # the length may be the damaged part
@@ -105,6 +109,9 @@ class Log:
             self._checksum, offset = record.checksum, record.end
         self.is_truncated = len(content) < SEGMENT_BYTES or not used
         self.lacks_last_file = offset >= SEGMENT_BYTES
+
+    def _note_damage(self, name: str, offset: int) -> None:
+        self.damage = self.damage or f"byte {offset} of {name}, after entry {self.last}"
 
     def _take(self, record: Record, offset: int) -> None:
         if record.kind == ENTRY:
@@ -184,16 +191,15 @@ def record_at(content: bytes, offset: int) -> Record | None:
     frame = int.from_bytes(content[offset : offset + 8], "little")
     size = frame & (2**56 - 1)
     end = offset + 8 + size
-    if end > len(content) or frame != _frame(size):
+    if end > len(content):
         return None
     try:
         record = messages.Record.FromString(content[offset + 8 : end])
     except DecodeError:
         return None
-    kind = record.kind
-    return (
-        Record(kind, record.checksum, record.data, end + -size % 8) if METADATA <= kind <= SNAPSHOT else None
-    )
+    if not METADATA <= (kind := record.kind) <= SNAPSHOT:
+        return None
+    return Record(kind, record.checksum, record.data, end + -size % 8, frame == _frame(size))
 
 
 def _used_of(content: bytes) -> int:
@@ -221,7 +227,8 @@ def _follows(record: Record, previous: int | None) -> bool:
 
 def _next_record(content: bytes, start: int, used: int) -> int:
     for found in _NEXT_RECORD.finditer(content, start + 8, used):
-        if found.start() % 8 == 0 and record_at(content, found.start() - 8):
+        record = None if found.start() % 8 else record_at(content, found.start() - 8)
+        if record and record.has_padding:
             return found.start() - 8
     return used
 
