@@ -186,10 +186,11 @@ class Soundness:
         term, index = end
         for chain in chains_of([entries for each in self._group for entries in each.stretches]):
             parts = [part._replace(last=min(part.last, index)) for part in chain if part.first <= index]
-            last = parts[-1] if parts else None
-            if last and (
-                last.entries.term_at(last.last) == term or last.last <= min(index, last.entries.committed)
-            ):
+            if not parts:
+                continue
+            last, reached = parts[-1], parts[-1].entries.term_at(parts[-1].last)
+            # The entries of a later term have overwritten those of a deposed leader, even if they are committed.
+            if reached == term or (reached < term and last.last <= last.entries.committed):
                 return parts
         return []
 
