@@ -67,6 +67,7 @@ class Examination:
         if not await self._settle_with_less(await self.reader.read_files(volumes, asked), spared):
             await self.reader.close_copies()
             await self._examine(await self.reader.read_files(volumes, statuses, whole=True))
+        await self._withdraw_unrestorable()
         history = next((self.candidates[pod].history for pod in serving if pod in self.candidates), 0)
         for pod, status in serving.items():
             unread = Candidate(
@@ -112,6 +113,15 @@ class Examination:
             await Soundness(self.reader, self._groups[0].files).open_best_and_witness()
         if not is_lazy or len(self._groups) == 1:
             await self._combine()
+
+    async def _withdraw_unrestorable(self) -> None:
+        """Offer damaged data only if a restore of that data works."""
+        for each in [*self.candidates.values()]:
+            is_offered = (
+                each.is_damaged and each.reading is not Reading.SERVING and each.name in self.reader.copies
+            )
+            if is_offered and (why := await self.reader.why_not_restorable(each.name)):
+                self._change(each.name, reading=Reading.NONE, problem=as_line(each.problem, why))
 
     async def _kept_with_wanted(self, volumes: Sequence[MemberVolume]) -> list[MemberVolume]:
         """Return the wanted data that a run has kept, and what the same run has kept on the other volumes."""

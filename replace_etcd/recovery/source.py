@@ -246,6 +246,21 @@ class Reader:
         except (CommandFailed, SnapshotDamaged, StartTooSlow):
             return False
 
+    async def why_not_restorable(self, name: str) -> str:
+        """Restore a snapshot of a copy on trial. etcd serves some damaged databases on which `etcdutl` panics."""
+        copy, directory = self.copies[name], new_directory()
+        await copy.volume.must_have_room(SCRATCH, 2 * copy.status.db_size + WAL_BYTES)
+        try:
+            await copy.save_here(f"{directory}.db")
+            await copy.volume.restore(f"{directory}.db", directory)
+        except CommandFailed as error:
+            if any(words in str(error).lower() for words in OF_THE_POD):
+                raise
+            return str(error)
+        finally:
+            await copy.volume.shell("deleting a copy", 'rm -rf "$1" "$1.db"', directory)
+        return ""
+
     async def read_file(self, volume: MemberVolume, path: Path, size: int) -> Candidate:
         """Read a snapshot file of the worker, in any member's Pod. A database file without a checksum is accepted."""
         directory = new_directory()
