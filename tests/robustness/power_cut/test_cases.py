@@ -121,6 +121,16 @@ async def test_deposed_leader_that_stays_down_is_no_second_history(case):
     await case.ends("a majority is sound")
 
 
+async def test_deposed_leader_is_not_checked_against_the_entries_that_overwrote_its_own(case):
+    cluster = await case.start(snapshot_count=10_000)
+    await cluster.fill("/config", 20)
+    await cluster.depose_leader()
+    await cluster.fill("/routes", 50)
+    await cluster.compact()
+    await case.cut(wiped=[max(cluster.running)])
+    assert not (await case.ends("a majority is sound")).damaged
+
+
 async def test_volumes_without_a_common_past_are_no_two_histories(case):
     cluster = await case.start()
     await cluster.heartbeats(50)

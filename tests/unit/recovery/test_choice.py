@@ -1,5 +1,7 @@
 """Which data is restored, and when nothing is."""
 
+from types import SimpleNamespace
+
 import pytest
 
 from replace_etcd.etcd.histories import Relation
@@ -8,6 +10,7 @@ from replace_etcd.models.recovery import THE_FILE, Candidate, Loss, Reading, Rec
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.recovery import choice, identity
 from replace_etcd.recovery.actions import actions_of
+from replace_etcd.recovery.examination import Examination
 from replace_etcd.recovery.findings import check_need, differs_from
 from tests.unit.recovery.targets import copy, damaged, target
 
@@ -48,6 +51,19 @@ def test_source(candidates, chosen):
     for ordered in (candidates, candidates[::-1]):
         source = choice.choose(ordered)
         assert (source and source.name) == chosen
+
+
+@pytest.mark.parametrize(("error", "chosen"), [("", None), ("etcdutl: panic: freepages", "etcd-1")])
+async def test_damaged_data_is_a_choice_only_if_it_can_be_restored(error, chosen):
+    async def why_not_restorable(_name):
+        return error
+
+    candidates = {each.name: each for each in (copy(0, 200, is_damaged=True), copy(1, 100))}
+    reader = SimpleNamespace(copies={*candidates}, why_not_restorable=why_not_restorable)
+    found = Examination(reader, [*candidates], candidates=candidates)
+    await found._withdraw_unrestorable()
+    assert (found.source and found.source.name, bool(found.question)) == (chosen, not chosen)
+    assert error in found.candidates["etcd-0"].problem
 
 
 def test_requested_source_may_be_older_but_not_empty():

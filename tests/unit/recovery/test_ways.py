@@ -65,6 +65,15 @@ def test_bytes_after_the_end_of_a_log(offset, is_damage):
     assert (bool(files.log_problem), files.has_whole_log) == (is_damage, not is_damage)
 
 
+@pytest.mark.parametrize("padding", [0x00, 0x7F, 0xFF])
+def test_entry_whose_frame_has_a_wrong_padding_is_applied_although_etcd_cannot_read_it(padding):
+    content = bytearray(content_of((1, 2), (2, 2), (3, 2), 3))
+    content[len(content_of((1, 2))) + 7] = padding
+    files = Files("a", log_of("a", bytes(content)))
+    assert best(files) == ([(1, 2), (2, 2), (3, 2)], 0)
+    assert ("after entry 1" in files.log_problem, files.has_whole_log) == (True, True)
+
+
 @pytest.mark.parametrize("content", [b"", bytes(wal.SEGMENT_BYTES)], ids=["empty", "zeros"])
 def test_newest_file_without_a_record_has_lost_its_entries(content):
     files = volume("a", (1, 2), 1)

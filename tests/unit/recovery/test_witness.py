@@ -1,11 +1,13 @@
-"""What the files on a volume say about whether a key was ever written."""
+"""What the files on a volume say about whether a key was ever written, and about one write."""
 
 from dataclasses import replace
 
 import pytest
 
+from replace_etcd.etcd.histories import Versions, Write
+from replace_etcd.recovery.database import Row, key_of
 from replace_etcd.recovery.witness import VolumeWitness
-from tests.unit.recovery.logs import IDLE, volume
+from tests.unit.recovery.logs import IDLE, encoded, volume
 
 DAMAGED_LOG = (1, 1, IDLE), None
 
@@ -31,3 +33,25 @@ def test_damage_may_hide_data_unless_the_other_file_shows_that_there_is_none(
     files.database_problem = problem
     files.size = 4096 if database or problem else 0
     assert VolumeWitness(files, None).past.has_data is has_data
+
+
+def row(key, revision):
+    return Row(key_of(revision) + b"_" + bytes(8), encoded("KeyValue", key=key, created=3, version=1), 0)
+
+
+@pytest.mark.parametrize(
+    ("at_revision", "damage", "is_complete"),
+    [([row(b"other", 9)], "", True), ([], "", False), ([row(b"other", 9)], "it lacks revision 8", False)],
+    ids=["another write", "a lost page", "known damage"],
+)
+async def test_missing_row_speaks_against_a_write_only_in_a_sound_database(at_revision, damage, is_complete):
+    async def rows_at(_revision):
+        return at_revision
+
+    async def oldest_rows(*_):
+        return [row(b"key", 3)]
+
+    files = volume("a", (1, 2), database=(20, 2))
+    vars(files.databases[0]).update(damage=damage, rows_at=rows_at, sample=oldest_rows)
+    found = await VolumeWitness(files, None).versions_of(Write(b"key", b"value", 9, 3, 2))
+    assert found == Versions([], is_complete)
