@@ -22,7 +22,7 @@ from replace_etcd.recovery.files import read_databases, read_log
 from replace_etcd.recovery.opened_copy import PROBE_SECONDS, OpenedCopy, StartTooSlow, new_directory, opened
 from replace_etcd.recovery.pod import SHELL
 from replace_etcd.recovery.rows import LocalDatabase
-from replace_etcd.recovery.volume import CHUNK_BYTES, WAL_BYTES, MemberVolume
+from replace_etcd.recovery.volume import CHUNK_BYTES, KILLED, WAL_BYTES, MemberVolume
 from replace_etcd.recovery.ways import Files, Way, drop_idle_forks, ways_of
 from replace_etcd.runtime.gather import gather
 from replace_etcd.settings import Settings
@@ -254,7 +254,7 @@ class Reader:
             await copy.save_here(f"{directory}.db")
             await copy.volume.restore(f"{directory}.db", directory)
         except CommandFailed as error:
-            if any(words in str(error).lower() for words in OF_THE_POD):
+            if error.exit_code == KILLED or any(words in str(error).lower() for words in OF_THE_POD):
                 raise
             return str(error)
         finally:
