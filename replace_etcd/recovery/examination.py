@@ -356,7 +356,7 @@ def _weightiest(found: Sequence[Comparison]) -> Comparison:
     proofs = [each for each in apart if each.relation is Relation.ANOTHER]
     doubts = dict.fromkeys(each.why for each in apart if each.doubts_value)
     if doubts and not proofs:
-        return Comparison(Relation.UNKNOWN, "; ".join(doubts), doubts_value=True)
+        return Comparison(Relation.UNKNOWN, "; ".join(doubts))
     return (proofs or apart)[0]
 
 

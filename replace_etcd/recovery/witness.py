@@ -79,9 +79,8 @@ class VolumeWitness:
             # Every revision since the compaction has a row, unless a disk has lost the write of its page.
             if found or (rows and write.revision > database.compacted and not database.damage):
                 return Versions(found, is_complete=True)
-        if (
-            write.revision > database.compacted
-        ):  # damage hides the row, and older versions may rightly be there
+        # Damage hides the row, and older versions may rightly be there.
+        if write.revision > database.compacted:
             return Versions([], is_complete=False)
         known = _puts([*database.last_rows, *await self._oldest_rows()])
         return Versions([each for each in known if each.key == write.key], is_complete=False)
