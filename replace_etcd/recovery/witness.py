@@ -5,7 +5,7 @@ from contextlib import suppress
 from functools import cached_property
 
 from replace_etcd.etcd.histories import EMPTY_REVISION, Past, Versions, Write
-from replace_etcd.recovery.database import Damaged, Row, key_of
+from replace_etcd.recovery.database import Damaged, Database, Row, key_of
 from replace_etcd.recovery.files import requests_of
 from replace_etcd.recovery.requests import puts_in
 from replace_etcd.recovery.volume import MemberVolume
@@ -24,7 +24,7 @@ class VolumeWitness:
         self._files = files
         self._volume = volume
         self._serves = serves
-        self._database = next((each for each in files.databases if each.revision), None)
+        self._database = _with_most_writes(files.databases)
         self._oldest: list[Row] | None = None
 
     @cached_property
@@ -90,6 +90,13 @@ class VolumeWitness:
             with suppress(Damaged):
                 self._oldest = await self._database.sample(b"", FIRST_LEAVES)
         return self._oldest or []
+
+
+def _with_most_writes(databases: Sequence[Database]) -> Database | None:
+    """Return the newest state that can be read, unless the disk has lost a page with rows that an older state has."""
+    states = [each for each in databases if each.revision]
+    candidates = [*states[:1], *(each for each in states[1:] if not each.damage)]
+    return max(candidates, key=lambda each: each.revision, default=None)
 
 
 def _has_data(files: Files) -> bool | None:

@@ -9,6 +9,9 @@ from tests.robustness.power_cut.cluster import copy_directory, log_files
 from tests.robustness.power_cut.formats import PAGE, read_database, used_part
 from tests.robustness.power_cut.truth import History, keys_of
 
+ROW_COUNT = 10
+"""Where the header of a page has the number of its rows."""
+
 
 @dataclass
 class Volume:
@@ -62,6 +65,13 @@ class Volume:
         content = self.database.read_bytes()
         assert value in content
         self.database.write_bytes(content.replace(value, value[:-1] + bytes([value[-1] ^ 1])))
+
+    def lose_last_rows(self, key, count):
+        """Let the leaf with this key end earlier, as does an old leaf that the disk has failed to overwrite."""
+        content = self.database.read_bytes()
+        at = content.index(key) // PAGE * PAGE + ROW_COUNT
+        rows = int.from_bytes(content[at : at + 2], "little")
+        self.overwrite(self.database, at, (rows - count).to_bytes(2, "little"))
 
     def _part(self, file):
         return "database" if file == self.database else "log"

@@ -35,10 +35,10 @@ class Case:
         await self.cluster.start()
         return self.cluster
 
-    async def cut(self, last_writes=10, *, wiped=()):
+    async def cut(self, last_writes=10, *, wiped=(), flushes=0):
         """Cut the power when both states of each database have the life so far, and return the volumes."""
         cluster = self.cluster
-        for number in range(2 if last_writes else 0):
+        for number in range(2 if last_writes else flushes):
             await cluster.put(f"/flushed/{number}", "yes")
             await cluster.flush()
         history = await cluster.cut(last_writes)
@@ -258,6 +258,22 @@ async def test_person_is_told_the_key_if_only_the_last_write_of_a_member_differs
     outcome = await case.ends("asked: cannot be compared")
     assert "they differ in the key '/password'" in outcome.wording
     assert not outcome.damaged
+
+
+@pytest.mark.tier("all")
+async def test_database_that_has_lost_its_last_leaf_is_no_history_of_its_own(case):
+    """The two logs have no entry in common, and only the older log has the right value."""
+    cluster = await case.start(snapshot_count=10_000)
+    await cluster.put("/password", "the value that was written")
+    await cluster.fill("/config", 20)
+    await cluster.fill_segment()
+    await cluster.put("/config", "in the second file of the log")
+    with_older_log, with_newer_log, _ = await case.cut(0, wiped=[2], flushes=2)
+    with_older_log.delete(with_older_log.log[-1])
+    with_older_log.lose_last_rows(b"/flushed/1", 2)
+    with_newer_log.delete(with_newer_log.log[0])
+    with_newer_log.change_value(b"the value that was written")
+    await case.ends(WHOLE)
 
 
 async def test_log_with_a_hole_proves_a_wrong_value_before_that_hole(case):

@@ -35,6 +35,21 @@ def test_damage_may_hide_data_unless_the_other_file_shows_that_there_is_none(
     assert VolumeWitness(files, None).past.has_data is has_data
 
 
+@pytest.mark.parametrize(
+    ("previous_revision", "damage", "applied"),
+    [(8, "", 20), (9, "", 20), (10, "", 19), (10, "it lacks revision 9", 20)],
+    ids=["fewer writes", "as many writes", "a lost page", "a reused page"],
+)
+def test_previous_state_speaks_only_if_it_has_more_writes_and_no_known_damage(
+    previous_revision, damage, applied
+):
+    files = volume("a", (1, 2), database=(20, 2))
+    newest = replace(files.databases[0], compacted=9)
+    previous = replace(newest, is_previous=True, index=19, compacted=previous_revision, damage=damage)
+    files.databases = [newest, previous]
+    assert VolumeWitness(files, None).past.applied == applied
+
+
 def row(key, revision):
     return Row(key_of(revision) + b"_" + bytes(8), encoded("KeyValue", key=key, created=3, version=1), 0)
 
