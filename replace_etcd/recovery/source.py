@@ -250,8 +250,8 @@ class Reader:
         """Restore a snapshot of a copy on trial. etcd serves some damaged databases on which `etcdutl` panics."""
         copy, directory = self.copies[name], new_directory()
         await copy.volume.must_have_room(SCRATCH, 2 * copy.status.db_size + WAL_BYTES)
+        await copy.save_here(f"{directory}.db")
         try:
-            await copy.save_here(f"{directory}.db")
             await copy.volume.restore(f"{directory}.db", directory)
         except CommandFailed as error:
             if error.exit_code == KILLED or any(words in str(error).lower() for words in OF_THE_POD):
