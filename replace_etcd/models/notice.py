@@ -40,6 +40,8 @@ class Notice(Message):
     replica: str | None = None
     incident: str | None = None
     requested_by: str | None = None
+    requested_because: IfSet[str] = ""
+    """The `reason` of the request. The notice's own `reason` is that of the event."""
     reason: str = ""
     choices: list[str] = []
     deadline: datetime | None = None
@@ -107,6 +109,7 @@ def paragraphs(notice: Notice) -> str:
     for way_out in told.remedy:
         commands = [each for each in way_out.commands if each not in notice.commands]
         lines += [f"Next: {way_out.sentence}{':' if commands else ''}", *commands, way_out.afterwards]
-    if notice.event is WaitReason.WAITING_FOR_APPROVAL and notice.requested_by:
-        lines.append(f"Requested by {one_line(notice.requested_by)}")
+    if notice.event is WaitReason.WAITING_FOR_APPROVAL:
+        request = {"Requested by": notice.requested_by, "Reason:": notice.requested_because}
+        lines += [f"{label} {one_line(text)}" for label, text in request.items() if text]
     return "\n".join(filter(None, [*lines, *_answers(notice), notice.link, *notice.commands]))

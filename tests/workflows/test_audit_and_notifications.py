@@ -60,11 +60,12 @@ async def test_refusal_is_audited_with_its_reason(scripted: ScriptedWorker) -> N
 
 
 async def test_question_and_answer_are_audited_at_once(scripted: ScriptedWorker) -> None:
-    handle = await scripted.start(require_approval=True)
+    handle = await scripted.start(require_approval=True, reason="the disk is gone")
     await waiting(handle)
     await until(lambda: len(scripted.script.notices) == 1 and "asked" in kinds(scripted.script))
     (notice,) = scripted.script.notices
     assert (notice.event, notice.choices) == (WaitReason.WAITING_FOR_APPROVAL, ["approve", "decline"])
+    assert notice.requested_because == "the disk is gone"
     await handle.execute_update("approve", {"approver": "bob", "comment": "go"})
     await handle.result()
     approved = next(event for event in scripted.script.events if event.kind is EventKind.APPROVED)

@@ -64,6 +64,7 @@ class AuditTrail:
         self._answered_before_start: list[tuple[EventKind, dict[str, Any]]] = []
         self._subject: dict[str, str | None] = {}
         self._requested_by: str | None = None
+        self._requested_because = ""
         self._dry_run = False
         self._action = ""
         self._delivery: asyncio.Task[None] | None = None
@@ -90,6 +91,7 @@ class AuditTrail:
         """Note the start of a run for one replica or many. `told` counts the events from before a continue-as-new."""
         self._subject = {"user_cluster": where, "replica": what, "incident": request.incident}
         self._requested_by = request.requested_by
+        self._requested_because = request.reason or ""
         self._dry_run = request.dry_run
         self._earlier_events = told
         if not told:
@@ -232,6 +234,7 @@ class AuditTrail:
             workflow_id=info.workflow_id,
             run_id=info.run_id,
             requested_by=self._requested_by,
+            requested_because=self._requested_because,
             action=self._action,
             diagnosis=self.first_diagnosis.summary if self.first_diagnosis else "",
             reason=reason,

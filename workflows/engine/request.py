@@ -7,6 +7,10 @@ class Request(Protocol):
     """The input of a run that is audited."""
 
     @property
+    def reason(self) -> str | None:
+        """Why the run was requested."""
+
+    @property
     def incident(self) -> str | None:
         """The incident that the run belongs to."""
 
@@ -28,10 +32,6 @@ class EtcdRequest(Request, Protocol):
     @property
     def user_cluster(self) -> str:
         """The namespace of the etcd pods."""
-
-    @property
-    def reason(self) -> str | None:
-        """Why the run was requested."""
 
     @property
     def failed_replica(self) -> str | None:

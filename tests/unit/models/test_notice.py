@@ -49,6 +49,7 @@ def test_notice_of_an_earlier_release_has_its_reason():
     assert sentence(old) == "the undoing of the recovery of milvus: undone: why"
 
 
-def test_request_for_approval_names_the_requester_before_the_answers():
+def test_request_for_approval_names_the_requester_and_the_reason_before_the_answers():
     asked = {"event": WaitReason.WAITING_FOR_APPROVAL, "requested_by": "ann", "choices": ["approve"]}
-    assert "Requested by ann\nPossible answers: approve" in paragraphs(RECOVERED.model_copy(update=asked))
+    text = paragraphs(RECOVERED.model_copy(update=asked | {"requested_because": "disk lost\nsee INC-7"}))
+    assert "Requested by ann\nReason: disk lost; see INC-7\nPossible answers: approve" in text
