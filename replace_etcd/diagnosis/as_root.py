@@ -4,6 +4,7 @@ The commands then run in a Pod like the one from which the preflight has asked. 
 their Secret, so no password is on a command line.
 """
 
+from replace_etcd.diagnosis import service
 from replace_etcd.diagnosis.restarts import COMMAND_SECONDS, in_pod
 from replace_etcd.etcd.client_pod import TrialClient
 from replace_etcd.etcd.etcdctl import etcdctl
@@ -30,11 +31,14 @@ def with_client_pod(observed: Observation, way_out: WayOut) -> WayOut:
         return way_out
     namespace, name = observed.namespace, _name(client)
     manifest = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": client.spec}
+    publishing = [service.correction(observed)] if service.hides_a_pod_now(observed) else []
+    why = ", which needs the Service to publish the pods that are not Ready" if publishing else ""
     return WayOut.of(
-        [*way_out.sentence_parts, f". The commands run as root in Pod {name}"],
+        [*way_out.sentence_parts, f". The commands run as root in Pod {name}{why}"],
+        *publishing,
         kubectl.create(namespace, manifest),
         kubectl.kubectl(namespace, "wait", f"pod/{name}", "--for=condition=ContainersReady", "--timeout=5m"),
-        *way_out.typed_commands,
+        *(command for command in way_out.typed_commands if command not in publishing),
         kubectl.kubectl(namespace, "delete", "pod", name, "--now"),
         afterwards=way_out.afterwards_parts,
     )

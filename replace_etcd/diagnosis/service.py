@@ -5,6 +5,7 @@ from replace_etcd.diagnosis.etcd_log import peer_errors, unresolved_hosts
 from replace_etcd.kubernetes import kubectl_commands as kubectl
 from replace_etcd.kubernetes.edits.headless_service import ALL_PODS, publishes_all_pods
 from replace_etcd.kubernetes.shapes import probes
+from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.commands import Command
 from replace_etcd.observation.value import CLOSED_BY_PEER, MemberEvidence, Observation, Unread
 
@@ -27,6 +28,13 @@ def hides_unready_pods(observed: Observation) -> bool:
     """Whether the members use a Service that names only the pods that are Ready."""
     service = observed.service
     return isinstance(service, dict) and _is_used(observed) and not publishes_all_pods(service)
+
+
+def hides_a_pod_now(observed: Observation) -> bool:
+    """Whether a client cannot resolve the name of a running member, because its pod is not Ready."""
+    service = observed.service
+    has_unready_pod = any(each.is_running and not is_ready(each.pod) for each in observed.members)
+    return isinstance(service, dict) and has_unready_pod and not publishes_all_pods(service)
 
 
 def is_turned_away(member: MemberEvidence, observed: Observation) -> bool:

@@ -92,6 +92,8 @@ async def start_client_pod(
 ) -> TrialClient:
     """Start the Pod beside the pod `member`, and find the URL at which it reaches the members. Raises `NotStarted`."""
     manifest = _client_pod(tools.settings, target, observed.pods[member])
+    endpoints = _endpoints(observed, tools.settings)
+    manifest["spec"]["hostAliases"] = _host_aliases(observed, endpoints)
     name = manifest["metadata"]["name"]
     await trial_pod.delete_left_over(tools.cluster, name, observed.namespace)
     report_progress(f"starting pod {name}, to ask etcd as root")
@@ -99,7 +101,7 @@ async def start_client_pod(
     if not has_started(pod):
         raise NotStarted(f"pod {name} does not run: {why_not_ready(pod) or pod['status'].get('phase')}")
     failures = []
-    for endpoint in _endpoints(observed, tools.settings):
+    for endpoint in endpoints:
         access = access_in_client_pod(target, tools.settings).model_copy(update={"endpoint": endpoint})
         client = TrialClient(name, access, client_pod(target, tools.settings, observed.pods[member])["spec"])
         place = replace(ReachedBy.of(observed), trial_client=client)
@@ -125,6 +127,17 @@ def _client_pod(settings: Settings, target: ReplacementTarget, beside: Object) -
         "activeDeadlineSeconds": trial_pod.LIFE_SECONDS,
     }
     return manifest
+
+
+def _host_aliases(observed: Observation, endpoints: list[str]) -> list[Object]:
+    """DNS may not list a pod that is not Ready, and an alarm makes every pod fail a probe of `/health`."""
+    hosts = [(urlsplit(each).hostname or "").removesuffix(".") for each in endpoints]
+    valid = [each for each in hosts if all(each.split("."))]  # a StatefulSet may name no Service
+    return [
+        {"ip": address, "hostnames": [each.replace(POD_NAME, name) for each in valid]}
+        for name, pod in observed.pods.items()
+        if (address := pod["status"].get("podIP")) and not is_ready(pod)
+    ]
 
 
 def _endpoints(observed: Observation, settings: Settings) -> list[str]:

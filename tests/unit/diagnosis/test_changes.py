@@ -1,11 +1,14 @@
 """Each cause in the pod template has a patch with real values, and says what to change where the object comes from."""
 
 import json
+from dataclasses import replace
 
 import pytest
 
+from replace_etcd.diagnosis.alarms import way_to_free_space
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.diagnosis.update_strategy import FORMER, way_back
+from replace_etcd.etcd.client_pod import TrialClient
 from replace_etcd.etcd.etcdctl import Alarm, HashKv
 from replace_etcd.observation.value import MajorityView, NodeEvidence
 from tests.unit.diagnosis import examples as ex
@@ -187,6 +190,22 @@ def test_alarm_neither_holds_back_nor_hides_the_pods_that_are_restarted():
     publish, edit, restarts = full_of_live_data(etcd).commands
     assert ("patch service" in publish, "/health?exclude=NOSPACE" in edit) == (True, True)
     assert restarts.index("etcd-0") < restarts.index("etcd-1") < restarts.index("etcd-2")
+
+
+@pytest.mark.parametrize("members", [1, 3])
+@pytest.mark.parametrize(("publishes", "ready"), [(False, "False"), (False, "True"), (True, "False")])
+def test_service_publishes_unready_pods_before_a_client_pod_asks_for_their_names(members, publishes, ready):
+    etcd = Installed()
+    etcd.service["spec"]["publishNotReadyAddresses"] = publishes
+    states = [serves(leader_id="a0")] * members
+    observed = etcd.observation(
+        *states, majority=MajorityView(alarms=[Alarm(member_id="a0", alarm="NOSPACE")])
+    )
+    observed.members[0].pod["status"]["conditions"][0]["status"] = ready
+    observed = replace(observed, trial_client=TrialClient("client", observed.etcdctl))
+    *before, create, _wait, disarm, _delete = way_to_free_space(observed, observed.statuses).commands
+    assert ("client-by-hand" in create, disarm.endswith("alarm disarm")) == (True, True)
+    assert ["patch service" in each for each in before] == [True] * (not publishes and ready == "False")
 
 
 HOOK = {"lifecycle": {"preStop": {"exec": {"command": ["/prestop.sh"]}}}}

@@ -100,6 +100,16 @@ async def test_start_examines_the_members_from_a_client_pod_and_deletes_it(denie
     assert ("pods", pod["metadata"]["name"]) not in etcd.objects
 
 
+async def test_client_pod_knows_the_address_of_each_pod_that_is_not_ready():
+    etcd = EtcdForRoot()
+    stateful_set = deploy(etcd)
+    for number, name in enumerate(NAMES):
+        etcd.objects["pods", name]["status"]["podIP"] = f"192.0.2.{number}"
+    await check(etcd, stateful_set, client_secret="root")
+    (alias,) = etcd.created[0]["spec"]["hostAliases"]
+    assert (alias["ip"], alias["hostnames"][0]) == ("192.0.2.1", f"{NAMES[1]}.kube-etcd")
+
+
 @pytest.mark.parametrize("denied", [STATUS, ALL])
 @pytest.mark.parametrize(
     ("arguments", "remedy"),
