@@ -4,10 +4,12 @@ The commands then run in a Pod like the one from which the preflight has asked. 
 their Secret, so no password is on a command line.
 """
 
+from collections.abc import Iterable
+
 from replace_etcd.diagnosis import service
-from replace_etcd.diagnosis.restarts import COMMAND_SECONDS, in_pod
+from replace_etcd.diagnosis.restarts import ANSWER_SECONDS, COMMAND_SECONDS, in_pod, until_it_succeeds
 from replace_etcd.etcd.client_pod import TrialClient
-from replace_etcd.etcd.etcdctl import etcdctl
+from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, etcdctl
 from replace_etcd.kubernetes import kubectl_commands as kubectl
 from replace_etcd.kubernetes.pods.client_pod import CONTAINER
 from replace_etcd.models.commands import EtcdctlInPod
@@ -21,8 +23,7 @@ def as_root(
     """Return `etcdctl` for the member of this pod. Its remedy has to pass through `with_client_pod`."""
     if (client := observed.trial_client) is None:
         return in_pod(observed, pod, arguments, seconds=seconds)
-    words = etcdctl(arguments, client.access, endpoint=client.access.endpoint_in(pod), seconds=seconds)
-    return EtcdctlInPod(namespace=observed.namespace, pod=_name(client), container=CONTAINER, words=words)
+    return _in_client_pod(observed.namespace, client, [pod], arguments, seconds)
 
 
 def with_client_pod(observed: Observation, way_out: WayOut) -> WayOut:
@@ -32,16 +33,27 @@ def with_client_pod(observed: Observation, way_out: WayOut) -> WayOut:
     namespace, name = observed.namespace, _name(client)
     manifest = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": client.spec}
     publishing = [service.correction(observed)] if service.hides_a_pod_now(observed) else []
-    why = ", which needs the Service to publish the pods that are not Ready" if publishing else ""
+    why = ", which has to wait until the Service names the pods that are not Ready" if publishing else ""
+    # DNS remembers for a while that a name did not exist.
+    all_answer = _in_client_pod(namespace, client, observed.statuses, ENDPOINT_STATUS, ANSWER_SECONDS)
     return WayOut.of(
         [*way_out.sentence_parts, f". The commands run as root in Pod {name}{why}"],
         *publishing,
         kubectl.create(namespace, manifest),
         kubectl.kubectl(namespace, "wait", f"pod/{name}", "--for=condition=ContainersReady", "--timeout=5m"),
+        *([until_it_succeeds(all_answer)] if publishing else []),
         *(command for command in way_out.typed_commands if command not in publishing),
         kubectl.kubectl(namespace, "delete", "pod", name, "--now"),
         afterwards=way_out.afterwards_parts,
     )
+
+
+def _in_client_pod(
+    namespace: str, client: TrialClient, pods: Iterable[str], arguments: list[str], seconds: int
+) -> EtcdctlInPod:
+    endpoints = ",".join(map(client.access.endpoint_in, pods))
+    words = etcdctl(arguments, client.access, endpoint=endpoints, seconds=seconds)
+    return EtcdctlInPod(namespace=namespace, pod=_name(client), container=CONTAINER, words=words)
 
 
 def _name(client: TrialClient) -> str:

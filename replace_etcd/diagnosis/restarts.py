@@ -52,8 +52,13 @@ def one_at_a_time(namespace: str, questions: Mapping[str, Command], *last: Comma
     commands: list[Command] = []
     for pod, answers in questions.items():
         commands.append(kubectl.delete_pod(namespace, pod))
-        commands.append(ShellLine(parts=["until ", answers, " >/dev/null 2>&1; do sleep 2; done"]))
+        commands.append(until_it_succeeds(answers))
     return in_sequence(*commands, *last)
+
+
+def until_it_succeeds(question: Command) -> ShellLine:
+    """Return a line that repeats a read-only command until that command succeeds."""
+    return ShellLine(parts=["until ", question, " >/dev/null 2>&1; do sleep 2; done"])
 
 
 def is_ordered(stateful_set: Object) -> bool:

@@ -203,9 +203,10 @@ def test_service_publishes_unready_pods_before_a_client_pod_asks_for_their_names
     )
     observed.members[0].pod["status"]["conditions"][0]["status"] = ready
     observed = replace(observed, trial_client=TrialClient("client", observed.etcdctl))
-    *before, create, _wait, disarm, _delete = way_to_free_space(observed, observed.statuses).commands
-    assert ("client-by-hand" in create, disarm.endswith("alarm disarm")) == (True, True)
-    assert ["patch service" in each for each in before] == [True] * (not publishes and ready == "False")
+    first, *_, before_disarm, disarm, _ = way_to_free_space(observed, observed.statuses).commands
+    is_hidden = not publishes and ready == "False"
+    assert disarm.endswith("alarm disarm")
+    assert ("patch service" in first, before_disarm.startswith("until ")) == (is_hidden, is_hidden)
 
 
 HOOK = {"lifecycle": {"preStop": {"exec": {"command": ["/prestop.sh"]}}}}
