@@ -24,8 +24,8 @@ pytestmark = [
 ]
 
 
-def lab(tmp_path):
-    return product_in_lab(etcd_35("simulated"), tmp_path, REPLACE_ETCD_SNAPSHOT_DIR=str(tmp_path))
+def lab(tmp_path, **settings):
+    return product_in_lab(etcd_35("simulated"), tmp_path, REPLACE_ETCD_SNAPSHOT_DIR=str(tmp_path), **settings)
 
 
 async def recovery(product, workflow_id=f"recover-etcd.{NAMESPACE}"):
@@ -60,7 +60,8 @@ async def test_the_command_of_a_refused_plan_recovers_and_a_second_run_names_the
 
 @carries_out("activities.recovery_cluster.check_replacement", "diagnosis.next_action.advise")
 async def test_with_a_quorum_the_printed_commands_finish_the_replacement(tmp_path):
-    async with lab(tmp_path) as product:
+    """The advice changes when the janitor has recorded that the run is interrupted."""
+    async with lab(tmp_path, REPLACE_ETCD_JANITOR_INTERVAL_SECONDS="0") as product:
         await product.destroy()
         await into_the_window(product)
         refused = await product.result(await recovery(product))
@@ -77,8 +78,12 @@ async def test_with_a_quorum_the_printed_commands_finish_the_replacement(tmp_pat
         (status,) = check_of(refused.plan, "need for a restore").commands
         _, said, errors = await product.run_cli(*shlex.split(status)[1:])
         assert said.startswith(f"replace-etcd.{NAMESPACE} "), (status, said, errors)
+
+        await restore(product.client)
+        refused = await product.result(await recovery(product))
+        (start,) = check_of(refused.plan, "need for a restore").commands
         await let_it_start(product)
-        await typed(product, f"replace-etcd start --user-cluster {NAMESPACE}", "--watch")
+        await typed(product, start, "--watch")
         await nothing_left(product)
 
 
