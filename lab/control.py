@@ -19,6 +19,7 @@ from pydantic import BaseModel, ValidationError
 
 from lab import observe
 from lab.admin_cluster import AdminCluster
+from lab.control_plane import ControlPlaneFailed
 from lab.fixture.names import NAMESPACE
 from lab.kube_client import ApiError
 from lab.models import Fault
@@ -108,7 +109,15 @@ async def errors_as_sentences(request: web.Request, handler: Handler) -> web.Str
         return await handler(request)
     except (LookupError, UnknownPod) as error:
         return web.json_response({"error": str(error)}, status=404)
-    except (ValidationError, ValueError, CommandFailed, ApiError, OSError, *observe.NO_ANSWER) as error:
+    except (
+        ValidationError,
+        ValueError,
+        CommandFailed,
+        ControlPlaneFailed,
+        ApiError,
+        OSError,
+        *observe.NO_ANSWER,
+    ) as error:
         return web.json_response({"error": str(error)}, status=400)
 
 

@@ -26,7 +26,7 @@ from lab.kubeconfig import write_kubeconfig
 from lab.pki import AdminPki
 from lab.processes import Component
 
-READY_WITHIN = 20.0
+READY_WITHIN = 90.0
 NODE_GRACE = 50.0  # the real controller's default
 
 
