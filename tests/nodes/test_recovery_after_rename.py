@@ -73,6 +73,11 @@ async def test_copies_become_a_cluster_of_their_own_and_the_original_keeps_its_m
         "delete", "pod", *PODS
     )  # the leader still counts the entries that only the copies have
     await eventually(lambda: answers(chart, PODS, "put", "key", "original"), "a write to the original")
-    assert set(await answers(chart, PODS, "member", "list")) == {members}
+
+    async def has_its_members():
+        """A copy may have published its own name for a member, until that member serves again."""
+        return set(await answers(chart, PODS, "member", "list")) == {members}
+
+    await eventually(has_its_members, "the original's own members")
     for copy in COPIES:
         assert (await chart.etcdctl(copy, "get", "key", "--print-value-only")).strip() == "kept"
