@@ -85,6 +85,17 @@ class Match(NamedTuple):
         last = {row.key: at for at, row in self.line.rows.items() if at[0] <= self.revision}
         return {last[key] for key in self.wrong_keys if key in last}
 
+    @property
+    def entries_with_true_values(self):
+        """The last entry that has the true value of each wrong key. A put that keeps a value does not repeat it."""
+        writes = self.line.writes
+        last = {
+            row.key: writes.get(revision)
+            for (revision, _), row in self.line.rows.items()
+            if revision <= self.revision and (revision not in writes or row.value in writes[revision].data)
+        }
+        return [entry for key in self.wrong_keys if (entry := last.get(key))]
+
 
 class Judge:
     def __init__(self, remains):
@@ -249,7 +260,7 @@ class Judge:
         line, volumes = match.line, self._of(match.history)
         entries = set().union(*(each.entries for each in volumes))
         known = {index for index, entry in line.entries.items() if entry in entries}
-        changes = known & {line.writes[at].index for at, _ in match.true_changes if at in line.writes}
+        changes = known & {entry.index for entry in match.entries_with_true_values}
         if not changes or match.has_zeros:
             return bool(changes)
         starts = starts_of(match.history, volumes)
