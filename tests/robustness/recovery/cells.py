@@ -50,7 +50,7 @@ class Path(StrEnum):
     """The maintenance Pods are forbidden."""
 
 
-SWITCH, LAST_BEFORE_THE_SWITCH = "switch_data", "confirm_source"
+SWITCH, LAST_BEFORE_THE_SWITCH, COPY = "switch_data", "confirm_source", "copy_snapshot"
 FORBIDDEN = {
     Path.BACK: LAST_BEFORE_THE_SWITCH,
     Path.ADD_BACK: "start_learner",
@@ -80,7 +80,7 @@ STEPS = {
         "start_members": START_MEMBERS,
         "verify_recovery": (" put /", " del /"),
         "start_clients": (PATCH_SET,),
-        "copy_snapshot": ("tail -c ",),
+        COPY: ("tail -c ",),
         "delete_recovery_record": ("DELETE .*/configmaps",),
     },
     Path.HELD: {
@@ -143,6 +143,7 @@ FAULTS = (
     *(Fault.TERMINATED, Fault.JANITOR, Fault.RESET, Fault.HTTP_403, Fault.DROPPED),
 )
 """The other faults test the Kubernetes client, which a recovery shares with a replacement."""
+STOP_A_RUN = {Fault.CANCELLED, Fault.TERMINATED, Fault.JANITOR}
 STAGES = {
     "before the switch": {
         (Path.RESTORE, "examine_data"): (Fault.KILLED,),
@@ -160,7 +161,7 @@ STAGES = {
         (Path.RESTORE, "start_members"): (Fault.FAILS, Fault.TERMINATED),
         (Path.RESTORE, "verify_recovery"): (Fault.RESET,),
         (Path.RESTORE, "start_clients"): (Fault.HTTP_403, Fault.JANITOR),
-        (Path.RESTORE, "copy_snapshot"): (Fault.DROPPED,),
+        (Path.RESTORE, COPY): (Fault.DROPPED,),
     },
     "rollback": {
         (Path.BACK, "discard_restored_data"): (Fault.DROPPED, Fault.KILLED),
@@ -268,7 +269,12 @@ def next_scenario(path, left, *, ends):
 
 
 def _excludes(one: Cell, other: Cell) -> bool:
-    """A step gets its own faults or one other fault in a run, and Temporal takes a second cancel for the first."""
+    """A step gets its own faults or one other fault in a run, and Temporal takes a second cancel for the first.
+
+    A run that was asked to stop copies no snapshot, and neither does the run that continues an ended one.
+    """
+    if COPY in (one.row.activity, other.row.activity) and STOP_A_RUN & {one.fault, other.fault}:
+        return True
     if one.row.activity == other.row.activity:
         return not (one.row == other.row and {one.fault, other.fault} == set(OF_A_STEP))
     return one.fault is other.fault is Fault.CANCELLED
