@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import shutil
 import traceback
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
@@ -508,6 +509,7 @@ async def test_real_etcd_gives_the_answers_of_the_table(tmp_path: Path) -> None:
                     await ROWS_BY_NAME[name](etcd)
             except (AssertionError, TimeoutError):
                 return f"{name}: {traceback.format_exc()}"
+        await asyncio.to_thread(shutil.rmtree, directory)  # the logs of all rows would take 9 GB
         return ""
 
     wrong = await asyncio.gather(*(ask(name) for name in ROWS_BY_NAME))
