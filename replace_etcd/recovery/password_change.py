@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from urllib.parse import urlsplit
 
 from replace_etcd.cluster import Object
+from replace_etcd.etcd.command_results import denial_in
 from replace_etcd.etcd.etcdctl import is_address
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.kubectl_commands import kubectl
@@ -98,7 +99,9 @@ def plan_password_change(
     if may_have_password(observed.container):
         source = password_source(observed.stateful_set["spec"]["template"]["spec"], observed.container)
         return Judged(PasswordChange(source=source, is_denied=is_denied), [])
-    if is_denied or (with_password and observed.health.denied):
+    # Since etcd 3.5.32 and 3.6.12 a member gives its status to the user of any certificate, and only its hash to root.
+    wants_root = observed.health.denied or denial_in(observed.majority.why_no_hashes)
+    if is_denied or (with_password and wants_root):
         way_out = "set REPLACE_ETCD_CLIENT_SECRET to that Secret, as NAME/KEY"
         if with_password:
             way_out = f"name that Secret with --client-secret: {', '.join(with_password)}"

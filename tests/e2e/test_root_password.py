@@ -34,11 +34,14 @@ FROM_SECRET = {"valueFrom": {"secretKeyRef": {"name": NAME, "key": KEY}}}
 WITHOUT_SCRIPTS = [added(f"{ETCD}/command", ["etcd"]), {"op": "remove", "path": f"{ETCD}/readinessProbe"}]
 WITHOUT_VARIABLE = [{"op": "remove", "path": VARIABLE}, WITHOUT_LIVENESS, *WITHOUT_SCRIPTS]
 WITHOUT_SHELL = added(f"{ETCD}/image", "quay.io/coreos/etcd:v3.6.4")
+WITHOUT_IDENTITY = added(f"{ETCD}/env/-", {"name": "ETCD_CLIENT_CERT_AUTH", "value": "false"})
+"""The members then deny their status to an `etcdctl` that does not log in, whatever their release."""
 
 
 def lab(tmp_path, series="", **options):
     etcd = [folder for folder in etcd_assets() if folder.name.startswith(series)][-1:]
-    return product_in_lab(LabOptions(etcd=next(iter(etcd), None), shape="bitnami", **options), tmp_path)
+    bitnami = LabOptions(etcd=next(iter(etcd), None), shape="bitnami", **options)
+    return product_in_lab(bitnami, tmp_path, REPLACE_ETCD_SNAPSHOT_DIR=str(tmp_path))
 
 
 async def filled(product, members=3):
@@ -125,7 +128,10 @@ async def test_the_password_is_found_in_each_kind_of_variable(tmp_path):
         added(f"{ETCD}/env/-", {"name": "OWN", **FROM_SECRET}),
         added(f"{ETCD}/env/-", {"name": "ETCDCTL_USER", "value": "root:$(OWN)"}),
     ]
-    inherited = [added(f"{ETCD}/envFrom", [{"prefix": "ETCD_", "secretRef": {"name": "variables"}}])]
+    inherited = [
+        added(f"{ETCD}/envFrom", [{"prefix": "ETCD_", "secretRef": {"name": "variables"}}]),
+        WITHOUT_IDENTITY,
+    ]
     async with lab(tmp_path, kubernetes="simulated") as product:
         chart, content = await filled(product)
         await product.kube.create("secrets", {"metadata": {"name": "variables"}, "data": {}}, NAMESPACE)
@@ -144,7 +150,7 @@ async def test_the_password_is_found_in_each_kind_of_variable(tmp_path):
 async def test_an_image_without_a_shell_gets_the_password_too(tmp_path):
     async with lab(tmp_path, "3.6", kubernetes="simulated") as product:
         chart, content = await filled(product)
-        await chart.edit(WITHOUT_LIVENESS, *WITHOUT_SCRIPTS, WITHOUT_SHELL)
+        await chart.edit(WITHOUT_LIVENESS, *WITHOUT_SCRIPTS, WITHOUT_SHELL, WITHOUT_IDENTITY)
         await chart.lose_password()
         diagnosis = (await product.result(await product.start(dry_run=True))).plan.diagnosis
         await run_printed(product, diagnosis.next.way_out.commands[0])
@@ -157,8 +163,7 @@ async def test_an_image_without_a_shell_gets_the_password_too(tmp_path):
 async def test_alarm_in_an_image_without_a_shell_is_disarmed_from_a_client_pod(tmp_path):
     async with lab(tmp_path, "3.6", kubernetes="real") as product:
         chart, _ = await filled(product)
-        without_identity = added(f"{ETCD}/env/-", {"name": "ETCD_CLIENT_CERT_AUTH", "value": "false"})
-        await chart.edit(WITHOUT_LIVENESS, *WITHOUT_SCRIPTS, WITHOUT_SHELL, without_identity)
+        await chart.edit(WITHOUT_LIVENESS, *WITHOUT_SCRIPTS, WITHOUT_SHELL, WITHOUT_IDENTITY)
         await chart.restart()
         alarm = {"action": "ACTIVATE", "alarm": "NOSPACE", "memberID": "7"}
         await product.lab.call_etcd(chart.pods[0], "maintenance/alarm", alarm)
