@@ -91,6 +91,8 @@ def _service(obj: Json) -> None:
     spec = obj.setdefault("spec", {})
     spec.setdefault("type", "ClusterIP")
     spec.setdefault("sessionAffinity", "None")
+    if not spec.get("publishNotReadyAddresses"):  # the API server omits a plain boolean that is false
+        spec.pop("publishNotReadyAddresses", None)
     for port in spec.get("ports", ()):
         port.setdefault("protocol", "TCP")
         port.setdefault("targetPort", port["port"])

@@ -89,7 +89,7 @@ def judge(recovery: Recovery, outcome: Outcome, after: Observed) -> list[str]:
 
 def _ended(recovery, outcome, after, *, is_done):
     before, action = recovery.before, recovery.action
-    changed = {key: now for key, now in after.workloads.items() if now != before.workloads.get(key)}
+    changed = _changed_objects(before, after)
     pods = dict(before.pods)
     if recovery.loses_node:  # that member has another node, or no pod
         pods = {name: place for name, place in pods.items() if name != LOST} | {
@@ -130,7 +130,7 @@ def _without_restore(recovery, outcome, after):
     before = recovery.before
     restarted = [pod for pod, start in before.starts.items() if after.starts.get(pod) != start]
     broken = {
-        "objects are not as before": after.workloads != before.workloads,
+        f"objects are not as before: {_changed_objects(before, after)}": after.workloads != before.workloads,
         "the data in use was changed": after.in_use != before.in_use or after.kept != before.kept,
         f"pods have restarted: {restarted}": restarted,
     }
@@ -144,6 +144,10 @@ def _without_restore(recovery, outcome, after):
         f"only {whole} serve every acknowledged write": len(whole) < len(after.members) or not whole,
         f"the peer URLs of {updated} have changed": updated != [LOST] * recovery.updates_member,
     }
+
+
+def _changed_objects(before, after):
+    return {key: now for key, now in after.workloads.items() if now != before.workloads.get(key)}
 
 
 def _voters_are_undisturbed(recovery, after):
