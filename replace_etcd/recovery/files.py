@@ -3,11 +3,12 @@
 import asyncio
 import posixpath
 from collections.abc import AsyncIterator, Mapping
+from contextlib import suppress
 from itertools import pairwise
 
 import google_crc32c
 
-from replace_etcd.errors import CommandFailed, NotYet
+from replace_etcd.errors import CommandFailed, NotYet, SnapshotDamaged
 from replace_etcd.recovery import database, messages, wal
 from replace_etcd.recovery.requests import is_replayed
 from replace_etcd.recovery.volume import MemberVolume
@@ -19,6 +20,7 @@ FIRST_WINDOW = 2**20
 BATCH_BYTES = 2**23
 LARGEST_ENTRY = 2**25
 READINGS, META_BYTES = 3, 2 * 4096
+START_SECONDS = 1.0
 DISK_ERRORS = (
     "input/output error",
     "i/o error",
@@ -133,14 +135,22 @@ async def _read_end(volume: MemberVolume, files: Files, name: str, size: int, si
 
 
 async def _fetch(volume: MemberVolume, name: str, start: int, size: int) -> bytes:
-    """Return a file of the log, with zeros in place of the bytes before `start`."""
+    """Return a file of the log, with zeros in place of the bytes before `start`.
+
+    A member in a crash loop shortens its last file for a moment at each start (`fileutil.ZeroToEnd`).
+    """
     pieces = [bytes(start)]
 
     async def keep(piece: bytes) -> None:
         pieces.append(piece)
 
-    await volume.receive(posixpath.join(volume.log, name), keep, size=size, start=start)
-    return b"".join(pieces)
+    for _ in range(READINGS):
+        with suppress(SnapshotDamaged):
+            await volume.receive(posixpath.join(volume.log, name), keep, size=size, start=start)
+            return b"".join(pieces)
+        del pieces[1:]
+        await asyncio.sleep(START_SECONDS)
+    raise NotYet(f"the log of {volume.name} has changed while it was read")
 
 
 async def read_identity(volume: MemberVolume, files: Files, names: Mapping[str, int]) -> None:

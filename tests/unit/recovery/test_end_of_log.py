@@ -1,14 +1,18 @@
 """Only the end of a log travels, unless that end leaves a doubt; with a real shell."""
 
+import os
 from pathlib import Path
 
 import pytest
 
+from replace_etcd.errors import NotYet
 from replace_etcd.recovery import files as reading
 from replace_etcd.recovery import wal
 from replace_etcd.recovery.files import read_databases, read_log, requests_of
+from replace_etcd.recovery.volume import MemberVolume
 from replace_etcd.recovery.ways import Part
-from tests.support.volume_directories import member_volumes
+from replace_etcd.snapshot.transfer import SEND
+from tests.support.volume_directories import Directories, member_volumes
 from tests.unit.recovery.logs import IDLE, content_of
 
 LAST = 4000
@@ -16,15 +20,33 @@ WRITES = [(index, 2) for index in range(1, LAST + 1)]
 
 
 @pytest.fixture(autouse=True)
-def _small_window(monkeypatch):
+def _small_window_and_no_pause(monkeypatch):
+    monkeypatch.setattr(reading, "START_SECONDS", 0)
     monkeypatch.setattr(reading, "FIRST_WINDOW", 4096)
 
 
-async def read(directory, content, since):
+class Reopened(Directories):
+    """At its start, etcd cuts the zeros off its log and appends them again. So many transfers see the short file."""
+
+    def __init__(self, directory, transfers):
+        super().__init__(Path("/bin"), directory)
+        self._file = directory / "etcd-0/volume/data/member/wal" / wal.FIRST_FILE
+        self._transfers = transfers
+
+    async def stream(self, namespace, pod, container, command, sink, **options):
+        if SEND in command:
+            os.truncate(self._file, 2**19 if self._transfers > 0 else 2**20)
+            self._transfers -= 1
+        return await super().stream(namespace, pod, container, command, sink, **options)
+
+
+async def read(directory, content, since, cluster=None):
     folder = directory / "etcd-0/volume/data/member/wal"
     folder.mkdir(parents=True)
     (folder / wal.FIRST_FILE).write_bytes(content.ljust(2**20, b"\0"))
-    _, _, (volume,) = member_volumes(Path("/bin"), directory, 1)
+    tools, target, _ = member_volumes(Path("/bin"), directory, 1)
+    tools.cluster = cluster or tools.cluster
+    volume = MemberVolume(tools, target, target.members[0])
     files, sizes = await read_databases(volume)
     await read_log(volume, files, sizes, since)
     return files, volume
@@ -63,3 +85,14 @@ async def test_write_of_the_v2_api_is_found_before_the_end(tmp_path):
     content += b"".join(writer.entry(b'"\x03\n\x01k') for _ in range(LAST))
     files, _ = await read(tmp_path, content, LAST)
     assert files.log.has_v2_keys
+
+
+@pytest.mark.parametrize("since", [0, LAST - 10], ids=["whole file", "end"])
+async def test_log_of_a_member_that_starts_meanwhile_is_read_again(tmp_path, since):
+    files, _ = await read(tmp_path, content_of(*WRITES), since, Reopened(tmp_path, transfers=2))
+    assert (files.log.stretches[0].last, files.log.damage) == (LAST, "")
+
+
+async def test_log_that_stays_shorter_than_listed_needs_another_attempt(tmp_path):
+    with pytest.raises(NotYet, match="has changed while it was read"):
+        await read(tmp_path, content_of(*WRITES), 0, Reopened(tmp_path, transfers=100))
