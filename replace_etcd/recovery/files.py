@@ -3,7 +3,6 @@
 import asyncio
 import posixpath
 from collections.abc import AsyncIterator, Mapping
-from contextlib import suppress
 from itertools import pairwise
 
 import google_crc32c
@@ -145,12 +144,14 @@ async def _fetch(volume: MemberVolume, name: str, start: int, size: int) -> byte
         pieces.append(piece)
 
     for _ in range(READINGS):
-        with suppress(SnapshotDamaged):
+        try:
             await volume.receive(posixpath.join(volume.log, name), keep, size=size, start=start)
             return b"".join(pieces)
+        except SnapshotDamaged as error:
+            said = str(error)
         del pieces[1:]
         await asyncio.sleep(START_SECONDS)
-    raise NotYet(f"the log of {volume.name} has changed while it was read")
+    raise NotYet(f"the log of {volume.name} has changed while it was read", said=said)
 
 
 async def read_identity(volume: MemberVolume, files: Files, names: Mapping[str, int]) -> None:

@@ -94,5 +94,5 @@ async def test_log_of_a_member_that_starts_meanwhile_is_read_again(tmp_path, sin
 
 
 async def test_log_that_stays_shorter_than_listed_needs_another_attempt(tmp_path):
-    with pytest.raises(NotYet, match="has changed while it was read"):
+    with pytest.raises(NotYet, match=r"has changed while it was read.*is incomplete"):
         await read(tmp_path, content_of(*WRITES), 0, Reopened(tmp_path, transfers=100))
