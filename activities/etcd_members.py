@@ -80,7 +80,9 @@ def _summary_of_addition(input: StepInput) -> str:
 class EtcdMemberActivities(Activities):
     """Activities that change the etcd membership, or wait for a change to take effect."""
 
-    @step("remove member {target.member_id} ({target.member_name})", attempt=120, total=400)
+    @step(
+        "remove member {target.member_id} ({target.member_name})", attempt=MONTH, total=400, reads_data=True
+    )
     async def remove_member(self, input: StepInput) -> MemberRemoved:
         """Remove the member with the target's ID. Idempotent: done if no survivor lists that ID.
 
@@ -220,7 +222,7 @@ class EtcdMemberActivities(Activities):
         except (OutcomeUnknown, Unreachable) as error:
             report_progress(error.failure.prefixed("member remove gave no answer"))
 
-    @step("disarm the alarm of the removed member", attempt=90, total=900)
+    @step("disarm the alarm of the removed member", attempt=MONTH, total=900, reads_data=True)
     async def disarm_alarm_of_removed_member(self, input: StepInput) -> StepResult:
         """Disarm the alarms of the removed member, which keep etcd from accepting writes. Done if no alarm is active.
 
@@ -314,7 +316,7 @@ class EtcdMemberActivities(Activities):
         with reporting(LATE_REMOVAL):
             return await removal.determine_outcome(self._survivors, target)
 
-    @step(_summary_of_addition, attempt=120, total=900)
+    @step(_summary_of_addition, attempt=MONTH, total=900, reads_data=True)
     async def add_member(self, input: StepInput) -> MemberAdded:
         """Add the new member with the old member's peer URLs, or wait until the etcd image has added it.
 
@@ -364,7 +366,12 @@ class EtcdMemberActivities(Activities):
             reached = with_raft_entries(try_to_promote, partial(self._survivors.alarms, target))
             reached = with_diagnosis(reached, self._tools, target)
             reached = while_quorum_may_return(reached, self._tools, target)
-            await wait_until(reached, f"learner {new_id}", tools=self._tools, seconds=input.patience_seconds)
+            await wait_until(
+                reached,
+                f"learner {new_id}",
+                tools=self._tools,
+                seconds=input.patience_seconds + self._survivors.seconds_to_read(target),
+            )
         return done
 
     @step("wait for voter {new_member_id}", attempt=MONTH, total=MONTH, waits=True)
@@ -400,7 +407,12 @@ class EtcdMemberActivities(Activities):
 
             reached = with_raft_entries(is_healthy, partial(self._survivors.alarms, target))
             reached = with_diagnosis(reached, self._tools, target)
-            await wait_until(reached, f"voter {new_id}", tools=self._tools, seconds=input.patience_seconds)
+            await wait_until(
+                reached,
+                f"voter {new_id}",
+                tools=self._tools,
+                seconds=input.patience_seconds + self._survivors.seconds_to_read(target),
+            )
             await fill_member_id_file(self._tools, attempt, target, new_id)
         return MembersSeen(members=members, note=f"{target.member_name} is {new_id}, {len(members)} voters")
 

@@ -43,10 +43,11 @@ class InPlaceActivities(Activities):
 
     @step(
         lambda input: f"stop {', '.join(input.target.replicas)}",
-        attempt=150,
+        attempt=MONTH,
         total=400,
         interruptible=True,
         undo=("release_failed_pod",),
+        reads_data=True,
     )
     async def hold_failed_pod(self, input: WatchInput) -> StepResult:
         """Stop the failed pods, and keep the StatefulSet from creating them again. Done if they are held.
@@ -121,7 +122,10 @@ class InPlaceActivities(Activities):
             reached = with_diagnosis(reached, self._tools, target, learner.name)
             reached = while_quorum_may_return(reached, self._tools, target)
             await wait_until(
-                reached, f"the new member {new_id}", tools=self._tools, seconds=input.patience_seconds
+                reached,
+                f"the new member {new_id}",
+                tools=self._tools,
+                seconds=input.patience_seconds + self._survivors.seconds_to_read(target),
             )
         return StepResult(note=f"{new_id} is a voter")
 

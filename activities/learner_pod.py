@@ -34,7 +34,7 @@ from replace_etcd.preflight.trials.learner_pod import differences_from_own_pod, 
 from replace_etcd.preflight.trials.utility_pod import missing_tools
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.runtime.gather import gather
-from replace_etcd.step import FIRST, step
+from replace_etcd.step import FIRST, MONTH, step
 from replace_etcd.utility.examination import Examination, final_error
 from replace_etcd.utility.pod_of_run import delete_pod, delete_pod_of_run, is_left_over, is_ours
 
@@ -48,11 +48,12 @@ class LearnerPodActivities(Activities):
 
     @step(
         "start the new member's Pod with {target.claim}, but not yet its etcd",
-        attempt=200,
+        attempt=MONTH,
         total=400,
         waits=True,
         interruptible=True,
         undo=("delete_learner_pod",),
+        reads_data=True,
     )
     async def create_learner_pod(self, input: StepInput) -> UtilityPodReady:
         """Create the Pod, wait until only the gate keeps etcd from starting, and test the wipe.

@@ -208,10 +208,11 @@ class NodeActivities(Activities):
 
     @step(
         "evict {target.replica} from {target.node}, if it still fails",
-        attempt=120,
+        attempt=MONTH,
         total=400,
         interruptible=True,
         priority=FIRST,
+        reads_data=True,
     )
     async def evict_failed_pod(self, input: EvictionInput) -> StepResult:
         """Probe the failed member once more, then evict its pod by UID. Done when the eviction is accepted.

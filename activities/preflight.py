@@ -16,13 +16,13 @@ from replace_etcd.models.steps import PreflightResult
 from replace_etcd.observation.reading import read_once
 from replace_etcd.preflight.attempt import TRIES, Attempt
 from replace_etcd.preflight.plan import plan_replacement
-from replace_etcd.step import step
+from replace_etcd.step import MONTH, step
 
 
 class PreflightActivities(Activities):
     """The preflight step. Its only changes to the cluster are trial Pods, which it deletes again."""
 
-    @step(attempt=90, total=600, interruptible=True, only_reads=True)
+    @step(attempt=MONTH, total=600, interruptible=True, only_reads=True, reads_data=True)
     async def preflight(self, request: ReplacementRequest) -> PreflightResult:
         """Run every check, and return the plan. The plan has a target only if no check refuses.
 

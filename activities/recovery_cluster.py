@@ -82,7 +82,7 @@ from replace_etcd.recovery.pod import is_over, recovery_pod_name
 from replace_etcd.recovery.target import plan_target
 from replace_etcd.runs.situations import way_to_diagnose, way_to_fetch_snapshot
 from replace_etcd.runtime.gather import gather
-from replace_etcd.step import report_progress, step
+from replace_etcd.step import MONTH, report_progress, step
 from replace_etcd.temporal.runs import Chain
 from replace_etcd.toolbox import Toolbox
 
@@ -99,7 +99,7 @@ class RecoveryPlanActivities:
         self._replacement_record = tools.settings.record
         self._tools = for_recovery(tools)
 
-    @step(attempt=120, total=300, interruptible=True, only_reads=True)
+    @step(attempt=MONTH, total=300, interruptible=True, only_reads=True, reads_data=True)
     async def plan_recovery(self, request: RecoveryRequest) -> PreflightResult:
         """Return a plan whose data is not examined yet, or the plan of an unfinished recovery. It only reads."""
         plan, checks = await self.check_unfinished(request)
@@ -367,7 +367,7 @@ class RecoveryMemberActivities(RecoveryActivities):
 class RecoveryVerificationActivities(RecoveryActivities):
     """The step that verifies a recovery."""
 
-    @step("verify the recovered cluster", attempt=START_SECONDS + 180, total=3 * START_SECONDS, waits=True)
+    @step("verify the recovered cluster", attempt=MONTH, total=3 * START_SECONDS, waits=True, reads_data=True)
     async def verify_recovery(self, input: RecoveryInput) -> Verified:
         """Check members, cluster ID, hashes, alarms and one write. Idempotent: the key is deleted again."""
         async with fenced(self._tools, input) as attempt:
@@ -398,7 +398,7 @@ class RecoveryVerificationActivities(RecoveryActivities):
         self, target: RecoveryTarget
     ) -> tuple[RecoveryTarget, ClusterHealth]:
         """Return the target with the `etcdctl` options that work, which no member could confirm before."""
-        deadline = time.monotonic() + START_SECONDS
+        deadline = time.monotonic() + START_SECONDS + self._tools.seconds_to_read(target.user_cluster)
         while True:
             objects = await read_objects(self._tools, await read_stateful_set(self._tools, target))
             objects = replace(objects, etcdctl=target.etcdctl)

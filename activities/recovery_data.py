@@ -92,7 +92,7 @@ class RecoverySourceActivities(RecoveryActivities):
         interruptible=True,
         undo=("delete_recovery_pods",),
         only_reads=True,
-        moves_data=True,
+        reads_data=True,
     )
     async def examine_data(self, input: ExaminationInput) -> TargetUpdated:
         """Open every candidate, choose the source, and leave its snapshot in the recovery Pods.
@@ -194,10 +194,11 @@ class RecoverySourceActivities(RecoveryActivities):
 
     @step(
         "check that no volume has newer data",
-        attempt=HOUR,
+        attempt=MONTH,
         total=2 * HOUR,
         interruptible=True,
         only_reads=True,
+        reads_data=True,
     )
     async def confirm_source(self, input: PodsInput) -> SourceConfirmed:
         """Now that every member is stopped, open again the data that has changed or could not be examined before."""
@@ -236,6 +237,8 @@ class RecoverySourceActivities(RecoveryActivities):
         has_served = target.overrides_quorum or wanted in with_quorum(statuses)
         found = Examination(reader, target.member_pods, wanted, has_served=has_served, unsound=input.unsound)
         await found.read([each for each in volumes if each.has_data or each.member.pod in statuses], statuses)
+        for each in volumes:  # stopped members report no size, and their start takes longer with it
+            self._tools.note_database(target.user_cluster, each.database_bytes)
         renaming = renaming_of_volumes(target, names, found, input.unsound)
         if request.from_snapshot and volumes:
             file = await asyncio.to_thread(file_of, self._tools.settings, request.from_snapshot)
@@ -379,7 +382,7 @@ class RecoveryDataActivities(RecoveryActivities):
         attempt=MONTH,
         total=2 * HOUR,
         interruptible=True,
-        moves_data=True,
+        reads_data=True,
     )
     async def keep_source_snapshot(self, input: SnapshotsInput) -> TargetUpdated:
         """Store the snapshots outside the cluster. Idempotent: each attempt writes its own files."""
@@ -408,7 +411,7 @@ class RecoveryDataActivities(RecoveryActivities):
         total=2 * HOUR,
         interruptible=True,
         undo=("discard_restored_data",),
-        moves_data=True,
+        reads_data=True,
     )
     async def restore_beside_old_data(self, input: PodsInput) -> TargetUpdated:
         """Restore each member of the new cluster into a directory of its own; no member uses that directory yet.

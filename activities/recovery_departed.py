@@ -94,11 +94,12 @@ class RecoveryDepartedActivities(RecoveryActivities):
 
     @step(
         "examine the data of the members that have left",
-        attempt=HOUR,
+        attempt=MONTH,
         total=2 * HOUR,
         interruptible=True,
         undo=("delete_recovery_pods",),
         only_reads=True,
+        reads_data=True,
     )
     async def examine_departed_data(self, input: RecoveryInput) -> TargetUpdated:
         """Compare each volume with the voters' data, and check that learners can join. It writes to no volume.
@@ -156,10 +157,11 @@ class RecoveryDepartedActivities(RecoveryActivities):
 
     @step(
         "check that no volume has newer data by now",
-        attempt=HOUR,
+        attempt=MONTH,
         total=2 * HOUR,
         interruptible=True,
         only_reads=True,
+        reads_data=True,
     )
     async def confirm_departed_data(self, input: RecoveryInput) -> StepResult:
         """Open again the data that has changed since the plan, or that could not be mounted beside its pod."""
@@ -302,14 +304,20 @@ class RecoveryLearnerActivities(RecoveryActivities):
 
         async with fenced(tools, input) as attempt:
             reached = with_raft_entries(votes, list_alarms)
-            await wait_until(reached, f"the learner of {name}", tools=tools, seconds=input.patience_seconds)
+            await wait_until(
+                reached,
+                f"the learner of {name}",
+                tools=tools,
+                seconds=input.patience_seconds + tools.seconds_to_read(target.user_cluster),
+            )
         return StepResult(note=f"{name} is a voter")
 
     @step(
         "hand over to the StatefulSet's pod {pod}",
-        attempt=2 * READY_SECONDS,
+        attempt=MONTH,
         total=4 * READY_SECONDS,
         waits=True,
+        reads_data=True,
     )
     async def hand_over_added_member(self, input: LearnerInput) -> StepResult:
         """Move the new voter from the learner Pod into its own pod. Done if that pod runs the voter."""
@@ -321,11 +329,12 @@ class RecoveryLearnerActivities(RecoveryActivities):
 
     @step(
         "verify the members",
-        attempt=READY_SECONDS + 120,
+        attempt=MONTH,
         total=3 * READY_SECONDS,
         waits=True,
         interruptible=True,
         only_reads=True,
+        reads_data=True,
     )
     async def verify_added_members(self, input: RecoveryInput) -> Verified:
         """Wait until every pod is Ready and has a healthy voter with the same hash. It changes nothing."""
@@ -346,7 +355,12 @@ class RecoveryLearnerActivities(RecoveryActivities):
             return not any(problems)
 
         async with fenced(tools, input, changes=False):
-            await wait_until(is_whole, "the members", tools=tools, seconds=READY_SECONDS)
+            await wait_until(
+                is_whole,
+                "the members",
+                tools=tools,
+                seconds=READY_SECONDS + tools.seconds_to_read(target.user_cluster),
+            )
         kept = f"the former data of {', '.join(addition_of(target).departed)} is {where_kept(target, 'old')}"
         return Verified.of(
             kept, members=members, note=f"{counted(len(members), 'voter')}, equal hashkv, no alarm"
@@ -478,4 +492,9 @@ async def _wait_for_other_voters(learner: Learner, target: RecoveryTarget) -> No
         return True
 
     if await learner.find():
-        await wait_until(others_serve, "the other voters", tools=tools, seconds=READY_SECONDS)
+        await wait_until(
+            others_serve,
+            "the other voters",
+            tools=tools,
+            seconds=READY_SECONDS + tools.seconds_to_read(target.user_cluster),
+        )

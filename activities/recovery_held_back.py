@@ -20,7 +20,7 @@ from replace_etcd.observation.value import MemberEvidence, Observation
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.recovery.answers import read_stateful_set
 from replace_etcd.recovery.findings import least_cure
-from replace_etcd.step import FIRST, report_progress, step
+from replace_etcd.step import FIRST, MONTH, report_progress, step
 
 AT_ONCE = replace(BRIEFLY, slow_answer=0.0, election=0.0)
 QUORUM_SECONDS = 300.0
@@ -36,10 +36,11 @@ class RecoveryHeldBackActivities(RecoveryActivities):
 
     @step(
         "start the pods that OrderedReady holds back",
-        attempt=900,
+        attempt=MONTH,
         total=1800,
         interruptible=True,
         undo=("restore_service_of_members",),
+        reads_data=True,
     )
     async def start_held_back_pods(self, input: RecoveryInput) -> QuorumReached:
         """Create the pods, the newest log first, and wait for the quorum. Idempotent: a name exists only once.
@@ -81,7 +82,8 @@ class RecoveryHeldBackActivities(RecoveryActivities):
 
     async def _until_newest_have_voted(self, target: RecoveryTarget) -> None:
         """Return once there is a leader, or too few pods exist for one, or the doubtful voters give no vote in time."""
-        deadline = time.monotonic() + QUORUM_SECONDS
+        to_start = self._tools.seconds_to_read(target.user_cluster)
+        deadline = time.monotonic() + QUORUM_SECONDS + to_start
         while (
             not _has_quorum(observed := await self._observe(target)) and len(observed.pods) >= observed.quorum
         ):
@@ -92,7 +94,7 @@ class RecoveryHeldBackActivities(RecoveryActivities):
                 if time.monotonic() > deadline:
                     raise NoProgress(f"{waiting[0]} has the newest data, and does not start")
             else:
-                deadline = min(deadline, time.monotonic() + TURN_SECONDS)
+                deadline = min(deadline, time.monotonic() + TURN_SECONDS + to_start)
                 if time.monotonic() > deadline:
                     return
             report_progress("waiting until the members with the newest data have elected a leader")
@@ -100,11 +102,13 @@ class RecoveryHeldBackActivities(RecoveryActivities):
 
     async def _until_settled(self, attempt: Attempt, target: RecoveryTarget) -> Observation:
         """Wait for the quorum, and then until every sound member is Ready, and so keeps its name in the Service."""
-        planned, deadline = _held_back_of(target), time.monotonic() + QUORUM_SECONDS
+        planned = _held_back_of(target)
+        to_start = self._tools.seconds_to_read(target.user_cluster)
+        deadline = time.monotonic() + QUORUM_SECONDS + to_start
         while True:
             observed = await self._observe(target)
             if _has_quorum(observed):
-                deadline = min(deadline, time.monotonic() + SETTLE_SECONDS)
+                deadline = min(deadline, time.monotonic() + SETTLE_SECONDS + to_start)
                 running = [each for each in map(observed.member, planned.sound) if each.is_running]
                 sound = [*running, *map(observed.member, planned.pods)]
                 if all(map(_is_settled, sound)):

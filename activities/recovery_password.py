@@ -57,7 +57,7 @@ from replace_etcd.recovery.target import with_admitted_stop
 from replace_etcd.recovery.volume import MemberVolume
 from replace_etcd.runs.situations import way_to_diagnose
 from replace_etcd.runtime.gather import gather
-from replace_etcd.step import FIRST, HOUR, report_progress, step
+from replace_etcd.step import FIRST, HOUR, MONTH, report_progress, step
 
 START_SECONDS = 360.0
 """Longer than the kubelet's longest back-off."""
@@ -80,11 +80,12 @@ class RecoveryPasswordPlanActivities(_PasswordActivities):
 
     @step(
         "try root's password",
-        attempt=HOUR,
+        attempt=MONTH,
         total=2 * HOUR,
         interruptible=True,
         undo=("delete_recovery_pods",),
         only_reads=True,
+        reads_data=True,
     )
     async def examine_password(self, input: ExaminationInput) -> TargetUpdated:
         """Try the password at the members, or else on copies of their data, and choose the way to set it.
@@ -191,9 +192,10 @@ class RecoveryPasswordActivities(_PasswordActivities):
 
     @step(
         "set root's password",
-        attempt=600,
+        attempt=MONTH,
         total=1200,
         undo=("delete_removal_markers", "delete_recovery_pods", "start_clients"),
+        reads_data=True,
     )
     async def set_root_password(self, input: RecoveryInput) -> StepResult:
         """Set the password, and log in with it. Idempotent: a password that works is not set again."""
@@ -235,7 +237,9 @@ class RecoveryPasswordActivities(_PasswordActivities):
                     restarted.append(pod)
         return LeftInPlace.of(*filter(None, left), note=", ".join(restarted) or "there is none")
 
-    @step("verify the logins of the pods", attempt=START_SECONDS + 120, total=3 * START_SECONDS, waits=True)
+    @step(
+        "verify the logins of the pods", attempt=MONTH, total=3 * START_SECONDS, waits=True, reads_data=True
+    )
     async def verify_password(self, input: RecoveryInput) -> LeftInPlace:
         """Wait until the members that have rejected the password serve again, and try the password of each pod."""
         target = input.target
@@ -336,7 +340,7 @@ class RecoveryPasswordActivities(_PasswordActivities):
 
     async def _until_answered(self, target: RecoveryTarget, pods: Collection[str]) -> dict[str, Login]:
         """Return the answers to the pods' own logins, once every member has answered, or at the deadline."""
-        deadline = time.monotonic() + START_SECONDS
+        deadline = time.monotonic() + START_SECONDS + self._tools.seconds_to_read(target.user_cluster)
         while True:
             objects = await self._objects(target)
             running = [pod for pod in pods if objects.member(pod).is_running]

@@ -40,7 +40,7 @@ from replace_etcd.models.way_out import WayOut
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.record.template_guard import guarded_edit
 from replace_etcd.runtime.backoff import pause_after
-from replace_etcd.step import FIRST, report_progress, step
+from replace_etcd.step import FIRST, MONTH, report_progress, step
 
 RECREATED_SECONDS = 120.0
 REPLACED_SECONDS = 60.0
@@ -53,7 +53,7 @@ ALL_VOTERS_SECONDS = 240.0
 class RestartActivities(Activities):
     """Activities that restart etcd pods, one at a time."""
 
-    @step("restart {target.replica}", attempt=300, total=1800, waits=True)
+    @step("restart {target.replica}", attempt=MONTH, total=1800, waits=True, reads_data=True)
     async def restart_replaced_pod(self, input: NewMemberInput) -> StepResult:
         """Delete each pod that has the flag `existing`, by UID, and wait until its member is a healthy voter again.
 
@@ -258,7 +258,7 @@ class RestartActivities(Activities):
             healthy = f"{len(voters)} of {target.voters} voters healthy{others}"
             waiting = found.prefixed(healthy) if found else Failure(cause=healthy)
             report_progress(waiting)
-            if time.monotonic() - began > ALL_VOTERS_SECONDS:
+            if time.monotonic() - began > ALL_VOTERS_SECONDS + self._survivors.seconds_to_read(target):
                 raise NotYet(waiting)
             await asyncio.sleep(pause_after(time.monotonic() - began))
 

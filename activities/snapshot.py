@@ -74,7 +74,7 @@ class SnapshotActivities(Activities):
         total=4 * HOUR,
         waits=True,
         interruptible=True,
-        moves_data=True,
+        reads_data=True,
     )
     async def take_snapshot(self, input: SnapshotInput) -> SnapshotTaken:
         """Save a survivor's snapshot in the utility Pod, and copy it to this worker unless that can wait.
@@ -110,7 +110,7 @@ class SnapshotActivities(Activities):
         total=MONTH,
         waits=True,
         only_reads=True,
-        moves_data=True,
+        reads_data=True,
     )
     async def copy_snapshot(self, input: SnapshotToCopy) -> SnapshotTaken:
         """Copy a snapshot for which etcd does not wait. The step needs no fence, because it only reads.

@@ -23,7 +23,7 @@ from replace_etcd.models.steps import LeftInPlace, StepInput, UtilityPodReady
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.record.fence import fenced
-from replace_etcd.step import FIRST, report_progress, step
+from replace_etcd.step import FIRST, MONTH, report_progress, step
 from replace_etcd.utility.examination import Examination
 from replace_etcd.utility.pod_of_run import delete_pod, delete_pod_of_run, is_left_over, is_ours
 
@@ -35,11 +35,12 @@ class UtilityPodActivities(Activities):
 
     @step(
         "create the utility Pod with {target.claim}",
-        attempt=150,
+        attempt=MONTH,
         total=400,
         waits=True,
         interruptible=True,
         undo=("delete_utility_pod",),
+        reads_data=True,
     )
     async def create_utility_pod(self, input: StepInput) -> UtilityPodReady:
         """Create the utility Pod, wait until it is Ready, and check that the wipe would succeed.

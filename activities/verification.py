@@ -17,7 +17,7 @@ from replace_etcd.models.way_out import WayOut
 from replace_etcd.record.fence import fenced
 from replace_etcd.record.traces import traces_of
 from replace_etcd.runtime.gather import gather
-from replace_etcd.step import step
+from replace_etcd.step import MONTH, step
 
 HASH_ATTEMPTS = 4
 """Hashes can differ for a moment, while a member compacts."""
@@ -28,9 +28,10 @@ class VerificationActivities(Activities):
 
     @step(
         "verify: {target.voters} voters, one keyspace, nothing left behind",
-        attempt=90,
+        attempt=MONTH,
         total=900,
         only_reads=True,
+        reads_data=True,
     )
     async def verify_replacement(self, input: NewMemberInput) -> MembersSeen:
         """Verify that etcd is healthy with the new member, and that the temporary changes are undone.

@@ -66,7 +66,7 @@ class StepOptions:
     input: type[BaseModel]
     """The model of the step's input."""
     attempt: float
-    """Seconds that one attempt may take."""
+    """Seconds that one attempt may take; a month if the step `reads_data`."""
     total: float | None = None
     """Seconds for all attempts together, including a minute or more to wait for a free worker; None means no limit.
 
@@ -85,8 +85,10 @@ class StepOptions:
     """The compensations that are due from the moment that the step is scheduled."""
     summary: Summary = ""
     """The step's line in the history and in `watch`: a format string for the fields of its input, or a function."""
-    moves_data: bool = False
-    """Whether the step transfers a database. No time limit then ends an attempt, and `total` only ends the retries."""
+    reads_data: bool = False
+    """Whether the step's duration depends on the size of the database. `total` then only ends the retries.
+
+    Each read has its own limit, which grows with the size or counts from the last progress."""
 
     def summary_of(self, input: BaseModel) -> str:
         """Return the summary for one input."""
@@ -105,7 +107,7 @@ def step(
     priority: int = IN_TURN,
     undo: tuple[str, ...] = (),
     only_reads: bool = False,
-    moves_data: bool = False,
+    reads_data: bool = False,
 ) -> Callable[[Callable[P, Awaitable[R]]], Callable[P, Awaitable[R]]]:
     """Declare a method as an activity that heartbeats, and whose result carries its times and attempts.
 
@@ -121,7 +123,7 @@ def step(
                 async with _heartbeats(function.__name__):
                     result = await function(*args, **kwargs)
             except ReplacementError as error:
-                is_last = moves_data and total is not None and _seconds_since_first_attempt() > total
+                is_last = reads_data and total is not None and _seconds_since_first_attempt() > total
                 raise _for_temporal(error, is_last=is_last) from None
             except PROGRAMMING_ERRORS as error:
                 if only_reads:
@@ -146,7 +148,7 @@ def step(
             priority,
             undo,
             summary,
-            moves_data,
+            reads_data,
         )
         setattr(run, "step_options", options)  # noqa: B010 - mypy knows no such attribute of a function
         return activity.defn(name=function.__name__)(run)

@@ -7,6 +7,7 @@ from replace_etcd.audit.log import AuditLog, Messenger
 from replace_etcd.cluster import AdminCluster, Object
 from replace_etcd.models.record import Record
 from replace_etcd.runtime.node_list import NodeList
+from replace_etcd.runtime.read_time import seconds_to_read
 from replace_etcd.settings import Settings
 from replace_etcd.temporal.runs import ReplacementRuns
 
@@ -46,4 +47,12 @@ class Toolbox:
     has_default_snapshot_dir: bool = False
     """Whether nobody has named the snapshot directory, as in local mode. A removal then need not wait for the copy."""
     database_bytes: dict[str, int] = field(default_factory=dict)
-    """By user cluster, the largest database that a member has reported. It decides how long a hash may take."""
+    """By user cluster, the largest database that a member has reported, or that a volume has."""
+
+    def note_database(self, namespace: str, size: int) -> None:
+        """Remember the size of a database, with which the time limits for reading it grow."""
+        self.database_bytes[namespace] = max(self.database_bytes.get(namespace, 0), size)
+
+    def seconds_to_read(self, namespace: str) -> int:
+        """Return the seconds to add to a time limit for reading the largest known database of a namespace."""
+        return seconds_to_read(self.database_bytes.get(namespace, 0))

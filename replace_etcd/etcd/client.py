@@ -47,8 +47,8 @@ BY_HAND_SECONDS = 8
 TURN_SECONDS = 1.0
 THROUGH_SECONDS = 2.0
 """The timeout for querying a member from another member's pod. After it, the member is queried in its own pod."""
-SLOWEST_HASH = 10**8
-"""Bytes in a second. `hashkv` reads the whole database, and has to read it from the disk if it is not cached."""
+READS_DATA = frozenset(("hashkv", "get", "txn"))
+"""The commands of `etcdctl` that may read the whole database."""
 QUOTED_CHARACTERS = 380
 """How much of a failed attempt as root is quoted, so that the denial after it fits into an error message."""
 Known = dict[tuple[str, ...], CommandResult | ReplacementError]
@@ -170,13 +170,15 @@ class EtcdClient:
         access = access_in_client_pod(place, self.tools.settings)
         return await self._client_pod.execute(place, command(access), arguments, seconds=limit)
 
-    def seconds_to_hash(self, place: Place) -> int:
-        """Return how much longer than other commands `hashkv` may take, according to the statuses read so far."""
-        return self.tools.database_bytes.get(place.user_cluster, 0) // SLOWEST_HASH
+    def seconds_to_read(self, place: Place) -> int:
+        """Return the time for reading the whole database, according to the plan and the statuses read so far."""
+        if isinstance(place, ReplacementTarget):  # another worker may have made the plan
+            self.tools.note_database(place.user_cluster, place.database_bytes)
+        return self.tools.seconds_to_read(place.user_cluster)
 
     def _seconds_for(self, place: Place, arguments: list[str]) -> int:
-        is_hash = arguments[:2] == ["endpoint", "hashkv"]
-        return self.tools.settings.command_timeout_seconds + (self.seconds_to_hash(place) if is_hash else 0)
+        more = 0 if READS_DATA.isdisjoint(arguments[:2]) else self.seconds_to_read(place)
+        return self.tools.settings.command_timeout_seconds + more
 
     def command_by_hand(self, place: Place, pod: str, arguments: list[str]) -> EtcdctlInPod:
         """Return the command with which a person does the same as `run`."""
@@ -348,8 +350,7 @@ class EtcdClient:
                     self.tools.cluster, place.user_cluster, self._runs_in(pod), answer
                 )
         status = parse_status(output_of("etcdctl endpoint status", answer))
-        sizes = self.tools.database_bytes
-        sizes[place.user_cluster] = max(sizes.get(place.user_cluster, 0), status.db_size)
+        self.tools.note_database(place.user_cluster, status.db_size)
         return status
 
     async def probe(self, place: Place, pod: str, url: str, *, seconds: float | None = None) -> CommandResult:

@@ -101,8 +101,9 @@ async def wait_for_image(
         return True
 
     reached = explained(with_raft_entries(has_started, partial(survivors.alarms, target)))
+    seconds = IMAGE_SECONDS + survivors.seconds_to_read(target)  # the start includes the snapshot
     try:
-        await wait_until(reached, f"{target.replica} to join by itself", tools=tools, seconds=IMAGE_SECONDS)
+        await wait_until(reached, f"{target.replica} to join by itself", tools=tools, seconds=seconds)
     except CannotStart:
         raise
     except NoProgress as error:

@@ -1,7 +1,7 @@
 """Compares the members' keys and values by hash: the only way to detect a corrupt survivor before it is copied."""
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from replace_etcd.cluster import CommandResult
 from replace_etcd.errors import NotYet
@@ -10,11 +10,17 @@ from replace_etcd.etcd.command_results import error_message
 from replace_etcd.etcd.etcdctl import HashKv, parse_hash
 from replace_etcd.models.failure import Failure
 from replace_etcd.runtime.gather import gather
+from replace_etcd.step import reporting
 
 NEWEST_HASH = ["endpoint", "hashkv", "-w", "json"]
 HASH_SECONDS = 30.0
 HASH_TRIES = 20
 HASH_PAUSE_SECONDS = 0.3
+
+
+def hashing(pods: Iterable[str]) -> str:
+    """Return a step's report while these members compute their hashes."""
+    return f"hashing the data of {', '.join(pods)}"
 
 
 async def hash_difference(etcd: EtcdClient, place: Place, pods: Sequence[str]) -> str:
@@ -25,12 +31,13 @@ async def hash_difference(etcd: EtcdClient, place: Place, pods: Sequence[str]) -
 async def read_hashes(etcd: EtcdClient, place: Place, pods: Sequence[str]) -> dict[str, HashKv]:
     """Return the members' hashes at one revision, by pod; `NotYet` if no comparable hashes can be read in time."""
     why = Failure(cause="")
-    seconds = HASH_SECONDS + 2 * etcd.seconds_to_hash(place)  # the first member, and then the others
+    seconds = HASH_SECONDS + 2 * etcd.seconds_to_read(place)  # the first member, and then the others
     try:
         async with asyncio.timeout(seconds):
             for _ in range(HASH_TRIES):
                 try:
-                    return await _comparable_hashes(etcd, place, pods)
+                    with reporting(hashing(pods)):
+                        return await _comparable_hashes(etcd, place, pods)
                 except NotYet as error:
                     why = error.failure
                 await asyncio.sleep(HASH_PAUSE_SECONDS)

@@ -99,10 +99,11 @@ async def is_lost(survivors: Survivors, target: ReplacementTarget) -> bool:
     False if a survivor cannot be queried.
     """
     until = time.monotonic() + LOST_SECONDS
+    seconds = survivors.tools.settings.command_timeout_seconds  # the key does not exist, so no data is read
     try:
         while True:
             for survivor in target.survivors:
-                read = await survivors.run(target, survivor.pod, ["get", "replace-etcd"])
+                read = await survivors.run(target, survivor.pod, ["get", "replace-etcd"], seconds=seconds)
                 output_of("etcdctl get", read)
             if not is_listed(await survivors.members(target), target.member_id):
                 return False

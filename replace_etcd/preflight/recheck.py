@@ -5,10 +5,13 @@ raise `PreconditionFailed` with every reason, and the run rolls back. Deviations
 node that is unreachable for some seconds) raise `NotYet`, and the recheck is retried.
 """
 
+import time
+from functools import partial
+
 from replace_etcd.errors import Forbidden, Invalid, NotYet, PreconditionFailed, ReplacementError
 from replace_etcd.etcd.etcdctl import Alarm
 from replace_etcd.etcd.health import read_health
-from replace_etcd.etcd.survivors import Survivors, pods_of_survivors
+from replace_etcd.etcd.survivors import LAST_PROBE_SECONDS, Survivors, pods_of_survivors
 from replace_etcd.kubernetes.edits.headless_service import must_publish_all_pods
 from replace_etcd.kubernetes.edits.stateful_set import must_be_edited, read_stateful_set
 from replace_etcd.kubernetes.placement.storage import claim_problem
@@ -43,6 +46,8 @@ from replace_etcd.toolbox import Toolbox
 
 __all__ = ["Moment", "must_keep_quorum", "recheck_before_change"]
 
+FRESH_SECONDS = 10.0
+"""If the hashes take longer, as with a large database, everything else is read again before the change."""
 LASTING = (PreconditionFailed, Forbidden, Invalid)
 """Any other failed request is temporary."""
 
@@ -55,9 +60,14 @@ async def recheck_before_change(
     Raises `PreconditionFailed` with all permanent deviations, or else `NotYet` with all that may be temporary.
     """
     pods = pods_of_survivors(target)
-    health, errors = await gather(
-        read_health(survivors, target, pods, listed_by=pods), _recheck_objects(tools, target, moment)
-    )
+    read = partial(read_health, survivors, target, pods, listed_by=pods)
+    began = time.monotonic()
+    health, errors = await gather(read(), _recheck_objects(tools, target, moment))
+    are_equal = not (health.silent or health.unanswered or health.difference)
+    if are_equal and time.monotonic() - began > FRESH_SECONDS:
+        if not (target.is_removed or target.moves_on_request):
+            await survivors.must_not_have_recovered(target, seconds=LAST_PROBE_SECONDS)
+        health, errors = await gather(read(with_hashes=False), _recheck_objects(tools, target, moment))
     permanent: list[Failure | str] = [
         *(_failure_of(each) for each in errors if isinstance(each, LASTING)),
         *permanent_changes(health, target),

@@ -28,7 +28,8 @@ from replace_etcd.record.fence import Attempt
 from replace_etcd.recovery.opened_copy import QUOTA, OpenedCopy, new_directory
 from replace_etcd.recovery.pod import ETCD, recovery_pod
 from replace_etcd.recovery.pods import until_ready, with_its_pod
-from replace_etcd.recovery.volume import LONG_SECONDS, MemberVolume, error_in
+from replace_etcd.recovery.volume import MemberVolume, error_in
+from replace_etcd.runtime.read_time import seconds_to_read
 from replace_etcd.settings import Settings
 from replace_etcd.step import reporting
 from replace_etcd.toolbox import Toolbox
@@ -147,7 +148,7 @@ class MaintainedMember(OpenedCopy):
         }
         flags = [f"--{name}={value}" for name, value in options.items()]
         command = ["etcd", *flags, *self._flags_for_root()]
-        ended = await volume.stream(ETCD, command, self._read_log, silence=LONG_SECONDS)
+        ended = await volume.stream(ETCD, command, self._read_log, silence=volume.seconds_for_data)
         log = f"{self._log.decode(errors='replace')}\n{ended.stderr}"
         raise NotYet(f"etcd has ended in the maintenance Pod of {volume.member.pod}", said=error_in(log))
 
@@ -168,22 +169,25 @@ async def start_maintenance_pod(
     created = await tools.cluster.create(POD, manifest, target.user_cluster)
     attempt.settled()
     volume = MemberVolume(tools, target, member, await until_ready(tools, created, member))
+    size, _, _ = await volume.inspect()
+    tools.note_database(target.user_cluster, size)
     return MaintainedMember(volume, options_of_member(objects, member))
 
 
 @asynccontextmanager
 async def first_with_quorum(members: Sequence[MaintainedMember]) -> AsyncIterator[MaintainedMember]:
     """Run the members during the block, and yield the first that serves. `NotYet` if none does in time."""
+    seconds = QUORUM_SECONDS + seconds_to_read(max(each.volume.database_bytes for each in members))
     serving = [asyncio.create_task(each.serve()) for each in members]
     ready = {asyncio.create_task(each.until_ready()): each for each in members}
     try:
         with reporting("waiting until a member in a maintenance Pod has a quorum"):
             done, _ = await asyncio.wait(
-                [*serving, *ready], timeout=QUORUM_SECONDS, return_when=asyncio.FIRST_COMPLETED
+                [*serving, *ready], timeout=seconds, return_when=asyncio.FIRST_COMPLETED
             )
         if not done:
             pods = ", ".join(each.volume.name for each in members)
-            raise NotYet(f"{pods} found no quorum in a maintenance Pod within {QUORUM_SECONDS:.0f} s")
+            raise NotYet(f"{pods} found no quorum in a maintenance Pod within {seconds:.0f} s")
         for task in done:
             task.result()
         yield next(member for task, member in ready.items() if task in done)

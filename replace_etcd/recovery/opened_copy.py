@@ -39,7 +39,7 @@ from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.recovery.pod import ETCD, SHELL
 from replace_etcd.recovery.root_password import PASSWD, Login, log_in, set_password, with_login
-from replace_etcd.recovery.volume import KILLED, LONG_SECONDS, MemberVolume, error_in
+from replace_etcd.recovery.volume import KILLED, MemberVolume, error_in
 from replace_etcd.runtime.gather import gather
 from replace_etcd.snapshot.transfer import UNLIMITED_SECONDS
 from replace_etcd.step import reporting
@@ -152,10 +152,14 @@ class OpenedCopy:
         """Return how many keys the data has, and which prefixes have the most."""
         counts = KeyCounts()
         command = self._command(*LIST_KEYS)
-        output_of("etcdctl get", await self.volume.stream(ETCD, command, counts.read, silence=LONG_SECONDS))
+        output_of(
+            "etcdctl get",
+            await self.volume.stream(ETCD, command, counts.read, silence=self.volume.seconds_for_data),
+        )
         return str(counts)
 
-    def _command(self, *words: str, url: str = "", seconds: float = LONG_SECONDS) -> list[str]:
+    def _command(self, *words: str, url: str = "", seconds: float | None = None) -> list[str]:
+        seconds = seconds or self.volume.seconds_for_data
         access = EtcdctlAccess(
             endpoint=self._url, cacert=self._certificate, cert=self._certificate, key=self._key
         )
@@ -173,7 +177,7 @@ class OpenedCopy:
             f"--advertise-client-urls={self._url}",
             *self._flags_for_root(),
         ]
-        ended = await self.volume.stream(ETCD, command, self._read_log, silence=2 * LONG_SECONDS)
+        ended = await self.volume.stream(ETCD, command, self._read_log, silence=UNLIMITED_SECONDS)
         log = f"{self._log.decode(errors='replace')}\n{ended.stderr}"
         if "address already in use" in log:
             raise NotYet("the port for the copy is taken")
@@ -228,9 +232,10 @@ async def delete_copies(volume: MemberVolume, *files: str) -> None:
 
 @asynccontextmanager
 async def opened(
-    volume: MemberVolume, directory: str, seconds: float = LONG_SECONDS
+    volume: MemberVolume, directory: str, seconds: float | None = None
 ) -> AsyncIterator[OpenedCopy]:
     """Run etcd on a copy during the block; `SnapshotDamaged` if etcd does not start on that data."""
+    seconds = seconds or volume.seconds_for_data
     copy = OpenedCopy(volume, directory)
     tasks = [asyncio.create_task(copy.serve()), asyncio.create_task(copy.until_ready())]
     try:

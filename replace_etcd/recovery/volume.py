@@ -29,6 +29,7 @@ from replace_etcd.recovery import identity
 from replace_etcd.recovery.database import File, in_blocks
 from replace_etcd.recovery.pod import ETCD, SHELL, recovery_pod_name
 from replace_etcd.runtime.gather import gather
+from replace_etcd.runtime.read_time import seconds_to_read
 from replace_etcd.snapshot.file import free_bytes, mebibytes, space_needed
 from replace_etcd.snapshot.transfer import (
     UNLIMITED_SECONDS,
@@ -211,6 +212,8 @@ class MemberVolume:
         self.has_data = has_data
         """False while the recovery Pod has an empty directory in place of a volume that is in use."""
         self._scratch_limit = int(demands(pod, "limits").get("ephemeral-storage", 0)) if pod else 0
+        self.database_bytes = 0
+        """The largest size that was seen of a database in this Pod, or that its copies need."""
         self._cluster, self._target, self.member = tools.cluster, target, member
         name = pod["metadata"]["name"] if pod else recovery_pod_name(member, tools.settings)
         self._place = (target.user_cluster, name)
@@ -232,19 +235,29 @@ class MemberVolume:
         """Whether the examination has left the source's snapshot in this Pod."""
         return self.member.pod == self._target.source_pod
 
-    async def run(self, container: str, command: list[str], seconds: float = LONG_SECONDS) -> CommandResult:
+    @property
+    def seconds_for_data(self) -> float:
+        """The time limit of a command that reads or writes the whole database."""
+        return LONG_SECONDS + seconds_to_read(self.database_bytes)
+
+    def _note_size(self, size: int) -> None:
+        self.database_bytes = max(self.database_bytes, size)
+
+    async def run(self, container: str, command: list[str], seconds: float | None = None) -> CommandResult:
         """Run a command in one of the Pod's two containers."""
-        return await self._cluster.execute(*self._place, container, command, seconds=seconds)
+        return await self._cluster.execute(
+            *self._place, container, command, seconds=seconds or self.seconds_for_data
+        )
 
     async def stream(
         self, container: str, command: list[str], sink: Sink, *, silence: float
     ) -> CommandResult:
         """Run a command, and pass its output to the sink."""
         return await self._cluster.stream(
-            *self._place, container, command, sink, seconds=2 * LONG_SECONDS, silence=silence
+            *self._place, container, command, sink, seconds=UNLIMITED_SECONDS, silence=silence
         )
 
-    async def shell(self, what: str, script: str, *arguments: str, seconds: float = LONG_SECONDS) -> str:
+    async def shell(self, what: str, script: str, *arguments: str, seconds: float | None = None) -> str:
         """Run a script, and return its output; `CommandFailed` says `what` has failed."""
         with reporting(f"{what} for {self.member.pod}"):
             answer = await self.run(SHELL, self._script(script, *arguments), seconds)
@@ -270,6 +283,7 @@ class MemberVolume:
 
     def database_file(self, path: str, size: int) -> File:
         """Return a database file in this Pod, of which only the needed pages are fetched."""
+        self._note_size(size)
         return File(path, size, in_blocks(partial(self.read, path)))
 
     async def write(self, path: str, offset: int, content: bytes) -> None:
@@ -318,7 +332,9 @@ class MemberVolume:
         command = self._script(WRITE, path, str(offset), str(size))
         words = f"sending {mebibytes(size)} to the recovery Pod of {self.member.pod}"
         with reporting(meter.read if meter else words):
-            answer = await self._cluster.feed(*self._place, SHELL, command, chunks, seconds=LONG_SECONDS)
+            answer = await self._cluster.feed(
+                *self._place, SHELL, command, chunks, seconds=self.seconds_for_data
+            )
         output_of(f"writing {path}", answer)
 
     async def save_snapshot(self, container: str, command: list[str], file: str, size: int) -> None:
@@ -337,6 +353,7 @@ class MemberVolume:
     async def inspect(self) -> tuple[int, int, str]:
         """Return the sizes of the database and of the write-ahead log, and the log's fingerprint; 0 if missing."""
         database, log, fingerprint = (await self.shell("reading the volume", INSPECT)).split("\n")[:3]
+        self._note_size(int(database))
         return int(database), int(log) * 1024, fingerprint.partition(" ")[0]
 
     async def fingerprint(self) -> str:
@@ -349,6 +366,7 @@ class MemberVolume:
 
     async def must_have_room(self, directory: str, size: int) -> None:
         """Raise `PreconditionFailed` unless the volume (`DATA`) or the node's disk (`SCRATCH`) has room for `size`."""
+        self._note_size(size)
         free = free_bytes(await self.shell("df", 'df -Pk "$1"', directory))
         if (
             limit := self.member.size_limit if directory == DATA else self._scratch_limit

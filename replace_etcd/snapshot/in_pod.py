@@ -21,6 +21,7 @@ from replace_etcd.kubernetes.pods.utility_pod import (
 from replace_etcd.models.failure import as_line
 from replace_etcd.models.steps import SnapshotInput, SnapshotToCopy
 from replace_etcd.models.target import Survivor
+from replace_etcd.runtime.read_time import seconds_to_read
 from replace_etcd.snapshot.file import DIGEST, SnapshotStatus, free_bytes, parse_snapshot_status
 from replace_etcd.snapshot.transfer import UNLIMITED_SECONDS, Meter, download, while_it_grows
 from replace_etcd.toolbox import Toolbox
@@ -28,7 +29,7 @@ from replace_etcd.toolbox import Toolbox
 PREPARE_SECONDS = 30
 PROBE_SECONDS = 3
 READ_SECONDS = 900
-"""For a command that reads the whole file from the node's disk."""
+"""For a command that reads the whole file from the node's disk; the time for the file's size is added."""
 SILENCE_SECONDS = 30.0
 NOT_THE_POD = 21
 # $1 directory of the files, $2 uid of the Pod. A .pid file has the pid of an attempt's command. Pids are reused, so the
@@ -159,8 +160,9 @@ class SnapshotInPod:
     async def _read(self, what: str, script: str) -> str:
         """Run a script on the file. Each has its own .pid file, because such scripts run at the same time."""
         pid_file = f"{self.path}.{what.rsplit(maxsplit=1)[-1]}.pid"
-        limited = self._limited(["/bin/sh", "-c", script, "sh", self.path], READ_SECONDS, pid_file)
-        return output_of(what, await self._execute(limited, READ_SECONDS))
+        seconds = READ_SECONDS + seconds_to_read(self._input.target.database_bytes)
+        limited = self._limited(["/bin/sh", "-c", script, "sh", self.path], seconds, pid_file)
+        return output_of(what, await self._execute(limited, seconds))
 
     def _limited(self, command: list[str], seconds: float, pid_file: str = "") -> list[str]:
         return ["/bin/sh", "-c", LIMITED, "sh", pid_file or self._pid_file, f"{seconds:.0f}", *command]

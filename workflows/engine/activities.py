@@ -21,6 +21,8 @@ HEARTBEAT = timedelta(seconds=10)
 """Temporal retries an attempt that has sent no heartbeat for this long."""
 INITIAL_RETRY_INTERVAL = timedelta(milliseconds=500)
 MAXIMUM_RETRY_INTERVAL = timedelta(seconds=15)
+EARLY_ATTEMPTS = 6
+"""The attempts before the interval has reached its maximum."""
 
 InputT = TypeVar("InputT", bound=BaseModel)
 ResultT = TypeVar("ResultT", bound=StepResult)
@@ -33,13 +35,18 @@ class Timeouts:
 
     attempt: timedelta
     total: timedelta | None = None
+    attempts: int = 0
+    """The maximum number of attempts; 0 means no limit."""
 
 
 def timeouts_of(activity: Activity[InputT, ResultT], limits: Limits | None = None) -> Timeouts:
     """Return the declared timeouts of a step, extended by the request's limit if the step waits for the cluster."""
     options = options_of(activity)
-    if options.moves_data:
-        return Timeouts(timedelta(seconds=options.attempt))
+    if options.reads_data and options.total is not None:
+        # Temporal's total limit would interrupt a read, so the step ends its retries itself. An attempt that
+        # crashes cannot do that, and is limited by the number of retries that fit into the total.
+        attempts = EARLY_ATTEMPTS + timedelta(seconds=options.total) // MAXIMUM_RETRY_INTERVAL
+        return Timeouts(timedelta(seconds=options.attempt), attempts=attempts)
     more: timedelta = getattr(limits or Limits(), options.limit) if options.limit else timedelta()
     total = None if options.total is None else timedelta(seconds=options.total) + more
     return Timeouts(timedelta(seconds=options.attempt) + more, total)
@@ -86,6 +93,7 @@ def config_of(
         retry_policy=RetryPolicy(
             initial_interval=INITIAL_RETRY_INTERVAL,
             maximum_interval=MAXIMUM_RETRY_INTERVAL,
+            maximum_attempts=timeouts.attempts,
             non_retryable_error_types=final,
         ),
         cancellation_type=cancellation,

@@ -12,7 +12,6 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models import heartbeat
     from replace_etcd.models.ending import reason_from
     from replace_etcd.models.failure import Failure
-    from replace_etcd.models.way_out import WayOut
 
 GIVES_UP = "this run changes nothing any more"
 
@@ -72,11 +71,8 @@ def _time_out(error: TimeoutError, step: str) -> Failure:
     earlier = failure_of(error.cause, step) if error.cause else None
     if error.type is TimeoutType.HEARTBEAT:
         cause = "the step stopped reporting: its process has ended, hangs or cannot reach Temporal"
-    elif report or earlier:
-        cause = "the step ran out of time"
     else:
-        remedy = WayOut.of("check that replace-etcd is running")
-        return Failure(cause="the step ran out of time before it began", remedies=[remedy], is_timeout=True)
+        cause = "the step ran out of time"
     has_news = report not in ("", step, str(earlier))  # at first, a step reports only its name
     last_report = (_typed_report(error) or Failure(cause=report)).prefixed("its last report")
     failure = Failure.of(Failure(cause=cause, is_timeout=True), last_report if has_news else "")

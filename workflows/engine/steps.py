@@ -2,7 +2,6 @@
 
 import asyncio
 from collections.abc import Callable, Sequence
-from dataclasses import replace
 from datetime import datetime, timedelta
 from itertools import chain
 from typing import Any, Protocol
@@ -179,7 +178,7 @@ class StepRunner:
         A `summary` names a special case, and also replaces the step's usual words for people.
         """
         input = self._input(activity, fields, phase)
-        timeouts = replace(timeouts_of(activity), total=within)
+        timeouts = Timeouts(timeouts_of(activity).attempt, total=within)
         return await self._run(activity, input, summary, timeouts, ALWAYS_FINAL, words=summary)
 
     def _raise_if_stopped(self) -> None:

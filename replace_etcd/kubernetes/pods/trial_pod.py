@@ -27,6 +27,7 @@ from replace_etcd.kubernetes.pods.utility_pod import (
 )
 from replace_etcd.kubernetes.shapes.pod_template import owner_reference
 from replace_etcd.models.target import UNSEEN, ReplacementTarget
+from replace_etcd.runtime.read_time import seconds_to_read
 from replace_etcd.settings import Settings
 
 LABEL = "replace-etcd/trial"
@@ -96,7 +97,7 @@ def trial_pod(target: ReplacementTarget, settings: Settings) -> Object:
         "containers": [container | {"volumeMounts": container["volumeMounts"][:1]}],
         "volumes": [volume],
         "restartPolicy": "Never",
-        "activeDeadlineSeconds": LIFE_SECONDS,
+        "activeDeadlineSeconds": LIFE_SECONDS + seconds_to_read(target.database_bytes),
     }
     if target.node_uid == UNSEEN:  # only the scheduler can say whether the member's next pod may use the node
         spec["tolerations"] = target.tolerations

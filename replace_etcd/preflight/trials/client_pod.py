@@ -38,6 +38,9 @@ from replace_etcd.settings import Settings
 from replace_etcd.step import report_progress
 from replace_etcd.toolbox import Toolbox
 
+LIFE_SECONDS = 24 * 3600
+"""Ends only a Pod whose worker is gone. The hashes run in this Pod, and the size is not known before it starts."""
+
 
 def member_for_client(members: Members) -> str:
     """Return the pod beside which the client Pod runs: one whose member denies its status, and so is known to run."""
@@ -124,7 +127,7 @@ def _client_pod(settings: Settings, target: ReplacementTarget, beside: Object) -
     manifest["spec"] |= {
         "nodeName": beside["spec"]["nodeName"],
         "restartPolicy": "Never",
-        "activeDeadlineSeconds": trial_pod.LIFE_SECONDS,
+        "activeDeadlineSeconds": LIFE_SECONDS,
     }
     return manifest
 

@@ -69,6 +69,17 @@ class EtcdWithShell(ScriptedEtcd):
         return CommandResult(output, errors, 0)
 
 
+@pytest.mark.parametrize("question", [["endpoint", "hashkv"], ["get", "", "--prefix"]])
+async def test_new_worker_takes_the_size_for_a_read_from_the_plan(question, monkeypatch):
+    async def echo(self, namespace, pod, container, command, *, seconds):
+        return CommandResult(" ".join(command), "", 0)
+
+    monkeypatch.setattr(ScriptedEtcd, "execute", echo)
+    large = TARGET.model_copy(update={"database_bytes": 4 * 10**9})
+    answer = await EtcdClient(ScriptedEtcd().tools()).run(large, "kube-etcd-0", question)
+    assert "--command-timeout=808s" in answer.stdout
+
+
 @pytest.mark.parametrize("fake", [ScriptedEtcd, EtcdWithShell])
 async def test_only_the_hash_of_a_large_database_gets_more_time(fake, monkeypatch):
     etcd, pods, limits = fake(), ["kube-etcd-0", "kube-etcd-2"], set()
@@ -78,14 +89,14 @@ async def test_only_the_hash_of_a_large_database_gets_more_time(fake, monkeypatc
     async def noting(self, namespace, pod, container, command, *, seconds):
         answer = await execute(self, namespace, pod, container, command, seconds=seconds)
         limit = next(word for word in command if word.startswith("--command-timeout="))
-        limits.add(("hashkv" in command, limit.partition("=")[2], seconds > 48))
+        limits.add(("hashkv" in command, limit.partition("=")[2], seconds > 808))
         return answer
 
     await read_statuses(client, TARGET, pods)
     monkeypatch.setattr(ScriptedEtcd, "execute", noting)
     await read_health(client, TARGET, pods, listed_by=pods)
 
-    assert {(limit, exec_waits) for is_hash, limit, exec_waits in limits if is_hash} == {("48s", True)}
+    assert {(limit, exec_waits) for is_hash, limit, exec_waits in limits if is_hash} == {("808s", True)}
     assert {limit for is_hash, limit, _ in limits if not is_hash} == {"8s"}
 
 

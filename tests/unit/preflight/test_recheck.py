@@ -164,6 +164,26 @@ async def test_permanent_change_fails_the_precondition(
     assert str(caught.value).startswith("before the removal: ")
 
 
+@pytest.mark.parametrize(
+    ("change", "said"),
+    [
+        *(each for each in PERMANENT_CHANGES if each[0] not in (other_hash, other_member)),
+        (lambda etcd: setattr(etcd.members[1], "answers", True), "answers again"),
+    ],
+)
+async def test_change_during_long_hashes_is_noticed(change, said, monkeypatch) -> None:
+    etcd = still()
+
+    async def hash_difference(*_: object) -> str:
+        change(etcd)
+        return ""
+
+    monkeypatch.setattr("replace_etcd.preflight.recheck.FRESH_SECONDS", 0.0)
+    monkeypatch.setattr("replace_etcd.etcd.health.hash_difference", hash_difference)
+    with pytest.raises(PreconditionFailed, match=said):
+        await recheck(etcd)
+
+
 def node_not_ready(etcd: ScriptedEtcd) -> None:
     of(etcd, NODE.plural, TARGET.node)["status"] = {}
 

@@ -41,6 +41,20 @@ def test_autoscalers_keep_the_node_of_a_recovery_pod():
     assert annotations["karpenter.sh/do-not-disrupt"] == "true"
 
 
+async def test_time_limit_of_a_copy_grows_with_the_data():
+    limits = []
+
+    async def execute(*_, seconds):
+        limits.append(seconds)
+        return CommandResult(f"{20 * 10**9}\n0\n\n", "", 0)
+
+    tools = SimpleNamespace(cluster=SimpleNamespace(execute=execute))
+    volume = MemberVolume(tools, target(), MEMBER, running_pod())
+    await volume.inspect()
+    await volume.copy_to(SCRATCH)
+    assert limits == [900, 4900]
+
+
 async def test_limit_of_ephemeral_storage_counts_although_the_disk_has_room():
     async def execute(_namespace, _pod, _container, command, *, seconds):
         free = f"Filesystem 1024-blocks Used Available Capacity Mounted\ndisk {2**30} 0 {2**30} 0% /\n"

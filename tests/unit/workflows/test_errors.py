@@ -30,7 +30,7 @@ def time_out(kind, *heartbeat, cause=None):
         ([BLOCKED], f"the step ran out of time; its last report: {BLOCKED}"),
         (["evicting"], "the step ran out of time; its last report: evicting"),
         (["drain_node"], "the step ran out of time"),
-        ([], "the step ran out of time before it began; check that replace-etcd is running"),
+        ([], "the step ran out of time"),
     ],
 )
 def test_a_time_out_says_what_the_step_waited_for(kind, heartbeat, reason):

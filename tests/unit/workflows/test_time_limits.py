@@ -1,0 +1,44 @@
+"""No time limit of Temporal interrupts a step that reads a database, and the retries of such a step still end."""
+
+from dataclasses import replace
+from datetime import timedelta
+from types import SimpleNamespace
+
+import pytest
+from temporalio.testing import ActivityEnvironment
+
+from replace_etcd.errors import NotYet
+from replace_etcd.models.steps import StepResult
+from replace_etcd.step import MONTH, step
+from tests.support.declared import DECLARED
+from workflows.engine.activities import MAXIMUM_RETRY_INTERVAL, timeouts_of
+
+HASH_OR_COMPARE = {
+    *("preflight", "hold_failed_pod", "evict_failed_pod", "create_learner_pod", "create_utility_pod"),
+    *("remove_member", "disarm_alarm_of_removed_member", "verify_replacement"),
+    *("plan_recovery", "examine_data", "examine_departed_data", "verify_recovery", "verify_added_members"),
+}
+
+
+@pytest.mark.parametrize(
+    "name", sorted(HASH_OR_COMPARE | {name for name, options in DECLARED.items() if options.reads_data})
+)
+def test_only_the_retries_of_a_step_that_reads_data_are_limited(name):
+    options = DECLARED[name]
+    timeouts = timeouts_of(SimpleNamespace(step_options=options))
+    assert (timeouts.attempt.total_seconds(), timeouts.total) == (MONTH, None)
+    assert timeouts.attempts * MAXIMUM_RETRY_INTERVAL.total_seconds() > options.total
+
+
+@pytest.mark.parametrize(("seconds", "is_last"), [(59, False), (61, True)])
+async def test_attempt_that_begins_after_the_total_is_the_last(seconds, is_last):
+    @step(attempt=MONTH, total=60, reads_data=True)
+    async def failing() -> StepResult:
+        raise NotYet("no leader")
+
+    environment = ActivityEnvironment()
+    later = environment.info.scheduled_time + timedelta(seconds=seconds)
+    environment.info = replace(environment.info, current_attempt_scheduled_time=later)
+    with pytest.raises(NotYet) as raised:
+        await environment.run(failing)
+    assert raised.value.failure.application_failure_info.non_retryable is is_last
