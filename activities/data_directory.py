@@ -8,7 +8,6 @@ from temporalio import activity
 
 from activities import Activities
 from replace_etcd.cluster import POD, CommandResult, Object
-from replace_etcd.diagnosis.whose_data import way_to_bring_back
 from replace_etcd.errors import (
     CommandFailed,
     NotStarted,
@@ -23,9 +22,9 @@ from replace_etcd.etcd.survivors import output_of
 from replace_etcd.kubernetes.edits.cordon import keep_cordoned
 from replace_etcd.kubernetes.edits.drain import pods_on
 from replace_etcd.kubernetes.edits.held_pod import is_held
-from replace_etcd.kubernetes.edits.stateful_set import stateful_set_name
 from replace_etcd.kubernetes.pods import gate, trial_pod
 from replace_etcd.kubernetes.pods.gated_pod import pod_with_utility_container
+from replace_etcd.kubernetes.pods.kept_data import ANY_KEPT, OLD_DATA, parse_listing, with_data
 from replace_etcd.kubernetes.pods.utility_pod import (
     CONTAINER,
     data_directory,
@@ -34,14 +33,11 @@ from replace_etcd.kubernetes.pods.utility_pod import (
 )
 from replace_etcd.kubernetes.pods.wipe import (
     DELETE_OLD_DATA,
-    HISTORY,
     NOT_FOUND,
-    OLD_DATA,
     REFUSALS,
     Mode,
     old_data_directory,
     old_data_on_volume,
-    source_of_history,
     why_not_wiped,
     wipe_command,
 )
@@ -49,6 +45,7 @@ from replace_etcd.kubernetes.shapes.data_directory import data_directory_in_cont
 from replace_etcd.kubernetes.shapes.pod_template import NotFound
 from replace_etcd.models.data_volume import HostPath
 from replace_etcd.models.failure import Failure
+from replace_etcd.models.kept_data import KeptDirectory
 from replace_etcd.models.steps import LeftInPlace, StepInput, UtilityPodInput
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.record.fence import fenced
@@ -58,7 +55,7 @@ from replace_etcd.step import MONTH, reporting, step
 WIPE_SECONDS = 300.0
 # Prints the start of the first write-ahead log, which has the member id. $@: the data directory and the WAL directory.
 BEGINNING_OF_LOG = rf"""
-log=$(find "$@" -name '*.wal' ! -path '*/.replaced-*' ! -path '*/{OLD_DATA}*' | sort | head -n 1)
+log=$(find "$@" -name '*.wal' ! -path '*/.replaced-*' ! -path '*/{ANY_KEPT}' | sort | head -n 1)
 if [ -n "$log" ]; then head -c 4096 "$log"; fi
 """
 READ_SECONDS = 30.0
@@ -119,14 +116,9 @@ class DataDirectoryActivities(Activities):
             raise PreconditionFailed(why_not_wiped(answer).prefixed("nothing was deleted"))
         if answer.exit_code != 0:
             raise CommandFailed("emptying the data directory", answer.exit_code, answer.stderr)
-        if input.keeps_history:
-            stays = f"{old_data_on_volume(target, HISTORY)} may have writes that the cluster never had, so it stays"
-            way_back = way_to_bring_back(
-                target.user_cluster, stateful_set_name(target), source_of_history(target)
-            )
-            return LeftInPlace.of(Failure(cause=stays, remedies=[way_back]), note=stays)
-        kept = f"; its old data is in {old_data_on_volume(target)}" if target.keeps_old_data else ""
-        return LeftInPlace(note=f"{target.data_path} on {target.data_volume} is empty{kept}")
+        kept = with_data(parse_listing(answer.stdout, target.replica))
+        where = "".join(f"; its old data is in {each.path}" for each in kept)
+        return LeftInPlace(note=f"{target.data_path} on {target.data_volume} is empty{where}", kept=kept)
 
     async def _must_be_removed(self, input: UtilityPodInput) -> None:
         """Fail if the member is still listed. A member that somebody added is allowed until it starts or has data."""
@@ -207,23 +199,24 @@ class OldDataActivities(Activities):
         Idempotent: the directory is named after the removed member's id, so nothing else uses that name, and a missing
         directory counts as deleted.
 
-        The replacement has succeeded by now. So a failure is reported as a leftover, and does not put the run on hold.
+        The replacement has succeeded by now. So after a failure the data stays as kept data, and the run does not hold.
         """
         target = input.target
         if activity.info().attempt > ATTEMPTS:
-            return _leftover(target, f"{ATTEMPTS} attempts to delete it did not finish")
+            return _not_deleted(target, f"{ATTEMPTS} attempts to delete it did not finish")
         async with fenced(self._tools, input, changes=False) as attempt:
             await attempt.check_before_change()
             attempt.settled()
             try:
                 answer = await self._delete(target)
             except ReplacementError as error:
-                return _leftover(target, error.failure)
+                return _not_deleted(target, error.failure)
+        gone = [KeptDirectory(pod=target.replica, path=f"{OLD_DATA}{target.member_id}")]
         if answer.exit_code == NOT_FOUND:
-            return LeftInPlace(note=f"there is no {old_data_on_volume(target)}")
+            return LeftInPlace(note=f"there is no {old_data_on_volume(target)}", no_longer_kept=gone)
         if answer.exit_code != 0:
-            return _leftover(target, why_not_wiped(answer))
-        return LeftInPlace(note=f"{old_data_on_volume(target)} is deleted")
+            return _not_deleted(target, why_not_wiped(answer))
+        return LeftInPlace(note=f"{old_data_on_volume(target)} is deleted", no_longer_kept=gone)
 
     async def _delete(self, target: ReplacementTarget) -> CommandResult:
         """Delete the data from the new member's container or, if that fails, from a second Pod on the same node."""
@@ -261,7 +254,6 @@ class OldDataActivities(Activities):
         )
 
 
-def _leftover(target: ReplacementTarget, why: Failure | str) -> LeftInPlace:
+def _not_deleted(target: ReplacementTarget, why: Failure | str) -> LeftInPlace:
     stays = f"the old data stays in {old_data_on_volume(target)}, and is no longer needed"
-    left = Failure.of(why).prefixed(stays)
-    return LeftInPlace.of(left, note=left)
+    return LeftInPlace.of(note=Failure.of(why).prefixed(stays))

@@ -22,6 +22,7 @@ from replace_etcd.errors import (
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.etcd.histories import EMPTY_REVISION
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
+from replace_etcd.kubernetes.pods.kept_data import recoveries_of
 from replace_etcd.models.etcd_diagnosis import NextAction
 from replace_etcd.models.failure import Failure, as_line
 from replace_etcd.models.in_words import counted
@@ -61,6 +62,7 @@ from replace_etcd.recovery.findings import (
     with_learners,
 )
 from replace_etcd.recovery.held_back import pods_to_start
+from replace_etcd.recovery.kept_data import plan_deletion, plan_undo
 from replace_etcd.recovery.later_copy import name_of_copy, plan_copy
 from replace_etcd.recovery.opened_copy import delete_copies
 from replace_etcd.recovery.peer_urls import Names, check_hooks
@@ -75,7 +77,7 @@ from replace_etcd.recovery.source_snapshot import (
     with_peer_urls,
 )
 from replace_etcd.recovery.usable_volumes import mount_usable, with_usable_volumes
-from replace_etcd.recovery.volume import RUNNING, SOURCE, MemberVolume, directory_of, where_kept
+from replace_etcd.recovery.volume import RUNNING, SOURCE, MemberVolume, kept_by
 from replace_etcd.runtime.gather import gather
 from replace_etcd.snapshot.file import mebibytes
 from replace_etcd.snapshot.on_worker import SnapshotOnWorker, directory_problem, folder_for, host
@@ -142,7 +144,7 @@ class RecoverySourceActivities(RecoveryActivities):
         return TargetUpdated(target=target, checks=checks if is_planning else [], note=note, **later)
 
     @step(
-        "look for the data that a recovery has kept",
+        "look for the data that runs have kept",
         attempt=300,
         total=600,
         interruptible=True,
@@ -150,28 +152,13 @@ class RecoverySourceActivities(RecoveryActivities):
         only_reads=True,
     )
     async def find_kept_data(self, input: PodsInput) -> TargetUpdated:
-        """List the kept data on each volume. For `undo`, the target gets the token of the last recovery."""
+        """List the kept data on each volume. The target gets that list, or for `undo` the last recovery's token."""
         target = input.target
         async with fenced(self._tools, input) as attempt:
             volumes = await gather(*(mount(self._tools, attempt, target, pod) for pod in input.pods))
-            kept = await gather(*(volume.kept_data() for volume in volumes))
-        target = target.with_members([volume.member for volume in volumes])
-        last = max((token for each in kept for token in each), default="")
-        lacking = [
-            pod for pod, each in zip(input.pods, kept, strict=True) if not each.get(last, (False, 0))[0]
-        ]
-        size = mebibytes(sum(size for each in kept for _, size in each.values()))
-        if not last:
-            check = Check.refuse(
-                "kept data", "no volume has data that a recovery has kept", "nothing is to be done"
-            )
-        elif target.action is Action.UNDO and lacking:
-            evidence = f"{', '.join(lacking)} no longer have the data from before the recovery {last}"
-            check = Check.refuse("kept data", evidence, "restore a snapshot with --from-snapshot instead")
-        else:
-            check = Check.ok("kept data", f"{size}; the last recovery is {last}")
-        target = target.model_copy(update={"token": last or target.token})
-        return TargetUpdated(target=target, checks=[check], note=size)
+            plan = plan_undo if target.action is Action.UNDO else plan_deletion
+            target, checks = await plan(target.with_members([each.member for each in volumes]), volumes)
+        return TargetUpdated(target=target, checks=checks, note=checks[0].evidence)
 
     @step("check that the quorum is still lost", attempt=60, total=300, interruptible=True, only_reads=True)
     async def confirm_lost_quorum(self, input: RecoveryInput) -> StepResult:
@@ -466,9 +453,13 @@ class RecoveryDataActivities(RecoveryActivities):
                 await gather(*(each.exchange(aside, following) for each in volumes if each not in new))
             except PreconditionFailed as error:
                 raise NoProgress(error.failure) from error
+            kept = await gather(*(each.kept_in(aside) for each in volumes))
         what = "the data with the writes since the recovery" if following == "old" else "the former data"
-        kept = f"{what} is {where_kept(target, aside)}"
-        return LeftInPlace.of(kept, *(f"the volume of {each.member.pod} has no old data" for each in new))
+        return LeftInPlace.of(
+            *(f"the volume of {each.member.pod} has no old data" for each in new),
+            kept=[each for on_volume in kept for each in on_volume],
+            note=f"{what} is in {kept_by(target, 'POD', aside).path}",
+        )
 
     @step("delete the restored data, which was not used", attempt=300, gives_back=True, priority=FIRST)
     async def discard_restored_data(self, input: PodsInput) -> LeftInPlace:
@@ -484,7 +475,7 @@ class RecoveryDataActivities(RecoveryActivities):
                     raise
                 except (NoProgress, PreconditionFailed) as error:
                     left.append(
-                        error.failure.prefixed(f"{directory_of(pod)} may be left on the volume of {pod}")
+                        error.failure.prefixed(f"{recoveries_of(pod)} may be left on the volume of {pod}")
                     )
                     return
                 await attempt.check_before_change()
@@ -498,9 +489,9 @@ class RecoveryDataActivities(RecoveryActivities):
             await gather(*(discard(pod) for pod in input.pods if pod not in in_use))
         return LeftInPlace.of(*left)
 
-    @step("delete the data that recoveries have kept", attempt=600, total=900)
+    @step("delete the data that runs have kept", attempt=600, total=900)
     async def delete_kept_data(self, input: PodsInput) -> StepResult:
-        """Delete the directory of the recoveries on each volume. Idempotent: a missing directory counts as deleted.
+        """Delete the kept data that the plan lists. Idempotent: a missing directory counts as deleted.
 
         The approval may be hours old, and the old data is needed again if a member has failed meanwhile.
         """

@@ -80,7 +80,7 @@ from replace_etcd.recovery.opened_copy import delete_copies
 from replace_etcd.recovery.pod import recovery_pod_name
 from replace_etcd.recovery.pods import ATTEMPTS, delete_pod, mount, with_few_attempts
 from replace_etcd.recovery.source import Reader
-from replace_etcd.recovery.volume import WAL_BYTES, MemberVolume, directory_of, where_kept
+from replace_etcd.recovery.volume import WAL_BYTES, MemberVolume, kept_by
 from replace_etcd.recovery.witness import VolumeWitness
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import FIRST, HOUR, MONTH, report_progress, step
@@ -241,7 +241,7 @@ class RecoveryLearnerActivities(RecoveryActivities):
     """Steps that change the members of the running cluster."""
 
     @step("add {pod} as a learner", attempt=600, total=900, interruptible=True, undo=("remove_learner",))
-    async def add_learner(self, input: LearnerInput) -> StepResult:
+    async def add_learner(self, input: LearnerInput) -> LeftInPlace:
         """Move the old data aside while the pod is held, and add the learner.
 
         Idempotent: its own learner is kept while the pod is held, and markers show how far the volume is.
@@ -252,7 +252,7 @@ class RecoveryLearnerActivities(RecoveryActivities):
             if not is_held and await without_leftovers(tools, attempt, target, [name]):
                 await keep_stopped(tools, attempt, target, name)
             if (voters := await ask_voters(tools, target)).votes(name):
-                return StepResult(note=f"{name} has become a voter meanwhile")
+                return LeftInPlace(note=f"{name} has become a voter meanwhile")
             volume = await mount(tools, attempt, target, name)
             await volume.must_have_room(DATA, voters.status.db_size + WAL_BYTES)
             learner = await self._add(attempt, target, name)
@@ -261,12 +261,13 @@ class RecoveryLearnerActivities(RecoveryActivities):
             await attempt.check_before_change()
             await volume.set_data_aside()
             attempt.settled()
+            kept = await volume.kept_in("old")
             mounting = recovery_pod_name(target.member(name), tools.settings)
             if found := await tools.cluster.get(POD, mounting, target.user_cluster):
                 await delete_pod(
                     tools, attempt, found, grace=0
                 )  # a ReadWriteOncePod claim has room for one Pod
-        return StepResult(note=f"learner {learner.id}")
+        return LeftInPlace(note=f"learner {learner.id}", kept=kept)
 
     @step("start the learner of {pod} in a Pod of ours", attempt=400, total=600, interruptible=True)
     async def start_learner(self, input: LearnerInput) -> StepResult:
@@ -361,10 +362,7 @@ class RecoveryLearnerActivities(RecoveryActivities):
                 tools=tools,
                 seconds=READY_SECONDS + tools.seconds_to_read(target.user_cluster),
             )
-        kept = f"the former data of {', '.join(addition_of(target).departed)} is {where_kept(target, 'old')}"
-        return Verified.of(
-            kept, members=members, note=f"{counted(len(members), 'voter')}, equal hashkv, no alarm"
-        )
+        return Verified.of(members=members, note=f"{counted(len(members), 'voter')}, equal hashkv, no alarm")
 
     @step("remove the learner, and put its old data back", attempt=600, gives_back=True, priority=FIRST)
     async def remove_learner(self, input: RecoveryInput) -> LeftInPlace:
@@ -377,7 +375,7 @@ class RecoveryLearnerActivities(RecoveryActivities):
         the next thing to do.
         """
         tools, target, departed = self._tools, input.target, addition_of(input.target).departed
-        place = f"{directory_of('POD')}/{target.token}/old"
+        place = kept_by(target, "POD", "old").path
         try:
             async with fenced(tools, input) as attempt:
                 await self._remove_second_voter(attempt, target)
@@ -399,7 +397,8 @@ class RecoveryLearnerActivities(RecoveryActivities):
             for pod in listed
             if pod not in voting
         ]
-        return LeftInPlace.of(*left, note=", ".join(pods))
+        put_back = [kept_by(target, pod, "old") for pod in pods]
+        return LeftInPlace.of(*left, note=", ".join(pods), no_longer_kept=put_back)
 
     async def _start(self, attempt: Attempt, voters: Voters, pod: str) -> str:
         """Return the name of the pod that runs the new member."""

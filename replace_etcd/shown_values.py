@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from pydantic import ValidationError
 
-from replace_etcd.compat import stored_failures, stored_names, stored_texts
+from replace_etcd.compat import stored_failures, stored_kept_data, stored_names, stored_texts
 from replace_etcd.models.commands import Command
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.internal import Excerpt
@@ -47,6 +47,7 @@ class Account:
 
 def account_of(told: Situation) -> Account:
     """Return the account of a run that waits or has ended."""
+    told = stored_kept_data.with_quiet_kept_data(told)
     if failure := told.typed_failure:
         step = failure.step and doing(failure.step)
         return Account(step, failure.cause, failure.said, failure.findings, told.stays, told.remedy)

@@ -3,6 +3,7 @@
 from replace_etcd import shown_values
 from replace_etcd.audit.views import NOT_RECORDED, ReplacementDetails, StepView
 from replace_etcd.models.audit import EventKind
+from replace_etcd.models.kept_data import kept_line
 from replace_etcd.models.recovery import Procedure, RecoveryTarget
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.shown import is_known
@@ -44,8 +45,9 @@ def leftovers_of(details: ReplacementDetails) -> list[str]:
     copy = [f"a snapshot with all of etcd's data: {snapshot.host}:{snapshot.path}"] if snapshot else []
     if result.outcome is Outcome.LEFT_INCOMPLETE:
         left.insert(0, "the repair is not finished")
-    remedies = result.situation.remedy if result.situation else []
+    remedies = shown_values.account_of(result.situation).remedies if result.situation else []
     left += [f"to do: {each.sentence}" for each in remedies]
+    left += [kept_line(result.kept)] if result.kept else []
     return [*at_end, *(left or ["nothing stays behind in the cluster"]), *copy]
 
 
@@ -53,6 +55,12 @@ def _of_replacement(details: ReplacementDetails) -> list[str]:
     steps = [step for step in details.steps if step.name in EMPTY_A_VOLUME]
     if not (steps or _has_tried(details, "remove_member")):
         return []
+    if (
+        details.result
+        and details.result.kept
+        and len(details.result.kept) >= sum(step.name != "delete_old_data" for step in steps)
+    ):
+        steps = []  # each of these steps has set the data aside
     own_data = [f"the old member's own copy of the data, in this step: {_in_words(step)}" for step in steps]
     return ["no write: the remaining members keep all their data", *own_data]
 
@@ -61,7 +69,8 @@ def _of_recovery(details: ReplacementDetails, target: RecoveryTarget) -> list[st
     if not is_known(target.action):
         return [f"not known to this release, which has no action {target.action.value}"]
     if _has_tried(details, "delete_kept_data"):
-        return ["the data that earlier recoveries had kept on the volumes"]
+        deleted = [f"the kept data in {each}" for each in target.to_delete]
+        return deleted or ["the data that earlier recoveries had kept on the volumes"]
     if _has_tried(details, "add_learner") and target.sets_other_history_aside:
         others = ", ".join(each.name for each in target.candidates if each.has_other_history)
         return [f"the writes that only {others} had are set aside"]

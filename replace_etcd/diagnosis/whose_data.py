@@ -3,6 +3,7 @@
 from collections.abc import Mapping, Sequence
 
 from replace_etcd.models.commands import ours
+from replace_etcd.models.kept_data import KeptDirectory
 from replace_etcd.models.way_out import WayOut
 
 
@@ -32,9 +33,21 @@ def way_to_decide(
     return WayOut.of(sentence, *recoveries, replacement)
 
 
-def way_to_bring_back(namespace: str, stateful_set: str, source: str) -> WayOut:
-    """Return the recovery from data that a run has kept. `source` is POD/PATH."""
-    sentence = "to restore that data in place of the present data, or with --dry-run to compare the two"
+def way_to_bring_back(namespace: str, stateful_set: str, kept: KeptDirectory) -> WayOut:
+    """Return the recovery from data that a run has kept."""
+    sentence = f"to restore {kept} in place of the present data, or with --dry-run to compare the two"
     return WayOut.of(
-        sentence, ours("recover", user_cluster=namespace, stateful_set=stateful_set, source=source)
+        sentence, ours("recover", user_cluster=namespace, stateful_set=stateful_set, source=kept.source)
     )
+
+
+def way_to_delete_kept_data(namespace: str, stateful_set: str) -> WayOut:
+    """Return the run that lists all kept data in its plan, and deletes that data after an approval."""
+    command = ours("recover", user_cluster=namespace, stateful_set=stateful_set, delete_old_data=True)
+    return WayOut.of("to delete all kept data, after a plan that lists it", command)
+
+
+def uses_of_kept_data(namespace: str, stateful_set: str, kept: Sequence[KeptDirectory]) -> list[WayOut]:
+    """Return what `--verbose` adds about kept data. None of these commands is a next action."""
+    restores = [way_to_bring_back(namespace, stateful_set, each) for each in kept]
+    return [*restores, way_to_delete_kept_data(namespace, stateful_set)] if kept else []

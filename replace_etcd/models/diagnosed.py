@@ -5,6 +5,7 @@ from enum import StrEnum
 
 from replace_etcd.models import Message
 from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
+from replace_etcd.models.kept_data import KeptDirectory
 from replace_etcd.models.survey import Health, Replacement
 from replace_etcd.models.target import IfSet
 from replace_etcd.models.way_out import WayOut
@@ -33,12 +34,9 @@ class DiagnosedMember(Message):
     database_bytes: int | None = None
 
 
-class KeptData(Message):
-    """A directory in which a replacement or a recovery has kept a member's earlier data."""
+class KeptData(KeptDirectory):
+    """Kept data, with the command that restores it."""
 
-    pod: str
-    path: str
-    """The directory as it lies beside the data directory."""
     way_back: WayOut
 
 

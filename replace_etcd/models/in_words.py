@@ -10,6 +10,14 @@ def counted(count: int, noun: str) -> str:
     return f"{count} {noun}{'' if count == 1 else 's'}"
 
 
+def size_in_words(size: int) -> str:
+    """Format a number of bytes in KiB, MiB or GiB."""
+    for unit, bytes_of_unit in (("GiB", 2**30), ("MiB", 2**20)):
+        if size >= bytes_of_unit:
+            return f"{size / bytes_of_unit:.1f} {unit}"
+    return f"{size // 1024} KiB"
+
+
 def enumerated(names: Iterable[str]) -> str:
     """Return `a`, `a and b`, or `a, b and c`."""
     *first, last = names

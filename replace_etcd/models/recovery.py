@@ -10,6 +10,7 @@ from replace_etcd.compat import stored_names
 from replace_etcd.models import Input, Message
 from replace_etcd.models.data_volume import Claim, EmptyDir, HostPath, UnknownVolume
 from replace_etcd.models.internal import Internal
+from replace_etcd.models.kept_data import KeptDirectory
 from replace_etcd.models.request import (
     ORDINAL_NAME,
     WRITABLE,
@@ -455,6 +456,8 @@ class RecoveryTarget(UtilityPodPart, CredentialsPart):
     """Why etcd would not come back by itself after a restart of all pods."""
     password_change: IfSet[PasswordChange | None] = None
     """Set if root's password may be all that is wrong, and after the examination only if etcd rejects it."""
+    to_delete: IfSet[list[KeptDirectory]] = []
+    """The kept data that the plan of `delete_old_data` lists."""
 
     @property
     def procedure(self) -> Procedure:

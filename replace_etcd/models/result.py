@@ -10,6 +10,7 @@ from replace_etcd.models.ending import Quotation
 from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.internal import Excerpt, Internal
+from replace_etcd.models.kept_data import KeptDirectory
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Check, DrainedPod, Member, Plan
 from replace_etcd.models.shown import Shown, is_known
@@ -114,6 +115,8 @@ class ReplacementResult(Shown):
     """The changes and objects that remain in the cluster."""
     typed_left: Internal[list[Failure]] = []
     """What `left` was rendered from."""
+    kept: IfSet[list[KeptDirectory]] = []
+    """The data that this run has set aside on the volumes. Nothing has to be done about it."""
     typed_good_news: Internal[bool] = False
     """Whether the run of many replicas has found none that needs a replacement, and has nothing else to report."""
     cancel_requested: bool = False

@@ -11,6 +11,7 @@ from replace_etcd.models.audit import AuditEvent
 from replace_etcd.models.ending import excerpt_of, reason_from
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.internal import Excerpt, Internal
+from replace_etcd.models.kept_data import KeptDirectory
 from replace_etcd.models.notice import Notice
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Backup, Check, Member, Plan
@@ -291,6 +292,15 @@ class LeftInPlace(StepResult):
     left: list[str] = []
     typed_left: Internal[list[Failure]] = []
     """What `left` was rendered from. Empty in the result of a release up to 0.4.0."""
+    kept: IfSet[list[KeptDirectory]] = []
+    """The data that the step has set aside, which is no leftover."""
+    no_longer_kept: IfSet[list[KeptDirectory]] = []
+    """What an earlier step has set aside, and this step has deleted or put back."""
+
+    def kept_after(self, earlier: Sequence[KeptDirectory]) -> list[KeptDirectory]:
+        """Return what the run keeps after this step."""
+        outdated = {each.source for each in (*self.kept, *self.no_longer_kept)}
+        return [*(each for each in earlier if each.source not in outdated), *self.kept]
 
     @classmethod
     def of(

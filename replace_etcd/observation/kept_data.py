@@ -5,7 +5,6 @@ its built-in commands. Many images have nothing but etcd's programs, whose error
 """
 
 import posixpath
-import re
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 
@@ -13,35 +12,35 @@ from replace_etcd.cluster import CommandResult
 from replace_etcd.errors import OutcomeUnknown, ReplacementError
 from replace_etcd.etcd.etcdctl import belongs_to
 from replace_etcd.etcd.first_ids import DEFAULT_TOKEN, first_member_id
-from replace_etcd.kubernetes.pods.wipe import HISTORY, LAST_HISTORY, OLD_DATA, compact
+from replace_etcd.kubernetes.pods.kept_data import (
+    HISTORY,
+    LAST_HISTORY,
+    LIST,
+    OLD_DATA,
+    list_arguments,
+    parse_listing,
+    place_of_kept_data,
+    recoveries_of,
+    with_data,
+)
 from replace_etcd.kubernetes.shapes.config_maps import spec_as_started
 from replace_etcd.kubernetes.shapes.data_directory import data_directory_in_container, locate_data
 from replace_etcd.kubernetes.shapes.pod_template import NotFound
+from replace_etcd.models.data_volume import DataVolume
+from replace_etcd.models.kept_data import KeptDirectory
 from replace_etcd.observation.files import NO_PROGRAM, READ_SECONDS
 from replace_etcd.observation.value import MemberEvidence, Observation
 from replace_etcd.runtime.gather import gather
 from replace_etcd.toolbox import Toolbox
 
-RECOVERY = ".replace-etcd-recovery-"
 NO_SHELL = "the image has no shell to list the volume"
-# $1 the directory beside the data
-LIST = compact(
-    rf"""
-cd "$1" || exit
-[ -r . ] || {{ echo "$1 is not readable" >&2; exit 1; }}
-for kept in {OLD_DATA}* {RECOVERY}*/*/old {RECOVERY}*/*/undone; do
-  if [ -d "$kept/member" ] && [ ! -L "$kept" ]; then echo "$kept"; fi
-done
-"""
-)
-_PATH = re.compile(r"\.replace-etcd-[\w./-]+", re.ASCII)
 
 
 @dataclass(frozen=True)
 class Kept:
-    """The directories with kept data on one volume, as paths beside the data directory."""
+    """The directories with kept data on one volume."""
 
-    paths: list[str] = field(default_factory=list)
+    directories: list[KeptDirectory] = field(default_factory=list)
     why_incomplete: str = ""
     """Why there may be more; empty if there is certainly no more."""
 
@@ -62,30 +61,28 @@ async def find_kept_data(tools: Toolbox, observed: Observation, member: MemberEv
             return None
 
     try:
-        beside = _beside_the_data(observed, member)
-        listing = await execute("sh", "-c", LIST, "sh", beside)
+        beside, volume = _beside_the_data(observed, member)
+        listing = await execute("sh", "-c", LIST, "sh", *list_arguments(beside, member.name, volume))
         if listing is None:
             return await _probe(_Prober(execute, beside), observed, member)
     except (NotFound, ReplacementError) as error:
         return Kept(why_incomplete=str(error))
     if listing.exit_code:
         return Kept(why_incomplete=listing.stderr.strip() or f"sh ended with exit code {listing.exit_code}")
-    return Kept([line for line in listing.stdout.splitlines() if _PATH.fullmatch(line)])
+    return Kept(with_data(parse_listing(listing.stdout, member.name)))
 
 
-def _beside_the_data(observed: Observation, member: MemberEvidence) -> str:
-    """Return the container's path of the directory in which runs keep data; `NotFound` if it is not mounted."""
+def _beside_the_data(observed: Observation, member: MemberEvidence) -> tuple[str, DataVolume]:
+    """Return the container's directory in which runs keep data, and its volume; `NotFound` if it is not mounted."""
     pod = observed.pods[member.name]
     pod = pod | {"spec": spec_as_started(pod, member.container, observed.config_maps, member.name)}
     location, directory = (
         locate_data(pod, member.container),
         data_directory_in_container(pod, member.container),
     )
-    if location.data_path == ".":
-        return directory
-    if directory == posixpath.normpath(location.mount["mountPath"]):
+    if location.data_path != "." and directory == posixpath.normpath(location.mount["mountPath"]):
         raise NotFound("the container mounts only the data directory, and kept data lies beside it")
-    return posixpath.dirname(directory)
+    return place_of_kept_data(directory, location.data_path), location.volume
 
 
 @dataclass(frozen=True)
@@ -113,18 +110,22 @@ class _Prober:
 
 async def _probe(prober: _Prober, observed: Observation, member: MemberEvidence) -> Kept:
     """Try the names that can be known: of the first member's data, of the link to the last history, of a recovery."""
-    recovery, first_id = f"{RECOVERY}{member.name}", _first_id(observed, member)
-    if (
-        member.status and member.status.member_id == first_id
-    ):  # never replaced, but a recovery may have been undone
-        return Kept([recovery], NO_SHELL) if await prober.has_directory(recovery) else Kept()
+    recovery = recoveries_of(member.name)
+    first_id = _first_id(observed, member)
+
+    def at_least(*paths: str) -> Kept:
+        return Kept([KeptDirectory(pod=member.name, path=path) for path in paths], NO_SHELL)
+
+    # A first member was never replaced, but a recovery may have been undone.
+    if member.status and member.status.member_id == first_id:
+        return at_least(recovery) if await prober.has_directory(recovery) else Kept()
     first = f"{OLD_DATA}{first_id}"
     names = [first, first + HISTORY, LAST_HISTORY, recovery]
     answers = await gather(*map(prober.has_directory, names))
     found = [name for name, exists in zip(names, answers, strict=True) if exists]
     if LAST_HISTORY in found and await prober.has_directory(f"{LAST_HISTORY}/{first}{HISTORY}"):
         found.remove(LAST_HISTORY)
-    return Kept(found, NO_SHELL)
+    return at_least(*found)
 
 
 def _first_id(observed: Observation, member: MemberEvidence) -> str:

@@ -3,7 +3,8 @@
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from replace_etcd.kubernetes.pods.wipe import HISTORY, old_data_on_volume
+from replace_etcd.kubernetes.pods.kept_data import HISTORY
+from replace_etcd.kubernetes.pods.wipe import old_data_on_volume
 from replace_etcd.models.plan import TAKE_SNAPSHOT
 from replace_etcd.models.target import ReplacementTarget
 

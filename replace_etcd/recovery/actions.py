@@ -32,8 +32,11 @@ def _start(target: RecoveryTarget) -> str:
 
 
 def _deletion(target: RecoveryTarget) -> list[str]:
-    kept = f"the data that recoveries have kept on the volumes of {_name(target)}"
-    return [f"delete {kept}; --undo is impossible afterwards", "lose no write of the present data"]
+    return [
+        *(f"delete {each}" for each in target.to_delete),
+        f"leave no kept data of {_name(target)} to restore; --undo is impossible afterwards",
+        "lose no write of the present data",
+    ]
 
 
 def _undo(target: RecoveryTarget) -> list[str]:

@@ -1,6 +1,6 @@
 """The commands of a recovery on one member's volume, which run in that member's recovery Pod.
 
-Beside the data directory, `.replace-etcd-recovery-POD/TOKEN/` has `new` (restored, not in use yet), `old` (the data
+Beside the data directory, each recovery has a directory with `new` (restored, not in use yet), `old` (the data
 before the switch) and `undone` (the restored data after `--undo`). Data is only renamed between these, never deleted.
 """
 
@@ -20,9 +20,10 @@ from replace_etcd.diagnosis.quoting import quoted
 from replace_etcd.errors import CommandFailed, NotStarted, OutcomeUnknown, PreconditionFailed
 from replace_etcd.etcd.client import output_of
 from replace_etcd.kubernetes.placement.resources import demands
+from replace_etcd.kubernetes.pods import kept_data
 from replace_etcd.kubernetes.pods.utility_pod import DATA, SCRATCH
-from replace_etcd.kubernetes.pods.wipe import OLD_DATA
 from replace_etcd.kubernetes.shapes.known_shapes import MEMBER_ID_FILE, REMOVAL_MARKER
+from replace_etcd.models.kept_data import KeptDirectory
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.recovery import identity
@@ -162,23 +163,6 @@ mode=rw
 while read -r _ at _ options _; do case $place/ in "$at"/*) mode=$options ;; esac; done </proc/mounts
 echo "${mode%%,*} $(id -u) $place"
 """
-KEPT = r"""
-for kept in "${work%/*}"/*; do
-  [ -d "$kept/old" ] || continue
-  if [ -d "$kept/undone" ]; then state=undone; else state=old; fi
-  echo "${kept##*/} $state $(du -sk "$kept" | cut -f1)"
-done
-"""
-# $1 the directory beside the data directory, $2 the name of this member's recoveries, $3 where a log inside the data
-# directory lies. Prints each directory with data that a run has set aside, and the directory of its log.
-KEPT_DIRECTORIES = rf"""
-cd "$1" 2>/dev/null || exit 0
-for kept in {OLD_DATA}* "$2"/*/old "$2"/*/undone; do
-  [ -d "$kept/member" ] || continue
-  for place in .wal log "$3" member/wal; do [ ! -d "$kept/$place" ] || break; done
-  echo "$kept $place"
-done
-"""
 
 
 @dataclass(frozen=True)
@@ -225,9 +209,9 @@ class MemberVolume:
         self._log = posixpath.normpath(f"{DATA}/{member.log_path}") if member.log_path else ""
         self.log = self._log or f"{self.data}/member/wal"
         self._tool: tuple[str, str, bool] | None = None
-        # Some start scripts empty the data directory, and take any file in it for data.
-        self._beside = beside = DATA if self.data == DATA else posixpath.dirname(self.data)
-        self._work = f"{beside}/{directory_of(member.pod)}/{target.token}"
+        self._beside = beside = kept_data.place_of_kept_data(self.data, member.data_path)
+        self._recoveries = kept_data.recoveries_of(member.pod)
+        self._work = f"{beside}/{self._recoveries}/{target.token}"
         self._marker = f"{beside}/{REMOVAL_MARKER}" if target.has_start_scripts else ""
 
     @property
@@ -511,29 +495,44 @@ class MemberVolume:
         """Delete the marker of a preStop hook that has failed to remove the member."""
         await self.shell("deleting the marker of the preStop hook", FALSE_MARKER)
 
+    async def list_kept(self) -> list[kept_data.Listed]:
+        """Return what replacements and recoveries have set aside on this volume."""
+        is_inside = self.log.startswith(f"{self.data}/")
+        log = posixpath.relpath(self.log, self.data) if is_inside else kept_data.DEFAULT_LOG
+        arguments = kept_data.list_arguments(self._beside, self.member.pod, self.member.volume, log)
+        output = await self.shell("listing the kept data", kept_data.LIST, *arguments)
+        return kept_data.parse_listing(output, self.member.pod)
+
+    async def kept_in(self, aside: str) -> list[KeptDirectory]:
+        """Return this recovery's directory `aside`, unless it has no data."""
+        path = kept_by(self._target, self.member.pod, aside).path
+        return [each for each in kept_data.with_data(await self.list_kept()) if each.path == path]
+
     async def kept_data(self) -> dict[str, tuple[bool, int]]:
-        """Return, by token, whether that recovery can be undone, and the bytes that its directory takes."""
-        lines = [line.split() for line in (await self.shell("listing the old data", KEPT)).splitlines()]
-        return {token: (state == "old", int(size) * 1024) for token, state, size in lines}
+        """Return, by token, whether that recovery can be undone, and the bytes that it keeps."""
+        sizes = dict[str, dict[str, int]]()
+        for each in await self.list_kept():
+            if each.directory.path.startswith(f"{self._recoveries}/"):
+                _, token, aside = each.directory.path.split("/")
+                sizes.setdefault(token, {})[aside] = each.directory.size_bytes or 0
+        return {token: ("undone" not in each, sum(each.values())) for token, each in sizes.items()}
 
     async def kept_directories(self) -> list[Self]:
         """Return the data that replacements and recoveries have set aside on this volume, each to be read as data."""
-        is_inside = self.log.startswith(f"{self.data}/")
-        inner_log = posixpath.relpath(self.log, self.data) if is_inside else "member/wal"
-        places = (self._beside, directory_of(self.member.pod), inner_log)
         found = []
-        for line in (await self.shell("listing the kept data", KEPT_DIRECTORIES, *places)).splitlines():
-            directory, _, log = line.partition(" ")
-            kept = copy.copy(self)
-            kept.name = f"{self.member.pod}/{directory}"
-            kept.data = f"{self._beside}/{directory}"
-            kept.log = f"{kept.data}/{log}"
-            found.append(kept)
+        for each in await self.list_kept():
+            if each.has_data or each.is_link:
+                kept = copy.copy(self)
+                kept.name = each.directory.source
+                kept.data = f"{self._beside}/{each.directory.path}"
+                kept.log = f"{kept.data}/{each.log}"
+                found.append(kept)
         return found
 
     async def delete_kept_data(self) -> None:
-        """Delete what all recoveries have kept on this volume."""
-        await self.shell("deleting the old data", 'rm -rf "${work%/*}"')
+        """Delete what the plan lists, and what recoveries have left. A plan of 0.5.0 or older has no list."""
+        listed = [each.path for each in self._target.to_delete if each.pod == self.member.pod]
+        await self.shell("deleting the old data", kept_data.DELETE, self._beside, self._recoveries, *listed)
 
     def _script(self, script: str, *arguments: str) -> list[str]:
         places = [self.data, self.log, self._work, self._marker]
@@ -553,11 +552,6 @@ def error_in(output: str) -> str:
     return quoted(last_error(output) or " ".join(last_lines(output, 1)))
 
 
-def directory_of(pod: str) -> str:
-    """Return the name of the directory with a member's old data."""
-    return f".replace-etcd-recovery-{pod}"
-
-
-def where_kept(target: RecoveryTarget, aside: str) -> str:
-    """Say where the data that was set aside is."""
-    return f"kept in {directory_of('POD')}/{target.token}/{aside} on each volume"
+def kept_by(target: RecoveryTarget, pod: str, aside: str) -> KeptDirectory:
+    """Return the directory into which this recovery moves the pod's data."""
+    return KeptDirectory(pod=pod, path=f"{kept_data.recoveries_of(pod)}/{target.token}/{aside}")

@@ -4,12 +4,14 @@ from collections.abc import Sequence
 from datetime import datetime
 
 from replace_etcd.compat.stored_failures import remedy_in
+from replace_etcd.compat.stored_kept_data import with_quiet_kept_data
 from replace_etcd.models import kinds
 from replace_etcd.models.advice_text import printable
 from replace_etcd.models.commands import Command, Kubectl, ShellLine, ours
 from replace_etcd.models.ending import Quotation, Refusal, Restoration, Statement
 from replace_etcd.models.etcd_diagnosis import Cure
 from replace_etcd.models.failure import Failure
+from replace_etcd.models.kept_data import KeptDirectory, kept_line
 from replace_etcd.models.plan import Check, Plan
 from replace_etcd.models.recovery import Action, RecoveryTarget
 from replace_etcd.models.result import EtcdNow
@@ -85,6 +87,11 @@ def with_left(situation: Situation, left: Sequence[Failure | str]) -> Situation:
     for each in left:
         situation = _with_statement(situation, Failure.of(each).prefixed("left in place"))
     return situation
+
+
+def with_kept(situation: Situation, kept: Sequence[KeptDirectory]) -> Situation:
+    """Add the line about the data that the run has set aside. A step of an earlier release reports it as a leftover."""
+    return with_quiet_kept_data(_with_statement(situation, kept_line(kept)))
 
 
 def way_to_diagnose(namespace: str) -> WayOut:

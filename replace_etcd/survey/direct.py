@@ -181,13 +181,9 @@ def _diagnosed(
         else _last_step(found, state, records),
         cautions=cautions,
         kept=[
-            KeptData(
-                pod=pod,
-                path=path,
-                way_back=way_to_bring_back(surveyed.namespace, surveyed.name, f"{pod}/{path}"),
-            )
-            for pod, on_volume in kept.items()
-            for path in on_volume.paths
+            KeptData(**dict(each), way_back=way_to_bring_back(surveyed.namespace, surveyed.name, each))
+            for on_volume in kept.values()
+            for each in on_volume.directories
         ],
         kept_not_listed={
             pod: without_passwords(each.why_incomplete) for pod, each in kept.items() if each.why_incomplete

@@ -50,7 +50,7 @@ async def test_confirm_approves_and_the_plan_and_the_outcome_are_shown(
     assert lines[-5:] == [
         "3 of 3 voters are healthy; 1 more may fail",
         "recovered: the data of kube-etcd-2 is restored at revision 512",
-        "left in place: the former data is kept on each volume",
+        "kept data on the volume of kube-etcd-2: 128.0 MiB, set aside on 2026-03-01",
         "the snapshot of the source is /snapshots/recovery.db on worker-1",
         "next: restart every client that caches data, also outside this cluster",
     ]

@@ -5,8 +5,7 @@ import pytest
 from lab.fixture import facts_of
 from lab.fixture.names import NAMESPACE, REPLICAS, STATEFUL_SET
 from lab.options import LabOptions
-from replace_etcd.kubernetes.pods.wipe import LAST_HISTORY
-from replace_etcd.recovery.volume import directory_of
+from replace_etcd.kubernetes.pods.kept_data import LAST_HISTORY, recoveries_of
 from tests.support.diagnosing import diagnosed_when, is_healthy
 from tests.support.product import product_in_lab
 from tests.support.recovery import recover, write
@@ -31,7 +30,7 @@ async def test_each_of_two_histories_is_restored_by_a_printed_command(tmp_path):
         assert (result.outcome, await keys_of(product, THIRD)) == ("recovered", {"real"}), result.reason
 
         # Without a shell in etcd's image, `diagnose` knows no more than this directory.
-        refused = await recover(product, STATEFUL_SET, source=f"{SECOND}/{directory_of(SECOND)}")
+        refused = await recover(product, STATEFUL_SET, source=f"{SECOND}/{recoveries_of(SECOND)}")
         (refusal,) = refused.plan.refusals
         (command,) = [each for each in refusal.commands if f" {SECOND}/" in each]
         result = await typed(product, command)

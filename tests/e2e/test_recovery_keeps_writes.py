@@ -6,7 +6,7 @@ import pytest
 
 from lab.fixture.names import NAMESPACE, REPLICAS, STATEFUL_SET
 from lab.options import LabOptions
-from replace_etcd.kubernetes.pods.wipe import HISTORY
+from replace_etcd.kubernetes.pods.kept_data import HISTORY
 from tests.support.diagnosing import diagnosed_when
 from tests.support.product import product_in_lab
 from tests.support.recovery import recover, write
@@ -91,4 +91,4 @@ async def test_only_copy_of_a_history_is_shown_by_a_recovery_and_stops_a_replace
         assert result.outcome == "replaced", result.reason
         kept = {path: inode for path, inode in (await product.lab.files()).items() if HISTORY in path}
         assert {inode for path, inode in kept.items() if path.endswith("/snap/db")} == {database}
-        assert f"--source {FIRST}/.replace-etcd-old-{result.old_member_id}{HISTORY}" in result.left[0]
+        assert [each.path for each in result.kept] == [f".replace-etcd-old-{result.old_member_id}{HISTORY}"]

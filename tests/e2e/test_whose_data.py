@@ -5,7 +5,7 @@ import pytest
 from lab.fixture import facts_of
 from lab.fixture.names import NAMESPACE, REPLICAS
 from lab.options import LabOptions
-from replace_etcd.kubernetes.pods.wipe import LAST_HISTORY
+from replace_etcd.kubernetes.pods.kept_data import LAST_HISTORY
 from replace_etcd.preflight.members.last_start import LAST_START
 from tests.support.diagnosing import diagnosed_when, is_healthy
 from tests.support.product import product_in_lab
@@ -66,9 +66,9 @@ async def test_the_majority_is_chosen_and_the_kept_data_is_brought_back(tmp_path
         assert result.outcome == "replaced", result.reason
         await assert_all_have(product, HEARTBEATS)
 
-        code, output, _ = await product.run_cli("diagnose", "--user-cluster", NAMESPACE)
-        assert (code, command_lines(output)) == (0, command_lines(*result.left))
-        result = await typed(product, *command_lines(output))
+        _, output, _ = await product.run_cli("diagnose", "--user-cluster", NAMESPACE, "--verbose")
+        restore, _deletion = command_lines(output)
+        result = await typed(product, restore)
         assert result.outcome == "recovered", result.reason
         await assert_all_have(product, ROUTES)
 

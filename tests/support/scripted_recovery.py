@@ -2,10 +2,12 @@
 
 import asyncio
 import uuid
+from datetime import UTC, datetime
 
 from temporalio.client import WorkflowFailureError
 
 from replace_etcd.models.data_volume import Claim
+from replace_etcd.models.kept_data import KeptDirectory
 from replace_etcd.models.plan import Check, Resume, Verdict
 from replace_etcd.models.recovery import (
     Action,
@@ -39,6 +41,12 @@ SOURCE = Candidate(
 DAMAGED = [Candidate(name=pod, verdict="its write-ahead log is damaged") for pod in PODS[:2]]
 LOST_WRITES = Check(name="lost writes", verdict=Verdict.WARN, evidence="the last writes may be missing")
 SNAPSHOT = Snapshot(host="worker-1", path="/snapshots/recovery.db", size=1, sha256="0", revision=512)
+KEPT = KeptDirectory(
+    pod="kube-etcd-2",
+    path=".replace-etcd-recovery-kube-etcd-2/token/old",
+    size_bytes=2**27,
+    kept_at=datetime(2026, 3, 1, tzinfo=UTC),
+)
 
 
 def _planned(action, *, lost_node=False):
@@ -91,7 +99,7 @@ def script_recovery(script, action=Action.RESTORE, *, lost_node=False, resume=No
         "keep_source_snapshot": TargetUpdated(target=kept, snapshot=SNAPSHOT),
         "restore_beside_old_data": TargetUpdated(target=kept),
         "find_switched_volumes": SwitchedVolumes(pods=[]),
-        "switch_data": LeftInPlace(left=["the former data is kept on each volume"]),
+        "switch_data": LeftInPlace(kept=[KEPT]),
         "verify_recovery": Verified(members=VOTERS),
     }
 

@@ -2,6 +2,7 @@
 
 import pytest
 
+from replace_etcd.models.kept_data import KeptDirectory
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import LeftInPlace, PreflightResult, UtilityPodReady
@@ -58,3 +59,15 @@ async def test_fields_for_our_pods_may_differ_after_an_approval(scripted, approv
     assert (await handle.result()).outcome is Outcome.REPLACED
     assert not scripted.script.inputs["preflight"]["require_approval"], "the trial Pod is not needed twice"
     assert later.for_steps.items() <= scripted.script.inputs["create_utility_pod"]["pins"].items()
+
+
+@pytest.mark.parametrize("is_deleted", [False, True])
+async def test_kept_data_is_one_statement_of_the_result_until_it_is_deleted(scripted, is_deleted):
+    scripted.script.answers["preflight"] = PreflightResult(plan=KEEPING)
+    kept = [KeptDirectory(pod="kube-etcd-1", path=".replace-etcd-old-b1", size_bytes=2**20)]
+    scripted.script.answers["clean_data_directory"] = LeftInPlace(kept=kept)
+    scripted.script.answers["delete_old_data"] = LeftInPlace(no_longer_kept=kept if is_deleted else [])
+    result = await scripted.run()
+    line = "kept data on the volume of kube-etcd-1: 1.0 MiB"
+    assert (result.kept, result.situation.stays) == (([], []) if is_deleted else (kept, [line]))
+    assert result.left == []

@@ -186,6 +186,7 @@ class RunReport(Generic[RequestT]):
             restored=steps.restored,
             left=[*map(str, steps.leftovers)],
             typed_left=steps.leftovers,
+            kept=steps.kept,
             cancel_requested=steps.stop_requested,
             approved_by=approved.approver if approved else None,
             steps=steps.done,
@@ -209,6 +210,7 @@ class RunReport(Generic[RequestT]):
     def _explain(self, outcome: Outcome, reason: Failure | str, stays: Sequence[Statement]) -> Situation:
         etcd = self._steps.etcd
         told = situations.with_left(situations.after(reason, *stays), self._steps.leftovers)
+        told = situations.with_kept(told, self._steps.kept)
         if isinstance(reason, Refusal):
             return told
         if outcome is self.kind.success:

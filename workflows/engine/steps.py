@@ -19,6 +19,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.errors import ALWAYS_FINAL, FINAL
     from replace_etcd.models.ending import Restoration
     from replace_etcd.models.failure import Failure
+    from replace_etcd.models.kept_data import KeptDirectory
     from replace_etcd.models.phase import Phase, further
     from replace_etcd.models.recovery_steps import FencedInput
     from replace_etcd.models.request import Limits
@@ -73,6 +74,7 @@ class StepRunner:
         self._noted = noted
         self._published_phase: Phase | None = None
         self._left: dict[str, list[Failure]] = {}
+        self.kept: list[KeptDirectory] = []
         self._generation = 0
         self._unsettled: list[int] = []
         """The generations of the steps that have not returned a result."""
@@ -290,6 +292,7 @@ class StepRunner:
             # A step that restores replaces its earlier report; other steps add to theirs, one volume after another.
             earlier = [] if restores else self._left.get(name, [])
             self._left[name] = [*earlier, *(result.typed_left or map(failure_in, result.left))]
+            self.kept = result.kept_after(self.kept)
         if restores and not self._left.get(name):
             self.restored.append(name)
         self._publish(step_ended=True)

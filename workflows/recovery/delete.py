@@ -1,4 +1,4 @@
-"""Deletes the data that earlier recoveries have kept. etcd keeps running."""
+"""Deletes the data that earlier replacements and recoveries have kept. etcd keeps running."""
 
 from temporalio import workflow
 

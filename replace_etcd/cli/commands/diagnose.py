@@ -5,6 +5,7 @@ import os
 from pathlib import Path
 from typing import Annotated
 
+import typer
 from pydantic import ValidationError
 
 from replace_etcd import __version__
@@ -27,6 +28,9 @@ async def diagnose(
     *,
     user_cluster: options.UserCluster = None,
     report: Annotated[Path | None, "Also write the evidence for a ticket, without secrets.", "FILE"] = None,
+    verbose: Annotated[
+        bool, typer.Option("--verbose", "-v", help="Show how to restore or delete kept data.")
+    ] = False,
     as_json: options.AsJson = False,
 ) -> int:
     """Show what is wrong with each etcd, and the command to run next; changes nothing.
@@ -50,7 +54,7 @@ async def diagnose(
     if as_json:
         print_json(json.loads(as_json_text(found.result)))
     else:
-        print_diagnosed(found.result)
+        print_diagnosed(found.result, verbose=verbose)
         if held := found.result.held:
             print_lines(new_console(), lines_of_remedy(held))
     for note in (*found.result.not_read, *found.result.not_seen):

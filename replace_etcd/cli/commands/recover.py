@@ -32,7 +32,7 @@ class RecoverOptions:
         Text, "Restore this snapshot. A shared worker reads it only in its snapshot directory.", "FILE"
     ] = None
     undo: Annotated[bool, "Return to the data from before the last recovery."] = False
-    delete_old_data: Annotated[bool, "Delete the data that recoveries have kept on the volumes."] = False
+    delete_old_data: Annotated[bool, "Delete the data that earlier runs have kept on the volumes."] = False
     dry_run: Annotated[
         bool, "Only show the plan. This starts Pods to read the volumes, and deletes them."
     ] = False

@@ -12,9 +12,11 @@ from collections.abc import Sequence
 import typer
 
 from replace_etcd.cli.wording import line_of, spelled, with_spelled_commands
+from replace_etcd.diagnosis.whose_data import uses_of_kept_data
 from replace_etcd.models.advice_text import printable
 from replace_etcd.models.commands import ours
 from replace_etcd.models.diagnosed import Diagnosed, DiagnosedEtcd, DiagnosedMember, State
+from replace_etcd.models.kept_data import kept_line
 from replace_etcd.models.survey import Health
 
 MOST_TABLES = 3
@@ -51,11 +53,11 @@ def _for_programs(etcd: DiagnosedEtcd) -> DiagnosedEtcd:
     return etcd.model_copy(update={"next": etcd.next and with_spelled_commands(etcd.next), "kept": kept})
 
 
-def print_diagnosed(found: Diagnosed) -> None:
+def print_diagnosed(found: Diagnosed, *, verbose: bool = False) -> None:
     """Print the clusters that need attention, and the other clusters if they are few."""
     problems = [each for each in found.etcds if each.next or each.kept]
     shown = found.etcds if len(found.etcds) <= MOST_TABLES else problems[:MOST_PROBLEMS]
-    blocks = [_block(each) for each in reversed(shown)]
+    blocks = [_block(each, verbose=verbose) for each in reversed(shown)]
     if others := problems[MOST_PROBLEMS:]:
         rows = [(each.namespace, each.name, _in_short(each)) for each in reversed(others)]
         hint = (
@@ -72,7 +74,7 @@ def print_diagnosed(found: Diagnosed) -> None:
         typer.echo("\n\n".join("\n".join(block) for block in blocks))
 
 
-def _block(etcd: DiagnosedEtcd) -> list[str]:
+def _block(etcd: DiagnosedEtcd, *, verbose: bool) -> list[str]:
     state = typer.style(IN_WORDS[etcd.state], fg=COLOURS[etcd.state], bold=True)
     rows = [("POD", "NODE", "STATE", "ROLE", "VERSION", "DATABASE"), *map(_row, etcd.members)]
     lines = [f"{etcd.namespace}/{etcd.name}: {state}"]
@@ -80,31 +82,40 @@ def _block(etcd: DiagnosedEtcd) -> list[str]:
     lines += _wrapped(etcd.summary)
     lines += [line for caution in etcd.cautions for line in _wrapped(f"Caution: {caution}")]
     lines += _kept_data(etcd)
+    for use in uses_of_kept_data(etcd.namespace, etcd.name, etcd.kept) if verbose else []:
+        lines += [
+            *_wrapped(f"{_capitalized(use.sentence)}:"),
+            *(f"  {each}" for each in spelled(use).commands),
+        ]
     if etcd.next:
         step = spelled(etcd.next)
         lines += [
             *_wrapped(f"Next: {step.sentence}{':' if step.commands else '.'}"),
             *(f"  {printable(each)}" for each in step.commands),
         ]
-        lines += _wrapped(f"{step.afterwards[:1].upper()}{step.afterwards[1:]}.") if step.afterwards else []
+        lines += _wrapped(f"{_capitalized(step.afterwards)}.") if step.afterwards else []
     return lines
 
 
 def _kept_data(etcd: DiagnosedEtcd) -> list[str]:
     """Name the kept data, and the members that serve and may have more. Other members have a problem of their own."""
-    lines = []
-    if etcd.kept:
-        places = ", ".join(f"{each.path} on the volume of {each.pod}" for each in etcd.kept)
-        lines += _wrapped(f"Earlier runs have kept data in {places}; {etcd.kept[0].way_back.sentence}:")
-        lines += [f"  {command}" for each in etcd.kept for command in spelled(each.way_back).commands]
     not_listed = defaultdict(list)
     for member in etcd.members:
         if member.role and member.pod in etcd.kept_not_listed:
             not_listed[etcd.kept_not_listed[member.pod]].append(member.pod)
-    for why, pods in not_listed.items():
-        other = "other " if etcd.kept else ""
-        lines += _wrapped(f"It is not known whether a run has kept {other}data of {', '.join(pods)}: {why}.")
-    return lines
+    unknown = [f"{', '.join(pods)}: {why}" for why, pods in not_listed.items()]
+    if etcd.kept:
+        more = "".join(f"; there may be more of {each}" for each in unknown)
+        return _wrapped(f"{_capitalized(kept_line(etcd.kept))}{more}.")
+    return [
+        line
+        for each in unknown
+        for line in _wrapped(f"It is not known whether a run has kept data of {each}.")
+    ]
+
+
+def _capitalized(text: str) -> str:
+    return text[:1].upper() + text[1:]
 
 
 def _row(member: DiagnosedMember) -> tuple[str, ...]:

@@ -22,12 +22,14 @@ from replace_etcd.cli.render.plan import (
 from replace_etcd.cli.render.progress import attempt_note, print_question, step_line
 from replace_etcd.cli.render.text import (
     lines_of_failure,
+    lines_of_remedy,
     new_console,
     print_account,
     print_line,
     print_lines,
     print_prose,
 )
+from replace_etcd.diagnosis.whose_data import uses_of_kept_data
 from replace_etcd.models import kinds
 from replace_etcd.models.commands import ours
 from replace_etcd.models.failed_replicas import FailedReplica, Stage
@@ -162,6 +164,9 @@ def print_ending(console: Console, ending: Ending, *, verbose: bool = False) -> 
         account = replace(account, stays=[*account.stays, kept])
     print_lines(console, [state], "bold")
     print_account(console, account, label)
+    if verbose and result and plan and (target := plan.recovery or plan.target):
+        for use in uses_of_kept_data(target.user_cluster, target.stateful_set, result.kept):
+            print_lines(console, lines_of_remedy(use))
 
 
 def started(run: Handle) -> str:

@@ -4,7 +4,9 @@ import re
 from dataclasses import dataclass, field
 from urllib.parse import quote
 
-from replace_etcd.kubernetes.pods.wipe import OLD_DATA, compact
+from replace_etcd.kubernetes.pods.kept_data import ANY_KEPT
+from replace_etcd.kubernetes.pods.wipe import compact
+from replace_etcd.models.in_words import size_in_words
 
 LISTED_FILES = 10
 LONGEST_NAME = 80
@@ -18,7 +20,7 @@ stat -f -c 'space %S %b %a %c %d' "$root" || exit
 exec 2>/dev/null
 entries() {{ place=$1; shift; find "$place" -mindepth 1 -maxdepth 1 ! -name lost+found "$@"; }}
 {{
-  find "$dir" -mindepth 1 '(' -path "$dir/lost+found" -o -path "$dir/{OLD_DATA}*" ')' -prune -o \
+  find "$dir" -mindepth 1 '(' -path "$dir/lost+found" -o -path "$dir/{ANY_KEPT}" ')' -prune -o \
   -exec stat -c '%b %B %h %F' {{}} +
   [ -z "$log" ] || entries "$log" -name '*.wal' -exec stat -c '%b %B %h %F' {{}} +
 }} | {{
@@ -42,11 +44,11 @@ largest() {{
 }}
 # --wal-dir may name any directory inside the data directory.
 is_log='set -- "$1"/*-*.wal; [ -f "$1" ]'
-entries "$dir" ! -name member ! -name '.replaced-*' ! -name '{OLD_DATA}*' \
+entries "$dir" ! -name member ! -name '.replaced-*' ! -name '{ANY_KEPT}' \
   ! '(' -type d -exec sh -c "$is_log" sh {{}} ';' ')' \
   -exec du -sk {{}} + | largest deleted
 {{
-  entries "$dir" -name '{OLD_DATA}*' -exec du -sk {{}} +
+  entries "$dir" -name '{ANY_KEPT}' -exec du -sk {{}} +
   path=$dir
   while [ ${{#path}} -gt ${{#root}} ]; do
     entries "${{path%/*}}" ! -path "$path" ! -path "$log" -exec du -sk {{}} +
@@ -54,7 +56,7 @@ entries "$dir" ! -name member ! -name '.replaced-*' ! -name '{OLD_DATA}*' \
   done
 }} | largest staying
 [ -e "$dir/member" ] ||
-  find "$root" -maxdepth 6 -type d -path '*/member/wal' ! -path '*/.replaced-*' ! -path '*/{OLD_DATA}*' \
+  find "$root" -maxdepth 6 -type d -path '*/member/wal' ! -path '*/.replaced-*' ! -path '*/{ANY_KEPT}' \
   -exec du -sk {{}} + | largest elsewhere
 """
 )
@@ -117,14 +119,6 @@ def parse_contents(output: str, root: str) -> VolumeContents:
     return VolumeContents(
         block * blocks, block * available, free_inodes if inodes else None, freed, freed_inodes, **files
     )
-
-
-def size_in_words(size: int) -> str:
-    """Format a number of bytes in KiB, MiB or GiB."""
-    for unit, bytes_of_unit in (("GiB", 2**30), ("MiB", 2**20)):
-        if size >= bytes_of_unit:
-            return f"{size / bytes_of_unit:.1f} {unit}"
-    return f"{size // 1024} KiB"
 
 
 def _escaped(name: str) -> str:

@@ -10,16 +10,19 @@ import posixpath
 from enum import StrEnum
 
 from replace_etcd.cluster import CommandResult
+from replace_etcd.kubernetes.pods.kept_data import (
+    ANY_KEPT,
+    DEFAULT_LOG,
+    DESCRIBE,
+    HISTORY,
+    LAST_HISTORY,
+    OLD_DATA,
+    place_of_kept_data,
+)
 from replace_etcd.kubernetes.pods.utility_pod import DATA, STOPPED, data_directory, log_directory
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.target import ReplacementTarget
 
-HISTORY = "-history"
-"""Ends the name of old data that no step deletes."""
-OLD_DATA = ".replace-etcd-old-"
-"""Followed by the removed member's ID, the name of the directory that keeps its old data. No wipe deletes it."""
-LAST_HISTORY = f"{OLD_DATA}last{HISTORY}"
-"""A link to the newest kept history, which has a directory with its own name. Without a shell, nothing lists names."""
 TOOLS = ("sh", "mv", "rm", "find", "stat", "sleep", "mkdir", "rmdir", "du", "sort", "head")
 TOOL_IS_MISSING, NOT_DELETABLE, NOT_FOUND = 3, 26, 27
 REFUSALS = {
@@ -66,7 +69,7 @@ while read -r _ _ _ _ path _; do
 done </proc/self/mountinfo
 [ -d "$log" ] || log=
 entries() {{
-  [ ! -d "$dir" ] || find "$dir" -mindepth 1 -maxdepth 1 ! -name lost+found ! -name '{OLD_DATA}*' "$@"
+  [ ! -d "$dir" ] || find "$dir" -mindepth 1 -maxdepth 1 ! -name lost+found ! -name '{ANY_KEPT}' "$@"
 }}
 logs() {{ [ -z "$log" ] || find "$log" -maxdepth 1 -name '*.wal' "$@"; }}
 member=$dir/member db=$dir/member/snap/db
@@ -76,7 +79,7 @@ if [ "$mode" = try ]; then
   for tool in {" ".join(TOOLS)}; do
     command -v $tool >/dev/null || {{ echo $tool >&2; exit {TOOL_IS_MISSING}; }}
   done
-  tree() {{ find "$dir" -mindepth 1 '(' -path "$dir/lost+found" -o -path "$dir/{OLD_DATA}*" ')' -prune -o "$@"; }}
+  tree() {{ find "$dir" -mindepth 1 '(' -path "$dir/lost+found" -o -path "$dir/{ANY_KEPT}" ')' -prune -o "$@"; }}
   # rmdir of a file and unlink of a directory always fail, but only after the kernel has checked everything that
   # a deletion needs: the mount, permissions, capabilities, sticky bits, and the attributes immutable and append-only.
   problems=$(
@@ -116,7 +119,7 @@ keep() {{
   to=$1
   shift
   for file; do
-    case ${{file##*/}} in lost+found|{OLD_DATA}*|.replaced-*) continue ;; esac
+    case ${{file##*/}} in lost+found|{ANY_KEPT}|.replaced-*) continue ;; esac
     [ ! -e "$file" ] || [ -e "$to/${{file##*/}}" ] || mv "$file" "$to"/
   done
 }}
@@ -152,6 +155,8 @@ exec 9<&-
 entries -name '.replaced-*' -exec rm -rf {{}} +
 left=$(entries; logs)
 [ -z "$left" ] || {{ echo "these files are still there: $left" >&2; exit 1; }}
+{DESCRIBE}
+if [ -d "$old" ]; then cd "${{old%/*}}"; describe "${{old##*/}}" {DEFAULT_LOG}; fi
 """
 )
 # $1 the directory that keeps the old data. The new member runs beside it, so no other name is accepted.
@@ -174,7 +179,10 @@ def wipe_command(
     inode: str = "",
     keeps_history: bool = False,
 ) -> list[str]:
-    """Return the wipe command for a Pod that mounts the volume. `Mode.TRY` prints the inode of `member/`, if any."""
+    """Return the wipe command for a Pod that mounts the volume.
+
+    `Mode.TRY` prints the inode of `member/`, if any. `Mode.WIPE` describes the directory that keeps the data, if any.
+    """
     old = old_data_directory(target) if target.keeps_old_data else ""
     old = old_data_directory(target) + HISTORY if keeps_history else old
     arguments = [data_directory(target), uid, run, inode, token, log_directory(target), mode.value, old]
@@ -183,19 +191,9 @@ def wipe_command(
 
 
 def old_data_directory(target: ReplacementTarget, directory: str = "") -> str:
-    """Return the directory that keeps the old data, in our Pods or in a container whose data is in `directory`.
-
-    It is next to the data directory, because some images treat any file in the data directory as existing data. It is
-    inside the data directory only if that is the root of the volume.
-    """
-    directory = directory or data_directory(target)
-    parent = directory if target.data_path == "." else posixpath.dirname(directory)
-    return posixpath.join(parent, f"{OLD_DATA}{target.member_id}")
-
-
-def source_of_history(target: ReplacementTarget) -> str:
-    """Return the name by which `recover --source` finds the history that this replacement keeps."""
-    return f"{target.replica}/{OLD_DATA}{target.member_id}{HISTORY}"
+    """Return the directory that keeps the old data, in our Pods or in a container whose data is in `directory`."""
+    place = place_of_kept_data(directory or data_directory(target), target.data_path)
+    return posixpath.join(place, f"{OLD_DATA}{target.member_id}")
 
 
 def old_data_on_volume(target: ReplacementTarget, suffix: str = "") -> str:

@@ -7,7 +7,6 @@ from replace_etcd.kubernetes.pods.learner_pod import LABEL as LEARNER
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.pods.trial_pod import is_trial
 from replace_etcd.kubernetes.pods.utility_pod import RUN_LABEL
-from replace_etcd.kubernetes.pods.volume_contents import size_in_words
 from replace_etcd.kubernetes.quantity import quantity
 from replace_etcd.kubernetes.shapes.config_maps import as_started
 from replace_etcd.kubernetes.shapes.data_directory import locate_data, reaches_data
@@ -16,6 +15,7 @@ from replace_etcd.kubernetes.shapes.pod_template import NotFound
 from replace_etcd.models.commands import ours
 from replace_etcd.models.data_volume import EmptyDir, HostPath, PodVolume
 from replace_etcd.models.flag import FlagPlace
+from replace_etcd.models.in_words import size_in_words
 from replace_etcd.models.plan import Check
 from replace_etcd.models.way_out import RESOLVE_RETRY, START_AGAIN, WayOut
 from replace_etcd.observation.value import Unread

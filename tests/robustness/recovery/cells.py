@@ -99,7 +99,7 @@ STEPS = {
         "delete_recovery_record": ("DELETE .*/configmaps",),
     },
     Path.UNDO: {"find_kept_data": (CREATE_POD, "for kept in"), SWITCH: EXCHANGE},
-    Path.DELETE: {"delete_kept_data": (r'rm -rf "\$\{work',)},
+    Path.DELETE: {"delete_kept_data": (r'rm -rf "\$\{kept',)},
     Path.ADD: {
         "examine_departed_data": (CREATE_POD, "dd if="),
         "stop_departed_pods": (PATCH_POD, DELETE_POD),

@@ -4,10 +4,10 @@ from urllib.parse import quote
 
 import pytest
 
+from replace_etcd.kubernetes.pods.kept_data import LAST_HISTORY, parse_listing, with_data
 from replace_etcd.kubernetes.pods.volume_contents import CONTENTS
 from replace_etcd.kubernetes.pods.wipe import (
     DELETE_OLD_DATA,
-    LAST_HISTORY,
     TOOLS,
     WIPE,
     Mode,
@@ -213,6 +213,41 @@ def test_kept_data_survives_every_later_wipe_until_it_is_deleted(volume, path, l
     assert volume.run([*delete, f"/var/lib/etcd/{path}"]).exit_code == 24
     assert volume.run([*delete, old_data_directory(target)]).exit_code == 0
     assert set(volume.files()) == {path, log} - {".", ""}
+
+
+RECOVERY = ".replace-etcd-recovery-etcd-1/token"
+OF_EARLIER_RUNS = (
+    f"{RECOVERY}/old",
+    f"{RECOVERY}/undone",
+    ".replace-etcd-old-a1",
+    ".replace-etcd-old-a2-history",
+)
+
+
+@pytest.mark.parametrize("path", [".", "data"])
+@pytest.mark.parametrize("keeps_in", ["", OLD, f"{OLD}-history"])
+async def test_data_of_earlier_runs_is_neither_wiped_nor_moved_nor_taken_for_other_files(
+    volume, path, keeps_in
+):
+    volume.mount("size=200m")
+    target = TARGET.model_copy(update={"data_path": path, "keeps_old_data": keeps_in == OLD})
+    volume.prepare("; ".join(f"mkdir -p {each}; (cd {each}; {MEMBER})" for each in OF_EARLIER_RUNS))
+    earlier = set(volume.files())
+    assert {each.verdict for each in (await checks(volume, target)).values()} == {"ok"}
+
+    volume.prepare(f"mkdir -p {path}; cd {path}; {MEMBER}")
+    for attempt in "ab":
+        wiped = volume.wipe(target, attempt, keeps_history=keeps_in.endswith("history"))
+        kept = with_data(parse_listing(wiped.stdout, "etcd-1"))
+        assert (wiped.exit_code, earlier - set(volume.files())) == (0, set())
+        assert [each.path for each in kept if each.size_bytes and each.kept_at] == keeps_in.split()
+
+
+async def test_data_of_a_recovery_is_no_room_for_the_new_member(volume):
+    volume.mount("size=200m")
+    volume.prepare(f"{MEMBER}; mkdir -p {RECOVERY}/old; head -c 100000000 /dev/zero >{RECOVERY}/old/db")
+    room = (await checks(volume))[ROOM]
+    assert (room.verdict, "stay on the volume: .replace-etcd-recovery" in room.evidence) == ("refuse", True)
 
 
 def test_a_second_history_under_the_same_name_is_kept_too_and_the_link_follows_it(volume):

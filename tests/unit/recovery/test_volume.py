@@ -9,7 +9,9 @@ import pytest
 
 from replace_etcd.cluster import CommandResult
 from replace_etcd.errors import CommandFailed, PreconditionFailed
+from replace_etcd.kubernetes.pods.kept_data import LAST_HISTORY
 from replace_etcd.recovery import volume as scripts
+from replace_etcd.recovery.kept_data import plan_deletion
 from replace_etcd.settings import Settings
 from replace_etcd.snapshot.file import MARGIN
 from tests.unit.recovery.targets import target
@@ -43,7 +45,7 @@ def in_use(root):
     return {str(path.relative_to(root)): path.read_text() for path in files}
 
 
-def volume(root, *, fails_at_move=0, size_limit=0):
+def volume(root, *, fails_at_move=0, size_limit=0, to_delete=()):
     """A volume on which the command `mv` fails at its nth call, as if the Pod were killed there."""
     tools = root.parent / "bin"
     tools.mkdir(exist_ok=True)
@@ -59,7 +61,7 @@ def volume(root, *, fails_at_move=0, size_limit=0):
         output, errors = await asyncio.wait_for(process.communicate(), 60)
         return CommandResult(output.decode(), errors.decode(), process.returncode)
 
-    planned = target(has_start_scripts=True)
+    planned = target(has_start_scripts=True, to_delete=[*to_delete])
     member = planned.members[0].model_copy(update={"log_path": "wal", "size_limit": size_limit})
     return scripts.MemberVolume(
         SimpleNamespace(cluster=SimpleNamespace(execute=execute), settings=Settings()), planned, member
@@ -117,3 +119,20 @@ async def test_size_limit_of_an_empty_dir_counts_although_the_disk_has_room(root
     await volume(root, size_limit=MARGIN + 3 * 2**20).must_have_room(str(root), 0)
     with pytest.raises(PreconditionFailed, match="but the recovery needs"):
         await volume(root, size_limit=MARGIN + 2**20).must_have_room(str(root), 0)
+
+
+async def test_deletion_takes_what_its_plan_lists_and_nothing_that_was_kept_later(root):
+    assert [each.verdict for each in (await plan_deletion(target(), [volume(root)])).checks] == ["refuse"]
+    history, half_deleted = ".replace-etcd-old-a1-history", ".replace-etcd-old-a2"
+    before_a_rename = ".replace-etcd-recovery-former-0/t/old"
+    write(root, {f"{each}/member/snap/db": "kept" for each in (history, before_a_rename)})
+    write(root, {f"{half_deleted}/.wal/0.wal": "kept"})
+    (root / LAST_HISTORY).symlink_to(history)
+    planned, _ = await plan_deletion(target(), [volume(root)])
+    assert [each.path for each in planned.to_delete] == [history, half_deleted, before_a_rename]
+
+    later = {".replace-etcd-old-a3-history/member/snap/db": "later"}
+    write(root, later)
+    for _ in range(2):
+        await volume(root, to_delete=planned.to_delete).delete_kept_data()
+        assert (in_use(root), len([*root.glob(".replace-etcd-*")])) == (OLD | later, 1)

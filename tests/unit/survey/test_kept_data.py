@@ -10,8 +10,9 @@ import pytest
 from lab.binaries import etcd_folder
 from replace_etcd.cluster import CommandResult
 from replace_etcd.errors import OutcomeUnknown
-from replace_etcd.kubernetes.pods.wipe import LAST_HISTORY
+from replace_etcd.kubernetes.pods.kept_data import LAST_HISTORY
 from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps
+from replace_etcd.models.kept_data import KeptDirectory
 from replace_etcd.observation.kept_data import NO_SHELL, Kept, find_kept_data
 from replace_etcd.observation.value import of_objects
 from tests.support.without_claim import HOST_PATH, pod_on, stateful_set_on
@@ -46,6 +47,10 @@ async def found_in(volume, programs, *, member_id="b2", directory="/data/etcd", 
     return await find_kept_data(SimpleNamespace(cluster=SimpleNamespace(execute=execute)), observed, member)
 
 
+def unmeasured(*paths):
+    return [KeptDirectory(pod="etcd-1", path=path) for path in paths]
+
+
 def keep(volume, *paths):
     for path in paths:
         (volume / path / "member").mkdir(parents=True)
@@ -63,7 +68,7 @@ async def test_a_shell_lists_everything_that_has_data(tmp_path, directory):
     keep(tmp_path, *kept, f"{RECOVERY}/token/new", ".replace-etcd-old-$(reboot)")
     link(tmp_path, LATER)
     (tmp_path / ".replace-etcd-old-empty").mkdir()
-    assert await found_in(tmp_path, ["sh"], directory=directory) == Kept(kept)
+    assert await found_in(tmp_path, ["sh"], directory=directory) == Kept(unmeasured(*kept))
 
 
 @pytest.mark.parametrize(
@@ -75,7 +80,9 @@ async def test_without_a_shell_the_names_that_can_be_known_are_found(
 ):
     keep(tmp_path, FIRST, LATER, f"{RECOVERY}/token/old")
     link(tmp_path, newest)
-    assert await found_in(tmp_path, programs, variables=variables) == Kept([*names, RECOVERY], NO_SHELL)
+    assert await found_in(tmp_path, programs, variables=variables) == Kept(
+        unmeasured(*names, RECOVERY), NO_SHELL
+    )
 
 
 async def test_without_a_shell_only_a_member_that_was_never_replaced_is_known_to_have_nothing(tmp_path):

@@ -1,0 +1,105 @@
+"""What replacements and recoveries keep on a member's volume: its names in every release, and how to list it. No I/O.
+
+    .replace-etcd-old-MEMBER_ID               a replacement's, until the new member is verified
+    .replace-etcd-old-MEMBER_ID-history       a replacement's, until a person deletes it
+    .replace-etcd-recovery-POD/TOKEN/old      the data from before a recovery
+    .replace-etcd-recovery-POD/TOKEN/undone   the data that `--undo` has set aside
+
+These directories lie beside the data directory, because some images treat any file in the data directory as existing
+data. They lie inside the data directory if that is the root of the volume, so every script has to skip `ANY_KEPT`.
+"""
+
+import posixpath
+import re
+from dataclasses import dataclass
+from datetime import UTC, datetime
+
+from replace_etcd.models.data_volume import DataVolume, HostPath
+from replace_etcd.models.kept_data import KeptDirectory
+
+_PREFIX = ".replace-etcd-"
+ANY_KEPT = f"{_PREFIX}*"
+"""The pattern, for a shell and for `find`, of the names that no wipe moves or deletes."""
+OLD_DATA = f"{_PREFIX}old-"
+HISTORY = "-history"
+LAST_HISTORY = f"{OLD_DATA}last{HISTORY}"
+"""A link to the newest kept history, which has a directory with its own name. Without a shell, nothing lists names."""
+DEFAULT_LOG = "member/wal"
+
+# $1 a kept directory, $2 where a log inside the data directory lies. etcd's own image may lack `du` and `stat`.
+DESCRIBE = rf"""
+describe() {{
+kind=data
+[ -d "$1/member" ] || kind=empty
+[ ! -L "$1" ] || kind=link
+for place in .wal log "$2" {DEFAULT_LOG}; do [ ! -d "$1/$place" ] || break; done
+size=$(du -sk "$1" 2>/dev/null) || size=
+echo "$1 $kind ${{size%%[!0-9]*}} $(stat -c %Y "$1" 2>/dev/null) $place"
+}}
+"""
+LIST = rf"""{DESCRIBE}
+[ -e "$1" ] || exit 0
+cd "$1" || exit
+[ -r . ] || {{ echo "$1 is not readable" >&2; exit 1; }}
+for kept in {OLD_DATA}* $2/*/old $2/*/undone; do
+[ ! -d "$kept" ] || describe "$kept" "$3"
+done
+"""
+# $1 the directory beside the data, then the paths to delete. A recovery's directory goes with its markers.
+DELETE = rf"""
+[ -e "$1" ] || exit 0
+cd "$1" || exit
+shift
+for kept; do
+case $kept in {ANY_KEPT}) rm -rf "${{kept%%/*}}" || exit ;; *) echo "$kept is not kept data" >&2; exit 1 ;; esac
+done
+[ -e {LAST_HISTORY} ] || rm -f {LAST_HISTORY}
+"""
+_LINE = re.compile(rf"({re.escape(_PREFIX)}[\w./-]+) (data|empty|link) (\d*) (\d*) (.+)", re.ASCII)
+
+
+@dataclass(frozen=True)
+class Listed:
+    """One directory that `LIST` or `DESCRIBE` has printed."""
+
+    directory: KeptDirectory
+    has_data: bool
+    """False for a link, and for a directory without `member/`, such as `old` after an undo."""
+    is_link: bool
+    log: str
+    """The path of the write-ahead log inside the directory."""
+
+
+def place_of_kept_data(directory: str, data_path: str) -> str:
+    """Return where runs keep data, for a container that has the volume's `data_path` at `directory`."""
+    return directory if posixpath.normpath(data_path) == "." else posixpath.dirname(directory)
+
+
+def recoveries_of(pod: str) -> str:
+    """Return the name of the directory in which recoveries work on this pod's volume."""
+    return f"{_PREFIX}recovery-{pod}"
+
+
+def list_arguments(place: str, pod: str, volume: DataVolume, log: str = DEFAULT_LOG) -> list[str]:
+    """Return the arguments of `LIST`. A claim may have had a pod of another name, but pods may share a hostPath."""
+    return [place, recoveries_of(pod if isinstance(volume, HostPath) else "*"), log]
+
+
+def parse_listing(output: str, pod: str) -> list[Listed]:
+    """Return the listed directories. A name with other characters than ours is no run's, and is left out."""
+    listed = []
+    for line in filter(None, map(_LINE.fullmatch, output.splitlines())):
+        path, kind, kibibytes, seconds, log = line.groups()
+        directory = KeptDirectory(
+            pod=pod,
+            path=path,
+            size_bytes=int(kibibytes) * 1024 if kibibytes else None,
+            kept_at=datetime.fromtimestamp(int(seconds), UTC) if seconds else None,
+        )
+        listed.append(Listed(directory, has_data=kind == "data", is_link=kind == "link", log=log))
+    return listed
+
+
+def with_data(listed: list[Listed]) -> list[KeptDirectory]:
+    """Return the directories from which etcd's data can be restored."""
+    return [each.directory for each in listed if each.has_data]
