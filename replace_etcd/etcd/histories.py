@@ -3,14 +3,15 @@
 Neither a revision nor a cluster ID says so. Members that were wiped form a new cluster with the *same* ID, because the
 ID follows from the flags, and a busy client of that cluster soon raises its revision above that of the real data. So
 every answer rests on something that both sides have: a hash, a log entry, a member or a write. Compaction and purging
-remove such evidence, and then the answer is that the two cannot be compared.
+remove such evidence, and then the answer is that the two cannot be compared. A common past proves nothing, because
+every fork has one.
 """
 
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, replace
-from enum import Enum, StrEnum, auto
+from collections.abc import AsyncIterator, Collection, Mapping, Sequence
+from dataclasses import dataclass, field
+from enum import StrEnum
 from itertools import permutations, product
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from replace_etcd.etcd.etcdctl import HashKv
 from replace_etcd.etcd.raft_entries import Entries
@@ -19,6 +20,9 @@ from replace_etcd.runtime.gather import gather
 EMPTY_REVISION = 1
 """The revision of a cluster to which nothing was ever written."""
 LONGEST_KEY_SHOWN = 80
+NO_EVIDENCE = "no log entry and no write that both still have shows their order"
+FIRST_BATCH = 16
+"""How many keys are looked up first. The last write that both sides have is usually among them."""
 
 
 class Relation(StrEnum):
@@ -52,17 +56,37 @@ class Comparison:
         return self.relation is Relation.ANOTHER or (self.relation is Relation.BEHIND and self.behind != name)
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Write:
-    """One version of a key."""
+    """One version of a key; version 0 is its deletion."""
 
     key: bytes
     value: bytes | None
-    """None if only the existence of this version is known."""
+    """None if the value was not read."""
     revision: int = 0
-    """0 for a request in a log, which has no revision, and may have failed."""
     created: int = 0
     version: int = 0
+
+
+class Put(NamedTuple):
+    """A put that a request in a log asks for."""
+
+    key: bytes
+    value: bytes
+    is_unconditional: bool
+    """Whether only authentication or an alarm could reject it: it has no condition, lease or option."""
+    keeps_value: bool
+
+
+class Logged(NamedTuple):
+    """The committed requests that a log has beyond its database. A request has no revision, and may have failed."""
+
+    puts: Sequence[Put] = ()
+    """The last put of each key that no later request deletes, the newest first."""
+    highest_revision: int = 0
+    """The revision if every request has changed a key; 0 if the revision before the requests is not known."""
+    ends_with_other_write: bool = False
+    """Whether a deletion or a change of a user follows the last put."""
 
 
 @dataclass(frozen=True)
@@ -87,15 +111,22 @@ class Past:
     """By ID, whether each listed member has ever served; None if the list does not say."""
     removed: frozenset[str] = frozenset()
     log: Sequence[Entries] = ()
+    is_damaged: bool = False
+    """Whether the database is known to lack rows, so that `revision` may be too low."""
+    unread: str = ""
+    """Why files that may have later writes could not be read."""
 
 
-@dataclass(frozen=True)
-class Versions:
-    """What one side has of a key."""
+class Keys(NamedTuple):
+    """The versions of some keys, without their values."""
 
-    writes: Sequence[Write]
-    is_complete: bool
-    """Whether the revision in question is not compacted, so that a write at that revision would be among `writes`."""
+    versions: Mapping[bytes, Write]
+    is_exact: bool
+    """Whether a key that is absent here did not exist at the revision in question."""
+
+
+class NoProof(Exception):
+    """A witness cannot answer, or its answer neither proves nor contradicts a write. The text is a clause."""
 
 
 class Witness(Protocol):
@@ -105,29 +136,23 @@ class Witness(Protocol):
     def past(self) -> Past:
         """The facts that need no question."""
 
-    @property
-    def most_questions(self) -> int:
-        """How many writes one comparison may look up here."""
-
     async def hash_at(self, revision: int) -> HashKv | None:
         """Return the hash of the keyspace at a revision; None if there is none."""
 
-    async def writes_near(self, other: Past, /) -> list[Write]:
-        """Return some writes from around the point that the other side has reached, the newest first."""
+    def last_writes(self) -> AsyncIterator[Write]:
+        """Yield the last write of every key, without its value, the newest first."""
 
-    async def versions_of(self, write: Write) -> Versions:
-        """Return the versions of a key that bear on this write."""
+    async def logged_until(self, index: int, /) -> Logged:
+        """Return the requests up to this index that only the log has."""
 
+    async def look_up(self, keys: Collection[bytes], revision: int) -> Keys:
+        """Return at least these keys as they were at a revision; if that is compacted, at a later revision."""
 
-class _Trace(Enum):
-    """What one side shows of a write that the other side has."""
+    async def value_of(self, write: Write) -> bytes | None:
+        """Return the value of a version that this witness has named; None if the key cannot be asked for."""
 
-    PRESENT = auto()
-    RELATED = auto()
-    """The key was created at the same revision, or has the value that a log has for it."""
-    OTHER_VALUE = auto()
-    CONTRADICTED = auto()
-    NONE = auto()
+    async def auth_revision(self) -> int | None:
+        """Return the revision of the users and roles; None if the witness does not say."""
 
 
 async def compare(one: Witness, other: Witness) -> Comparison:
@@ -228,88 +253,164 @@ def _has_served(past: Past) -> bool:
 
 
 async def _by_writes(one: Witness, other: Witness) -> Comparison:
-    first, second = sorted((one, other), key=lambda each: (each.past.revision, each.past.index))
+    first, second = sorted(
+        (one, other), key=lambda each: (each.past.revision, each.past.index, each.past.serves)
+    )
     earlier, later = first.past, second.past
-    traces = await _traces(first, second)
-    last = [trace for write, trace in traces if write.revision == earlier.revision]
-    has_last_write = bool(last) and all(trace is _Trace.PRESENT for trace in last)
-    if not has_last_write:
-        traces += await _traces(second, first)
-    # A damaged page changes one value. After a fork, every write differs.
-    agreed = max((write.revision for write, trace in traces if trace is _Trace.PRESENT), default=0)
-    changed = {write.revision: write for write, trace in traces if trace is _Trace.OTHER_VALUE}
-    diverging = [write for revision, write in changed.items() if revision > agreed]
-    contradicted = [write for write, trace in traces if trace is _Trace.CONTRADICTED]
-    if contradicted or len(diverging) > 1:
-        return Comparison(Relation.ANOTHER, _difference([*contradicted, *diverging][0]))
-    if diverging:
-        return _in_doubt(diverging[0])
-    doubt = next(map(_in_doubt, changed.values()), None)
-    if later.revision > earlier.revision > 0 and later.applied <= earlier.applied and not later.serves:
-        return doubt or Comparison(Relation.UNKNOWN, f"{later.name} has more writes in no more Raft entries")
-    if has_last_write:
-        return _one_history(earlier, later, f"{later.name} has the last write of {earlier.name}")
-    shares_log = any(a.agrees_with(b) for a, b in product(earlier.log, later.log))
-    shares_key = any(trace in (_Trace.PRESENT, _Trace.RELATED) for _, trace in traces)
-    if (shares_log or shares_key) and _are_of_one_cluster(earlier, later):
-        return _one_history(earlier, later, "they share a past, and are members of one cluster")
-    return doubt or Comparison(
-        Relation.UNKNOWN, "no log entry and no write that both still have shows their order"
+    try:
+        if earlier.revision and (difference := await _compare_keys(first, second)):
+            return difference
+        await _must_have_logged_writes(first, second)
+        await _must_have_users(*sorted((first, second), key=lambda each: each.past.applied))
+    except NoProof as error:
+        return Comparison(Relation.UNKNOWN, str(error))
+    if later.serves and earlier.unread:
+        return Comparison(Relation.UNKNOWN, f"{earlier.name} cannot be read to its end: {earlier.unread}")
+    is_out_of_order = later.revision > earlier.revision > 0 and later.applied <= earlier.applied
+    if is_out_of_order and not (later.serves or earlier.is_damaged):
+        return Comparison(Relation.UNKNOWN, f"{later.name} has more writes in no more Raft entries")
+    return _one_history(
+        earlier, later, f"the last writes of {earlier.name}, or later versions, are in {later.name}"
     )
 
 
-def _are_of_one_cluster(one: Past, other: Past) -> bool:
-    """Whether each member list shows the other side's member as having served, as far as both are known."""
-    pairs = [(own, theirs) for own, theirs in permutations((one, other)) if own.member_id and theirs.members]
-    if not pairs:  # only a log has the member's own ID
-        return bool(one.members) and one.members == other.members and all(one.members.values())
-    # A member that has joined since is not in the older list.
-    marks = {
-        theirs.members.get(own.member_id, len(pairs) > 1 and theirs.applied < own.applied)
-        for own, theirs in pairs
-    }
-    return marks - {None} == {True}
+async def _compare_keys(first: Witness, second: Witness) -> Comparison | None:
+    """Look up every key that `first` has written since the last write that both have; None if `second` has them all."""
+    reached = first.past.revision
+    seen, missing, other_values = set[bytes](), list[Write](), list[Write]()
+    has_common_past = False
+    async for writes in _in_batches(first.last_writes()):
+        found = await second.look_up([write.key for write in writes], reached)
+        seen.update(write.key for write in writes)
+        common = await _last_common_revision(first, second, writes, found, other_values)
+        contradicted = [write for write in writes if _is_contradicted(write, found, reached)]
+        contradicted += _written_instead(found, seen, range(writes[-1].revision + 1, reached + 1))
+        # A damaged page changes one value, or a row before a common write. After a fork, every write differs.
+        if forked := [write for write in contradicted if write.revision > common] + other_values[1:]:
+            return Comparison(Relation.ANOTHER, _difference(forked[0]))
+        if contradicted:
+            return _in_doubt(contradicted[0])
+        for write in (write for write in writes if write.version and write.revision > common):
+            theirs = found.versions.get(write.key)
+            if theirs is None or theirs.revision <= reached:
+                missing.append(write)
+            elif theirs.created == write.created:
+                has_common_past = True
+        if common:
+            has_common_past = True
+            break
+    if other_values:
+        return _in_doubt(other_values[0])
+    if missing:
+        raise _not_found(missing[0].key, first, second)
+    if not has_common_past:
+        raise NoProof(NO_EVIDENCE)
+    return None
 
 
-async def _traces(source: Witness, asked: Witness) -> list[tuple[Write, _Trace]]:
-    """Look up writes of `source` in `asked`. A later write still tells when its key was created."""
-    reached = asked.past.revision
-    writes = [
-        write if write.revision <= reached else replace(write, value=None, revision=write.created, version=1)
-        for write in await source.writes_near(asked.past)
-        if write.created <= reached
+async def _in_batches(writes: AsyncIterator[Write]) -> AsyncIterator[list[Write]]:
+    """Yield ever larger batches. The writes before a damaged page still count."""
+    batch, size = list[Write](), FIRST_BATCH
+    try:
+        async for write in writes:
+            batch.append(write)
+            if len(batch) == size:
+                yield batch
+                batch, size = [], 4 * size
+    except NoProof:
+        if batch:
+            yield batch
+        raise
+    if batch:
+        yield batch
+
+
+async def _last_common_revision(
+    first: Witness, second: Witness, writes: Sequence[Write], found: Keys, other_values: list[Write]
+) -> int:
+    """Return 0 if both have none of these writes. The newer writes that differ only in value go to `other_values`."""
+    for write in writes:
+        if found.versions.get(write.key) == write and len(other_values) <= 1:
+            own, theirs = await gather(first.value_of(write), second.value_of(write))
+            if own is None or theirs is None:
+                continue
+            if own == theirs:
+                return write.revision
+            other_values.append(write)
+    return 0
+
+
+def _is_contradicted(write: Write, found: Keys, reached: int) -> bool:
+    """In one history, a key stays as its last write has left it until the revision that its side has `reached`."""
+    theirs = found.versions.get(write.key)
+    if theirs is None:
+        return found.is_exact and bool(write.version)
+    if theirs == write or theirs.created > reached:
+        return False
+    return (
+        theirs.created != write.created or not 0 < theirs.version - write.version <= theirs.revision - reached
+    )
+
+
+def _written_instead(found: Keys, own_keys: Collection[bytes], revisions: range) -> list[Write]:
+    """Return the other side's writes to further keys, in revisions in which this side has written only its own keys."""
+    return [
+        Write(key, None, revision)
+        for key, theirs in found.versions.items()
+        for revision in (theirs.revision, theirs.created)
+        if revision in revisions and key not in own_keys
     ]
-    questions = _spread(list(dict.fromkeys(writes)), asked.most_questions)
-    answers = await gather(*map(asked.versions_of, questions))
-    return [(write, _trace_of(write, found)) for write, found in zip(questions, answers, strict=True)]
 
 
-def _spread(writes: list[Write], count: int) -> list[Write]:
-    """Return the newest writes, where a fork shows, and some from all over the rest."""
-    if len(writes) <= count:
-        return writes
-    newest, rest = writes[: count // 2], writes[count // 2 :]
-    others = count - len(newest)
-    return [*newest, *(rest[(number + 1) * len(rest) // others - 1] for number in range(others))]
+async def _must_have_logged_writes(first: Witness, second: Witness) -> None:
+    """A request may have failed, so a log contradicts nothing."""
+    earlier, later = first.past, second.past
+    logged = await first.logged_until(later.applied)
+    if earlier.index >= later.applied and not later.serves and await _has_last_write(logged, second):
+        return
+    if logged.ends_with_other_write:
+        raise NoProof(f"the last request in the log of {earlier.name} cannot be looked up in {later.name}")
+    revision = min(logged.highest_revision or later.revision, later.revision)
+    versions = (
+        (await second.look_up([put.key for put in logged.puts], revision)).versions if logged.puts else {}
+    )
+    has_common_write = False
+    for put in logged.puts:
+        theirs = versions.get(put.key)
+        if theirs is None or theirs.revision <= earlier.revision:
+            if put.is_unconditional or not has_common_write:
+                raise _not_found(put.key, first, second)
+        elif not (has_common_write or put.keeps_value or theirs.revision > logged.highest_revision > 0):
+            if await second.value_of(theirs) != put.value:
+                raise _not_found(put.key, first, second)
+            has_common_write = True
+    if not (has_common_write or earlier.revision):
+        raise NoProof(NO_EVIDENCE)
 
 
-def _trace_of(write: Write, found: Versions) -> _Trace:  # noqa: PLR0911 - one for each kind of evidence
-    if not write.revision:
-        return _Trace.RELATED if any(each.value == write.value for each in found.writes) else _Trace.NONE
-    if same := next((each for each in found.writes if each.revision == write.revision), None):
-        if (same.created, same.version) != (write.created, write.version):
-            return _Trace.CONTRADICTED
-        if write.value is None:
-            return _Trace.RELATED
-        return _Trace.PRESENT if same.value == write.value else _Trace.OTHER_VALUE
-    if found.is_complete:
-        return _Trace.CONTRADICTED
-    # The write is compacted, so a version that is left has to follow it, or belong to a key that was created again.
-    left = [each for each in found.writes if each.created <= write.revision]
-    if not left:
-        return _Trace.NONE
-    follow = all(each.created == write.created and each.version > write.version for each in left)
-    return _Trace.RELATED if follow else _Trace.CONTRADICTED
+async def _has_last_write(logged: Logged, witness: Witness) -> bool:
+    """Whether a log that reaches beyond a database has the last put of that database."""
+    puts = {put.key: put for put in logged.puts}
+    if puts:
+        async for write in witness.last_writes():
+            if write.version:
+                put = puts.get(write.key)
+                return put is not None and (put.keeps_value or put.value == await witness.value_of(write))
+    return False
+
+
+async def _must_have_users(first: Witness, second: Witness) -> None:
+    """A change of a user or a role is a write, too, but leaves the revision of the keys as it is."""
+    own = await first.auth_revision() or 0
+    if own > EMPTY_REVISION and own > (await second.auth_revision() or own):
+        raise NoProof(f"{first.past.name} has more changes of users and roles than {second.past.name}")
+
+
+def _not_found(key: bytes, first: Witness, second: Witness) -> NoProof:
+    return NoProof(
+        f"neither the last write of {first.past.name} to the key {shown_key(key)} nor a later version was found in"
+        f" {second.past.name}"
+    )
 
 
 def _difference(write: Write) -> str:

@@ -2,22 +2,28 @@
 
 import base64
 import json
-from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass
+from bisect import bisect_right
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
+from dataclasses import dataclass, replace
+from itertools import takewhile
 from typing import Self
 
 from replace_etcd.cluster import CommandResult
+from replace_etcd.etcd.command_results import error_message
 from replace_etcd.etcd.etcdctl import MEMBER_LIST, NOBODY, HashKv, MemberStatus, parse_hash, parse_members
-from replace_etcd.etcd.histories import EMPTY_REVISION, Past, Versions, Write
+from replace_etcd.etcd.histories import EMPTY_REVISION, Keys, Logged, NoProof, Past, Write
 from replace_etcd.etcd.key_counts import LIST_KEYS, KeyCounts, describe_data
 from replace_etcd.models.plan import Member
 
 Run = Callable[[list[str]], Awaitable[CommandResult]]
 """Runs `etcdctl` with these arguments against the member."""
-QUESTIONS = 4
-"""Each question is an exec."""
-MOST_KEYS_LISTED = 100_000
-"""The member builds the whole answer in its memory."""
+SMALL_DATABASE = 2**25
+KEYS_OF_SMALL_DATABASE, KEYS_OF_LARGE_DATABASE = 100_000, 100
+"""How many keys one answer may have. The member loads their values into its memory, even if only keys are wanted."""
+
+
+class _Compacted(NoProof):
+    """The member no longer has a revision."""
 
 
 @dataclass(frozen=True)
@@ -27,7 +33,7 @@ class RunningMember:
     past: Past
     members: Sequence[Member]
     run: Run
-    most_questions: int = QUESTIONS
+    page_size: int = KEYS_OF_SMALL_DATABASE
 
     @classmethod
     async def of(
@@ -56,7 +62,8 @@ class RunningMember:
             revision=status.revision,
             members={each.id: bool(each.client_urls) for each in members or []},
         )
-        return cls(past, members or [], run)
+        is_small = (status.db_size_in_use or status.db_size) <= SMALL_DATABASE
+        return cls(past, members or [], run, KEYS_OF_SMALL_DATABASE if is_small else KEYS_OF_LARGE_DATABASE)
 
     async def hash_at(self, revision: int) -> HashKv | None:
         """Return the hash at a revision; None if that revision is compacted."""
@@ -64,19 +71,63 @@ class RunningMember:
         found = None if answer.exit_code else parse_hash(answer.stdout)
         return found if found and found.compact_revision < revision else None
 
-    async def writes_near(self, _other: Past, /) -> list[Write]:
-        """Return the first keys. To find the newest, etcd would have to load every key."""
-        writes = await self._get(f"--limit={2 * QUESTIONS}", "--prefix", "") or []
-        return sorted(writes, key=lambda write: write.revision, reverse=True)
+    async def last_writes(self) -> AsyncIterator[Write]:
+        """Yield the keys if one answer has them all. To find the newest of more keys, etcd would load every value."""
+        writes = await self._page("", self.past.revision, self.page_size)
+        if len(writes) == self.page_size:
+            raise NoProof(f"{self.past.name} has too many keys to find its last writes without its files")
+        for write in sorted(writes, key=lambda write: write.revision, reverse=True):
+            yield write
 
-    async def versions_of(self, write: Write) -> Versions:
-        """Return the key as it was at the write's revision; after a compaction, as it is now."""
-        if not (write.key.isascii() and write.key.decode().isprintable()):  # an exec takes only text
-            return Versions([], is_complete=False)
-        key = write.key.decode()
-        if write.revision and (found := await self._get(f"--rev={write.revision}", "--", key)) is not None:
-            return Versions(found, is_complete=True)
-        return Versions(await self._get("--", key) or [], is_complete=False)
+    async def logged_until(self, _index: int, /) -> Logged:
+        """A running member has applied its committed entries."""
+        return Logged()
+
+    async def look_up(self, keys: Collection[bytes], revision: int) -> Keys:
+        """Return the keys as they were at a revision; after a compaction, as they are now."""
+        try:
+            return await self._pages_with(sorted(keys), revision)
+        except _Compacted:
+            return await self._pages_with(sorted(keys), 0)
+
+    async def _pages_with(self, keys: list[bytes], revision: int) -> Keys:
+        """Each page is an exec, and begins at the next key that is wanted. A small database is read from its start."""
+        versions, done = dict[bytes, Write](), 0
+        is_small = self.page_size == KEYS_OF_SMALL_DATABASE
+        while done < len(keys):
+            start = "" if is_small and not versions else _printable_prefix(keys[done])
+            limit = self.page_size if is_small else min(self.page_size, len(keys) - done)
+            page = await self._page(start, revision, limit)
+            if len(page) == limit and page[-1].key < keys[done] and page[-1].key in versions:
+                raise NoProof("etcdctl cannot be asked for a key that is not text")
+            versions |= {write.key: write for write in page}
+            done = max(done, bisect_right(keys, page[-1].key)) if len(page) == limit else len(keys)
+        return Keys(versions, is_exact=bool(revision))
+
+    async def _page(self, start: str, revision: int, limit: int) -> list[Write]:
+        found = await self._get(
+            f"--rev={revision}", f"--limit={limit}", "--keys-only", "--from-key", "--", start
+        )
+        return [replace(write, value=None) for write in found]
+
+    async def value_of(self, write: Write) -> bytes | None:
+        """Return the value of a version. A compaction leaves the present version of a key, whatever its revision."""
+        if (key := _printable_prefix(write.key)).encode() != write.key:
+            return None
+        try:
+            found = await self._get(f"--rev={write.revision}", "--", key)
+        except _Compacted:
+            found = await self._get("--", key)
+        return next((each.value for each in found if each.revision == write.revision), None)
+
+    async def auth_revision(self) -> int | None:
+        """Return the revision of the users and roles. Only a quorum answers, and etcd 3.4 does not."""
+        if not self.past.serves:
+            return None
+        answer = await self.run(["auth", "status", "-w", "json"])
+        return (
+            None if answer.exit_code else int(json.loads(answer.stdout).get("authRevision", EMPTY_REVISION))
+        )
 
     async def describe(self, name: str = "") -> str:
         """Return the cluster, the revision, the members and the keys, under this name or the member's own."""
@@ -85,16 +136,17 @@ class RunningMember:
         return describe_data(name or self.past.name, self.past.cluster_id, *facts)
 
     async def _keys(self) -> str:
-        answer = await self.run([*LIST_KEYS, f"--limit={MOST_KEYS_LISTED}"])
+        answer = await self.run([*LIST_KEYS, f"--limit={self.page_size}"])
         if answer.exit_code:
             return "its keys cannot be read"
         keys = [key for key in answer.stdout.encode().split(b"\n") if key]
-        return f"{'at least ' * (len(keys) >= MOST_KEYS_LISTED)}{KeyCounts(keys)}"
+        return f"{'at least ' * (len(keys) >= self.page_size)}{KeyCounts(keys)}"
 
-    async def _get(self, *words: str) -> list[Write] | None:
+    async def _get(self, *words: str) -> list[Write]:
         answer = await self.run(["get", "-w", "json", "--consistency=s", *words])
         if answer.exit_code:
-            return None
+            error = _Compacted if "has been compacted" in answer.stderr else NoProof
+            raise error(f"etcdctl get failed for {self.past.name}: {error_message(answer.stderr)}")
         return [
             Write(
                 key=base64.b64decode(each["key"]),
@@ -105,3 +157,8 @@ class RunningMember:
             )
             for each in json.loads(answer.stdout).get("kvs") or []
         ]
+
+
+def _printable_prefix(key: bytes) -> str:
+    """An exec takes only text."""
+    return "".join(takewhile(str.isprintable, key.decode(errors="surrogateescape")))

@@ -304,6 +304,18 @@ class VolumeFacts(Message):
     database_index: int = 0
     log_damage: str = ""
     database_damage: str = ""
+    idle_entries: IfSet[int] = 0
+    """How many of the last committed entries are known to be no writes."""
+
+    @property
+    def committed(self) -> int:
+        """The last index that the member is known to have committed."""
+        return max(self.commit_index, self.database_index)
+
+    @property
+    def last_committed_write(self) -> int:
+        """The index of the last committed entry that may be a write."""
+        return self.committed - self.idle_entries
 
 
 class Loss(Message):
@@ -382,6 +394,8 @@ class Candidate(Message):
     """The term of the entry at `raft_index`."""
     is_damaged: IfSet[bool] = False
     """Whether the database is proved to have other data than was written, although etcd starts on it."""
+    has_unopened_writes: IfSet[bool] = False
+    """Whether the files are known to be newer than all data that could be opened."""
     way: IfSet[str] = ""
     """Which database and which logs were used, unless they are the member's own and sound."""
     history: IfSet[int] = 0

@@ -25,41 +25,61 @@ class OldHistory:
     check: Check
 
 
+def announce(
+    target: ReplacementTarget, *, has_room: bool | None, awaits_approval: bool = False
+) -> list[Check]:
+    """Say in the plan what becomes of old data without a proof. `has_room` is None if the volume was not measured."""
+    if target.source:  # the check of the source says so
+        return []
+    unproved = f"if the survivors cannot be proved to have the data of {target.replica}"
+    if has_room is False or not _has_place(target):
+        evidence = f"{unproved}, that data is deleted unproved: {_obstacle(target)}"
+        return [Check.warn(OLD_HISTORY, evidence, "copy that data off the volume first if you may need it")]
+    room = "has that room now" if has_room else "was not measured yet"
+    evidence = (
+        f"{unproved}, that data is kept, or without room for the new database and its defragmentation is deleted"
+        f" unproved; the volume {room}"
+    )
+    return [Check.of(OLD_HISTORY, Verdict.WARN if awaits_approval and not has_room else Verdict.OK, evidence)]
+
+
 def as_chosen(target: ReplacementTarget, trial: VolumeTrial) -> OldHistory:
     """A person has chosen the survivors' data, and was told that the other data is kept only if there is room."""
     evidence = f"the data of {target.source} is chosen over that of {target.replica}"
-    return _kept(target, evidence) if _can_keep(target, trial) else _deleted(evidence)
+    if trial.has_room_to_keep and _has_place(target):
+        return _kept(target, evidence)
+    return _deleted(f"{evidence}; {NO_PLACE}, so it is deleted")
 
 
-def as_compared(
-    target: ReplacementTarget, trial: VolumeTrial, compared: Compared, *, is_readable: bool
-) -> OldHistory:
+def as_compared(target: ReplacementTarget, trial: VolumeTrial, compared: Compared) -> OldHistory:
     """Raise `PreconditionFailed` with both choices if a person has to decide; `NoProgress` after a removal."""
     comparison = compared.comparison
     replica = target.replica
-    has_more = comparison.has_more(replica)
-    if comparison.is_one_history and not has_more:
-        evidence = f"the survivors have all the data of {replica} ({comparison.why})"
-        return OldHistory(False, Check.of(OLD_HISTORY, Verdict.OK, evidence))
-    evidence = f"the data of {replica} cannot be compared with the survivors' data ({comparison.why})"
-    if has_more:
+    if comparison.has_more(replica):
         evidence = f"{replica} has data that the survivors lack ({comparison.why})"
-    can_roll_back = not (target.is_removed or target.follows_earlier_removal)
-    if has_more and can_roll_back:
-        raise PreconditionFailed(_question(target, evidence, compared))
-    if _can_keep(target, trial):
+        if not (target.is_removed or target.follows_earlier_removal):
+            raise PreconditionFailed(_question(target, evidence, compared))
+        if trial.has_room_to_keep and _has_place(target):
+            return _kept(target, evidence)
+        evidence += f", and {NO_PLACE}. Make room on it, or abandon this run and decide"
+        raise NoProgress(_question(target, evidence, compared))
+    if comparison.is_one_history:
+        evidence = f"the survivors have all the data of {replica} ({comparison.why})"
+        return OldHistory(False, Check.ok(OLD_HISTORY, evidence))
+    evidence = f"the survivors are not proved to have all the data of {replica} ({comparison.why})"
+    if trial.has_room_to_defragment and _has_place(target):
         return _kept(target, evidence)
-    if not is_readable:
-        return _deleted(evidence)
-    if can_roll_back:
-        raise PreconditionFailed(_question(target, f"{evidence}, and {NO_PLACE}", compared))
-    evidence += f", and {NO_PLACE}. Make room on it, or abandon this run and decide"
-    raise NoProgress(_question(target, evidence, compared))
+    return _deleted(f"{evidence}; {_obstacle(target)}, so the old data is deleted unproved")
 
 
-def _can_keep(target: ReplacementTarget, trial: VolumeTrial) -> bool:
-    """A start script takes any file in the data directory for a member's data."""
-    return trial.has_room_to_keep and (target.joining.workflow_adds_member or target.data_path != ".")
+def _has_place(target: ReplacementTarget) -> bool:
+    return target.joining.workflow_adds_member or target.data_path != "."
+
+
+def _obstacle(target: ReplacementTarget) -> str:
+    if _has_place(target):
+        return f"{target.data_volume} has no room for the old data, the new database and its defragmentation"
+    return "the image's start script takes any file on this volume for a member's data"
 
 
 def _kept(target: ReplacementTarget, evidence: str) -> OldHistory:
@@ -68,7 +88,7 @@ def _kept(target: ReplacementTarget, evidence: str) -> OldHistory:
 
 
 def _deleted(evidence: str) -> OldHistory:
-    return OldHistory(False, Check.of(OLD_HISTORY, Verdict.WARN, f"{evidence}; {NO_PLACE}, so it is deleted"))
+    return OldHistory(False, Check.of(OLD_HISTORY, Verdict.WARN, evidence))
 
 
 def _question(target: ReplacementTarget, evidence: str, compared: Compared) -> Failure:

@@ -2,7 +2,7 @@
 
 Raft orders the members of one history. Nothing orders two histories: a chatty client of an empty cluster, or the bump
 of an earlier restore, raises the revision above that of real data. So only a person chooses between them,
-and between newer data that is damaged and older data that is sound.
+and between newer data that is damaged, or cannot be opened, and older data that is sound.
 """
 
 from collections.abc import Collection, Sequence
@@ -13,7 +13,7 @@ from replace_etcd.etcd.histories import EMPTY_REVISION, Relation
 from replace_etcd.etcd.key_counts import describe_data
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.models.in_words import counted
-from replace_etcd.models.recovery import SOUND, Candidate, Reading
+from replace_etcd.models.recovery import SOUND, Candidate, Reading, VolumeFacts
 
 BUMP = 1_000_000_000
 """etcd's suggestion: more than any client can have seen beyond the newest data that is left."""
@@ -31,6 +31,7 @@ class Doubt(StrEnum):
     HISTORIES = "histories"
     INCOMPARABLE = "incomparable"
     DAMAGE = "damage"
+    UNOPENED = "unopened"
 
 
 @dataclass(frozen=True)
@@ -99,8 +100,10 @@ def _offers_of(history: Sequence[Candidate]) -> list[Candidate]:
 def question_of(candidates: Sequence[Candidate], *, with_one: bool = False) -> Question | None:
     """Return the question that the data poses; None if it has one answer, unless that is wanted `with_one`."""
     shown = [each for history in histories(candidates) for each in _offers_of(history) or history[:1]]
+    unopened = [each for each in candidates if each.has_unopened_writes and each not in shown]
     if len(shown) < 2 and not with_one:
-        return None
+        return Question(Doubt.UNOPENED, shown) if unopened else None
+    shown.sort(key=lambda each: each.is_damaged and len(histories(candidates)) > 1)
     relations = {each.relation for each in candidates if each.history > 1}
     if relations - {Relation.SAME, Relation.UNKNOWN}:
         return Question(Doubt.HISTORIES, shown)
@@ -115,7 +118,7 @@ def choose(candidates: Sequence[Candidate], wanted: str | None = None) -> Candid
     found = histories(candidates)
     if wanted is None:
         offers = _offers_of(found[0]) if len(found) == 1 else []
-        return offers[0] if len(offers) == 1 else None
+        return offers[0] if offers and not question_of(candidates) else None
     named = next((each for each in candidates if each.name == wanted), None)
     if named is None or can_be_source(named):
         return named
@@ -162,15 +165,37 @@ def sound_majority(candidates: Sequence[Candidate], unsound: Collection[str], si
     for history in histories(candidates):
         newest = newest_of(history)
         pods = sound_members(candidates, newest, unsound) if newest else []
-        if len(pods) >= quorum(size) and _have_all_committed(history, pods):
+        if len(pods) >= quorum(size) and _every_quorum_has_committed(candidates, history, pods, size):
             return pods
     return []
 
 
-def _have_all_committed(history: Sequence[Candidate], pods: Collection[str]) -> bool:
-    """Any majority has every committed entry, unless a log has lost its end without a trace."""
-    committed = max((each.facts.commit_index for each in history if each.facts), default=0)
-    return any(each.raft_index >= committed for each in history if each.name in pods)
+def _every_quorum_has_committed(
+    candidates: Sequence[Candidate], history: Sequence[Candidate], sound: Collection[str], size: int
+) -> bool:
+    """Whether no leader can be elected that lacks a committed write.
+
+    Raft ensures that, unless a volume was emptied, has come back from a backup, or has lost the end of its log. A
+    member on such a volume still votes.
+    """
+    clusters = {"", *(each.cluster_id for each in history)}
+    logs = {
+        each.name: each.facts
+        for each in candidates
+        if each.facts and each.name == each.pod and each.cluster_id in clusters
+    }
+    newest = max(
+        logs.values(), key=lambda each: (each.last_committed_write, -each.term), default=VolumeFacts()
+    )
+    index = newest.last_committed_write
+    lacking = {
+        pod
+        for pod, each in logs.items()
+        if each.committed < index and (each.last_index < index or each.term < newest.term)
+    }
+    return len(lacking) < quorum(size) and any(
+        each.raft_index >= index for each in history if each.name in sound
+    )
 
 
 def revision_bump(candidates: Sequence[Candidate], in_snapshot: int) -> int:

@@ -19,9 +19,10 @@ from replace_etcd.recovery.messages import KeyValue
 
 Read = Callable[[int, int], Awaitable[bytes]]
 """Takes an offset and a size."""
-PAGE_SIZES = (4096, 16384, 65536)
+PAGE_SIZES = (4096, 8192, 16384, 32768, 65536)
 BLOCK_BYTES = 2**18
-MOST_LEVELS, LARGEST_ROW = 16, 2**25
+MOST_LEVELS = 64
+"""No file has room for a deeper tree, so its pages form a cycle."""
 SAMPLE_LEAVES, SAMPLE_BYTES = 32, 2**22
 KEYS = b"key"
 _META = struct.Struct("<16xI4xI4xQ16xQQQ")
@@ -109,7 +110,7 @@ class File:
 
     async def at(self, offset: int, size: int) -> bytes:
         """Return these bytes of the file."""
-        if size > LARGEST_ROW or offset + size > self.size:
+        if offset + size > self.size:
             raise Damaged(f"{size} bytes at {offset} are not in the file, which has {self.size}")
         return await self._read(offset, size)
 
@@ -178,7 +179,7 @@ class Database:
         self.compacted = revision_of(facts.get(b"scheduledCompactRev", b""))
         await self._read_members()
         # A power cut damages the pages that were written last, and those are the last leaves.
-        self.last_rows = await self.sample(b"\xff", leaves, backwards=True)
+        self.last_rows = await self._rows_of_last(leaves)
         revisions = [row.write.revision for row in self.last_rows if row.revision > self.compacted]
         if missing := [later - 1 for later, earlier in pairwise(revisions) if later - earlier > 1]:
             self.damage = f"it lacks revision {missing[0]}"
@@ -197,27 +198,27 @@ class Database:
         """Return the whole of a small bucket."""
         return {row.key: row.value async for leaf in self.leaves(name) for row in leaf}
 
-    async def sample(
-        self, start: bytes, leaves: int = SAMPLE_LEAVES, *, backwards: bool = False
-    ) -> list[Row]:
-        """Return the changes in some leaves, from this key on, or from before this key backwards."""
+    async def _rows_of_last(self, leaves: int) -> list[Row]:
         rows, size = list[Row](), 0
-        async for leaf in self.leaves(KEYS, start, backwards=backwards):
-            rows += [row for row in leaf if (row.key < start) == backwards]
+        async for leaf in self.leaves(KEYS, b"\xff", backwards=True):
+            rows += leaf
             size += sum(len(row.value) for row in leaf)
             leaves -= 1
             if rows and (leaves <= 0 or size > SAMPLE_BYTES):
                 break
         return rows
 
-    async def rows_at(self, revision: int) -> list[Row]:
-        """Return the changes of one revision; none if the database lacks that revision."""
-        rows = list[Row]()
-        async for leaf in self.leaves(KEYS, key_of(revision)):
-            rows += [row for row in leaf if row.revision == revision]
-            if leaf and leaf[-1].revision > revision:
-                break
-        return rows
+    async def rows_back_from(self, revision: int) -> AsyncIterator[Row]:
+        """Yield the changes up to a revision, the newest first; `Damaged` at a gap that no compaction explains."""
+        expected = revision
+        async for leaf in self.leaves(KEYS, key_of(revision + 1), backwards=True):
+            await asyncio.sleep(0)  # the step's heartbeat has to run meanwhile
+            for row in (row for row in leaf if row.revision <= revision):
+                if expected > max(row.revision, self.compacted):
+                    raise Damaged(f"it lacks revision {expected}")
+                expected = row.revision - 1
+                if row.value:
+                    yield row
 
     async def leaves(
         self, name: bytes, start: bytes = b"", *, backwards: bool = False
@@ -243,10 +244,15 @@ class Database:
         self, number: int, start: bytes = b"", *, backwards: bool = False, level: int = 0
     ) -> AsyncIterator[list[Row]]:
         size = self.meta.page_size
-        own, kind, overflow = struct.unpack("<QH2xI", await self.file.at(number * size, 16))
-        if own != number or kind not in (_BRANCH, _LEAF) or level > MOST_LEVELS:
+        own, kind, count, overflow = struct.unpack("<QHHI", await self.file.at(number * size, 16))
+        is_inside = number + overflow < self.meta.pages
+        if own != number or kind not in (_BRANCH, _LEAF) or level > MOST_LEVELS or not is_inside:
             raise Damaged(f"page {number} is damaged")
-        rows = _rows(await self.file.at(number * size, (overflow + 1) * size), number * size)
+        length = (overflow + 1) * size
+        if overflow and count:  # the end of the last row bounds the read, too, in case `overflow` is damaged
+            last = struct.unpack("<4I", await self.file.at(number * size + 16 * count, 16))
+            length = min(length, 16 * count + sum(last[1:] if kind == _LEAF else last[:2]))
+        rows = _rows(await self.file.at(number * size, length), number * size)
         if kind == _LEAF:
             yield rows[::-1] if backwards else rows
             return

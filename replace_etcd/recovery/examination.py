@@ -67,7 +67,6 @@ class Examination:
         if not await self._settle_with_less(await self.reader.read_files(volumes, asked), spared):
             await self.reader.close_copies()
             await self._examine(await self.reader.read_files(volumes, statuses, whole=True))
-        await self._withdraw_unrestorable()
         history = next((self.candidates[pod].history for pod in serving if pod in self.candidates), 0)
         for pod, status in serving.items():
             unread = Candidate(
@@ -114,9 +113,21 @@ class Examination:
         if not is_lazy or len(self._groups) == 1:
             await self._combine()
 
-    async def _withdraw_unrestorable(self) -> None:
+    def _mark_newer(self) -> None:
+        """Mark the volumes that are known to be newer than any data that etcd has opened, whatever the obstacle was."""
+        best = choice.newest_of([each for each in self.candidates.values() if each.name in self.reader.used])
+        if best is None:
+            return
+        for name, files in self.reader.files.items():
+            is_opened = self._can_be_source(files) and not files.database_problem
+            if files.has_data and name != best.pod and not is_opened:
+                has_later_revision = any(each.revision > best.revision for each in files.databases)
+                has_later_entries = writes_beyond(self.reader.used[best.name].way, files) > 0
+                self._change(name, has_unopened_writes=has_later_revision or has_later_entries)
+
+    async def _withdraw_unrestorable(self, names: Collection[str]) -> None:
         """Offer damaged data only if a restore of that data works."""
-        for each in [*self.candidates.values()]:
+        for each in [self.candidates[name] for name in names]:
             is_offered = (
                 each.is_damaged and each.reading is not Reading.SERVING and each.name in self.reader.copies
             )
@@ -255,7 +266,12 @@ class Examination:
         if (names := (one.name, other.name)) not in self._comparisons:
             self._comparisons[names] = await compare(
                 *(
-                    VolumeWitness(each, volumes[each.name], serves=each.name in serving)
+                    VolumeWitness(
+                        each,
+                        volumes[each.name],
+                        serves=each.name in serving,
+                        directory=self.reader.settings.snapshot_dir,
+                    )
                     for each in (one, other)
                 )
             )
@@ -273,15 +289,16 @@ class Examination:
                 unsettled = await self._offer_best(soundness, hosts, group.files)
                 self._number([each for each in hosts if each.name not in unsettled], comparison)
                 hosts = [each for each in hosts if each.name in unsettled]
-                why = f"their logs agree, but their databases differ in {next(iter(unsettled.values()), '')}"
-                comparison = Comparison(Relation.SAME, why)
+                comparison = next(iter(unsettled.values()), None)
+        await self._withdraw_unrestorable(self.candidates)
+        self._mark_newer()
         for group, soundness in zip(self._groups, checks, strict=True):
             if named := [each for each in group.files if each.name == self.wanted]:
                 await self._offer_wanted(soundness, named, group.files)
 
     async def _offer_best(
         self, soundness: Soundness, hosts: list[Files], logs: list[Files]
-    ) -> dict[str, str]:
+    ) -> dict[str, Comparison]:
         """Return the hosts whose databases differ from the best data, without a proof for either side."""
         is_alone_and_serves = len(hosts) == 1 and hosts[0].name in self.reader.serving and not self.wanted
         if self.wanted == THE_FILE or is_alone_and_serves:  # nothing of this history is restored
@@ -310,6 +327,7 @@ class Examination:
         best, _ = await soundness.best(named, logs, keeps_database=self.has_served)
         if best.newest:
             self._use(soundness, best.newest)
+            await self._withdraw_unrestorable([best.newest.way.host])
 
     def _use(self, soundness: Soundness, found: OpenedWay, name: str = "") -> None:
         candidate = self.reader.use(found, name)

@@ -7,17 +7,17 @@ from itertools import pairwise
 
 import google_crc32c
 
-from replace_etcd.errors import CommandFailed, NotYet, SnapshotDamaged
+from replace_etcd.errors import CommandFailed, NotYet, PreconditionFailed, SnapshotDamaged
 from replace_etcd.recovery import database, messages, wal
 from replace_etcd.recovery.requests import is_replayed
 from replace_etcd.recovery.volume import MemberVolume
 from replace_etcd.recovery.ways import Files, Part
 
-LARGEST_LOG_FILE = 2**28
+LARGEST_LOG_FILE = 2**30
+"""A file is read into memory. etcd begins the next file after 64 MB and one batch of entries."""
 FIRST_WINDOW = 2**20
 """How much of the end of a file is read first, where only the entries after a database matter."""
 BATCH_BYTES = 2**23
-LARGEST_ENTRY = 2**25
 READINGS, META_BYTES = 3, 2 * 4096
 START_SECONDS = 1.0
 DISK_ERRORS = (
@@ -34,11 +34,11 @@ done
 ! grep -qs '"Path":"/1/' "$data"/member/snap/*.snap || echo 0 0 v2
 """
 # $1 a file of the log. Prints about where its zeros begin, or 0 if it may have a write of the v2 API, which only
-# the log shows until etcd's next snapshot.
+# the log shows until etcd's next snapshot. Alpine's grep would take each zero for a line.
 USED = r"""
 export LC_ALL=C
 low=0 high=$(($(stat -L -c %s "$1") / 4096))
-! grep -aF /1/ "$1" | grep -aqE '(PUT|POST).{2,3}/1/|^/1/' || high=0
+! tr -d '\0' <"$1" | grep -aF /1/ | grep -aqE '(PUT|POST).{2,3}/1/|^/1/' || high=0
 while [ $low -lt $high ]; do
   middle=$(((low + high) / 2))
   bytes=$(dd if="$1" bs=4096 skip=$middle count=1 2>/dev/null | tr -d '\0' | wc -c)
@@ -97,7 +97,11 @@ async def read_log(volume: MemberVolume, files: Files, sizes: Mapping[str, int],
     ends_before = [name for name, following in pairwise(current) if wal.first_index_of(following) <= since]
     files.skips_entries = bool(ends_before)
     for name in (name for name in sizes if not ends_before or name[:33] > ends_before[-1][:33]):
-        size = min(sizes[name], LARGEST_LOG_FILE)
+        if (size := sizes[name]) > LARGEST_LOG_FILE:
+            raise PreconditionFailed(
+                f"the log of {files.name} was not read: {name} has {size} bytes, and replace-etcd reads at most"
+                f" {LARGEST_LOG_FILE} bytes of one file"
+            )
         try:
             if name.endswith(wal.ORIGINAL):
                 original = wal.Log(files.name)
@@ -175,13 +179,13 @@ async def requests_of(part: Part, volume: MemberVolume) -> AsyncIterator[bytes]:
     entries, content, start = part.entries, b"", 0
     for number in range(part.first - entries.first, part.last - entries.first + 1):
         place = entries.places[number]
-        rest = entries.places[part.last - entries.first] - place + 2**16
-        for size in (0, min(rest, BATCH_BYTES), LARGEST_ENTRY):
-            if size:
-                path = posixpath.join(volume.log, entries.files[place >> 32])
-                content, start = await volume.read(path, place % 2**32, size), place
-            if record := wal.record_at(content, place - start):
-                break
+        if not (record := wal.record_at(content, place - start)):
+            path = posixpath.join(volume.log, entries.files[place >> 32])
+            rest = entries.places[part.last - entries.first] - place + 2**16
+            content, start = await volume.read(path, place % 2**32, min(rest, BATCH_BYTES)), place
+            if len(content) < (size := wal.frame_size(content)) <= LARGEST_LOG_FILE:
+                content = await volume.read(path, place % 2**32, size)
+            record = wal.record_at(content, 0)
         entry = messages.Entry.FromString(record.data) if record and record.kind == wal.ENTRY else None
         if entry is None or google_crc32c.value(entry.request) != entries.digests[number]:
             raise NotYet(f"the log of {entries.source} has changed while it was read")

@@ -184,7 +184,7 @@ def _cure_of_sound_members(action: NextAction | None, newest: str) -> WayOut:
 
 
 def _all_serve(question: choice.Question) -> bool:
-    return all(each.reading is Reading.SERVING for each in question.shown)
+    return len(question.shown) > 1 and all(each.reading is Reading.SERVING for each in question.shown)
 
 
 def _with_doubts(evidence: str, target: RecoveryTarget) -> list[str]:
@@ -209,18 +209,25 @@ def _ask(target: RecoveryTarget, question: choice.Question, action: NextAction |
         choice.Doubt.HISTORIES: f"the volumes have {len(found)} histories, and nothing orders them",
         choice.Doubt.INCOMPARABLE: "the volumes cannot be compared, so it is not known which has the newest data",
         choice.Doubt.DAMAGE: "the newest data is damaged, and the sound data is older",
+        choice.Doubt.UNOPENED: "the newest data cannot be opened, and the other data is older",
     }[question.kind]
     if question.kind is choice.Doubt.DAMAGE and len(found) > 1:
         evidence = "a database is damaged, and nothing shows which"
     sentences = [f"{evidence} ({reasons})" if reasons else evidence]
     if serving := [each.name for each in target.candidates if each.reading is Reading.SERVING]:
         sentences[0] += f"; {', '.join(serving)} serve clients now"
+    sentences += [
+        f"{each.name} is newer, but {each.problem}" for each in target.candidates if each.has_unopened_writes
+    ]
+    is_one_history = question.kind in (choice.Doubt.DAMAGE, choice.Doubt.UNOPENED)
     for number, shown in enumerate(question.shown, start=1):
         history = next(each for each in found if shown in each)
-        is_split = sum(each in history for each in question.shown) > 1
-        loss = f", with which {shown.loss}" if shown.loss and question.kind is choice.Doubt.DAMAGE else ""
+        is_split = (
+            sum(each in history for each in question.shown) > 1 or question.kind is choice.Doubt.UNOPENED
+        )
+        loss = f", with which {shown.loss}" if shown.loss and is_one_history else ""
         sentences.append(f"{number}: {choice.describe_history(history, shown if is_split else None)}{loss}")
-    name = "which data" if question.kind is choice.Doubt.DAMAGE else "which history"
+    name = "which data" if is_one_history else "which history"
     return Check.refuse(name, ". ".join(sentences), way_to_choose(target, question, action))
 
 
@@ -235,8 +242,11 @@ def way_to_choose(target: RecoveryTarget, question: choice.Question, action: Nex
         _command("start" if can_replace and each.reading is Reading.SERVING else "recover", target, each.name)
         for each in question.choices
     ]
+    sentence = "decide whose data is right, and run only the command that names it"
+    if question.kind is choice.Doubt.UNOPENED:
+        sentence = "make the newer data readable, name a snapshot with --from-snapshot FILE, or accept the older data"
     return WayOut.of(
-        "decide whose data is right, and run only the command that names it",
+        sentence,
         *commands,
         afterwards="the other data stays on its volumes",
     )

@@ -8,20 +8,18 @@ from functools import partial
 from typing import NamedTuple
 
 from replace_etcd.cluster import Object
-from replace_etcd.errors import CommandFailed, PreconditionFailed, SnapshotDamaged
 from replace_etcd.etcd.histories import Comparison, Relation, compare
 from replace_etcd.etcd.key_counts import KeyCounts, describe_data
 from replace_etcd.etcd.running_member import RunningMember
 from replace_etcd.etcd.survivors import Survivors, pods_of_survivors
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
 from replace_etcd.models.target import ReplacementTarget
-from replace_etcd.recovery.database import Damaged
 from replace_etcd.recovery.examination import last_written
-from replace_etcd.recovery.files import read_databases, read_identity, read_log
+from replace_etcd.recovery.files import read_databases, read_log
 from replace_etcd.recovery.rows import LocalDatabase
 from replace_etcd.recovery.volume import MemberVolume
 from replace_etcd.recovery.ways import Files, drop_idle_forks
-from replace_etcd.recovery.witness import VolumeWitness
+from replace_etcd.recovery.witness import UNREADABLE, VolumeWitness
 from replace_etcd.toolbox import Toolbox
 
 LAST_LEAVES = 4
@@ -33,8 +31,6 @@ class Compared(NamedTuple):
     comparison: Comparison
     descriptions: list[str]
     """Of the volume and of the survivors, if the volume has writes that the survivors lack."""
-    is_readable: bool = True
-    """Whether any data could be read from the volume."""
     has_remains: bool = True
     """Whether anything is worth keeping: a write, or a file that could not be read. Every intact entry was read."""
 
@@ -46,29 +42,23 @@ async def compare_with_survivors(tools: Toolbox, target: ReplacementTarget, pod:
     volume = MemberVolume(tools, RecoveryTarget.model_construct(token="", **fields), member, pod)
     try:
         files = await _read(volume)
-    except CommandFailed as error:
-        return Compared(Comparison(Relation.UNKNOWN, str(error)), [], is_readable=False)
+    except UNREADABLE as error:
+        return Compared(Comparison(Relation.UNKNOWN, str(error)), [])
     etcd, names = Survivors(tools), " and ".join(pods_of_survivors(target))
     status = await etcd.status_by_any(target)
     survivors = await RunningMember.of(names, status, partial(etcd.run_in_any, target), serves=True)
-    comparison = await compare(VolumeWitness(files, volume), survivors)
+    comparison = await compare(VolumeWitness(files, volume, directory=tools.settings.snapshot_dir), survivors)
     if not comparison.has_more(target.replica):
         has_remains = files.has_data or files.problem or (files.size and files.database_problem)
-        return Compared(comparison, [], files.has_data, bool(has_remains))
+        return Compared(comparison, [], bool(has_remains))
     return Compared(comparison, [await _describe(tools, volume, files), await survivors.describe()])
 
 
 async def _read(volume: MemberVolume) -> Files:
-    """etcd has no spare member meanwhile, so the entries of the log are read only if no database has the data."""
+    """etcd has no spare member meanwhile, so the log is read only from the database's last entry on."""
     files, names = await read_databases(volume, leaves=LAST_LEAVES)
-    if files.has_data and not files.database_problem:
-        await read_identity(volume, files, names)
-    else:
-        await read_log(volume, files, names, 2**63)
-        if files.skips_entries and not files.has_data:  # the last file may just have been begun
-            files, names = await read_databases(volume, leaves=LAST_LEAVES)
-            await read_log(volume, files, names, 0)
-        drop_idle_forks([files])
+    await read_log(volume, files, names, min((each.index for each in files.databases), default=0))
+    drop_idle_forks([files])
     return files
 
 
@@ -87,5 +77,5 @@ async def _count_keys(tools: Toolbox, volume: MemberVolume, path: str) -> str:
         async with AsyncExitStack() as stack:
             local = await LocalDatabase.fetch(volume, path, tools.settings.snapshot_dir, stack)
             return str(KeyCounts(await local.live_keys()))
-    except (Damaged, CommandFailed, PreconditionFailed, SnapshotDamaged) as error:
+    except UNREADABLE as error:
         return f"its keys cannot be counted: {error}"

@@ -6,6 +6,7 @@ A log has requests, not their effects: only one branch of a transaction runs, an
 from collections.abc import Collection, Iterator
 from typing import Any, NamedTuple
 
+from replace_etcd.etcd.histories import Put
 from replace_etcd.recovery import messages
 
 _OF_CLUSTER = {"cluster_version", "member_attributes", "downgrade", "downgrade_test"}
@@ -16,16 +17,6 @@ _BEGINNING_OF_PUT, _BEGINNING_OF_TRANSACTION, _BEGINNING_OF_GRANT = (
 _BEGINNINGS_OF_PUTS = (_BEGINNING_OF_PUT, _BEGINNING_OF_TRANSACTION)
 YEAR_SECONDS = 365 * 24 * 3600
 VERSION_WITHOUT_STORED_CHECKPOINTS = b"3.5.0"
-
-
-class Put(NamedTuple):
-    """A put that a request asks for."""
-
-    key: bytes
-    value: bytes
-    is_unconditional: bool
-    """Whether only authentication or an alarm could reject it: it has no condition, lease or option."""
-    keeps_value: bool
 
 
 def may_put(request: bytes) -> bool:
@@ -71,10 +62,10 @@ class Deletion(NamedTuple):
     key: bytes
     end: bytes
 
-    def among(self, keys: set[bytes]) -> set[bytes]:
+    def among(self, keys: Collection[bytes]) -> set[bytes]:
         """Return those of the keys that the deletion covers."""
         if not self.end:
-            return keys & {self.key}
+            return {self.key} if self.key in keys else set()
         return {key for key in keys if self.key <= key and (key < self.end or self.end == b"\0")}
 
 

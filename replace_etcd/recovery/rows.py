@@ -120,6 +120,14 @@ async def first_difference(one: LocalDatabase, other: LocalDatabase, revision: i
     return next(iter(unmatched.values()), None)
 
 
+async def agree_after(one: LocalDatabase, other: LocalDatabase, row: Row) -> bool:
+    """Whether both databases have the same put somewhere after this row."""
+    async for own, theirs in _side_by_side(one, other, one.database.revision):
+        if own and own == theirs and own.is_put and own.key > row.key:
+            return True
+    return False
+
+
 async def _side_by_side(one: LocalDatabase, other: LocalDatabase, revision: int) -> AsyncIterator[Difference]:
     own_rows, their_rows = one.rows(), other.rows()
     own, theirs = await anext(own_rows, None), await anext(their_rows, None)

@@ -2,18 +2,18 @@
 
 A database is called damaged only on proof: its structure is broken, etcd's own replay gives other rows, or other data
 has another value at the same key and revision and is shown to be right. A difference that nothing settles is left to a
-person.
+person. Members can apply one log to different data, as after restores from different snapshots; that is no damage.
 """
 
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 
-from replace_etcd.etcd.histories import shown_key
+from replace_etcd.etcd.histories import Comparison, Relation, shown_key
 from replace_etcd.recovery.database import Damaged, Database, states_of
-from replace_etcd.recovery.logged_values import WrongValue, has_zeros_in_place_of, wrong_values
+from replace_etcd.recovery.logged_values import WrongValue, wrong_values
 from replace_etcd.recovery.opened_copy import new_directory
-from replace_etcd.recovery.rows import Difference, first_difference
+from replace_etcd.recovery.rows import Difference, agree_after, first_difference
 from replace_etcd.recovery.source import Best, OpenedWay, Reader
 from replace_etcd.recovery.ways import Files, Part, Way, chains_of, ways_of
 from replace_etcd.recovery.witness import last_puts
@@ -34,7 +34,7 @@ class Soundness:
 
     async def best(
         self, hosts: Sequence[Files], logs: Sequence[Files], *, keeps_database: bool = False
-    ) -> tuple[Best, dict[str, str]]:
+    ) -> tuple[Best, dict[str, Comparison]]:
         """Return the best that these databases and logs give; and, by host, the differences that nothing settles.
 
         With `keeps_database`, nothing takes the place of a database that is damaged.
@@ -67,7 +67,7 @@ class Soundness:
             return "the checksums of the log"
         return "" if opened.way.damage else self._confirmed.get(opened, "")
 
-    async def _check(self, source: OpenedWay, hosts: Sequence[str]) -> dict[str, str]:
+    async def _check(self, source: OpenedWay, hosts: Sequence[str]) -> dict[str, Comparison]:
         own = [self._own[name] for name in hosts if name in self._own]
         others = [
             each for each in own if not each.way.damage and each.way.database is not source.way.database
@@ -88,10 +88,16 @@ class Soundness:
             if not (other.way.damage or self.confirmation_of(other)):
                 await self._by_log(other)
         return {
-            other.way.host: str(self._differences[source, other])
+            other.way.host: await self._unsettled(source, other)
             for other in differing
             if other.way.database and not other.way.damage and other.way.host != source.way.host
         }
+
+    async def _unsettled(self, one: OpenedWay, other: OpenedWay) -> Comparison:
+        why = f"their logs agree, but their databases differ in {self._differences[one, other]}"
+        if await self._began_alike(one, other) or await self._began_alike(other, one):
+            return Comparison(Relation.SAME, why)
+        return Comparison(Relation.ANOTHER, f"{why}, and in every later write")
 
     def _replays(self, source: Way) -> list[Way]:
         """Return the ways that do without the source's database, the ways from a database first.
@@ -113,7 +119,7 @@ class Soundness:
             self._differences[one, other] = found = await self._first_difference(one, other, revision)
             self._differences[other, one] = found and found.reversed()
             for own, theirs in ((one, other), (other, one)):
-                is_independent = theirs.way.database is None or theirs.way.host != own.way.host
+                is_independent = theirs.way.database is None or theirs.way.volume != own.way.volume
                 compacted = theirs.way.database.compacted if theirs.way.database else 0
                 is_covered = min(revision, theirs.revision) >= max(own.base_revision, compacted)
                 if not found and is_independent and is_covered and not theirs.way.damage:
@@ -140,26 +146,40 @@ class Soundness:
     async def _settle(self, one: OpenedWay, other: OpenedWay, witnesses: Sequence[OpenedWay]) -> None:
         """Find out which of two copies that differ is wrong."""
         pairs = (one, other), (other, one)
-        for prove in (self._by_rows, self._by_majority, self._by_log):
+        for prove in (self._by_rows, self._by_log, self._by_majority):
             for suspect, right in pairs:
                 if not (one.way.damage or other.way.damage) and suspect.way.database:
                     await prove(suspect, right, witnesses)
 
+    async def _began_alike(self, suspect: OpenedWay, witness: OpenedWay) -> bool:
+        """Whether a witness began with the suspect's data. Other data would have shifted every later revision."""
+        difference = self._differences[suspect, witness]
+        beginning = witness.way.host if witness.way.database else witness.way.parts[0].entries.source
+        is_own = beginning == suspect.way.host and (witness.way.database or len(witness.way.parts) == 1)
+        if difference is None or is_own or difference.row.revision > suspect.base_revision:
+            return True
+        if (suspect.way.end, suspect.revision) == (witness.way.end, witness.revision):
+            return True
+        rows = await self._reader.rows_of(suspect.copy), await self._reader.rows_of(witness.copy)
+        return await agree_after(*rows, difference.row)
+
     async def _by_rows(self, suspect: OpenedWay, right: OpenedWay, _: Sequence[OpenedWay]) -> None:
         difference = self._differences[suspect, right]
-        if difference and _is_proved_wrong(suspect, right, difference):
+        if (
+            difference
+            and _is_proved_wrong(suspect, right, difference)
+            and await self._began_alike(suspect, right)
+        ):
             _convict(suspect, f"{right.way} gives other data for {difference}")
 
     async def _by_majority(
         self, suspect: OpenedWay, right: OpenedWay, witnesses: Sequence[OpenedWay]
     ) -> None:
-        hosts = suspect.way.host, right.way.host
-        for third in (each for each in witnesses if each.way.database is None or each.way.host not in hosts):
-            if (
-                third is not right
-                and await self._differ(suspect, third)
-                and not await self._differ(right, third)
-            ):
+        for third in (
+            each for each in witnesses if each.way.volume not in (suspect.way.volume, right.way.volume)
+        ):
+            is_outvoted = await self._differ(suspect, third) and not await self._differ(right, third)
+            if is_outvoted and not third.way.damage and await self._began_alike(suspect, right):
                 difference = self._differences[suspect, right]
                 _convict(suspect, f"{right.way} and {third.way} give other data for {difference}")
                 return
@@ -170,35 +190,21 @@ class Soundness:
         if database is None or suspect.way.mended or database in self._checked_against_log:
             return
         self._checked_against_log.add(database)
-        chain = self._log_until(suspect.way.end)
-        if not chain or not await self._has_sound_rows(suspect):
+        if not await self._has_sound_rows(suspect):
             return
-        rows, is_to_the_end = await self._reader.rows_of(suspect.copy), chain[-1].last == suspect.way.end[1]
-        while earlier := self._log_before(chain[0].first):
-            chain = [*earlier, *chain]
-        if wrong := await wrong_values(rows, chain, self._reader.volumes, is_to_the_end=is_to_the_end):
+        rows = await self._reader.rows_of(suspect.copy)
+        if wrong := await wrong_values(rows, self._log_until(*suspect.way.end), self._reader.volumes):
             _convict(suspect, f"the log has another value for the key {shown_key(wrong[0].key)}")
             if all(each.offset for each in wrong):
                 self._mended += await self._with_values(suspect, wrong)
 
-    def _log_until(self, end: tuple[int, int]) -> list[Part]:
-        """Return the newest consecutive entries that lead to this term and index, or to a point before."""
-        term, index = end
+    def _log_until(self, term: int, index: int) -> list[Part]:
+        """Return the consecutive entries that end with this entry."""
         for chain in chains_of([entries for each in self._group for entries in each.stretches]):
             parts = [part._replace(last=min(part.last, index)) for part in chain if part.first <= index]
-            if not parts:
-                continue
-            last, reached = parts[-1], parts[-1].entries.term_at(parts[-1].last)
-            # The entries of a later term have overwritten those of a deposed leader, even if they are committed.
-            if reached == term or (reached < term and last.last <= last.entries.committed):
+            if parts and parts[-1].entries.term_at(index) == term:
                 return parts
         return []
-
-    def _log_before(self, index: int) -> list[Part]:
-        """Return the newest consecutive entries before a gap that ends at this index."""
-        stretches = [entries for each in self._group for entries in each.stretches if entries.first < index]
-        chain = next(iter(chains_of(stretches)), ())
-        return [part._replace(last=min(part.last, index - 1)) for part in chain]
 
     async def _with_values(self, damaged: OpenedWay, wrong: Sequence[WrongValue]) -> list[Way]:
         volume, path = damaged.copy.volume, f"{new_directory()}.db"
@@ -249,9 +255,7 @@ def _is_proved_wrong(suspect: OpenedWay, other: OpenedWay, difference: Differenc
         return True
     is_same_key = bool(own and theirs and own.write.key == theirs.write.key)
     is_replayed = other.base_revision < difference.row.revision <= suspect.base_revision
-    if other.way.database is None or (is_replayed and (is_same_key or suspect.way.end == other.way.end)):
-        return True
-    return bool(own and theirs and has_zeros_in_place_of(own, theirs))
+    return other.way.database is None or (is_replayed and (is_same_key or suspect.way.end == other.way.end))
 
 
 def _convict(opened: OpenedWay, proof: str) -> None:

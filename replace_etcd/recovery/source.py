@@ -80,7 +80,7 @@ class Reader:
 
     def __init__(self, target: RecoveryTarget, settings: Settings, stack: AsyncExitStack) -> None:
         self._target = target
-        self._settings = settings
+        self.settings = settings
         self._stack = stack.push_async_exit(AsyncExitStack())
         self.copies: dict[str, OpenedCopy] = {}
         """The running copy of each candidate that could be opened."""
@@ -202,7 +202,7 @@ class Reader:
     async def rows_of(self, copy: OpenedCopy) -> LocalDatabase:
         """Return all rows of a copy, fetched once; `Damaged` if they cannot be read."""
         if copy not in self._rows:
-            file, directory = f"{new_directory()}.db", self._settings.snapshot_dir
+            file, directory = f"{new_directory()}.db", self.settings.snapshot_dir
             await copy.volume.must_have_room(SCRATCH, copy.status.db_size)
             await copy.save_here(file)
             self._rows[copy] = await LocalDatabase.fetch(copy.volume, file, directory, self._stack)
@@ -251,8 +251,11 @@ class Reader:
         copy, directory = self.copies[name], new_directory()
         await copy.volume.must_have_room(SCRATCH, 2 * copy.status.db_size + WAL_BYTES)
         await copy.save_here(f"{directory}.db")
+        # The bump reads every row, which a plain restore does not.
+        _, can_bump = await copy.volume.restore_tool()
+        bump = ["--bump-revision=1", "--mark-compacted"] if can_bump else []
         try:
-            await copy.volume.restore(f"{directory}.db", directory)
+            await copy.volume.restore(f"{directory}.db", directory, *bump)
         except CommandFailed as error:
             if error.exit_code == KILLED or any(words in str(error).lower() for words in OF_THE_POD):
                 raise
@@ -265,7 +268,7 @@ class Reader:
         """Read a snapshot file of the worker, in any member's Pod. A database file without a checksum is accepted."""
         directory = new_directory()
         try:
-            async with unpacked(path, self._settings) as file:
+            async with unpacked(path, self.settings) as file:
                 size, whole = await asyncio.to_thread(_sizes_of, file)
                 # A truncated snapshot has lost its checksum, too. etcd may start on it, and hangs in `snapshot save`.
                 if size < whole:
@@ -289,7 +292,7 @@ class Reader:
 
     async def _save_snapshot(self, volume: MemberVolume, status: MemberStatus) -> None:
         """`snapshot save` would wait for an unreachable member, and for a login, which needs a quorum."""
-        access, url = access_in_utility_pod(self._target, self._settings), volume.member.client_url
+        access, url = access_in_utility_pod(self._target, self.settings), volume.member.client_url
         file = f"{new_directory()}.db"
         await volume.must_have_room(SCRATCH, 3 * status.db_size + WAL_BYTES)
         try:
@@ -313,6 +316,7 @@ def _candidate(files: Files, **fields: object) -> Candidate:
         term=max((each.end[0] for each in files.stretches), default=0),
         commit_index=log.committed,
         database_index=database.index if database else 0,
+        idle_entries=files.idle_entries,
         log_damage=log.damage,
         database_damage=files.database_problem or (database.damage if database else ""),
     )

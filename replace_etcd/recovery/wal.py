@@ -27,6 +27,8 @@ SECTOR = 512
 LONGEST_HOLE = 2**20
 METADATA, ENTRY, STATE, CHECKSUM, SNAPSHOT = range(1, 6)
 _REMOVE_NODE = 1
+_SECOND_RECORD = (16, 24)
+"""Where the metadata begins, after the checksum of the previous file."""
 _NEXT_RECORD = re.compile(rb"\x08[\x01-\x05]\x10")
 _V2_WRITE = re.compile(rb".{0,24}\x12(?:\x03PUT|\x04POST)\x1a.{1,2}/1/", re.DOTALL)
 _PEER_URLS = re.compile(rb'\x08.{0,40}{"id":\d+,"peerURLs":\[([^]]+)]', re.DOTALL)
@@ -92,11 +94,10 @@ class Log:
         self.files.append(name)
         while offset < used:
             record = record_at(content, offset)
-            if record and _follows(record, self._checksum):
-                if not record.has_padding:
-                    self._note_damage(name, offset)
-                self._take(record, offset)
-            else:
+            is_verified = record is not None and _follows(record, self._checksum)
+            if record and is_verified and not record.has_padding:
+                self._note_damage(name, offset)
+            if not (record and is_verified and self._take(record, offset)):
                 end = _next_record(content, offset + 8, used)
                 if end == used and _is_unused(content, offset, used):
                     break
@@ -113,13 +114,24 @@ class Log:
     def _note_damage(self, name: str, offset: int) -> None:
         self.damage = self.damage or f"byte {offset} of {name}, after entry {self.last}"
 
-    def _take(self, record: Record, offset: int) -> None:
+    def _take(self, record: Record, offset: int) -> bool:
+        """Return False if the record cannot be of its type, which no checksum covers."""
+        if (record.kind == CHECKSUM) != (offset == 0) or (record.kind == METADATA) != (
+            offset in _SECOND_RECORD
+        ):
+            return False
+        entries = self._current
+        if record.kind in (ENTRY, STATE):
+            # A state has no request, and has its term, which is never 0, where an entry has its type.
+            entry = messages.Entry.FromString(record.data)
+            if (record.kind == STATE) != bool(entry.changes_members and not entry.request):
+                return False
         if record.kind == ENTRY:
-            self._append(messages.Entry.FromString(record.data), offset)
+            self._append(entry, offset)
         elif record.kind == STATE:
             self.committed = max(self.committed, messages.HardState.FromString(record.data).commit)
-            if self._current:
-                self._current.committed = min(self.committed, self._current.last)
+            if entries and self.committed <= entries.last:
+                entries.committed = self.committed
         elif record.kind == METADATA:
             metadata = messages.Metadata.FromString(record.data)
             self.member_id = f"{metadata.member_id:x}"
@@ -128,6 +140,15 @@ class Log:
             snapshot = messages.Snapshot.FromString(record.data)
             self.snapshot_index = max(self.snapshot_index, snapshot.index)
             self._is_restored |= snapshot.term == 1  # the first leader has term 2
+            if (
+                entries
+                and snapshot.index >= entries.first
+                and entries.term_at(snapshot.index) != snapshot.term
+            ):
+                self._current = (
+                    None  # the leader's snapshot takes the place of these entries, and commits none
+                )
+        return True
 
     def _append(self, entry: Any, offset: int) -> None:
         index = entry.index
@@ -184,6 +205,11 @@ class Log:
 def first_index_of(name: str) -> int:
     """Return the index with which a file of the log begins, according to its name."""
     return int(name[17:33], 16)
+
+
+def frame_size(content: bytes) -> int:
+    """Return how many bytes the first frame needs, without its padding."""
+    return 8 + int.from_bytes(content[:7], "little")
 
 
 def record_at(content: bytes, offset: int) -> Record | None:

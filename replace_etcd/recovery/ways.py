@@ -65,6 +65,14 @@ class Files:
         return max(self.applied, *(log.committed for log in self.logs))
 
     @property
+    def idle_entries(self) -> int:
+        """How many of the last committed entries are known to be no writes."""
+        index = self.committed
+        for entries in (each for each in self.stretches if each.first <= index <= each.committed):
+            return index - next((at for at in reversed(entries.writes) if at <= index), entries.first - 1)
+        return 0
+
+    @property
     def overwritten_writes(self) -> int:
         """The most writes that only the original of a file has, because etcd has gone on without them."""
         lost = [
@@ -221,6 +229,11 @@ class Way:
     """The term and the index of the last entry."""
     mended: int = 0
     """How many values of the database were replaced by those in the log."""
+
+    @property
+    def volume(self) -> str:
+        """The pod whose volume has the host's data, which a run may have kept there."""
+        return self.host.partition("/")[0]
 
     @property
     def damage(self) -> str:

@@ -74,17 +74,17 @@ class Examination:
         """Return whether the wipe keeps the old data for good; raise if a person has to say whose data is right."""
         if not mounts_data(target):  # the preflight has warned
             return False, []
-        if not trial.member_inode:
+        if not (trial.member_inode or target.log_path):
             return False, await self._last_start(target)
         if target.source:
             chosen = history.as_chosen(target, trial)
             return chosen.is_kept, [chosen.check]
         found = await compare_with_survivors(self._tools, target, pod)
         is_unknown = found.comparison.relation is Relation.UNKNOWN
-        if is_unknown and not found.has_remains:
+        if not found.has_remains and (is_unknown or not trial.member_inode):
             return False, await self._last_start(target)
         compared = Compared(found.comparison, *found.descriptions)
-        judged = history.as_compared(target, trial, compared, is_readable=found.is_readable)
+        judged = history.as_compared(target, trial, compared)
         return judged.is_kept, [judged.check, *(await self._last_start(target) if is_unknown else [])]
 
     async def _last_start(self, target: ReplacementTarget) -> list[Check]:

@@ -11,6 +11,7 @@ from replace_etcd.preflight.members.last_start import last_start
 
 WHOSE_DATA = "whose data is right"
 SOURCE = "source"
+UNPROVED = "unproved data"
 
 
 def with_decision(
@@ -82,6 +83,13 @@ def check_uncompared_data(
     is_hashed = failure.serves and failure.replica in (members.observed.majority.hashes or {})
     is_compared = is_hashed or (compared is not None and compared.comparison.is_one_history)
     is_unread = volume.ends_with_pod or bool(placement.volume_to_leave)
-    if members.cause_of(failure.replica) is Cause.LOST_DATA or (is_unread and not is_compared):
-        return [last_start(manifest.pods_of(failure.survivors).values(), manifest.container, failure.replica)]
-    return []
+    is_lost = members.cause_of(failure.replica) is Cause.LOST_DATA
+    if not is_lost and (is_compared or not is_unread):
+        return []
+    checks = [last_start(manifest.pods_of(failure.survivors).values(), manifest.container, failure.replica)]
+    if volume.ends_with_pod and not is_lost:
+        evidence = (
+            f"the data of {failure.replica} is deleted unproved: no other Pod can read {volume.pod_volume}"
+        )
+        checks.append(Check.warn(UNPROVED, evidence))
+    return checks

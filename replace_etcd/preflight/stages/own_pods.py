@@ -8,6 +8,7 @@ removal, it also does so if the image is neither the vendor's nor etcd's.
 from replace_etcd.models.plan import any_refusal
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.preflight import history
 from replace_etcd.preflight.attempt import Attempt
 from replace_etcd.preflight.facts import Judged
 from replace_etcd.preflight.pods.utility_image import check_image_on_node
@@ -41,8 +42,14 @@ async def try_own_pods(
         checks.append(volume.check_files(target, contents))
         if not target.log_path:  # a separate log directory was not measured: the container has other paths
             checks.append(volume.check_room(target, contents))
+            checks += history.announce(
+                target, has_room=volume.fits_beside_old_data(target, contents, databases=2)
+            )
     if not target.volume_to_leave and all(check.name != volume.FILES for check in checks):
         checks.append(volume.report_unlisted_files(target, attempt.request))
+    if not target.volume_to_leave and all(check.name != history.OLD_HISTORY for check in checks):
+        awaits_approval = attempt.request.require_approval and not attempt.request.dry_run
+        checks += history.announce(target, has_room=None, awaits_approval=awaits_approval)
     return Judged(target, checks)
 
 

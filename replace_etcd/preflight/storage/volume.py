@@ -52,6 +52,8 @@ class VolumeTrial:
     member_inode: str = ""
     has_room_to_keep: bool = False
     """Whether the new member would also fit beside the old data."""
+    has_room_to_defragment: bool = False
+    """Whether the second copy of the database that a defragmentation makes would fit there, too."""
 
 
 def check_trial(
@@ -62,8 +64,18 @@ def check_trial(
         return VolumeTrial([_failed_trial(target, wipe)])
     of_wipe = _failed_trial(target, wipe) if wipe.exit_code else _passed_trial(target, contents)
     checks = [of_wipe, check_files(target, contents), check_room(target, contents)]
-    beside = check_room(target.model_copy(update={"keeps_old_data": True}), contents)
-    return VolumeTrial(checks, wipe.stdout.strip(), has_room_to_keep=beside.verdict is Verdict.OK)
+    return VolumeTrial(
+        checks,
+        wipe.stdout.strip(),
+        has_room_to_keep=fits_beside_old_data(target, contents, databases=1),
+        has_room_to_defragment=fits_beside_old_data(target, contents, databases=2),
+    )
+
+
+def fits_beside_old_data(target: ReplacementTarget, contents: VolumeContents, *, databases: int) -> bool:
+    """Whether the new member's log, and so many copies of its database, fit without a deletion."""
+    keeping = {"keeps_old_data": True, "database_bytes": databases * target.database_bytes}
+    return check_room(target.model_copy(update=keeping), contents).verdict is Verdict.OK
 
 
 def _failed_trial(target: ReplacementTarget, answer: CommandResult) -> Check:

@@ -18,6 +18,7 @@ from replace_etcd.kubernetes.shapes.data_directory import data_directory_in_cont
 from replace_etcd.kubernetes.shapes.pod_template import NotFound
 from replace_etcd.models.plan import Check
 from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.preflight import history
 from replace_etcd.preflight.facts import Manifest
 from replace_etcd.preflight.pods.utility_image import IMAGE
 from replace_etcd.preflight.storage.volume import ANOTHER_IMAGE
@@ -60,7 +61,9 @@ async def try_utility_pod(tools: Toolbox, target: ReplacementTarget, *, sees_nod
             else:
                 checks.append(Check.ok(IMAGE, f"{tried} starts, and has the tools"))
                 if trial_pod.can_mount_volume(target):
-                    checks += (await try_volume(tools.cluster, target, pod, trial_pod.RUN)).checks
+                    trial = await try_volume(tools.cluster, target, pod, trial_pod.RUN)
+                    checks += trial.checks
+                    checks += history.announce(target, has_room=trial.has_room_to_defragment)
     except ReplacementError as error:
         again = "the utility Pod repeats it before the member is removed"
         evidence = f"the trial of {tried} has no result: {error}; {again}"

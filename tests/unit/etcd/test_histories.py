@@ -5,7 +5,7 @@ from dataclasses import dataclass, field, replace
 import pytest
 
 from replace_etcd.etcd.etcdctl import HashKv
-from replace_etcd.etcd.histories import Past, Relation, Versions, Write, compare
+from replace_etcd.etcd.histories import Keys, Logged, Past, Put, Relation, Write, compare
 from tests.unit.recovery.logs import volume
 
 SAME, BEHIND, ANOTHER, UNKNOWN = Relation.SAME, Relation.BEHIND, Relation.ANOTHER, Relation.UNKNOWN
@@ -21,7 +21,8 @@ class Data:
     writes: list = field(default_factory=list)
     compacted: int = 0
     has_hashes: bool = False
-    most_questions: int = 64
+    logged: Logged = field(default_factory=Logged)
+    users: int = 1
 
     async def hash_at(self, revision):
         if not self.has_hashes or not self.compacted < revision <= self.past.revision:
@@ -29,12 +30,25 @@ class Data:
         rows = tuple(each for each in self.writes if each.revision <= revision)
         return HashKv(hash=hash(rows), compact_revision=self.compacted)
 
-    async def writes_near(self, _other):
-        return self.writes[::-1]
+    async def last_writes(self):
+        for write in sorted(self._at(self.past.revision).values(), key=lambda each: -each.revision):
+            yield write
 
-    async def versions_of(self, write):
-        found = [each for each in self.writes if each.key == write.key]
-        return Versions(found, is_complete=write.revision > self.compacted)
+    async def logged_until(self, _index):
+        return self.logged
+
+    async def look_up(self, _keys, revision):
+        found = self._at(max(revision, self.compacted))
+        return Keys({key: each for key, each in found.items() if each.version}, revision >= self.compacted)
+
+    async def value_of(self, write):
+        return next(each.value for each in self.writes if each.revision == write.revision)
+
+    async def auth_revision(self):
+        return self.users
+
+    def _at(self, revision):
+        return {each.key: replace(each, value=None) for each in self.writes if each.revision <= revision}
 
 
 def data(name, puts, *, compacted=0, has_hashes=False, **facts):
@@ -47,7 +61,7 @@ def data(name, puts, *, compacted=0, has_hashes=False, **facts):
             live[key] = Write(
                 key, value, revision, last.created if last else revision, last.version + 1 if last else 1
             )
-            writes.append(live[key])
+        writes.append(live.get(key, Write(key, b"", revision)))
         if revision == compacted:
             writes = sorted(live.values(), key=lambda write: write.revision)
     revision = len(puts.split()) + 1
@@ -61,6 +75,22 @@ def log(name, *records):
     return Data(Past(name, has_data=True, cluster_id="c", index=files.committed, log=files.stretches))
 
 
+def compacted(puts):
+    """Return survivors that have compacted at their last revision."""
+    return data("b", puts, compacted=len(puts.split()) + 1, serves=True)
+
+
+def with_log(witness, puts, **facts):
+    requests = [Put(*each.encode().split(b"="), True, False) for each in puts.split()[::-1]]
+    revision = witness.past.revision
+    return replace(witness, logged=Logged(requests, revision and revision + len(requests), **facts))
+
+
+def beats(value):
+    return " ".join(f"h{number}={value}" for number in range(200))
+
+
+WITHOUT_DATABASE = Data(Past("a", has_data=True, index=5))
 OLD = data("a", "x=1 y=1")
 REWRITTEN = "x=1 y=1 x=2 y=2"
 LOG = log("a", (1, 1), (2, 2), (3, 2), 3)
@@ -74,7 +104,7 @@ CASES = {
     "another cluster that has overtaken": (OLD, data("b", "h=1 h=2 h=3", cluster_id="new"), ANOTHER),
     "the same ID, but other keys": (OLD, data("b", "h=1 h=2 h=3"), ANOTHER),
     "the same keys with other values": (OLD, data("b", "x=7 y=7 z=7"), ANOTHER),
-    "a fork before equal writes": (data("a", "x=1 y=1 h=1"), data("b", "x=1 z=1 h=1"), ANOTHER),
+    "a fork before equal writes": (data("a", "x=1 y=1 h=1"), data("b", "x=1 z=1 h=1"), UNKNOWN),
     "one wrong value before equal writes": (data("a", "x=9 y=1"), data("b", "x=1 y=1 z=1"), BEHIND),
     "only the last value differs": (data("a", "x=1 y=9"), data("b", "x=1 y=1 z=1"), UNKNOWN),
     "every key was rewritten": (OLD, data("b", REWRITTEN, compacted=5), BEHIND),
@@ -84,20 +114,59 @@ CASES = {
         data("b", REWRITTEN, compacted=5, members={"a": False, "b": True}),
         ANOTHER,
     ),
-    "rewritten, in a cluster that the older side never saw serve": (
-        data("a", "x=1 y=1", members={"a": True, "b": False}),
-        data("b", REWRITTEN, compacted=5),
+    "a common past, and a key that only one side has": (
+        data("a", "x=1 h=1 o=1 h=2"),
+        compacted("x=1 h=1 t=1 t- h=8 h=9"),
         UNKNOWN,
     ),
-    "rewritten, and only one side records who has served": (
-        data("a", "x=1 y=1", members=NOT_RECORDED),
-        data("b", REWRITTEN, compacted=5),
+    "one contradiction behind many later versions": (
+        data("a", f"x=1 y=1 {beats(1)} y=2 {beats(2)}"),
+        compacted(f"x=1 y=1 {beats(1)} {beats(7)} h0=7 {beats(8)}"),
+        ANOTHER,
+    ),
+    "many later versions": (data("a", f"x=1 {beats(1)}"), compacted(f"x=1 {beats(1)} {beats(2)}"), BEHIND),
+    "a key that was created in place of another": (OLD, compacted("x=1 z=1 z=2"), ANOTHER),
+    "more versions than revisions since": (data("a", "h=1 o=1 o=2"), compacted("h=1 h=2 h=3 h=4"), ANOTHER),
+    "a key was deleted before the last common write": (OLD, compacted("x=1 y=1 x-"), BEHIND),
+    "the last key was deleted": (OLD, compacted("x=1 y=1 y-"), UNKNOWN),
+    "the last key was created again": (OLD, compacted("x=1 y=1 y- y=2"), BEHIND),
+    "every key was created again": (OLD, compacted("x=1 y=1 x- y- x=2 y=2"), UNKNOWN),
+    "a deletion that both have": (data("a", "x=1 y=1 y-"), compacted("x=1 y=1 y- z=1"), BEHIND),
+    "a deletion that only one side has": (data("a", "x=1 y=1 y-"), compacted("x=1 y=1 z=1 z- z=2"), ANOTHER),
+    "writes after the database that both have": (with_log(OLD, "o=1"), compacted("x=1 y=1 o=1 z=1"), BEHIND),
+    "writes after the database that only the log has": (
+        with_log(OLD, "o=1"),
+        compacted("x=1 y=1 z=1"),
+        UNKNOWN,
+    ),
+    "another value than the log has": (with_log(OLD, "o=1"), compacted("x=1 y=1 o=7"), UNKNOWN),
+    "a later version than the log has": (with_log(OLD, "o=1"), compacted("x=1 y=1 o=1 o=2"), BEHIND),
+    "a deletion that only the log shows": (
+        with_log(OLD, "", ends_with_other_write=True),
+        compacted(REWRITTEN),
+        UNKNOWN,
+    ),
+    "only a log, whose writes both have": (
+        with_log(WITHOUT_DATABASE, "x=1 y=1"),
+        compacted("x=1 y=1 x=2"),
         BEHIND,
     ),
-    "rewritten, and no side records who has served": (
-        data("a", "x=1 y=1", members=NOT_RECORDED),
-        data("b", REWRITTEN, compacted=5, members=NOT_RECORDED),
+    "only a log, with a value that always is the same": (
+        with_log(WITHOUT_DATABASE, "o=1 h=1"),
+        compacted("h=1 h=1"),
         UNKNOWN,
+    ),
+    "a user that only one side has": (replace(OLD, users=3), replace(compacted(REWRITTEN), users=2), UNKNOWN),
+    "a user that was added since": (replace(OLD, users=2), replace(compacted(REWRITTEN), users=3), BEHIND),
+    "a log that the disk does not return": (
+        data("a", "x=1 y=1", unread="I/O error"),
+        compacted(REWRITTEN),
+        UNKNOWN,
+    ),
+    "a database that has lost its last rows": (
+        data("b", "x=1 y=1", is_damaged=True),
+        data("a", "x=1 y=1 z=1", index=5, applied=5),
+        BEHIND,
     ),
     "a beginning, and no side records who has served": (
         data("a", "x=1", members={}),
@@ -107,7 +176,7 @@ CASES = {
     "rewritten, after the member was removed": (
         OLD,
         data("b", REWRITTEN, compacted=5, members={"b": True}),
-        UNKNOWN,
+        BEHIND,
     ),
     "every key was deleted": (OLD, data("b", "x=1 y=1 x- y- z=1", compacted=6), UNKNOWN),
     "a cluster of its own by force": (

@@ -46,7 +46,12 @@ def test_only_a_container_that_was_restarted_has_a_previous_log():
     [
         (Cause.DAMAGED_DATA, Volume(), Placement(), []),
         (Cause.LOST_DATA, Volume(), Placement(), [LAST_START]),
-        (Cause.DAMAGED_DATA, Volume(pod_volume=EmptyDir(name="data")), Placement(), [LAST_START]),
+        (
+            Cause.DAMAGED_DATA,
+            Volume(pod_volume=EmptyDir(name="data")),
+            Placement(),
+            [LAST_START, "unproved data"],
+        ),
         (Cause.NODE_DOWN, Volume(), Placement(volume_to_leave="pv-1"), [LAST_START]),
     ],
 )
@@ -66,10 +71,12 @@ def test_the_plan_says_that_a_chosen_source_costs_the_data_of_an_empty_dir():
     )
 
 
-def judged(relation, *, is_ahead=False, has_room=True, is_readable=True, **fields):
+def judged(relation, *, is_ahead=False, has_room=True, can_defragment=True, **fields):
     found = compared(TARGET.replica, relation, is_ahead=is_ahead)
-    trial = VolumeTrial([], "7", has_room_to_keep=has_room)
-    return history.as_compared(TARGET.model_copy(update=fields), trial, found, is_readable=is_readable)
+    trial = VolumeTrial(
+        [], "7", has_room_to_keep=has_room, has_room_to_defragment=has_room and can_defragment
+    )
+    return history.as_compared(TARGET.model_copy(update=fields), trial, found)
 
 
 @pytest.mark.parametrize(
@@ -78,8 +85,9 @@ def judged(relation, *, is_ahead=False, has_room=True, is_readable=True, **field
         (Relation.SAME, {}, False, Verdict.OK),
         (Relation.BEHIND, {"has_room": False}, False, Verdict.OK),
         (Relation.UNKNOWN, {}, True, Verdict.WARN),
-        (Relation.UNKNOWN, {"is_readable": False}, True, Verdict.WARN),
-        (Relation.UNKNOWN, {"is_readable": False, "has_room": False}, False, Verdict.WARN),
+        (Relation.UNKNOWN, {"can_defragment": False}, False, Verdict.WARN),
+        (Relation.UNKNOWN, {"joins_by_itself": True, "data_path": "."}, False, Verdict.WARN),
+        (Relation.ANOTHER, {"is_removed": True, "can_defragment": False}, True, Verdict.WARN),
         (Relation.ANOTHER, {"is_removed": True}, True, Verdict.WARN),
         (Relation.ANOTHER, {"follows_earlier_removal": True}, True, Verdict.WARN),
     ],
@@ -88,6 +96,23 @@ def test_the_run_goes_on(relation, facts, is_kept, verdict):
     found = judged(relation, **facts)
     assert (found.is_kept, found.check.verdict) == (is_kept, verdict)
     assert "(the evidence)" in found.check.evidence
+    assert ("deleted unproved" in found.check.evidence) == (relation is Relation.UNKNOWN and not is_kept)
+
+
+@pytest.mark.parametrize(
+    ("has_room", "fields", "verdict", "words"),
+    [
+        (True, {}, Verdict.OK, "has that room now"),
+        (False, {}, Verdict.WARN, "has no room for the old data, the new database and its defragmentation"),
+        (None, {}, Verdict.WARN, "was not measured yet"),
+        (True, {"joins_by_itself": True, "data_path": "."}, Verdict.WARN, "start script"),
+    ],
+)
+def test_the_plan_says_before_the_approval_when_data_is_deleted_unproved(has_room, fields, verdict, words):
+    (check,) = history.announce(TARGET.model_copy(update=fields), has_room=has_room, awaits_approval=True)
+    assert check.verdict is verdict
+    assert "deleted unproved" in check.evidence
+    assert words in check.evidence
 
 
 @pytest.mark.parametrize(
@@ -95,8 +120,6 @@ def test_the_run_goes_on(relation, facts, is_kept, verdict):
     [
         (Relation.ANOTHER, {}, PreconditionFailed, "has data that the survivors lack"),
         (Relation.BEHIND, {"is_ahead": True}, PreconditionFailed, "has data that the survivors lack"),
-        (Relation.UNKNOWN, {"has_room": False}, PreconditionFailed, "cannot be compared"),
-        (Relation.UNKNOWN, {"joins_by_itself": True, "data_path": "."}, PreconditionFailed, "no place"),
         (Relation.ANOTHER, {"has_room": False, "is_removed": True}, NoProgress, "no place"),
     ],
 )

@@ -17,7 +17,7 @@ def encoded(message, **fields):
 
 
 def content_of(*records, cluster=1):
-    """A record is (index, term), with a value if it is not the usual one; a commit index; or None for damage."""
+    """A record is (index, term), perhaps with a value; a commit index; a snapshot's fields; or None for damage."""
     content, checksum = b"", 0
     first = [(wal.CHECKSUM, b""), (wal.METADATA, encoded("Metadata", member_id=1, cluster_id=cluster))]
     for record in [*first, *map(record_of, records)]:
@@ -30,12 +30,14 @@ def content_of(*records, cluster=1):
 
 
 def record_of(record):
+    if isinstance(record, dict):
+        return wal.SNAPSHOT, encoded("Snapshot", **record)
     if isinstance(record, tuple):
         index, term, *value = record
         put = encoded("Request", put=encoded("Put", key=b"key", value=repr(value or index).encode()))
         request = b"" if value == [IDLE] else put
         return wal.ENTRY, encoded("Entry", changes_members=0, term=term, index=index, request=request)
-    return record and (wal.STATE, encoded("HardState", term=0, vote=0, commit=record))
+    return record and (wal.STATE, encoded("HardState", term=1, vote=0, commit=record))
 
 
 def log_of(name, content, file=wal.FIRST_FILE):

@@ -61,7 +61,7 @@ async def test_damaged_data_is_a_choice_only_if_it_can_be_restored(error, chosen
     candidates = {each.name: each for each in (copy(0, 200, is_damaged=True), copy(1, 100))}
     reader = SimpleNamespace(copies={*candidates}, why_not_restorable=why_not_restorable)
     found = Examination(reader, [*candidates], candidates=candidates)
-    await found._withdraw_unrestorable()
+    await found._withdraw_unrestorable(found.candidates)
     assert (found.source and found.source.name, bool(found.question)) == (chosen, not chosen)
     assert error in found.candidates["etcd-0"].problem
 
@@ -175,6 +175,41 @@ def test_damaged_and_older_data_are_shown_with_their_losses_and_a_command_each()
     check = refusal_of([newest, older.model_copy(update={"name": "etcd-0/sound"})])
     assert ("some values are wrong" in check.evidence, "up to 100 writes" in check.evidence) == (True, True)
     assert [command.split()[-1] for command in check.commands] == ["etcd-0", "etcd-0/sound"]
+
+
+def test_older_data_is_restored_only_on_request_beside_newer_data_that_cannot_be_opened():
+    newer = Candidate(name="etcd-0", problem="etcdutl ran out of memory", has_unopened_writes=True)
+    candidates = [newer, copy(2, 100, loss=Loss(writes=7, only_in=["the log of etcd-0"]))]
+    check = refusal_of(candidates)
+    assert "etcd-0 is newer, but etcdutl ran out of memory" in check.evidence
+    assert "up to 7 writes" in check.evidence
+    assert [command.split()[-1] for command in check.commands] == ["etcd-2"]
+    assert (choice.choose(candidates), choice.choose(candidates, "etcd-2")) == (None, candidates[1])
+
+
+def logged(number, committed, last=0, **facts):
+    facts = {"commit_index": committed, "last_index": last or committed, "term": 3} | facts
+    return copy(number, committed, facts=VolumeFacts(**facts))
+
+
+EMPTIED = Candidate(name="etcd-0", facts=VolumeFacts())
+
+
+@pytest.mark.parametrize(
+    ("candidates", "is_sound"),
+    [
+        pytest.param([logged(0, 50), logged(1, 99, 100), logged(2, 100)], True, id="one lags"),
+        pytest.param([logged(0, 50), logged(1, 50), logged(2, 100)], False, id="two are older backups"),
+        pytest.param([EMPTIED, logged(1, 100), logged(2, 100)], True, id="one is empty"),
+        pytest.param([EMPTIED, logged(1, 50), logged(2, 100)], False, id="the empty member elects the older"),
+        pytest.param(
+            [EMPTIED, logged(1, 98), logged(2, 100, idle_entries=2)], True, id="only elections since"
+        ),
+        pytest.param([EMPTIED, logged(1, 90, 120, term=2), logged(2, 100)], False, id="a deposed leader"),
+    ],
+)
+def test_nothing_is_restored_only_if_every_quorum_has_the_committed_writes(candidates, is_sound):
+    assert bool(choice.sound_majority(candidates, [], 3)) is is_sound
 
 
 def test_data_of_a_quorum_is_chosen_by_a_replacement():

@@ -15,6 +15,7 @@ async def why_not_restorable(*, saving=None, restoring=None):
     reader.copies["etcd-0"] = copy = AsyncMock(**{"status.db_size": 4096})
     copy.save_here.side_effect = saving
     copy.volume.restore.side_effect = restoring
+    reader.copies["etcd-0"].volume.restore_tool.return_value = "etcdutl", True
     return await reader.why_not_restorable("etcd-0")
 
 

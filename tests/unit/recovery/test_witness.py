@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from replace_etcd.etcd.histories import Versions, Write
+from replace_etcd.etcd.histories import NoProof
 from replace_etcd.recovery.database import Row, key_of
 from replace_etcd.recovery.witness import VolumeWitness
 from tests.unit.recovery.logs import IDLE, encoded, volume
@@ -54,19 +54,23 @@ def row(key, revision):
     return Row(key_of(revision) + b"_" + bytes(8), encoded("KeyValue", key=key, created=3, version=1), 0)
 
 
-@pytest.mark.parametrize(
-    ("at_revision", "damage", "is_complete"),
-    [([row(b"other", 9)], "", True), ([], "", False), ([row(b"other", 9)], "it lacks revision 8", False)],
-    ids=["another write", "a lost page", "known damage"],
-)
-async def test_missing_row_speaks_against_a_write_only_in_a_sound_database(at_revision, damage, is_complete):
-    async def rows_at(_revision):
-        return at_revision
-
-    async def oldest_rows(*_):
-        return [row(b"key", 3)]
+def witness_of(*rows):
+    async def leaves(*_, **__):
+        yield rows
 
     files = volume("a", (1, 2), database=(20, 2))
-    vars(files.databases[0]).update(damage=damage, rows_at=rows_at, sample=oldest_rows)
-    found = await VolumeWitness(files, None).versions_of(Write(b"key", b"value", 9, 3, 2))
-    assert found == Versions([], is_complete)
+    vars(files.databases[0]).update(leaves=leaves, last_rows=rows)
+    return VolumeWitness(files, None)
+
+
+@pytest.mark.parametrize(("revision", "is_exact"), [(4, True), (5, False)], ids=["no gap", "a lost page"])
+async def test_missing_row_speaks_against_a_write_only_in_a_sound_database(revision, is_exact):
+    found = await witness_of(row(b"last", revision), row(b"first", 3)).look_up([b"last", b"absent"], revision)
+    assert (b"last" in found.versions, found.is_exact) == (True, is_exact)
+
+
+async def test_row_before_a_lost_page_is_not_taken_for_the_last_write_of_its_key():
+    writes = witness_of(row(b"last", 5), row(b"first", 3)).last_writes()
+    assert (await anext(writes)).key == b"last"
+    with pytest.raises(NoProof, match="it lacks revision 4"):
+        await anext(writes)
