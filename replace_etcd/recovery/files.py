@@ -46,6 +46,15 @@ while [ $low -lt $high ]; do
 done
 echo $((low * 4096))
 """
+# $1 a file of the log, $2 an offset. Prints an offset soon after it from which the file has only zeros, if any.
+ZEROS = r"""
+export LC_ALL=C
+for blocks in 2 8 32; do
+  skip=$(($2 / 65536 + blocks))
+  bytes=$({ dd if="$1" bs=65536 skip=$skip 2>/dev/null || echo unread; } | tr -d '\0' | head -c 1 | wc -c)
+  if [ "$bytes" -eq 0 ]; then echo $((skip * 65536)); break; fi
+done
+"""
 
 
 async def read_databases(
@@ -142,20 +151,33 @@ async def _fetch(volume: MemberVolume, name: str, start: int, size: int) -> byte
 
     A member in a crash loop shortens its last file for a moment at each start (`fileutil.ZeroToEnd`).
     """
-    pieces = [bytes(start)]
+    path, pieces = posixpath.join(volume.log, name), [bytes(start)]
+    if size >= wal.SEGMENT_BYTES and (content := await _before_zeros(volume, path, start)):
+        return (bytes(start) + content).ljust(size, b"\0")
 
     async def keep(piece: bytes) -> None:
         pieces.append(piece)
 
     for _ in range(READINGS):
         try:
-            await volume.receive(posixpath.join(volume.log, name), keep, size=size, start=start)
+            await volume.receive(path, keep, size=size, start=start)
             return b"".join(pieces)
         except SnapshotDamaged as error:
             said = str(error)
         del pieces[1:]
         await asyncio.sleep(START_SECONDS)
     raise NotYet(f"the log of {volume.name} has changed while it was read", said=said)
+
+
+async def _before_zeros(volume: MemberVolume, path: str, start: int) -> bytes:
+    """Return the rest of a file if little precedes its preallocated zeros, whose compression would take seconds."""
+    zeros = await volume.shell(f"looking for the end of {posixpath.basename(path)}", ZEROS, path, str(start))
+    if not zeros.strip():
+        return b""
+    content = await volume.read(path, start, int(zeros) - start + wal.SECTOR)
+    return (
+        content if content[int(zeros) - start :] == bytes(wal.SECTOR) else b""
+    )  # unless etcd has written since
 
 
 async def read_identity(volume: MemberVolume, files: Files, names: Mapping[str, int]) -> None:

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from replace_etcd.errors import NotYet
+from replace_etcd.errors import NotYet, PreconditionFailed
 from replace_etcd.recovery import files as reading
 from replace_etcd.recovery import wal
 from replace_etcd.recovery.files import read_databases, read_log, requests_of
@@ -13,7 +13,7 @@ from replace_etcd.recovery.volume import MemberVolume
 from replace_etcd.recovery.ways import Part
 from replace_etcd.snapshot.transfer import SEND
 from tests.support.volume_directories import Directories, member_volumes
-from tests.unit.recovery.logs import IDLE, content_of
+from tests.unit.recovery.logs import IDLE, content_of, encoded
 
 LAST = 4000
 WRITES = [(index, 2) for index in range(1, LAST + 1)]
@@ -37,6 +37,14 @@ class Reopened(Directories):
         if SEND in command:
             os.truncate(self._file, 2**19 if self._transfers > 0 else 2**20)
             self._transfers -= 1
+        return await super().stream(namespace, pod, container, command, sink, **options)
+
+
+class Counting(Directories):
+    transfers = 0
+
+    async def stream(self, namespace, pod, container, command, sink, **options):
+        self.transfers += SEND in command
         return await super().stream(namespace, pod, container, command, sink, **options)
 
 
@@ -77,6 +85,27 @@ async def test_end_has_the_entries_after_the_database_and_the_ids_from_the_begin
 async def test_whole_file_is_read_if_its_end_is_not_enough(tmp_path, records, since):
     files, _ = await read(tmp_path, content_of(*records), since)
     assert (files.log.stretches[0].first, files.skips_entries) == (1, False)
+
+
+@pytest.mark.parametrize("hole", [0, 3 * 2**20])
+async def test_zeros_are_skipped_only_if_no_entry_follows_them(tmp_path, hole):
+    content, middle = content_of(*WRITES), len(content_of(*WRITES[:10]))
+    cluster = Counting(Path("/bin"), tmp_path)
+    content = (content[:middle] + bytes(hole) + content[middle:]).ljust(wal.SEGMENT_BYTES, b"\0")
+    files, _ = await read(tmp_path, content, 0, cluster)
+    assert (files.log.last, files.log.is_truncated, cluster.transfers) == (LAST, False, bool(hole))
+
+
+async def test_entry_of_any_size_is_read(tmp_path):
+    writer, request = wal.Writer(), encoded("Request", put=encoded("Put", key=b"key", value=b"v" * 2**25))
+    files, volume = await read(tmp_path, writer.found_cluster() + writer.entry(request), 0)
+    assert [len(each) async for each in requests_of(Part(files.stretches[0], 2, 2), volume)] == [len(request)]
+
+
+async def test_file_beyond_our_limit_is_refused_and_not_called_damaged(tmp_path, monkeypatch):
+    monkeypatch.setattr(reading, "LARGEST_LOG_FILE", 4096)
+    with pytest.raises(PreconditionFailed, match="reads at most 4096 bytes"):
+        await read(tmp_path, content_of(*WRITES), 0)
 
 
 async def test_write_of_the_v2_api_is_found_before_the_end(tmp_path):
