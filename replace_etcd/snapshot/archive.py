@@ -62,6 +62,9 @@ def _unpack(path: Path, target: IO[bytes]) -> None:
             _copy_from_archive(stack.enter_context(tarfile.open(fileobj=source, mode="r|")), target)
         else:
             _copy(source.read(CHUNK_BYTES), source, target)
+        # gzip and zstd verify their checksum at the end of the stream, which lies behind the last file of an archive.
+        while source.read(CHUNK_BYTES):
+            _must_fit(source.tell())
     target.flush()
 
 

@@ -3,6 +3,7 @@
 import gzip
 import io
 import lzma
+import random
 import struct
 import tarfile
 
@@ -53,6 +54,7 @@ async def test_each_form_gives_the_snapshot_and_leaves_nothing(tmp_path, compres
         (tar(notes=b"only"), "has no file that is a snapshot"),
         (tar(one=SNAPSHOT, other=SNAPSHOT), "several snapshots"),
         (gzip.compress(SNAPSHOT + bytes(10**6)), "which is the limit"),
+        (gzip.compress(tar(db=SNAPSHOT) + bytes(10**6)), "which is the limit"),
         (gzip.compress(tar(large=bytes(10**6), db=SNAPSHOT)), "which is the limit"),
     ],
     ids=lambda value: value if isinstance(value, str) else "",
@@ -61,3 +63,26 @@ async def test_refusal_names_the_cause(tmp_path, monkeypatch, content, said):
     monkeypatch.setattr(archive, "LARGEST_UNPACKED", 10**5)
     with pytest.raises(SnapshotDamaged, match=said):
         await unpack(tmp_path, content)
+
+
+def like_zstd(content):
+    return archive.zstd.compress(content, options={archive.zstd.CompressionParameter.checksum_flag: 1})
+
+
+def in_two_parts(content):
+    return gzip.compress(content[:4096]) + gzip.compress(content[4096:])
+
+
+@pytest.mark.parametrize("compress", [gzip.compress, in_two_parts, like_zstd])
+@pytest.mark.parametrize("padding", [None, 0, 2**21], ids=["file", "tar", "tar with large records"])
+@pytest.mark.parametrize("damage", ["flipped bit", "lost end"])
+async def test_the_checksum_of_the_compression_is_verified(tmp_path, compress, padding, damage):
+    database = SNAPSHOT + random.Random(0).randbytes(200_000)  # stored as it is, so only the checksum differs
+    packed = bytearray(compress(database if padding is None else tar(db=database) + bytes(padding)))
+    assert await unpack(tmp_path, packed) == database
+    if damage == "flipped bit":
+        packed[packed.index(database[150_000:150_016])] ^= 1
+    else:
+        del packed[-4:]
+    with pytest.raises(SnapshotDamaged, match="cannot be unpacked"):
+        await unpack(tmp_path, packed)
