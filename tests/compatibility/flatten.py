@@ -28,8 +28,10 @@ def _add_command(names, name, command):
 
 
 def of_the_api(described):
-    """Routes, with what they take and answer."""
+    """Routes, with what they take and answer, and the named schemas, which are the classes of a generated client."""
     names = Names()
+    for name, schema in described["components"]["schemas"].items():
+        names.add_schema(names.add("schemas", name), schema, described, given=False)
     for path, operations in described["paths"].items():
         for method, operation in operations.items():
             route = names.add(f"{method.upper()} {path}")

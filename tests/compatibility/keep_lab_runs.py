@@ -17,9 +17,11 @@ from functools import partial
 from pathlib import Path
 
 from lab.fixture import facts_of
-from lab.fixture.names import REPLICAS
+from lab.fixture.names import REPLICAS, volume_of
+from lab.fixture.user_cluster import spare_volume
 from lab.kube_client import KubeClient
 from lab.options import LabOptions
+from replace_etcd.cluster import VOLUME
 from replace_etcd.models.record import RECORD
 from tests.compatibility.kept import KEY_FILE, STATE
 from tests.compatibility.record_histories import record, record_closed
@@ -95,6 +97,18 @@ async def move_to_new_volume(product, _options):
     return [run]
 
 
+async def move_healthy_member(product, _options):
+    """`start --new-volume` for a member that serves: the new volume is tried before the removal."""
+    await product.cluster.create(VOLUME, spare_volume(NODE))
+
+    async def is_available():
+        return (await product.cluster.get(VOLUME, volume_of("spare")))["status"]["phase"] == "Available"
+
+    await until(is_available)
+    move = {"failed_replica": REPLICAS[1], "new_volume": True, "procedure": "in-place"}
+    return [await product.start(requested_by="ann", **move)]
+
+
 async def replace_all_of_node(product, _options):
     """`start --node --new-volume`; the Node is deleted while the plan waits for approval."""
 
@@ -126,6 +140,7 @@ SCENARIOS = {
         {},
     ),
     "two_members": (replace_two, LabOptions(shape="kamaji", members=5), {}),
+    "move": (move_healthy_member, LabOptions(), {}),
     "new_volume": (move_to_new_volume, LabOptions(spare_nodes=1), {}),
     "new_volume_for_a_node": (replace_all_of_node, LabOptions(spare_nodes=1), {}),
     "config_map_copy_encrypted": (replace, LabOptions(shapes=("options-in-config-map",)), COMPRESSED),
@@ -169,6 +184,8 @@ async def run_scenario(name, directory, histories):
     if name.endswith("encrypted"):
         keys.write_text(KEY_FILE)
         settings["REPLACE_ETCD_ENCRYPTION_KEYS_FILE"] = str(keys)
+    if name == "move":
+        settings["REPLACE_ETCD_SNAPSHOT_DIR"] = str(directory)
     async with (
         product_in_lab(options, directory, **settings) as product,
         KubeClient.from_kubeconfig(product.lab.kubeconfig) as admin,

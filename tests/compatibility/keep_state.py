@@ -13,6 +13,7 @@ import tempfile
 from pathlib import Path
 
 from tests.compatibility.kept import STATE
+from tests.compatibility.surface import api_client
 from tests.support.backends.model import read_state
 from tests.support.faults import user_cluster
 from tests.support.faults.proxy import Rule, reset
@@ -51,6 +52,8 @@ A request is given by its method, its path and, where it writes the record, the 
 WITH_NEW_VOLUME = ("uc-volume-to-leave", "uc-volume-left")
 IN_PLACE = "in-place-"
 """Begins the name of each user cluster whose member is replaced in place."""
+AT_ONCE = 3
+"""With more runs, the one worker answers no query in time on a busy machine."""
 INTERRUPTED = "interrupted"
 COMMANDS = (
     *("list", "status uc-ended", "audit list --plans", "audit show uc-ended", "audit verify"),
@@ -91,9 +94,13 @@ class Replacements:
     async def run(self):
         """Run all of them; the one that is not disturbed comes last."""
         await user_cluster.make_node(self._product.kube, user_cluster.SHARED_NODE)
-        await asyncio.gather(
-            *(self._interrupt(name, Interruption(*at)) for name, at in INTERRUPTIONS.items())
-        )
+        slots = asyncio.Semaphore(AT_ONCE)
+
+        async def interrupt(name):
+            async with slots:
+                await self._interrupt(name, Interruption(*INTERRUPTIONS[name]))
+
+        await asyncio.gather(*map(interrupt, INTERRUPTIONS))
         await (await self._hold("uc-held")).terminate("a test")
         await (await self._hold("in-place-held")).terminate("a test")
         left = await self._hold("uc-left-incomplete")
@@ -141,7 +148,11 @@ class Replacements:
         for answer in ("decline", "abort", "approve"):
             run = await self._start(namespace, require_approval=True)
             await until(lambda run=run: waits_for(run, "approval"))
-            await self._command(answer, namespace, "--by", "bob")
+            if answer == "approve":  # with a token, so that the audit has a verified answer and its receipt
+                async with api_client(self._product, "bob", "approve") as http:
+                    await http.post(f"/v1/replacements/{run.result_run_id}/approve", json={})
+            else:
+                await self._command(answer, namespace, "--by", "bob")
             await until(lambda run=run: has_ended(run))
 
     async def _create(self, namespace):

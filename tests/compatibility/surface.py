@@ -11,6 +11,7 @@ import json
 import re
 import sys
 import tempfile
+from contextlib import asynccontextmanager
 from pathlib import Path
 
 import aiohttp
@@ -44,17 +45,23 @@ async def of_the_cli():
 
 async def of_the_api(product):
     """Its OpenAPI description; a token of the release is accepted."""
-    tokens, secret = product.directory / "tokens", "retcd_a-test"
-    tokens.write_text(f"ann read sha256:{hashlib.sha256(secret.encode()).hexdigest()}\n")
-    command = (Path(sys.executable).with_name("replace-etcd"), "api", "--listen", "127.0.0.1:0")
-    async with (
-        product.running("api", *command, REPLACE_ETCD_API_TOKENS_FILE=str(tokens)) as api,
-        aiohttp.ClientSession(headers={"Authorization": f"Bearer {secret}"}, raise_for_status=True) as http,
-    ):
-        address = await until(lambda: _address(api))
-        await http.get(f"{address[0]}/v1/replacements")
-        async with http.get(f"{address[0]}/openapi.json") as answer:
+    async with api_client(product, "ann", "read") as http:
+        await http.get("/v1/replacements")
+        async with http.get("/openapi.json") as answer:
             return await answer.json()
+
+
+@asynccontextmanager
+async def api_client(product, name, role):
+    """Run the API, and yield a client that has a token with this role."""
+    tokens, secret = product.directory / "tokens", "retcd_a-test"
+    tokens.write_text(f"{name} {role} sha256:{hashlib.sha256(secret.encode()).hexdigest()}\n")
+    command = (Path(sys.executable).with_name("replace-etcd"), "api", "--listen", "127.0.0.1:0")
+    async with product.running("api", *command, REPLACE_ETCD_API_TOKENS_FILE=str(tokens)) as api:
+        address = await until(lambda: _address(api))
+        headers = {"Authorization": f"Bearer {secret}"}
+        async with aiohttp.ClientSession(address[0], headers=headers, raise_for_status=True) as http:
+            yield http
 
 
 async def _address(api):

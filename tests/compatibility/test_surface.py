@@ -8,18 +8,21 @@ import json
 import pytest
 
 from tests.compatibility import classes, flatten, signatures, surface, values
-from tests.compatibility.kept import RELEASES, SURFACE
+from tests.compatibility.kept import SURFACE
 from tests.compatibility.names import incompatible
 from tests.support.documents import page
 
 pytestmark = pytest.mark.tier("ci")
 
+RELEASES = sorted(folder.name for folder in SURFACE.iterdir())
 RELEASED = {
     release: {path.stem: json.loads(path.read_text()) for path in (SURFACE / release).iterdir()}
     for release in RELEASES
 }
 CORRECTED = ('> drain > by default "node"', '> pod_disruption_budget > by default "delete"')
 """Defaults that the schemas up to 0.4.0 state wrongly: a request with such a value differs from one without it."""
+REUSED = {"0.1.0": "removed or renamed: schemas > Replacement > "}
+"""Since 0.3.0, that name belongs to another schema. The routes still compare the fields of the schema of 0.1.0."""
 
 
 @pytest.fixture(scope="module")
@@ -34,7 +37,13 @@ def differences(part, described, release=RELEASES[0]):
 @pytest.mark.parametrize("release", RELEASES)
 @pytest.mark.parametrize("part", flatten.OF)
 def test_nothing_is_removed_and_nothing_more_is_required(part, release, now):
-    assert [each for each in differences(part, now[part], release) if not each.endswith(CORRECTED)] == []
+    found = [each for each in differences(part, now[part], release) if not each.endswith(CORRECTED)]
+    assert [each for each in found if not each.startswith(REUSED.get(release, ()))] == []
+
+
+def test_a_renamed_schema_is_named():
+    found = differences("http", RELEASED["0.5.0"]["http"], "0.4.0")
+    assert "removed or renamed: schemas > ReplacementDetails" in found
 
 
 @pytest.mark.parametrize("release", RELEASES)

@@ -1,0 +1,31 @@
+"""Keeps the names that released OpenAPI descriptions gave to schemas. A generated client has a class for each name."""
+
+from typing import Any
+
+RENAMED = {
+    "Acted": "AlertResult",
+    "AlertsActed": "AlertResults",
+    "Answered": "AnswerResponse",
+    "Begun": "StartResponse",
+    "Decision": "ResolveBody",
+    "Delivery": "PagerDutyWebhook",
+    "Event": "PagerDutyEvent",
+    "Incident": "PagerDutyIncident",
+    "Pins": "ReplacementTarget",
+    "Reason": "ReasonBody",
+    "ReplacementRequest": "StartRequest",
+    "Story": "ReplacementDetails",
+    "Verdict-Input": "ApprovalBody",
+    "Verdict-Output": "Verdict",
+    "replace_etcd__api__state__Replacement": "ReplacementState",
+    "replace_etcd__models__survey__Replacement": "Replacement",
+}
+
+
+def released_schemas(schemas: dict[str, Any]) -> dict[str, Any]:
+    """Return a schema for each released name that no route uses. A mere reference might get no class of its own."""
+    summarised = schemas["SummarisedDetails"]
+    required = [name for name in summarised["required"] if name != "summary"]
+    details = {"ReplacementDetails": summarised | {"title": "ReplacementDetails", "required": required}}
+    known = schemas | details
+    return details | {old: known[new] | {"title": old, "deprecated": True} for old, new in RENAMED.items()}
