@@ -2,7 +2,7 @@
 
 from replace_etcd import compat
 
-__version__ = "0.5.0.dev0"
+__version__ = "0.6.0.dev0"
 """The only source of the version. A test checks the files that have to repeat it."""
 
 compat.install()
