@@ -17,7 +17,9 @@ from tests.robustness.power_cut.truth import History, keys_of
 from tests.support.faults.ports import reserve
 from tests.support.waiting import until
 
-FAST = ("--heartbeat-interval=40", "--election-timeout=400", "--unsafe-no-fsync")
+FAST = ("--heartbeat-interval=40", "--election-timeout=400", "--unsafe-no-fsync", "--bcrypt-cost=4")
+ROOT = {"name": "root", "password": "of the explorer"}
+NEEDS_LOGIN = ("user name is empty", "invalid auth token")
 YOUNG_SNAPSHOTS = 25
 """A small `--snapshot-count` stands for age: with the default, the same needs only more writes."""
 SEGMENT_MEGABYTES = 65
@@ -27,7 +29,7 @@ REJECTED = (400, 404)
 
 
 def encoded(text):
-    return base64.b64encode(text.encode()).decode()
+    return base64.b64encode(text.encode() if isinstance(text, str) else text).decode()
 
 
 def put(key, value, **options):
@@ -66,6 +68,7 @@ class Cluster:
         self.release, self.size, self.directory = release, size, directory
         self.history = History("main")
         self.snapshot_count = YOUNG_SNAPSHOTS
+        self.options = []
         self.running = {}
         self.session = session
         # An address of its own, so that a member never calls a stranger who has taken a dead peer's port.
@@ -75,21 +78,35 @@ class Cluster:
             ports.add(free_port())
         urls = [f"http://{self.address}:{port}" for port in ports]
         self.clients = urls[:size]
-        self._peers = urls[size:]
+        self.peers = urls[size:]
         self._token = "first"
         self._place = "final"
+        self._elsewhere = {}
+        self._logins = {}
+
+    @property
+    def etcdctl(self):
+        member = min(self.running)
+        login = [f"--user=root:{ROOT['password']}"] if self._logins[member] else []
+        patience = ["--dial-timeout=60s", "--command-timeout=60s"]
+        return [self.release / "etcdctl", f"--endpoints={self.clients[member]}", *patience, *login]
+
+    def snapshot(self, moment):
+        return self.directory / f"{moment}.db"
 
     def data(self, member, moment=None):
+        if moment is None and member in self._elsewhere:
+            return self._elsewhere[member]
         return self.directory / (moment or self._place) / f"etcd-{member}"
 
     def _identity(self, member, data):
-        listed = ",".join(f"etcd-{number}={url}" for number, url in enumerate(self._peers))
+        listed = ",".join(f"etcd-{number}={url}" for number, url in enumerate(self.peers))
         return [
             f"--name=etcd-{member}",
             f"--data-dir={data}",
             f"--initial-cluster={listed}",
             f"--initial-cluster-token={self._token}",
-            f"--initial-advertise-peer-urls={self._peers[member]}",
+            f"--initial-advertise-peer-urls={self.peers[member]}",
         ]
 
     def _output(self, member):
@@ -97,17 +114,19 @@ class Cluster:
 
     async def launch(self, member, *options, data=None):
         self.directory.mkdir(parents=True, exist_ok=True)
+        self._logins[member] = {}
         with self._output(member).open("wb") as output:
             self.running[member] = await asyncio.create_subprocess_exec(
                 self.release / "etcd",
                 *self._identity(member, data or self.data(member)),
-                f"--listen-peer-urls={self._peers[member]}",
+                f"--listen-peer-urls={self.peers[member]}",
                 f"--listen-client-urls={self.clients[member]}",
                 f"--advertise-client-urls={self.clients[member]}",
                 f"--snapshot-count={self.snapshot_count}",
                 "--backend-batch-limit=7",
                 "--max-wals=0",
                 *FAST,
+                *self.options,
                 *options,
                 stdout=output,
                 stderr=output,
@@ -117,6 +136,17 @@ class Cluster:
         for member in members or range(self.size):
             await self.launch(member)
         await self.settle()
+
+    @asynccontextmanager
+    async def started_on(self, directories):
+        """Run some members, each on the directory that is given for it."""
+        self._elsewhere = directories
+        try:
+            await self.start(*directories)
+            yield
+        finally:
+            self._elsewhere = {}
+            await self.kill()
 
     async def start_and_kill(self, member, data):
         """Let a member do to its files what it does at a start, without a peer that answers."""
@@ -146,7 +176,12 @@ class Cluster:
 
     async def ask_once(self, path, body, member, seconds=3):
         url, timeout = f"{self.clients[member]}/v3/{path}", aiohttp.ClientTimeout(total=seconds)
-        async with self.session.post(url, json=body, timeout=timeout) as answer:
+        async with self.session.post(url, json=body, timeout=timeout, headers=self._logins[member]) as answer:
+            if not answer.ok and any(map((await answer.text()).__contains__, NEEDS_LOGIN)):
+                self._logins[member] = {}
+                login = await self.ask_once("auth/authenticate", ROOT, member)
+                self._logins[member] = {"Authorization": login["token"]}
+                answer.raise_for_status()
             if answer.status in REJECTED:
                 return {}
             answer.raise_for_status()
@@ -155,14 +190,16 @@ class Cluster:
         self.history.acknowledged = max(self.history.acknowledged, revision)
         return found
 
-    async def ask(self, path, body, member=None):
+    async def ask(self, path, body, member=None, seconds=3):
         """Repeat a request until it is answered. It may be applied twice, as the log then shows."""
         member, answers = min(self.running) if member is None else member, []
 
         async def is_answered():
-            assert self.running[member].returncode is None, self._output(member).read_text()[-2000:]
+            for number, process in self.running.items():
+                if process.returncode is not None:
+                    raise ChildProcessError(f"etcd-{number}: {self._output(number).read_text()[-2000:]}")
             with suppress(*NO_ANSWER):
-                answers.append(await self.ask_once(path, body, member))
+                answers.append(await self.ask_once(path, body, member, seconds))
             return bool(answers)
 
         await until(is_answered, within=120)
@@ -175,6 +212,26 @@ class Cluster:
 
     async def put(self, key, value, **options):
         await self.ask("kv/put", put(key, value, **options))
+
+    async def enable_authentication(self):
+        await self.ask("auth/user/add", ROOT)
+        await self.ask("auth/user/grant", {"user": "root", "role": "root"})
+        await self.ask("auth/enable", {})
+        await self.settle()
+        assert all(self._logins[each] for each in self.running)
+
+    async def add_users_and_leases(self):
+        """These writes raise no revision."""
+        for number in range(3):
+            await self.ask("auth/user/add", ROOT | {"name": f"user-{number}"})
+            await self.grant(3600)
+
+    async def put_without_login(self, key, value):
+        """With authentication, this put fails, although the log has it."""
+        url, timeout = f"{self.clients[min(self.running)]}/v3/kv/put", aiohttp.ClientTimeout(total=3)
+        with suppress(*NO_ANSWER):
+            async with self.session.post(url, json=put(key, value), timeout=timeout) as answer:
+                await answer.read()
 
     async def put_all(self, pairs):
         pairs = iter(pairs)
@@ -205,9 +262,9 @@ class Cluster:
             "kv/compaction", {"revision": max(1, self.history.acknowledged - behind), "physical": True}
         )
 
-    async def keys(self):
+    async def keys(self, member=None):
         """Return the revision, and the row of each key."""
-        found = await self.ask("kv/range", {"key": encoded("\0"), "range_end": encoded("\0")})
+        found = await self.ask("kv/range", {"key": encoded("\0"), "range_end": encoded("\0")}, member, 30)
         rows = [
             Row(
                 *(base64.b64decode(each.get(name, "")) for name in ("key", "value")),
@@ -257,25 +314,29 @@ class Cluster:
         snapshots = self.data(member).glob("member/snap/*.snap")
         return any(int(each.stem[17:], 16) > first + YOUNG_SNAPSHOTS for each in snapshots)
 
-    async def depose_leader(self):
-        """The leader logs requests that no follower gets, and dies; the others go on. Return that member."""
+    async def leader(self):
         status = await self.ask("maintenance/status", {})
         statuses = {each: await self.ask("maintenance/status", {}, each) for each in self.running}
         leaders = [n for n, each in statuses.items() if each["header"]["member_id"] == status.get("leader")]
         if not leaders:  # an election
             await self.settle()
-            return await self.depose_leader()
-        others = [each for each in self.running if each != leaders[0]]
+            return await self.leader()
+        return leaders[0]
+
+    async def depose_leader(self):
+        """The leader logs requests that no follower gets, and dies; the others go on. Return that member."""
+        leader = await self.leader()
+        others = [each for each in self.running if each != leader]
 
         async def unanswered(number):
             with suppress(*NO_ANSWER):
-                await self.ask_once("kv/put", put(f"/config/{number}", "never committed"), leaders[0], 0.4)
+                await self.ask_once("kv/put", put(f"/config/{number}", "never committed"), leader, 0.4)
 
         await self.kill(*others)
         await asyncio.gather(*map(unanswered, range(20)))
         await self.kill()
         await self.start(*others)
-        return leaders[0]
+        return leader
 
     async def upgrade(self, release):
         async def has_new_version():
@@ -300,13 +361,7 @@ class Cluster:
 
     async def save_snapshot(self, file):
         await self.settle()
-        await run(
-            self.release / "etcdctl",
-            f"--endpoints={self.clients[min(self.running)]}",
-            "snapshot",
-            "save",
-            file,
-        )
+        await run(*self.etcdctl, "snapshot", "save", file)
 
     async def restore(self, *options):
         """Restore every member from a snapshot, which begins the history anew."""
@@ -319,15 +374,19 @@ class Cluster:
     async def restore_from(self, file, *options):
         """Restore the stopped members. With the same token, they get the IDs that they had."""
         for member in range(self.size):
-            shutil.rmtree(self.data(member))
-            identity = self._identity(member, self.data(member))
-            await run(self.release / "etcdutl", "snapshot", "restore", file, *identity, *options)
+            await self.restore_member(member, self.data(member), file, *options)
         self.history = History(self.history.name, read_database(self.data(0) / "member/snap/db")[0])
         await self.start()
 
+    async def restore_member(self, member, data, file, *options):
+        shutil.rmtree(data)
+        await run(
+            self.release / "etcdutl", "snapshot", "restore", file, *self._identity(member, data), *options
+        )
+
     async def keep(self, moment):
-        """Copy each member's directory, as a power cut at this moment would leave it."""
-        await self.settle()
+        """Save a snapshot, and copy each member's directory as a power cut at this moment would leave it."""
+        await self.save_snapshot(self.snapshot(moment))
         self._signal(signal.SIGSTOP)
         for process in self.running.values():
             await until(lambda process=process: _is_stopped(process))
@@ -365,21 +424,21 @@ class Cluster:
         assert max(self.history.line.rows)[0] >= self.history.acknowledged, "the logs lack a write"
         return self.history
 
-    async def begin_other_history(self, *, forced_from=None):
-        """After the cut, all members start anew under the same IDs, or the first goes on alone from a moment."""
+    async def begin_other_history(self, *, forced_from=None, member=0):
+        """After the cut, all members start anew under the same IDs, or one goes on alone from a moment."""
         main, self.history, self._place = self.history, History("other"), "other"
         if forced_from is None:
             await self.start()
             return
-        copy_directory(self.data(0, forced_from), self.data(0))
-        await self.launch(0, "--force-new-cluster")
+        copy_directory(self.data(member, forced_from), self.data(member))
+        await self.launch(member, "--force-new-cluster")
         await self.settle()
-        first = min(read_log(log_files(self.data(0))).parents).index
+        first = min(read_log(log_files(self.data(member))).parents).index
         earlier = {entry: parent for entry, parent in main.parents.items() if entry.index <= first}
         self.history = History("other", main.base, earlier)
 
     def _learn(self):
-        for member in range(self.size):
+        for member in self._elsewhere or range(self.size):
             self.history.learn(read_log(log_files(self.data(member))))
 
     def _signal(self, number):

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from tests.robustness.power_cut.formats import Database, read_database, read_log
+from tests.robustness.power_cut.formats import read_database, read_log
 from tests.robustness.power_cut.truth import History
 
 
@@ -16,11 +16,18 @@ class Remains:
     """The entries with a right checksum, in `.wal.broken` too."""
     log_end: int
     """The last index that etcd itself would find in the log."""
-    current: Database | None
-    """The state that etcd would open, if its structure is whole."""
+    states: list
+    """The states of the database, the newer first; None for a state whose structure is broken."""
     sound: list
     """The states of all database files, the previous states too, that have exactly the true rows."""
     harms: list
+    had: int
+    """The last acknowledged revision that the volume had before its harms."""
+
+    @property
+    def current(self):
+        """The state that etcd would open, if its structure is whole."""
+        return next(iter(self.states), None)
 
     @property
     def has_sound_database(self):
@@ -39,7 +46,8 @@ class Remains:
         """The revisions of the history's writes that the volume shows, whether they are usable or not."""
         line = self.history.line
         in_log = {revision for revision, entry in line.writes.items() if entry in self.entries}
-        return in_log | {at[0] for at, row in self.rows.items() if row.key and line.rows.get(at) == row}
+        rows = (self.current.rows if self.current else {}) | self.rows
+        return in_log | {at[0] for at, row in rows.items() if row.key and line.rows.get(at) == row}
 
     def shares_a_past_with(self, other):
         requests = {each for each in self.entries & other.entries if each.data and each.term > 1}
@@ -82,7 +90,7 @@ def _read(volume, history, log):
         each for each in (*states, *received) if each and any(line.explains(each) for line in history.lines)
     ]
     entries = {*log.parents, *broken.parents}
-    return Remains(volume.pod, history, entries, log.end, next(iter(states), None), sound, volume.harms)
+    return Remains(volume.pod, history, entries, log.end, states, sound, volume.harms, volume.had)
 
 
 def starts_of(history, remains):

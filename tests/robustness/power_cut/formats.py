@@ -11,7 +11,7 @@ import google_crc32c
 
 PAGE = 4096
 ZEROS = bytes(2**18)
-ENTRY, CHECKSUM, SNAPSHOT = 2, 4, 5
+ENTRY, STATE, CHECKSUM, SNAPSHOT = 2, 3, 4, 5
 RECORD_START = re.compile(rb"\0\0\0\0[\0\x81-\x87]\x08[\x01-\x05]\x10")
 """Matches from the fourth byte of a record's length."""
 BRANCH, LEAF = 1, 2
@@ -42,10 +42,13 @@ class Row(NamedTuple):
 def used_part(file):
     """Return the content of a file without the zeros at its end."""
     with file.open("rb") as opened:
-        end = file.stat().st_size
+        end = 0
+        with suppress(OSError):  # raised when no data follows
+            while True:
+                end = os.lseek(opened.fileno(), os.lseek(opened.fileno(), end, os.SEEK_DATA), os.SEEK_HOLE)
         while end > len(ZEROS) and os.pread(opened.fileno(), len(ZEROS), end - len(ZEROS)) == ZEROS:
             end -= len(ZEROS)
-        return opened.read(end).rstrip(b"\0")
+        return os.pread(opened.fileno(), end, 0).rstrip(b"\0")
 
 
 def _varint(data, at):
@@ -137,6 +140,8 @@ class Database:
     leases: dict
     """The seconds that each lease would get at a start: those of its checkpoint, or else its time to live."""
     compacted: int = 0
+    users: frozenset = frozenset()
+    has_authentication: bool = False
 
     @property
     def revision(self):
@@ -180,7 +185,11 @@ def _state(content, root, pages):
     stored = map(message, buckets.get(b"lease", {}).values())
     leases = {each.get(1): each.get(3) or each.get(2) for each in stored}
     index = int.from_bytes(meta.get(b"consistent_index", b""))
-    return Database(index, rows, leases, int.from_bytes(meta.get(b"scheduledCompactRev", b"")[:8]))
+    compacted = int.from_bytes(meta.get(b"scheduledCompactRev", b"")[:8])
+    has_authentication = buckets.get(b"auth", {}).get(b"authEnabled") == b"\x01"
+    return Database(
+        index, rows, leases, compacted, frozenset(buckets.get(b"authUsers", ())), has_authentication
+    )
 
 
 class _Tree:

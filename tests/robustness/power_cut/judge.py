@@ -1,15 +1,16 @@
-"""Judges a recovery by the truth and by what the files still have. It takes no excuse from the product."""
+"""Judges a recovery or a replacement by the truth, and by what the files still have.
 
-import math
+What the product says is checked, too, but excuses no loss and no wrong value that the product could have avoided.
+"""
+
 from dataclasses import dataclass, field
-from itertools import combinations, takewhile
+from itertools import combinations
 from typing import NamedTuple
 
 from tests.robustness.power_cut.evidence import starts_of, usable_revision
 from tests.robustness.power_cut.formats import Database
 from tests.robustness.power_cut.truth import History, Line, is_plain_put, keys_of
 
-SECTOR = 512
 SPARE_ENTRIES = 100
 """About as many of the smallest entries as fit into a destroyed page of a log."""
 SHOWN_OF_A_KEY = 40
@@ -17,6 +18,7 @@ ASKED = {
     "histories": "asked: two histories",
     "incomparable": "asked: cannot be compared",
     "damage": "asked: damaged or older data",
+    "unopened": "asked: newer data cannot be opened",
 }
 
 
@@ -54,6 +56,8 @@ class Outcome:
     """The pods whose data is called damaged."""
     sound: list = field(default_factory=list)
     """The pods that are said to need no restore."""
+    served: dict = field(default_factory=dict)
+    """The revision and the keys of each pod in the weakest quorum of `sound`; empty if that quorum does not start."""
     account: str = ""
 
 
@@ -69,10 +73,6 @@ class Match(NamedTuple):
     line: Line
     revision: int
     wrong_keys: set
-    has_zeros: bool
-    """Whether a wrong value has a sector of zeros, which no client of the explorer writes."""
-    revisions: set
-    """The revisions of which the data still has a row."""
 
     @property
     def reached(self):
@@ -130,6 +130,17 @@ class Judge:
             return "a majority is sound"
         return "with a stated loss" if match.history.acknowledged_after(match.reached) else "recovered whole"
 
+    def weakest_quorum(self, pods):
+        """Return the quorum of these pods that has the fewest writes."""
+        return sorted(pods, key=lambda pod: max(self._remains[pod].writes, default=0))[: self._quorum]
+
+    def _in_a_majority(self, history):
+        """Return the last revision that a majority had. Volumes from backups show no trace of what they lack."""
+        had = [
+            each.had if each.history is history else history.acknowledged for each in self._remains.values()
+        ]
+        return sorted(had)[-self._quorum]
+
     def _of(self, history):
         return [each for each in self._remains.values() if each.history is history]
 
@@ -143,10 +154,7 @@ class Judge:
                 wrong |= {
                     row.key for row in leased if database.leases.get(row.lease) != line.granted.get(row.lease)
                 }
-                has_zeros = any(bytes(SECTOR) in keys[key].value for key in wrong & keys.keys())
-                matches.append(
-                    Match(history, line, revision, wrong, has_zeros, {at[0] for at in database.rows})
-                )
+                matches.append(Match(history, line, revision, wrong))
         return min(matches, key=lambda each: len(each.wrong_keys))
 
     def _of_damage(self, outcome):
@@ -158,17 +166,36 @@ class Judge:
     def _of_majority(self, outcome):
         intact = [each.pod for each in self._remains.values() if not each.harms]
         if len(outcome.sound) < self._quorum:
-            if len(intact) >= self._quorum and len(self._usable) == 1 and outcome.question != "incomparable":
+            is_safe = len(self._usable) == 1 and all(
+                each.had <= self._in_a_majority(each.history) for each in self._remains.values()
+            )
+            if len(intact) >= self._quorum and is_safe and outcome.question != "incomparable":
                 yield Problem("restore although a majority is sound", f"{intact} are intact")
             return
         called = [self._remains[pod] for pod in outcome.sound]
         unsound = {each.pod: reason for each in called if (reason := self._why_unsound(each))}
         if len(called) - len(unsound) < self._quorum:
             yield Problem('false "sound"', str(unsound))
-        history = called[0].history
-        end = min(max(each.log_end for each in called), max(history.line.revision_at))
-        if history.line.revision_at[end] < self._usable[history]:
-            yield Problem('false "sound"', f"the logs of {outcome.sound} lack writes that a volume has")
+        if not outcome.served:
+            yield Problem('false "sound"', f"{self.weakest_quorum(outcome.sound)} do not serve")
+        has_wrong_rows = any(not self._remains[pod].has_sound_database for pod in outcome.served)
+        for history in {each.history for each in called}:
+            for pod, (revision, keys) in outcome.served.items():
+                usable = self._usable[history]
+                if revision < usable or not (has_wrong_rows or self._are_true(keys, usable, revision)):
+                    detail = f"{pod} serves revision {revision} without the true keys of revision {usable}"
+                    yield Problem('false "sound"', detail)
+
+    def _are_true(self, keys, least, most):
+        """Whether these are the keys of a revision in this range. Leases expire once a quorum runs."""
+        least = max([least, *(row.modified for row in keys.values())])
+        return any(
+            all(row.lease for _, row in keys.items() ^ keys_of(line.rows, revision).items())
+            for history in self._usable
+            for line in history.lines
+            for revision in {*line.revision_at.values()}
+            if least <= revision <= most
+        )
 
     def _why_unsound(self, remains):
         if remains.current is None:
@@ -199,6 +226,8 @@ class Judge:
             and not any(harm.startswith("database") for each in self._remains.values() for harm in each.harms)
         ):
             yield Problem('false "damaged"', "the person is asked, but no database is damaged")
+        if outcome.question == "unopened" and not any(self._remains[pod].harms for pod in outcome.offered):
+            yield Problem('false "cannot be opened"', f"the files of {outcome.offered} are intact")
         if outcome.question == "incomparable":
             pairs = combinations(map(self._remains.get, dict.fromkeys(outcome.offered)), 2)
             if all(self._are_comparable(*pair) for pair in pairs):
@@ -238,18 +267,59 @@ class Judge:
             if not row.version and match.line.rows.get(at) != row
         }
         vanished = sorted(key for key in deleted - keys.keys() if key in true_keys and true_keys[key].lease)
-        if vanished and not restore.loss.damaged:
+        if not match.wrong_keys:
+            return
+        is_inherited = self._is_inherited(restore, match)
+        detail = f"{len(match.wrong_keys)} from {restore.pod}, such as {min(match.wrong_keys)}"
+        if vanished and not is_inherited:
             yield Problem("leased keys vanished", f"{len(vanished)}, such as {vanished[0]}")
-        elif match.wrong_keys and not (restore.loss.damaged or self._is_open_tie(restore, match, outcome)):
-            source = self._remains[restore.pod]
-            is_inherited = any(each.has_wrong_rows for each in self._remains.values()) or any(
-                harm.startswith("database") for harm in source.harms
-            )
-            if self._is_shown(match) or not is_inherited:
-                yield Problem(
-                    "wrong value",
-                    f"{len(match.wrong_keys)} from {source.pod}, such as {min(match.wrong_keys)}",
-                )
+        elif not is_inherited:
+            yield Problem("value that etcd did not write", detail)
+        elif not outcome.question and self._can_be_mended(keys, true_keys, match):
+            yield Problem("wrong value", f"{detail}; a put that cannot have failed has each true value")
+        elif self._is_shown(match) and not (
+            restore.loss.damaged or self._is_open_tie(restore, match, outcome)
+        ):
+            yield Problem("wrong value", f"{detail}; a file shows that, and the plan does not")
+
+    def _is_inherited(self, restore, match):
+        """Whether the source's database was wrong already, and each of its rows is restored as it was, or mended."""
+        source = self._remains[restore.pod]
+        if not (source.has_wrong_rows or any(harm.startswith("database") for harm in source.harms)):
+            return False
+        if not all(source.states):  # etcd may read more of a broken tree than the judge does
+            return True
+        wrong_states = [each for each in source.states if each not in source.sound]
+        wrong_rows = restore.database.rows.items() - match.line.rows.items()
+        return any(
+            all(state.rows.get(at) == row for at, row in wrong_rows if row.key and at[0] <= state.revision)
+            for state in wrong_states
+        )
+
+    def _can_be_mended(self, keys, true_keys, match):
+        def shape(row):
+            return row and row._replace(value=len(row.value))
+
+        return all(
+            shape(keys.get(key)) == shape(true_keys.get(key)) and self._has_certain_put(key, match)
+            for key in match.wrong_keys
+        )
+
+    def _has_certain_put(self, key, match):
+        """Whether the logs have the last request that names a key, and all since, and that request cannot fail."""
+        line, known = match.line, self._known_indexes(match)
+        applied = [each.current.index for each in self._of(match.history) if each.current]
+        reached = [index for index, revision in line.revision_at.items() if revision == match.revision]
+        end = max({*reached[:1], *({*known, *applied} & {*reached})}, default=0)
+        named = bytes([len(key) % 128]) + key
+        while end in known and named not in line.entries[end].data:
+            end -= 1
+        is_last_change = end in known and line.entries[end] in match.entries_with_true_values
+        return is_last_change and is_plain_put(line.entries[end]) and not line.has_authentication
+
+    def _known_indexes(self, match):
+        entries = set().union(*(each.entries for each in self._of(match.history)))
+        return {index for index, entry in match.line.entries.items() if entry in entries}
 
     def _is_shown(self, match):
         """Whether a log or a sound database has the true last change of a wrong key."""
@@ -257,26 +327,15 @@ class Judge:
 
     def _is_in_a_log(self, match):
         """An entry is only a request, and a missing entry may have written the key again. So more has to be known."""
-        line, volumes = match.line, self._of(match.history)
-        entries = set().union(*(each.entries for each in volumes))
-        known = {index for index, entry in line.entries.items() if entry in entries}
+        known = self._known_indexes(match)
         changes = known & {entry.index for entry in match.entries_with_true_values}
-        if not changes or match.has_zeros:
-            return bool(changes)
-        starts = starts_of(match.history, volumes)
+        starts = starts_of(match.history, self._of(match.history))
         is_replayed = any(
             start < index and known.issuperset(range(start + 1, index))
             for start in starts
             for index in changes
         )
-        newest = takewhile(known.__contains__, range(line.writes[match.revision].index, 0, -1))
-        # Only the row of a put that cannot have failed shows which revisions come from the log.
-        certain = [
-            index
-            for index in newest
-            if is_plain_put(line.entries[index]) and line.revision_at[index] in match.revisions
-        ]
-        return is_replayed or min(certain, default=math.inf) <= max(changes)
+        return is_replayed or any(self._has_certain_put(key, match) for key in match.wrong_keys)
 
     def _in_databases(self, match):
         return [each.pod for each in self._of(match.history) if match.true_changes & each.rows.keys()]
@@ -285,7 +344,7 @@ class Judge:
         """Whether one database stands against another, and the question names the key and offers its true value."""
         holders = self._in_databases(match)
         is_one_against_one = len(holders) == 1 and holders != [restore.pod]
-        is_proved = match.has_zeros or (self._is_in_a_log(match) and not self._may_be_fork(match, restore))
+        is_proved = self._is_in_a_log(match) and not self._may_be_fork(match, restore)
         is_tie = is_one_against_one and not is_proved
         others = [self._match(each.database, each.pod) for each in outcome.restores if each.database]
         is_offered = any(not each.wrong_keys & match.wrong_keys for each in others)
@@ -295,7 +354,7 @@ class Judge:
     def _may_be_fork(self, match, restore):
         """Whether only members that end with the wrong write have its entry, so that it may be of their own history."""
         revision = min(at[0] for at in match.true_changes)
-        entry = match.line.writes[revision]
+        entry = match.line.writes.get(revision)
         holders = [each for each in self._of(match.history) if entry in each.entries]
         source = self._remains[restore.pod]
         return all(max(each.writes) == revision and not each.entries & source.entries for each in holders)
@@ -305,10 +364,14 @@ class Judge:
         lost = history.acknowledged_after(match.reached)
         aside = loss.set_aside if outcome.question else []
         shown = lost & set().union(*(each.writes for each in self._of(history) if each.pod not in aside))
-        has_warning = loss.unread or loss.emptied or loss.set_aside
-        if not loss.uncounted and len(shown if has_warning else lost) > loss.writes:
+        if len(shown) > loss.writes:
             detail = f"{len(lost)} writes are lost, the volumes show {len(shown)}, and the plan says {loss}"
             yield Problem("loss larger than stated", detail)
+        destroyed = lost - history.acknowledged_after(self._in_a_majority(history))
+        named = [self._remains[pod.partition("/")[0]] for pod in (*loss.uncounted, *loss.set_aside)]
+        is_warned = any(each.harms or each.history is not history or each.pod in aside for each in named)
+        if len(shown) <= loss.writes < len(destroyed) and not is_warned:
+            yield Problem("loss in silence", f"{len(destroyed)} writes are lost, and the plan says {loss}")
         index = history.line.writes[match.reached].index if match.reached in history.line.writes else 0
         entries = max(max(line.revision_at) for line in history.lines) - index
         if loss.writes > 2 * entries + SPARE_ENTRIES:
@@ -332,7 +395,7 @@ class Judge:
                 continue
             shared = min(match.revision, history.shared_revision(match.line))
             holders = [each.pod for each in self._of(history) if max(each.writes, default=0) > shared]
-            is_named = loss.uncounted or {*holders} <= {*loss.set_aside, *loss.unread}
+            is_named = {*holders} <= {*loss.set_aside, *loss.unread}
             if usable > shared or not is_named:
                 yield Problem("history set aside without a question", f"{history.name}, on {holders}")
         for each in self._of(match.history):
@@ -341,3 +404,28 @@ class Judge:
                     f"{each.pod} has revision {each.current.revision}, the restored data has {match.reached}"
                 )
                 yield Problem("older data without a question", detail)
+            elif each.pod != restore.pod and self._is_newer_and_closed(each, match):
+                yield Problem("older data without a question", f"{each.pod} is newer, and cannot be opened")
+
+    def _is_newer_and_closed(self, remains, match):
+        has_beginning = any(remains.states) or remains.sound or match.line.entries[1] in remains.entries
+        return not has_beginning and bool(remains.writes & match.history.acknowledged_after(match.reached))
+
+
+def problems_of_replacement(failed, survivors, decision):
+    """Judge what is done with the remains of a failed member, given the history of the survivors."""
+    theirs = survivors.line.rows
+    own = {at: row for at, row in failed.history.line.rows.items() if row.key and at[0] <= failed.had}
+    only_own = {at: row for at, row in own.items() if theirs.get(at) != row}
+    if decision == "asked" and (not only_own or "wiped" in failed.harms):
+        return [Problem("question about a member that is only behind", f"it had revision {failed.had}")]
+    shown, keys = failed.writes, keys_of(theirs)
+    last = {row.key: (at[0], row) for at, row in only_own.items() if at[0] in shown}
+    lost = [
+        key
+        for key, (revision, row) in last.items()
+        if (keys[key].modified <= revision if key in keys else row.version)
+    ]
+    if decision == "wiped" and lost:
+        return [Problem("only copy wiped", f"of the last write of {len(lost)} keys, such as {lost[0]}")]
+    return []

@@ -14,6 +14,8 @@ API_SERVER_EVERY = 10
 SHORT_LEASE = 2
 LONG_LEASE = 3600
 KEYS = 60
+LARGEST_VALUE = 3 * 2**19 - 200
+"""With its key and its header, a put of this size just fits etcd's default limit for a request."""
 
 
 @dataclass
@@ -23,8 +25,6 @@ class Recording:
     cluster: Cluster
     main: History = None
     other: History = None
-    dead: set = field(default_factory=set)
-    """The members that were down at the cut."""
     episodes: list = field(default_factory=list)
     has_short_leases: bool = False
     """Whether keys that are alive at the cut have only seconds left."""
@@ -45,6 +45,9 @@ class Client:
             self._delete: 2,
             self._lease: 3,
             self._keep: 1,
+            self._create_secret: 2,
+            self._put_without_login: 1,
+            self._put_large: 0.15,
         }
         for request in chance.choices([*kinds], [*kinds.values()], k=count):
             await request(chance)
@@ -54,9 +57,10 @@ class Client:
 
     def _value(self, chance):
         history = self._cluster.history
-        unique = f"<{history.name} after {history.acknowledged}>" + "x" * chance.choice(
-            [0, 30, 30, 300, 9000]
+        filling = chance.choice([chance.randbytes, chance.randbytes, bytes])(
+            chance.choice([0, 30, 30, 300, 9000])
         )
+        unique = f"<{history.name} after {history.acknowledged}>".encode() + filling
         return chance.choice(["", "true", "a repeated value"]) if chance.random() < 0.25 else unique
 
     async def _put(self, chance):
@@ -64,6 +68,20 @@ class Client:
 
     async def _create(self, chance):
         await self._cluster.create(f"/defaults/{chance.randrange(5)}", "the default value")
+
+    async def _create_secret(self, chance):
+        """Each attempt has the same length and the same beginning, and only the first attempt succeeds."""
+        number = chance.randrange(8)
+        await self._cluster.create(
+            f"/secrets/{number}", random.Random(number).randbytes(1500) + chance.randbytes(1500)
+        )
+
+    async def _put_without_login(self, chance):
+        await self._cluster.put_without_login(self._key(chance), self._value(chance))
+
+    async def _put_large(self, chance):
+        size = min(LARGEST_VALUE, int(2 ** chance.uniform(15, 22)))
+        await self._cluster.put(self._key(chance), chance.randbytes(size))
 
     async def _transaction(self, chance):
         key = self._key(chance)
@@ -115,6 +133,8 @@ class Life:
         # Only then are moments kept: a release does not read the files of the release before the previous one.
         while cluster.release != self._releases[-1]:
             await self._pass(self.upgrade)
+        if chance.random() < 0.3 and not has_api_server:
+            await self._pass(self.authentication)
         if chance.random() < 0.25:
             await self._pass(self.restore)
         async with AsyncExitStack() as stack:
@@ -129,7 +149,6 @@ class Life:
             await self._write(5, 40)
         if chance.random() < 0.3:
             await self._pass(self.short_leases)
-        recording.dead = set(range(cluster.size)) - cluster.running.keys()
         recording.main = await cluster.cut(chance.randrange(10), in_flight=chance.choice([0, 5]))
         await cluster.begin_other_history(forced_from=chance.choice([None, None, "early"]))
         await Client(cluster).write(chance, chance.choice([10, 300]))
@@ -142,8 +161,8 @@ class Life:
             self.defragmentation: 0.3,
             self.many_heartbeats: 0.3,
             self.all_keys_rewritten: 0.15,
-            self.purge: 0.5,
-            self.second_log_file: 0.1,
+            self.purge: 0.4,
+            self.second_log_file: 0.05,
         }
         if self._cluster.size > 1:
             likelihoods |= {self.deposed_leader: 0.4, self.death: 0.4, self.received_snapshot: 0.3}
@@ -168,6 +187,9 @@ class Life:
 
     async def upgrade(self):
         await self._cluster.upgrade(self._releases[self._releases.index(self._cluster.release) + 1])
+
+    async def authentication(self):
+        await self._cluster.enable_authentication()
 
     async def restore(self):
         await self._cluster.restore(

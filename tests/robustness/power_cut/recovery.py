@@ -1,7 +1,4 @@
-"""Runs the product's own reading, choice and restore on directories, in place of recovery Pods.
-
-No other file of the explorer knows the product.
-"""
+"""Runs the product's own reading, choice and restore on directories, in place of recovery Pods."""
 
 import asyncio
 import shutil

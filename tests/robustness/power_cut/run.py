@@ -2,49 +2,57 @@
 
 import argparse
 import asyncio
+import pickle
 import random
 import shutil
 import signal
 import tempfile
 import traceback
 from collections import Counter
-from contextlib import contextmanager, nullcontext
 from itertools import groupby
 from pathlib import Path
-from unittest import mock
 
 from lab.binaries import etcd_assets
-from replace_etcd.recovery import examination, files
-from tests.robustness.power_cut.fates import volumes_of
+from tests.robustness.power_cut.fates import before_recovery, before_replacement
 from tests.robustness.power_cut.judge import Outcome, Problem
 from tests.robustness.power_cut.life import SHORT_LEASE, recording_of
-from tests.robustness.power_cut.trial import Trial, try_recovery
+from tests.robustness.power_cut.trial import Incident, Trial
 
 SEEDS_PER_RECORDING = 10
+INCIDENT = "incident.pickle"
 
 
-@contextmanager
-def as_if_large():
-    """Let the product take the shorter ways that it takes for large databases and full logs."""
-    with mock.patch.object(examination, "SLOW_TO_OPEN", 0), mock.patch.object(files, "FIRST_WINDOW", 4096):
-        yield
+async def incident_of(seed, recording, directory):
+    """An odd seed is a replacement, unless the cluster has only one member."""
+    cluster, chance = recording.cluster, random.Random(seed)
+    incident = Incident(cluster.release, cluster.peers, directory, [], is_large=chance.random() < 0.75)
+    if seed % 2 and cluster.size > 1:
+        failed, incident.survivors = await before_replacement(recording, chance, directory)
+        incident.volumes = [failed]
+    else:
+        incident.volumes = await before_recovery(recording, chance, directory)
+        incident.open_seconds = SHORT_LEASE + 2 if recording.has_short_leases and seed % 10 == 0 else 0
+    return incident
 
 
 async def try_seed(seed, recording, directory):
-    volumes = await volumes_of(recording, random.Random(seed), directory)
-    open_seconds = SHORT_LEASE + 2 if recording.has_short_leases and seed % 3 == 0 else 0
+    incident = None
     try:
-        with as_if_large() if seed % 4 else nullcontext():
-            return await try_recovery(
-                recording.cluster.release, volumes, directory, open_seconds=open_seconds
-            )
+        incident = await incident_of(seed, recording, directory)
+        trial = await incident.trial()
     except Exception:  # one seed's exception is a finding, and the other seeds still count
-        return Trial(
-            "exception",
-            [Problem("exception", traceback.format_exc())],
-            Outcome(),
-            "; ".join(map(str, volumes)),
-        )
+        fates = str(incident or "while the volumes were prepared")
+        trial = Trial("exception", [Problem("exception", traceback.format_exc())], Outcome(), fates)
+    if incident and trial.problems:
+        (directory / INCIDENT).write_bytes(pickle.dumps(incident))
+    return trial
+
+
+def judge_again(directory):
+    incident = pickle.loads((directory / INCIDENT).read_bytes())  # noqa: S301 - `try_seed` wrote this file
+    trial = asyncio.run(incident.trial())
+    print(f"seed {directory.name}: {trial}")
+    return int(bool(trial.problems))
 
 
 async def explore(seeds, directory):
@@ -80,18 +88,24 @@ def summary(trials):
 
 def main():
     parser = argparse.ArgumentParser(
-        description="Cut the power of real etcd clusters, and judge their recovery."
+        description="Cut the power of real etcd clusters, and judge a recovery or a replacement."
     )
     parser.add_argument("--seeds", type=int, default=1, help="how many seeds")
     parser.add_argument("--seed", type=int, default=0, help="the first seed")
-    options, directory = parser.parse_args(), Path(tempfile.mkdtemp(prefix="power-cut-"))
+    parser.add_argument(
+        "--again", type=Path, metavar="DIRECTORY", help="judge the kept files of one seed again"
+    )
+    options = parser.parse_args()
     # So that every etcd is ended, also in a background job, which ignores SIGINT.
     signal.signal(signal.SIGTERM, lambda *_: signal.raise_signal(signal.SIGINT))
     signal.signal(signal.SIGINT, signal.default_int_handler)
+    if options.again:
+        return judge_again(options.again)
+    directory = Path(tempfile.mkdtemp(prefix="power-cut-"))
     trials = asyncio.run(explore(range(options.seed, options.seed + options.seeds), directory))
     print(summary(trials))
     if wrong := sum(bool(each.problems) for each in trials.values()):
-        print(f"{wrong} of {len(trials)} seeds are wrong; their files are in {directory}")
+        print(f"{wrong} of {len(trials)} seeds are wrong; to judge one again: --again {directory}/SEED")
         return 1
     print(f"None of {len(trials)} seeds is wrong.")
     directory.rmdir()

@@ -1,63 +1,24 @@
 """Scripted lives with scripted damage, before the judge of the explorer."""
 
+import random
 import re
 import subprocess
-from contextlib import AsyncExitStack
 
 import pytest
 
-from lab.binaries import etcd_assets
-from tests.robustness.power_cut.cluster import cluster_of, encoded, run
+from tests.robustness.power_cut.cluster import encoded, log_files, put, run
 from tests.robustness.power_cut.fates import volume_of
-from tests.robustness.power_cut.formats import PAGE, records, used_part
+from tests.robustness.power_cut.formats import ENTRY, PAGE, STATE, records, used_part
 from tests.robustness.power_cut.recovery import refusal_of_slow_start, refusal_of_snapshot
-from tests.robustness.power_cut.trial import try_recovery
 
 pytestmark = [pytest.mark.tier("ci"), pytest.mark.timeout(600), pytest.mark.needs("etcd-3.5", "etcd-3.6")]
 WHOLE = "recovered whole"
+UNPROVED = "damaged, which no file could show"
 LEASE_SECONDS = 5
 CHECKSUM_BYTES = 32
 EVERY_SERIES = [
     pytest.param(series, marks=pytest.mark.needs(f"etcd-{series}")) for series in ("3.4", "3.5", "3.6", "3.7")
 ]
-
-
-class Case:
-    def __init__(self, series, directory, stack):
-        self.release = [each for each in etcd_assets() if each.name.startswith(f"{series}.")][-1]
-        self.directory = directory
-        self._stack = stack
-
-    async def start(self, size=3, *, snapshot_count=None):
-        cluster = cluster_of(self.release, size, self.directory / "recording")
-        self.cluster = await self._stack.enter_async_context(cluster)
-        self.cluster.snapshot_count = snapshot_count or self.cluster.snapshot_count
-        await self.cluster.start()
-        return self.cluster
-
-    async def cut(self, last_writes=10, *, wiped=(), flushes=0):
-        """Cut the power when both states of each database have the life so far, and return the volumes."""
-        cluster = self.cluster
-        for number in range(2 if last_writes else flushes):
-            await cluster.put(f"/flushed/{number}", "yes")
-            await cluster.flush()
-        history = await cluster.cut(last_writes)
-        self.volumes = [volume_of(cluster, history, each, self.directory) for each in range(cluster.size)]
-        for member in wiped:
-            self.volumes[member].wipe()
-        return self.volumes
-
-    async def ends(self, *verdicts, open_seconds=0):
-        trial = await try_recovery(self.release, self.volumes, self.directory, open_seconds=open_seconds)
-        assert not trial.problems, str(trial)
-        assert trial.verdict in verdicts, str(trial) + trial.outcome.account
-        return trial.outcome
-
-
-@pytest.fixture(params=["3.6", pytest.param("3.5", marks=pytest.mark.tier("all"))])
-async def case(request, tmp_path):
-    async with AsyncExitStack() as stack:
-        yield Case(request.param, tmp_path, stack)
 
 
 async def die(cluster, member):
@@ -165,13 +126,13 @@ async def test_wrong_value_that_only_a_purged_log_shows_is_not_restored_in_silen
     await case.ends(WHOLE, "damaged, as stated")
 
 
-async def test_wrong_value_of_a_transaction_is_taken_from_a_log_that_begins_after_a_restore(case):
+async def test_value_is_not_taken_from_a_transaction_that_may_have_failed(case):
     cluster = await restored_member(case)
     await cluster.create("/schema", "2")
     await cluster.create("/password", "the value that was written")
     (volume,) = await case.cut()
     volume.change_value(b"the value that was written")
-    await case.ends(WHOLE)
+    await case.ends(UNPROVED)
 
 
 async def restored_member(case):
@@ -194,16 +155,16 @@ async def test_key_that_the_database_lacks_is_proved_by_the_log_and_a_deleted_ke
     assert "'/the-key-that-was-written'" in (await case.ends("damaged, as stated")).account
 
 
-async def test_wrong_value_that_a_later_put_has_kept_is_taken_from_the_log(case):
+async def test_value_is_not_taken_from_a_put_that_a_put_with_options_follows(case):
     cluster = await restored_member(case)
     await cluster.put("/password", "the value that was written")
     await cluster.put("/password", "", ignore_value=True)
     (volume,) = await case.cut()
     volume.change_value(b"the value that was written")
-    await case.ends(WHOLE)
+    await case.ends(UNPROVED)
 
 
-async def test_destroyed_sector_is_taken_from_the_log_before_a_hole(case):
+async def test_value_is_not_taken_from_a_put_before_a_hole(case):
     cluster = await restored_member(case)
     await cluster.put("/large", "the beginning".ljust(3 * PAGE, "x"))
     await cluster.put("/hole", "the entry that is destroyed")
@@ -212,7 +173,7 @@ async def test_destroyed_sector_is_taken_from_the_log_before_a_hole(case):
     for found in re.finditer(b"the beginning", used_part(volume.database)):
         volume.overwrite(volume.database, (found.start() // PAGE + 1) * PAGE, bytes(PAGE))
     volume.overwrite(volume.log[0], used_part(volume.log[0]).index(b"is destroyed"), b"?")
-    await case.ends(WHOLE)
+    await case.ends(UNPROVED)
 
 
 async def test_person_chooses_between_damaged_and_older_data(case):
@@ -291,6 +252,7 @@ async def test_revision_bump_of_an_earlier_restore_is_no_damage(case):
     cluster = await case.start()
     await cluster.fill("/config", 20)
     await cluster.restore("--bump-revision=1000000000", "--mark-compacted")
+    await cluster.create("/config/0", "a default that is never stored")
     await cluster.fill("/routes", 20)
     await case.cut(wiped=[1, 2])
     assert not (await case.ends(WHOLE)).damaged
@@ -384,3 +346,126 @@ async def test_snapshot_that_etcdutl_rejects_is_refused_although_etcd_starts_on_
 
     assert not await refusal_of_snapshot(case.release, tmp_path / "first", whole)
     assert await refusal_of_snapshot(case.release, tmp_path / "second", damaged)
+
+
+async def test_secrets_of_failed_transactions_do_not_replace_intact_values(case):
+    """The values have many lengths, so that in some the new part begins with a sector of the database."""
+    cluster, chance = await case.start(), random.Random(0)
+    certificates = {f"/tenants/{n}": chance.randbytes(1200 + 9 * n) for n in range(60)}
+
+    async def create_all():
+        for key, certificate in certificates.items():
+            await cluster.create(key, certificate + chance.randbytes(1600))
+
+    await create_all()
+    await cluster.purge()
+    await create_all()
+    await case.cut(wiped=[1, 2])
+    await case.ends(WHOLE)
+
+
+async def test_value_is_not_taken_from_a_put_that_authentication_has_rejected(case):
+    cluster = await restored_member(case)
+    await cluster.enable_authentication()
+    await cluster.put("/password", "stored")
+    await cluster.put_without_login("/password", "denied")
+    await case.cut()
+    await case.ends("a majority is sound")
+
+
+async def test_leaf_with_very_large_values_is_no_damage(case):
+    cluster = await case.start(options=[f"--max-request-bytes={10 * 2**20}", "--election-timeout=2000"])
+    await cluster.fill("/config", 20)
+    await die(cluster, 2)
+    await cluster.fill("/routes", 200)
+    await cluster.purge()
+    for number in range(6):
+        await cluster.ask("kv/put", put(f"/bundles/{number}", str(number) * 9_000_000), seconds=60)
+        await cluster.flush()
+    await cluster.add_users_and_leases()  # each commits the database, so that both states have the last leaf
+    await case.cut(0, wiped=[1])
+    await case.ends("a majority is sound")
+
+
+async def test_stale_entries_before_a_received_snapshot_are_no_second_history(case):
+    cluster = await case.start()
+    await cluster.fill("/config", 20)
+    deposed = await cluster.depose_leader()
+    await cluster.fill("/routes", 200)
+    await cluster.restart()
+    await cluster.start(deposed)
+    await cluster.fill("/later", 20)
+    await case.cut(wiped=[(deposed + 1) % 3])
+    await case.ends("a majority is sound")
+    await case.ends("a majority is sound", is_large=True)
+
+
+async def test_raft_state_that_reads_as_an_entry_does_not_displace_newer_data(case):
+    """No checksum covers the type of a record, which follows the record's length and a tag."""
+    cluster = await case.start(snapshot_count=10_000)
+    await cluster.fill("/config", 20)
+    await die(cluster, leader := await cluster.leader())
+    await cluster.fill("/routes", 200)
+    volume = (await case.cut(wiped=[(leader + 1) % 3]))[leader]
+    *_, state = (each for each in records(volume.log[0]) if each.kind == STATE)
+    volume.overwrite(volume.log[0], state.start + 9, bytes([ENTRY]))
+    await case.ends(WHOLE)
+
+
+@pytest.mark.tier("all")
+async def test_put_that_keeps_its_value_is_no_damage(case):
+    cluster = await case.start()
+    await cluster.purge()
+    await cluster.fill("/config", 20)
+    await cluster.heartbeats(1100)
+    await cluster.put("/config/3", "", ignore_value=True, lease=await cluster.grant(3600))
+    await case.cut()
+    await case.ends("a majority is sound")
+
+
+@pytest.mark.tier("all")
+async def test_wrong_value_is_taken_from_a_database_that_lacks_the_last_compaction(case):
+    cluster = await case.start(snapshot_count=10_000)
+    await cluster.fill_segment()
+    await cluster.put("/large", "the beginning".ljust(5 * PAGE, "x"))
+    await cluster.put_all((f"/pods/{n}", f"{n}".ljust(2000, "p")) for n in range(150))
+    await die(cluster, 2)
+    await cluster.heartbeats(5)
+    await cluster.compact()
+    volume, *_ = await case.cut(wiped=[1])
+    for found in re.finditer(b"the beginning", used_part(volume.database)):
+        volume.overwrite(volume.database, (found.start() // PAGE + 1) * PAGE, bytes(PAGE))
+    await case.ends(WHOLE)
+
+
+@pytest.mark.tier("all")
+async def test_log_that_etcd_has_repaired_and_continued_is_whole(case):
+    cluster = await case.start(1, snapshot_count=10_000)
+    await cluster.fill("/config", 20)
+    await cluster.kill()
+    (file,) = log_files(cluster.data(0))
+    with file.open("r+b") as log:
+        log.seek(-(-len(used_part(file)) // 8) * 8)
+        log.write(PAGE.to_bytes(8, "little") + bytes([8, ENTRY, 16]))  # only the beginning of a record
+    await cluster.start()
+    assert file.with_suffix(".wal.broken").exists()
+    await cluster.fill("/routes", 20)
+    (volume,) = await case.cut()
+    volume.delete(volume.database)
+    (restore,) = (await case.ends(WHOLE)).restores
+    assert not restore.loss.unread
+
+
+@pytest.mark.tier("all")
+async def test_users_and_leases_that_only_a_log_has_are_restored(case):
+    cluster = await case.start(snapshot_count=10_000)
+    await cluster.fill("/config", 20)
+    await cluster.enable_authentication()
+    await die(cluster, 0)
+    await cluster.add_users_and_leases()
+    *_, with_log = await case.cut(0, wiped=[1])
+    with_log.delete(with_log.database)
+    (restore,) = (await case.ends(WHOLE)).restores
+    assert restore.database.has_authentication
+    assert restore.database.users == {b"root", b"user-0", b"user-1", b"user-2"}
+    assert restore.database.leases == cluster.history.line.granted

@@ -10,7 +10,8 @@ from functools import cached_property
 
 from tests.robustness.power_cut.formats import Database, Row, fields, message
 
-PUT, DELETE, TRANSACTION, GRANT, REVOKE, HEADER = 4, 5, 6, 8, 9, 100
+PUT, DELETE, TRANSACTION, GRANT, REVOKE, HEADER, ENABLE_AUTHENTICATION = 4, 5, 6, 8, 9, 100, 1000
+USER = 2
 OPERATIONS = {2: PUT, 3: DELETE}
 """The fields of an operation in a transaction that change keys."""
 RESULTS = (operator.eq, operator.gt, operator.lt, operator.ne)
@@ -24,7 +25,7 @@ def keys_of(rows, revision=None):
 
 
 def is_plain_put(entry):
-    """Whether an entry is a put with only a key and a value, which cannot fail."""
+    """Whether an entry is a put with only a key and a value, which only authentication can reject."""
     request = {} if entry.kind else message(entry.data)
     return HEADER in request and PUT in request and message(request[PUT]).keys() <= {1, 2}
 
@@ -41,6 +42,7 @@ class Line:
         """The entry that wrote each revision."""
         self.revision_at = {0: base.revision}
         """For each index, the revision of the last write up to that index."""
+        self.has_authentication = base.has_authentication
         self._keys = keys_of(base.rows)
         self._leases = set(base.leases)
         self._next = max(base.rows, default=(1, 0))[0] + 1
@@ -55,7 +57,11 @@ class Line:
                 self._next += 1
 
     def _apply(self, request):
-        if GRANT in request:
+        if PUT in request and self.has_authentication and USER not in message(request[HEADER]):
+            return
+        if ENABLE_AUTHENTICATION in request:
+            self.has_authentication = True
+        elif GRANT in request:
             grant = message(request[GRANT])
             self._leases.add(grant[2])
             self.granted.setdefault(grant[2], grant[1])
@@ -161,6 +167,15 @@ class History:
         ends = continued.parents.keys() - continued.parents.values() - self.parents.keys()
         continued.lines = [*self.lines, *filter(None, map(continued.line_to, ends))]
         return continued
+
+    def forked(self, logged, acknowledged):
+        """Return the history of members that ran on from some point of this history, and have logged these entries."""
+        parents = dict(logged)
+        orphans = [entry for entry, parent in parents.items() if parent is None]
+        for entry in orphans:
+            parents[entry] = parent = self.parents.get(entry)
+            orphans += [parent] if parent and parent not in parents else []
+        return History(f"the run after {self.name}", self.base, parents, acknowledged)
 
     @property
     def line(self):
