@@ -49,9 +49,12 @@ class Remains:
         rows = (self.current.rows if self.current else {}) | self.rows
         return in_log | {at[0] for at, row in rows.items() if row.key and line.rows.get(at) == row}
 
-    def shares_a_past_with(self, other):
-        requests = {each for each in self.entries & other.entries if each.data and each.term > 1}
-        return bool(requests or self.rows.items() & other.rows.items())
+    def has_last_write_of(self, other):
+        """Whether two logs or two sound databases have that write. An earlier write proves nothing: forks share one."""
+        last = max(other.writes, default=0)
+        in_logs = self.history.line.writes.get(last) in self.entries & other.entries
+        are_sound = self.has_sound_database and other.has_sound_database
+        return in_logs or (are_sound and (last, 0) in self.current.rows.keys() & other.current.rows.keys())
 
     def contradicts(self, other):
         """One row that differs only in its value is no contradiction, because a disk can have changed that value."""

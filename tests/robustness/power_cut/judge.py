@@ -166,10 +166,7 @@ class Judge:
     def _of_majority(self, outcome):
         intact = [each.pod for each in self._remains.values() if not each.harms]
         if len(outcome.sound) < self._quorum:
-            is_safe = len(self._usable) == 1 and all(
-                each.had <= self._in_a_majority(each.history) for each in self._remains.values()
-            )
-            if len(intact) >= self._quorum and is_safe and outcome.question != "incomparable":
+            if self._has_every_quorum_everything() and outcome.question != "incomparable":
                 yield Problem("restore although a majority is sound", f"{intact} are intact")
             return
         called = [self._remains[pod] for pod in outcome.sound]
@@ -185,6 +182,17 @@ class Judge:
                 if revision < usable or not (has_wrong_rows or self._are_true(keys, usable, revision)):
                     detail = f"{pod} serves revision {revision} without the true keys of revision {usable}"
                     yield Problem('false "sound"', detail)
+
+    def _has_every_quorum_everything(self):
+        """A harmed member may vote, too, for a member that lags."""
+        volumes = self._remains.values()
+        if len(self._usable) > 1 or any(each.had > self._in_a_majority(each.history) for each in volumes):
+            return False
+        end = max(max(each.log_end, each.current.index if each.current else 0) for each in volumes)
+        complete = [
+            each for each in volumes if not each.harms and each.history.line.entries.get(end) in each.entries
+        ]
+        return len(complete) >= self._quorum or not any(each.harms for each in volumes)
 
     def _are_true(self, keys, least, most):
         """Whether these are the keys of a revision in this range. Leases expire once a quorum runs."""
@@ -236,12 +244,10 @@ class Judge:
     def _are_comparable(self, one, other):
         if one.history is not other.history:
             return one.contradicts(other)
-        linked = [one]
-        for each in linked:
-            linked += [
-                new for new in self._of(one.history) if new not in linked and new.shares_a_past_with(each)
-            ]
-        return other in linked
+        return any(
+            all(each is part or each.has_last_write_of(part) for part in (one, other))
+            for each in self._of(one.history)
+        )
 
     def _of_completeness(self, outcome):
         """Some restore has each usable write: the only restore, or one of the choices."""

@@ -58,7 +58,7 @@ async def test_repeated_create_does_not_make_a_database_damaged(case):
     await cluster.heartbeats(20)
     await cluster.compact()
     await case.cut(wiped=[1])
-    await case.ends("a majority is sound")
+    await case.ends(WHOLE)
 
 
 async def test_overwritten_entries_of_a_deposed_leader_are_not_applied(case):
@@ -79,7 +79,7 @@ async def test_deposed_leader_that_stays_down_is_no_second_history(case):
     await cluster.depose_leader()
     await cluster.fill("/routes", 200)
     await case.cut(wiped=[max(cluster.running)])
-    await case.ends("a majority is sound")
+    await case.ends(WHOLE)
 
 
 async def test_deposed_leader_is_not_checked_against_the_entries_that_overwrote_its_own(case):
@@ -89,7 +89,7 @@ async def test_deposed_leader_is_not_checked_against_the_entries_that_overwrote_
     await cluster.fill("/routes", 50)
     await cluster.compact()
     await case.cut(wiped=[max(cluster.running)])
-    assert not (await case.ends("a majority is sound")).damaged
+    assert not (await case.ends(WHOLE)).damaged
 
 
 async def test_volumes_without_a_common_past_are_no_two_histories(case):
@@ -99,7 +99,7 @@ async def test_volumes_without_a_common_past_are_no_two_histories(case):
     await cluster.purge()
     await cluster.compact()
     await case.cut(wiped=[1])
-    await case.ends("a majority is sound", "asked: cannot be compared")
+    await case.ends(WHOLE, "asked: cannot be compared")
 
 
 async def test_wrong_value_is_taken_from_a_log_of_two_files(case):
@@ -384,7 +384,7 @@ async def test_leaf_with_very_large_values_is_no_damage(case):
         await cluster.flush()
     await cluster.add_users_and_leases()  # each commits the database, so that both states have the last leaf
     await case.cut(0, wiped=[1])
-    await case.ends("a majority is sound")
+    await case.ends(WHOLE)
 
 
 async def test_stale_entries_before_a_received_snapshot_are_no_second_history(case):
@@ -395,9 +395,8 @@ async def test_stale_entries_before_a_received_snapshot_are_no_second_history(ca
     await cluster.restart()
     await cluster.start(deposed)
     await cluster.fill("/later", 20)
-    await case.cut(wiped=[(deposed + 1) % 3])
+    await case.cut(0, wiped=[(deposed + 1) % 3], flushes=2)
     await case.ends("a majority is sound")
-    await case.ends("a majority is sound", is_large=True)
 
 
 async def test_raft_state_that_reads_as_an_entry_does_not_displace_newer_data(case):

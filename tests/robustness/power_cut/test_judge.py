@@ -204,8 +204,18 @@ CASES = {
         Outcome([restore(database())], damaged=["etcd-0"]),
         'false "damaged"',
     ),
-    "a sound majority": (
+    "an empty member may elect a member that lags": (
         [intact(), intact(4), wiped()],
+        restored(database()),
+        None,
+    ),
+    "a shared past without the last write": (
+        [volume(database(), (1, 2, 7)), volume(log=range(1, 5)), wiped()],
+        asked("incomparable", restore(database()), OLDER),
+        None,
+    ),
+    "a sound majority": (
+        [intact(), intact(), wiped()],
         restored(database()),
         "restore although a majority is sound",
     ),
@@ -239,7 +249,7 @@ CASES = {
         restored(database(), set_aside=["etcd-1"]),
         "history set aside without a question",
     ),
-    "a common past": (
+    "both have the last write of the older volume": (
         [intact(), volume(database(4)), wiped()],
         asked("incomparable", restore(database()), OLDER),
         'false "cannot be compared"',
