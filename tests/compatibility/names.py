@@ -14,6 +14,7 @@ class Names:
     def __init__(self):
         self.known = set()
         self.required = set()
+        self._open_references = []
 
     def add(self, *parts, required=False):
         """Add one name, and return it."""
@@ -26,11 +27,13 @@ class Names:
     def add_schema(self, name, schema, root, *, given):
         """Add what a JSON Schema describes; `given`: by the caller, so that required fields and defaults count."""
         root = schema if "$defs" in schema else root
-        if "$ref" in schema:
+        if "$ref" in schema and schema["$ref"] not in self._open_references:  # a schema may contain itself
             target = root
             for step in schema["$ref"].removeprefix("#/").split("/"):
                 target = target[step]
+            self._open_references.append(schema["$ref"])
             self.add_schema(name, target, root, given=given)
+            self._open_references.pop()
         for choice in ("anyOf", "oneOf", "allOf"):
             for option in schema.get(choice, []):
                 self.add_schema(name, option, root, given=given)
