@@ -195,7 +195,8 @@ async def before_recovery(recording, chance, directory):
     touched = chance.sample(volumes, chance.randint(1, cluster.size)) if chance.random() < 0.4 else []
     await _intervene(cluster, touched, chance, may_diverge=True)
     if len(touched) > cluster.size // 2 and chance.random() < 0.6:
-        await _run_on(recording, touched, chance)
+        # No more than a quorum: a leader panics if a member that did not vote for it has committed more entries.
+        await _run_on(recording, touched[: cluster.size // 2 + 1], chance)
     for volume in volumes:
         await _befall(recording, volume, chance, MILDER_KINDS if touched else KINDS)
     return volumes

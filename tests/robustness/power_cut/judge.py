@@ -234,8 +234,10 @@ class Judge:
             and not any(harm.startswith("database") for each in self._remains.values() for harm in each.harms)
         ):
             yield Problem('false "damaged"', "the person is asked, but no database is damaged")
-        if outcome.question == "unopened" and not any(self._remains[pod].harms for pod in outcome.offered):
-            yield Problem('false "cannot be opened"', f"the files of {outcome.offered} are intact")
+        if outcome.question == "unopened" and all(
+            {*each.harms} <= {"wiped"} for each in self._remains.values()
+        ):
+            yield Problem('false "cannot be opened"', "no file is damaged")
         if outcome.question == "incomparable":
             pairs = combinations(map(self._remains.get, dict.fromkeys(outcome.offered)), 2)
             if all(self._are_comparable(*pair) for pair in pairs):

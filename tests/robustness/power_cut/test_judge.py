@@ -181,7 +181,7 @@ CASES = {
     ),
     "a newer volume is asked about": (
         [volume(log=(6, 7)), intact(4), wiped()],
-        replace(asked("unopened", OLDER), offered=["etcd-0", "etcd-1"]),
+        asked("unopened", OLDER),
         None,
     ),
     "an intact volume is not opened": (
