@@ -36,7 +36,7 @@ from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import FIRST, MONTH, step
 from replace_etcd.utility.examination import Examination, final_error
-from replace_etcd.utility.pod_of_run import delete_pod, delete_pod_of_run, is_left_over, is_ours
+from replace_etcd.utility.pod_of_run import delete_pod, delete_pod_of_run, is_left_over, is_ours, note_history
 
 SCHEDULED_SECONDS = 20.0
 STARTED_SECONDS = 90.0
@@ -89,6 +89,7 @@ class LearnerPodActivities(Activities):
                 raise final_error(
                     target, failure if target.is_removed else failure.with_remedies(OTHER_PROCEDURE)
                 )
+            await note_history(attempt, input, ready)
         return ready
 
     @step("delete the new member's Pod", attempt=120, total=900, waits=True, gives_back=True, priority=FIRST)

@@ -144,7 +144,8 @@ async def _find_or_take_over(tools: Toolbox, input: FencedInput, wanted: Record)
     await ownership.wait_for_lease_end(record)
     # The undo of an unfinished restore has its own switch before it.
     is_undo = record.action is not wanted.action
-    kept = {} if is_undo else record.model_dump(include={"furthest", "backup", "new_member_id", "learners"})
+    lasting = {"furthest", "backup", "new_member_id", "learners", "histories_to_keep"}
+    kept = {} if is_undo else record.model_dump(include=lasting)
     inherited = Record.model_validate(wanted.model_dump() | kept)
     await tools.cluster.replace(CONFIG_MAP, config_map | {"data": record_data(tools, inherited)})
     return f"taken over from {record.workflow_id}, run {record.first_run_id}"

@@ -25,7 +25,7 @@ from replace_etcd.models.way_out import WayOut
 from replace_etcd.record.fence import fenced
 from replace_etcd.step import FIRST, MONTH, report_progress, step
 from replace_etcd.utility.examination import Examination
-from replace_etcd.utility.pod_of_run import delete_pod, delete_pod_of_run, is_left_over, is_ours
+from replace_etcd.utility.pod_of_run import delete_pod, delete_pod_of_run, is_left_over, is_ours, note_history
 
 READY_SECONDS = 90.0
 
@@ -70,7 +70,9 @@ class UtilityPodActivities(Activities):
                 attempt.settled()  # no change is in flight during the Pod's start, which may take long
             report_progress(f"waiting until pod {name} has started")
             await self._wait_until_ready(pod)
-            return await Examination(self._tools).of(target, pod, input.fence.first_run_id)
+            ready = await Examination(self._tools).of(target, pod, input.fence.first_run_id)
+            await note_history(attempt, input, ready)
+        return ready
 
     @step("delete the utility Pod", attempt=120, total=900, waits=True, gives_back=True, priority=FIRST)
     async def delete_utility_pod(self, input: StepInput) -> LeftInPlace:

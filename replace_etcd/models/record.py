@@ -70,6 +70,8 @@ class Record(Successor):
     """By pod, the ID of the learner that a recovery has added; empty from before `member add` until the ID is known.
 
     None if that is not known: the record was created again, or an earlier release has written it."""
+    histories_to_keep: IfSet[list[str]] = []
+    """The IDs of the members whose data the run sets aside, so that the script by hand does not delete that data."""
     interrupted_workflow_id: str = ""
     interrupted_run_id: str = ""
     """Set if the janitor holds the record: the interrupted run, by which people and the audit know the replacement."""

@@ -11,6 +11,7 @@ from replace_etcd.kubernetes.edits.patches import replaced, tested
 from replace_etcd.kubernetes.edits.stateful_set import restore_hooks, suspend_hooks
 from replace_etcd.kubernetes.placement.storage import KEPT_FOR, RETAIN
 from replace_etcd.kubernetes.pods import wipe
+from replace_etcd.kubernetes.pods.kept_data import HISTORY
 from replace_etcd.kubernetes.pods.trial_pod import trial_pod, trial_pod_name
 from replace_etcd.kubernetes.pods.utility_pod import CONTAINER, data_directory, utility_pod
 from replace_etcd.models.in_words import in_words
@@ -192,11 +193,20 @@ class Completion(Steps):
     def _wipe(self) -> Step:
         """Run the activity's wipe script. The inode is read before the member list, so it cannot be a new member's."""
         target = self.target
+        keeps = target.member_id in self.record.histories_to_keep
         words = {"UID": '"$uid"', "INODE": '"$inode"', "TOKEN": '"by-hand-$(date +%s)"', wipe.WIPE: '"$wipe"'}
 
         def in_pod(mode: wipe.Mode, inode: str) -> str:
             run = self.record.first_run_id
-            command = wipe.wipe_command(target, mode, uid="UID", run=run, token="TOKEN", inode=inode)  # noqa: S106
+            command = wipe.wipe_command(
+                target,
+                mode,
+                uid="UID",
+                run=run,
+                token="TOKEN",  # noqa: S106
+                inode=inode,
+                keeps_history=keeps,
+            )
             line = " ".join(words.get(word) or quote(word) for word in command)
             return f"{self.kubectl} exec {self.utility} -c {CONTAINER} -- {line}"
 
@@ -211,9 +221,8 @@ class Completion(Steps):
             f"the data directory on {target.data_volume} was not emptied: see above, or {target.replica} may be"
             " using it"
         )
-        kept = (
-            f" The old data is moved to {wipe.old_data_on_volume(target)}." if target.keeps_old_data else ""
-        )
+        place = wipe.old_data_on_volume(target, HISTORY if keeps else "")
+        kept = f" The old data is moved to {place}." if keeps or target.keeps_old_data else ""
         return Step(
             f"Empty the data directory, {data_directory(target)} in the utility Pod.",
             [f"wipe={quote(wipe.WIPE)}", " &&\n  ".join(chain) + f" ||\n  stop {quote(why)}"],

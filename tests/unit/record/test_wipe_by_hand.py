@@ -30,8 +30,8 @@ def volume(tmp_path):
         yield found
 
 
-def completion(**target):
-    of_run = record().model_copy(update={"first_run_id": "run"})
+def completion(histories=(), **target):
+    of_run = record().model_copy(update={"first_run_id": "run", "histories_to_keep": [*histories]})
     return Completion(of_run, TARGET.model_copy(update=target), Settings())
 
 
@@ -59,3 +59,10 @@ def test_old_data_is_kept_and_deleted_at_the_end(volume):
     for _ in range(2):
         answer = paste(volume, steps.delete_old_data())
         assert (answer.exit_code, answer.stdout, volume.files()) == (0, "", [])
+
+
+@pytest.mark.parametrize("keeps_old_data", [False, True])
+def test_data_that_the_run_would_set_aside_stays(volume, keeps_old_data):
+    steps = completion(["b1"], keeps_old_data=keeps_old_data)
+    assert paste(volume, [steps.empty_directory()[1], *steps.delete_old_data()]).exit_code == 0
+    assert ".replace-etcd-old-b1-history/member/snap/db" in volume.files()
