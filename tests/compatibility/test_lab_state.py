@@ -8,7 +8,8 @@ import pytest
 
 import replace_etcd
 from replace_etcd.kubernetes.edits.held_pod import has_finalizer
-from replace_etcd.kubernetes.pods.wipe import HISTORY, old_data_on_volume
+from replace_etcd.kubernetes.pods.kept_data import HISTORY
+from replace_etcd.kubernetes.pods.wipe import old_data_on_volume
 from replace_etcd.models.record import RECORD, Record
 from tests.compatibility.kept import STATE, releases_with, stored_by
 from tests.compatibility.names import changes

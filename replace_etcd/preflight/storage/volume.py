@@ -12,7 +12,6 @@ from replace_etcd.kubernetes.pods.utility_pod import data_directory
 from replace_etcd.kubernetes.pods.volume_contents import (
     Files,
     VolumeContents,
-    size_in_words,
 )
 from replace_etcd.kubernetes.pods.wipe import (
     NOT_DELETABLE,
@@ -23,6 +22,7 @@ from replace_etcd.kubernetes.pods.wipe import (
 )
 from replace_etcd.kubernetes.shapes.known_shapes import FILES_OF_SCRIPTS
 from replace_etcd.models.data_volume import HostPath
+from replace_etcd.models.in_words import size_in_words
 from replace_etcd.models.plan import Check, Verdict, introduced
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.target import ReplacementTarget
@@ -102,6 +102,12 @@ def _passed_trial(target: ReplacementTarget, contents: VolumeContents) -> Check:
         evidence = f"the data is not in {data_directory(target)}, but in {contents.elsewhere}"
         sentence = "set --data-dir to the directory that etcd uses, or move that data off the volume"
         return Check.refuse(WIPE, evidence, WayOut.of(sentence).then_start_again())
+    if contents.staying.count and target.data_path == "." and not target.joining.workflow_adds_member:
+        evidence = (
+            f"kept data stays in the data directory ({contents.staying}), and the image may add no new member"
+            " while that directory has files"
+        )
+        return Check.warn(WIPE, evidence, "move the kept data off the volume")
     evidence = f"the utility Pod's user can empty the data directory on {target.data_volume}"
     return Check.ok(WIPE, evidence)
 

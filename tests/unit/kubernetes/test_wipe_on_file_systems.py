@@ -243,6 +243,13 @@ async def test_data_of_earlier_runs_is_neither_wiped_nor_moved_nor_taken_for_oth
         assert [each.path for each in kept if each.size_bytes and each.kept_at] == keeps_in.split()
 
 
+async def test_kept_data_in_the_way_of_a_start_script_is_a_warning(volume):
+    volume.mount("size=200m")
+    volume.prepare(f"{MEMBER}; mkdir -p {RECOVERY}/old")
+    trial = (await checks(volume, TARGET.model_copy(update={"joins_by_itself": True})))[TRIAL]
+    assert (trial.verdict, ".replace-etcd-recovery-etcd-1" in trial.evidence) == ("warn", True)
+
+
 async def test_data_of_a_recovery_is_no_room_for_the_new_member(volume):
     volume.mount("size=200m")
     volume.prepare(f"{MEMBER}; mkdir -p {RECOVERY}/old; head -c 100000000 /dev/zero >{RECOVERY}/old/db")
