@@ -7,10 +7,18 @@ from functools import partial
 from temporalio import activity
 
 from activities import Activities
-from replace_etcd.cluster import POD
+from replace_etcd.cluster import POD, STATEFUL_SET
 from replace_etcd.diagnosis.lost_quorum import while_quorum_may_return
+from replace_etcd.diagnosis.safe_start import way_to_turn_off
 from replace_etcd.diagnosis.waiting import with_diagnosis
-from replace_etcd.errors import CannotStart, NoProgress, NotYet, PreconditionFailed, VolumeTaken
+from replace_etcd.errors import (
+    CannotStart,
+    NoProgress,
+    NotYet,
+    PreconditionFailed,
+    ReplacementError,
+    VolumeTaken,
+)
 from replace_etcd.etcd import removal
 from replace_etcd.etcd.failure_watch import seconds_to_watch
 from replace_etcd.etcd.idle import with_raft_entries
@@ -23,6 +31,7 @@ from replace_etcd.kubernetes.edits.headless_service import publish_all_pods, res
 from replace_etcd.kubernetes.edits.stateful_set import read_stateful_set
 from replace_etcd.kubernetes.held_back_pods import Creation, create_held_back_pods
 from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
+from replace_etcd.kubernetes.shapes.disaster_recovery import DELETES, may_be_on
 from replace_etcd.models.commands import ours
 from replace_etcd.models.steps import HandOverInput, NewMemberInput, StepInput, StepResult, WatchInput
 from replace_etcd.models.target import ReplacementTarget
@@ -30,6 +39,7 @@ from replace_etcd.preflight.recheck import Moment, recheck_before_change
 from replace_etcd.preflight.stages.hand_over import why_own_pod_cannot_start
 from replace_etcd.record.events import send_hold_event
 from replace_etcd.record.fence import Attempt, fenced
+from replace_etcd.record.unfinished_replacement import bring_back_survivors
 from replace_etcd.runs.situations import way_to_let_go
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import FIRST, MONTH, step
@@ -161,12 +171,26 @@ class InPlaceActivities(Activities):
         """Undo `hold_failed_pod`. Idempotent: only our finalizer and our edit of the Service are removed."""
         target = input.target
         async with fenced(self._tools, input, defer=True) as attempt:
+            if target.has_start_scripts:
+                await self._start_must_keep_data(target)
             orphans = await self._orphans(target)
             for replica in target.replicas:
                 await held_pod.release(self._tools, attempt, replica, target.user_cluster)
             await restore_headless_service(self._tools, attempt, target)
             creation = await self._create_held_back(attempt, target, target.member_pods, orphans)
         return StepResult(note=str(creation))
+
+    async def _start_must_keep_data(self, target: ReplacementTarget) -> None:
+        """Keep the pod stopped while its successor would delete its data, for lack of healthy peers."""
+        found = await self._tools.cluster.get(STATEFUL_SET, target.stateful_set, target.user_cluster)
+        if found is None or not any(map(may_be_on, found["spec"]["template"]["spec"]["containers"])):
+            return
+        await bring_back_survivors(self._tools, target)
+        try:
+            await self._survivors.must_be_healthy(target)
+        except ReplacementError as error:
+            failure = error.failure.prefixed(f"{target.replica} is not started, because {DELETES}")
+            raise NotYet(failure.with_remedies(way_to_turn_off(found, target.container))) from error
 
     async def _create_held_back(
         self, attempt: Attempt, target: ReplacementTarget, pods: list[str], orphans: list[str]

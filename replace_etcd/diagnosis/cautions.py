@@ -4,9 +4,11 @@ from collections.abc import Iterator
 
 from replace_etcd.diagnosis import service
 from replace_etcd.diagnosis.restarts import has_pre_stop_hook, waits_in_order
+from replace_etcd.diagnosis.safe_start import has_option
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
+from replace_etcd.kubernetes.shapes.disaster_recovery import DELETES, may_be_on
 from replace_etcd.kubernetes.shapes.known_shapes import has_start_scripts
 from replace_etcd.observation.value import Observation
 
@@ -25,6 +27,11 @@ def cautions_about(observed: Observation) -> list[str]:
 def reasons_against_restart(observed: Observation) -> Iterator[str]:
     """Yield each reason, with what would prevent it."""
     container = observed.container
+    if has_option(observed):
+        remedy = "The pod template has it off, but each pod keeps it until that pod is created again"
+        if may_be_on(container):
+            remedy = "The chart turns it on for disasterRecovery.enabled. Set it to no; the snapshots do not need it"
+        yield f"{DELETES}, and at best restores the last snapshot. {remedy}"
     waiting = probes.that_wait_for_quorum(container)
     if waits_in_order(observed):
         yield (

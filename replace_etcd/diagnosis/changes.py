@@ -18,6 +18,7 @@ from replace_etcd.kubernetes.edits.stateful_set import revision_of
 from replace_etcd.kubernetes.quantity import quantity
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.charts import MOVED, Setting, successors
+from replace_etcd.kubernetes.shapes.disaster_recovery import may_be_on, off_in, without_option
 from replace_etcd.kubernetes.shapes.hosted_etcd import has_config_file
 from replace_etcd.kubernetes.shapes.pod_template import container_in
 from replace_etcd.models.commands import Command, Kubectl
@@ -183,6 +184,8 @@ def _earlier_template(finding: Finding, pod: Object, templates: Templates) -> Ch
         return ALREADY_MADE
     by_name = {each["metadata"]["name"]: each for each in templates.revisions}
     found = None if own in worked else by_name.get(worked[0])
+    if found and own in by_name and _differ_only_in_option(found, by_name[own]):
+        found = None
     has_never_run = finding.cause is Cause.CONFIGURATION and not any(
         map(has_config_file, pod["spec"]["containers"])
     )
@@ -195,8 +198,10 @@ def _earlier_template(finding: Finding, pod: Object, templates: Templates) -> Ch
         finding.cause is Cause.IMAGE and own in by_name and _has_same_images(found, by_name[own])
     ):
         return None
+    with_option = [each["name"] for each in _spec_of(found)["containers"] if may_be_on(each)]
     return Change(
         f"the pod has failed since a change of the pod template: roll back to revision {found['revision']}",
+        off_in(with_option[0]) if with_option else {},
         commands=[kubectl.roll_back(templates.stateful_set, found["revision"])],
     )
 
@@ -283,7 +288,14 @@ def _containers_of(revision: Object) -> list[Object]:
 
 def _start_of(revision: Object) -> list[object]:
     parts = ("image", "command", "args", "env", "envFrom", "volumeMounts")
-    return [each.get(part) for each in _containers_of(revision) for part in parts]
+    return [without_option(each).get(part) for each in _containers_of(revision) for part in parts]
+
+
+def _differ_only_in_option(one: Object, other: Object) -> bool:
+    """Whether the change between two revisions is that of `safe_start`, which makes no pod fail."""
+    specs = [_spec_of(one), _spec_of(other)]
+    bare = [each | {"containers": [*map(without_option, each["containers"])]} for each in specs]
+    return specs[0] != specs[1] and bare[0] == bare[1]
 
 
 def _has_same_images(one: Object, other: Object) -> bool:

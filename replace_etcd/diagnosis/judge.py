@@ -18,6 +18,7 @@ from replace_etcd.diagnosis.pod import Finding
 from replace_etcd.diagnosis.quoting import quoted, without_passwords
 from replace_etcd.diagnosis.repairs import way_out_of, way_to_repair
 from replace_etcd.diagnosis.root_causes import root_cause_of
+from replace_etcd.diagnosis.safe_start import first_step
 from replace_etcd.diagnosis.whose_data import way_to_decide
 from replace_etcd.etcd.etcdctl import ALL_MEMBERS, CORRUPT, NOBODY, Alarm, alarms_in
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
@@ -58,6 +59,14 @@ CONCLUSIONS_BY_CAUSE = {
 
 def diagnose(observed: Observation) -> EtcdDiagnosis:
     """Return which members of an etcd cluster have failed, why, and whether a replacement cures the cluster."""
+    found = _with_causes(observed)
+    if not (first := first_step(observed, found)):
+        return found
+    failed = [each.model_copy(update={"way_out": each.way_out and first}) for each in found.failed]
+    return found.model_copy(update={"way_out": first, "failed": failed})
+
+
+def _with_causes(observed: Observation) -> EtcdDiagnosis:
     findings = findings_of(observed)
     found = _by_members(observed, findings)
     explained = root_cause_of(observed)

@@ -18,6 +18,7 @@ from replace_etcd.diagnosis.restarts import (
     one_at_a_time,
     why_not_deleted,
 )
+from replace_etcd.diagnosis.safe_start import before_a_start
 from replace_etcd.etcd.etcdctl import NOBODY, MemberStatus, belongs_to
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.kubectl_commands import kubectl
@@ -105,7 +106,7 @@ def way_to_scale_back(observed: Observation) -> tuple[str, WayOut]:
     evidence = f"{namespace}/{observed.name} was scaled down to {replicas}: no pod uses the data in"
     size = max(ordinal_of(pod) for pod in claims) - first_ordinal(observed.stateful_set) + 1
     scale = kubectl(namespace, "scale", "statefulset", observed.name, f"--replicas={size}")
-    way_out = WayOut.of("scale it back, which restarts no pod", scale)
+    way_out = before_a_start(observed) or WayOut.of("scale it back, which restarts no pod", scale)
     return f"{evidence} {', '.join(claims.values())}", way_out
 
 

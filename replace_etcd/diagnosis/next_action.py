@@ -21,6 +21,7 @@ from replace_etcd.diagnosis.password import untried_password
 from replace_etcd.diagnosis.pod import Finding, last_termination
 from replace_etcd.diagnosis.remedies import NEEDS_ROOT, way_to_ask, way_to_create
 from replace_etcd.diagnosis.repairs import templates_of, way_to_repair, way_to_roll
+from replace_etcd.diagnosis.safe_start import first_step
 from replace_etcd.diagnosis.unfinished import continuation, held_back_by_replacement
 from replace_etcd.etcd.etcdctl import belongs_to
 from replace_etcd.etcd.health import CLOSE_RAFT_INDEXES, ClusterHealth
@@ -68,7 +69,10 @@ def assess(
     which = {"user_cluster": observed.namespace, "stateful_set": "" if is_alone else observed.name}
     procedure = procedure or _suggested_procedure(observed)
     kind, way_out = next_action(observed, diagnosis, which, obstacle, procedure)
-    if not obstacle:
+    has_other_advice = observed.unfinished_recovery or observed.deletion or kind is ActionKind.NOTHING
+    if not has_other_advice and (first := first_step(observed, diagnosis)):
+        kind, way_out = ActionKind.REPAIR, first
+    elif not obstacle:
         way_out = with_offer(way_out, observed, diagnosis, which)
     changes_members = kind in (ActionKind.REPLACE, ActionKind.ADD_MEMBERS, ActionKind.RESTORE)
     etcd = read_etcd(observed.stateful_set) if changes_members else None

@@ -22,6 +22,7 @@ from replace_etcd.diagnosis.restarts import (
     waits_in_order,
     why_not_deleted,
 )
+from replace_etcd.diagnosis.safe_start import before_a_start
 from replace_etcd.kubernetes import kubectl_commands as kubectl
 from replace_etcd.kubernetes.shapes.pod_template import container_in
 from replace_etcd.models.commands import Command, in_sequence, ours
@@ -145,6 +146,8 @@ def way_to_apply(
 
 def way_to_roll(observed: Observation, change: Change, pods: Sequence[str], *last: Command) -> WayOut:
     """Return a change for members that serve, with their restart one at a time. `last` runs if all have returned."""
+    if precaution := before_a_start(observed):
+        return precaution
     stateful_set, container = observed.stateful_set, observed.container["name"]
     for member in map(observed.member, pods):
         has_hook = len(observed.members) > 1 and has_pre_stop_hook(member.pod)

@@ -18,6 +18,7 @@ from replace_etcd.kubernetes.placement.resources import has_ended
 from replace_etcd.kubernetes.placement.storage import claims_of
 from replace_etcd.kubernetes.pods.member_pods import pod_names
 from replace_etcd.kubernetes.pods.new_pod import ADMITTED_SCC, REQUIRED_SCC, new_pod
+from replace_etcd.kubernetes.shapes.disaster_recovery import turned_off
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.failure import Failure
 from replace_etcd.toolbox import Toolbox
@@ -89,7 +90,7 @@ async def create_held_back_pods(
                 await next_pod(tools, found, name, revisions.get(name, "")), found, pods
             )
             await _must_have_claims(tools, pod)
-            if await _create(tools, permit, pod, ended=pods.get(name)):
+            if await _create(tools, permit, turned_off(pod), ended=pods.get(name)):
                 creation.created.append(name)
         except (Forbidden, Invalid, PreconditionFailed) as error:
             creation.failures.append(

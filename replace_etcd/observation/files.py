@@ -11,8 +11,9 @@ from replace_etcd.errors import ClusterError, NotSent, NotStarted, OutcomeUnknow
 from replace_etcd.kubernetes.pods.new_pod import all_containers
 from replace_etcd.kubernetes.pods.wipe import TOOLS
 from replace_etcd.kubernetes.shapes.config_maps import in_template
+from replace_etcd.kubernetes.shapes.disaster_recovery import may_be_on
 from replace_etcd.kubernetes.shapes.hosted_etcd import is_of_runbook
-from replace_etcd.kubernetes.shapes.known_shapes import ENTRYPOINT, RECOVERY_MARKER, expects_entrypoint, is_on
+from replace_etcd.kubernetes.shapes.known_shapes import ENTRYPOINT, RECOVERY_MARKER, expects_entrypoint
 from replace_etcd.kubernetes.shapes.pod_template import SHELLS, expand, option, without_comments
 from replace_etcd.models.advice_text import printable
 from replace_etcd.models.target import EtcdctlAccess
@@ -122,7 +123,7 @@ async def observe_scripts(tools: Toolbox, observed: Observation, pods: Collectio
 
     is_expected = expects_entrypoint(observed.stateful_set, etcd)
     entrypoint = await text(read_entrypoint(cluster, observed, pods)) if is_expected else None
-    may_restore = entrypoint and is_on(etcd, "disaster-recovery")
+    may_restore = entrypoint and may_be_on(etcd)
     marker = await text(read_files(cluster, observed, etcd, [RECOVERY_MARKER], pods)) if may_restore else ""
     hooks = {path: await text(hook_of(each)) for path, each in containers_with_hook(observed.stateful_set)}
     return Scripts(entrypoint, marker, hooks)

@@ -5,6 +5,7 @@ from contextlib import AsyncExitStack
 from datetime import UTC, datetime
 from typing import Any
 
+from replace_etcd.diagnosis.safe_start import first_step
 from replace_etcd.models.plan import Check, Plan, any_refusal
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.preflight.actions import actions_of
@@ -77,7 +78,13 @@ async def _refused(
 ) -> Plan:
     of_full_volume = await name_files_of_full_volume(attempt, objects, etcd, site)
     plan = _plan(etcd, checks, placement or Placement())
-    return plan.model_copy(update={"checks": plan.checks + of_full_volume})
+    checks = plan.checks + of_full_volume
+    if etcd.members and (first := first_step(etcd.members.observed, etcd.members.diagnosis)):
+        checks = [
+            Check.of(each.name, each.verdict, each.statements, first) if each.commands else each
+            for each in checks
+        ]
+    return plan.model_copy(update={"checks": checks})
 
 
 def _plan(etcd: ConfirmedEtcd | Unidentified, checks: list[Check], placement: Placement) -> Plan:

@@ -24,6 +24,7 @@ from replace_etcd.kubernetes.pods.utility_pod import (
     pod_manifest,
     tolerations_of,
 )
+from replace_etcd.kubernetes.shapes.disaster_recovery import turned_off
 from replace_etcd.kubernetes.shapes.root_password import login_variables
 from replace_etcd.models.data_volume import EmptyDir, HostPath
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
@@ -113,7 +114,7 @@ def member_pod(stateful_set: Object, member: RecoveryMember, record: Object) -> 
 
     Under `OrderedReady` the controller would create only the first pod, which may never be Ready without the others.
     """
-    pod = new_pod(stateful_set, member.pod)
+    pod = turned_off(new_pod(stateful_set, member.pod))
     pod["metadata"]["ownerReferences"] = [owner_of(record)]
     if member.node:
         pod["spec"]["nodeName"] = member.node

@@ -7,6 +7,7 @@ from urllib.parse import urlsplit
 from replace_etcd.cluster import CONFIG_MAP, POD, SERVICE, Object
 from replace_etcd.diagnosis.cautions import reasons_against_restart
 from replace_etcd.diagnosis.etcd_start import check_force_new_cluster
+from replace_etcd.diagnosis.safe_start import before_a_start, has_option, pods_with_option
 from replace_etcd.errors import Conflict, Forbidden, Invalid
 from replace_etcd.etcd.etcdctl import CLIENT_PORT
 from replace_etcd.kubernetes.edits.field_owners import appliers
@@ -23,6 +24,7 @@ from replace_etcd.kubernetes.pods.utility_image import (
     utility_image_fields,
 )
 from replace_etcd.kubernetes.shapes.certificate_volumes import certificate_volumes
+from replace_etcd.kubernetes.shapes.disaster_recovery import DELETES
 from replace_etcd.kubernetes.shapes.etcdctl_access import credentials_of, password_file
 from replace_etcd.kubernetes.shapes.known_shapes import has_start_scripts, is_on, recognise
 from replace_etcd.kubernetes.shapes.pod_template import NotFound, option
@@ -174,11 +176,17 @@ def _check_start(observed: Observation, target: RecoveryTarget) -> list[Check]:
     for tool, sign, pause in [] if target.keeps_pods else appliers(found):
         evidence = f"{tool} ({sign}) may scale the StatefulSet up again; the run then rolls back"
         checks.append(Check.warn(tool, evidence, f"pause it before you approve: {pause}"))
-    if is_on(container, "disaster-recovery"):
-        evidence = "with ETCD_DISASTER_RECOVERY, the start scripts would put their own snapshot over the restored data"
-        checks.append(
-            Check.refuse("start scripts", evidence, "let the chart recover itself, or turn that variable off")
+    if precaution := before_a_start(observed):
+        checks.append(Check.refuse("start scripts", DELETES, precaution))
+    elif target.keeps_pods and has_option(observed):
+        pods = ", ".join(each.name for each in pods_with_option(observed))
+        evidence = (
+            f"{DELETES}, and the recovery would restart etcd inside {pods}, where the variable is still on"
         )
+        way_out = (
+            "copy the newest member/snap/db out of those pods, delete them, and recover with --from-snapshot"
+        )
+        checks.append(Check.refuse("start scripts", evidence, way_out))
     status = found.get("status") or {}
     is_rolled_out = status.get("currentRevision") == status.get("updateRevision")
     if partition_of(found["spec"]["updateStrategy"]) and not is_rolled_out:

@@ -11,6 +11,7 @@ from replace_etcd.diagnosis.alarms import way_for_live_data
 from replace_etcd.diagnosis.cautions import cautions_about
 from replace_etcd.diagnosis.quoting import quoted, without_passwords
 from replace_etcd.diagnosis.remedies import FIX_ACCESS
+from replace_etcd.diagnosis.safe_start import before_a_start
 from replace_etcd.diagnosis.update_strategy import way_back
 from replace_etcd.diagnosis.whose_data import way_to_bring_back
 from replace_etcd.errors import Forbidden, ReplacementError
@@ -216,7 +217,9 @@ def _last_step(found: ExaminedEtcd, state: State, records: Sequence[Record]) -> 
     if (observed := found.evidence) is None or state is not State.HEALTHY:
         return None
     unfinished = way_to_finish(observed.stateful_set, records)
-    return unfinished or way_for_live_data(observed, observed.following) or way_back(observed.stateful_set)
+    if rollout := way_back(observed.stateful_set):
+        rollout = before_a_start(observed) or rollout
+    return unfinished or way_for_live_data(observed, observed.following) or rollout
 
 
 def _summary(found: ExaminedEtcd, state: State) -> str:

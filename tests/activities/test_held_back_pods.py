@@ -11,7 +11,7 @@ from replace_etcd.kubernetes.held_back_pods import create_held_back_pods
 from replace_etcd.record.letting_go import find_deleted, let_go
 from tests.support.activity_harness import ActivityHarness
 from tests.support.lab.control_plane import kubelet
-from tests.support.lab.scratch_namespace import flag_of, revision_of, uid_of
+from tests.support.lab.scratch_namespace import flag_of, revision_of, stateful_set, uid_of
 
 __all__ = ["kubelet"]
 pytestmark = pytest.mark.tier("ci")
@@ -163,3 +163,13 @@ async def test_released_orphan_gets_its_successor_without_waiting_for_the_contro
     pod = await scratch.get("pods", "etcd-1")
     assert uid_of(pod) != uid_of(before["etcd-1"])
     assert pod["metadata"]["ownerReferences"][0]["uid"] == uid_of(successor)
+
+
+async def test_pod_is_created_without_the_option_that_would_delete_its_data(tools, scratch):
+    template = stateful_set("etcd", 3)["spec"]["template"]
+    template["spec"]["containers"][0]["env"] = [{"name": "ETCD_DISASTER_RECOVERY", "value": "yes"}]
+    await with_held_pod(tools, scratch, template=template)
+    await delete(scratch, "etcd-2")
+    assert (await create(tools, scratch)).created == ["etcd-2"]
+    (container,) = (await scratch.settled())["etcd-2"]["spec"]["containers"]
+    assert container["env"] == [{"name": "ETCD_DISASTER_RECOVERY", "value": "no"}]

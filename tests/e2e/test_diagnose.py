@@ -250,6 +250,27 @@ class TestOnOneLab:
         await own.carry_out(await own.when(has_problem("database_full", "Discard its history")))
         await own.etcdctl("put", "again", "value")
 
+    @carries_out("diagnosis.safe_start.way_to_turn_off", "diagnosis.safe_start.way_to_renew_pods")
+    async def test_disaster_recovery_is_turned_off_before_any_pod_is_deleted(self, backend, tmp_path):
+        own = OwnEtcd(backend, "disaster", tmp_path)
+        own.container["env"].append({"name": "ETCD_DISASTER_RECOVERY", "value": "yes"})
+        own.stateful_set["spec"]["updateStrategy"] = {"type": "OnDelete"}
+        await own.create()
+        assert "deletes its data" in (await own.when(is_healthy))["cautions"][0]
+        await own.etcdctl("put", "kept", "value")
+        await own.add_flag("--wrong")
+        await own.kubectl("delete", "pod", *REPLICAS)
+        etcd = await own.when(lambda etcd: etcd["summary"].count("-wrong") == len(REPLICAS))
+        plan = await ActivityHarness.in_lab(backend).plan(user_cluster=own.namespace)
+        assert [each.commands for each in plan.refusals] == [etcd["next"]["commands"]]
+        before = (await own.restarts()).keys()
+        await own.carry_out(etcd)
+        assert (await own.restarts()).keys() == before
+        await own.carry_out(await own.when(advises("first create kube-etcd-0, kube-etcd-1 and kube-etcd-2")))
+        await own.carry_out(await own.when(lambda etcd: etcd["summary"].count("-wrong") == len(REPLICAS)))
+        assert "deletes its data" not in str((await own.when(is_healthy))["cautions"])
+        assert (await own.etcdctl("get", "kept")).split() == ["kept", "value"]
+
     @carries_out("diagnosis.update_strategy.way_back")
     async def test_rollout_of_a_wrong_option_is_rolled_back_to_the_update_strategy(self, backend, tmp_path):
         own = OwnEtcd(backend, "rollout", tmp_path)

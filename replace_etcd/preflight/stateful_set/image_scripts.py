@@ -12,9 +12,11 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 from replace_etcd.cluster import Object
+from replace_etcd.diagnosis.safe_start import has_healthy_peers, way_to_turn_off
 from replace_etcd.errors import ReplacementError
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.shapes import known_shapes
+from replace_etcd.kubernetes.shapes.disaster_recovery import DELETES, may_be_on
 from replace_etcd.kubernetes.shapes.flag_in_config_map import find_flag_anywhere
 from replace_etcd.kubernetes.shapes.pod_template import VARIABLE, NotFound, flag_text_in
 from replace_etcd.models.data_volume import EmptyDir
@@ -55,7 +57,10 @@ def check_image_scripts(
             if chosen and entrypoint.may_exist:
                 start = _with_files_of_scripts(chosen, manifest, volume, entrypoint)
                 checks += _check_start_from_snapshot(manifest)
-                checks += _check_disaster_recovery(manifest, resumption, seen.recovery_marker)
+                is_guarded = procedure.model.holds_pod and has_healthy_peers(members.observed)
+                checks += _check_disaster_recovery(
+                    manifest, resumption, seen.recovery_marker, is_guarded=is_guarded
+                )
             elif chosen:
                 start = chosen
         for pointer, container in containers_with_hook(manifest.stateful_set):
@@ -153,17 +158,20 @@ def _check_start_from_snapshot(manifest: Manifest) -> list[Check]:
 
 
 def _check_disaster_recovery(
-    manifest: Manifest, resumption: Resumption, recovery_marker: Text
+    manifest: Manifest, resumption: Resumption, recovery_marker: Text, *, is_guarded: bool
 ) -> list[Check]:
+    """`is_guarded`: the peers are healthy, and the run asks them again before it lets the member's pod start."""
+    if not may_be_on(manifest.etcd_container):
+        return []
+    way_out = way_to_turn_off(manifest.stateful_set, manifest.container).then_start_again()
+    marker = f"{known_shapes.RECOVERY_MARKER}, which makes every pod do so,"
     try:
-        if not known(recovery_marker):
-            return []
-        found = f"{known_shapes.RECOVERY_MARKER} exists"
+        found = f"; {marker} exists" if known(recovery_marker) else ""
     except NotRead as error:
-        found = f"{known_shapes.RECOVERY_MARKER} may exist ({error})"
-    evidence = f"{found}, and with ETCD_DISASTER_RECOVERY a pod then restores a snapshot instead of joining"
-    way_out = way_to_set_variable(manifest, "ETCD_DISASTER_RECOVERY", "no", "turn it off")
-    return [resumption.refuse_unless_removed(NAME, evidence, way_out)]
+        found = f"; {marker} may exist ({error})"
+    if is_guarded and not found:
+        return [Check.warn(NAME, DELETES, "restart no survivor during the run")]
+    return [resumption.refuse_unless_removed(NAME, DELETES + found, way_out)]
 
 
 def way_to_set_variable(manifest: Manifest, variable: str, value: str, sentence: str) -> WayOut:

@@ -11,6 +11,7 @@ from replace_etcd.cluster import Object
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.edits.stateful_set import has_other_revision, revision_of, would_restart
 from replace_etcd.kubernetes.ordinals import is_below_partition, ordinal_of, partition_of
+from replace_etcd.kubernetes.shapes.disaster_recovery import may_be_on, off_in
 from replace_etcd.kubernetes.shapes.pod_template import arguments, is_ready, template_digest
 from replace_etcd.models.etcd_diagnosis import Cause, Cure
 from replace_etcd.models.flag import FlagPlace
@@ -30,7 +31,7 @@ _CAUSES_IN_THE_DATA = (
 _START_FLAGS = re.compile(r"--?(initial-cluster(-state)?[=\s]+\S+|force-new-cluster(=\S+)?)")
 _START_VARIABLES = (
     *("ETCD_INITIAL_CLUSTER", "ETCD_INITIAL_CLUSTER_STATE"),
-    *("ETCD_FORCE_NEW_CLUSTER", "ETCD_START_FROM_SNAPSHOT"),
+    *("ETCD_FORCE_NEW_CLUSTER", "ETCD_START_FROM_SNAPSHOT", "ETCD_DISASTER_RECOVERY"),
 )
 
 
@@ -182,6 +183,8 @@ def way_back_to_template(manifest: Manifest, failure: Failure, cause: Cause | No
     name = failure.survivors[0].pod
     survivor = manifest.pods[name]
     commands = kubectl_commands.return_to_template_of(manifest.stateful_set, survivor)
+    if any(map(may_be_on, survivor["spec"]["containers"])):
+        commands.append(kubectl_commands.edit_pod_spec(manifest.stateful_set, **off_in(manifest.container)))
     # The deletion of a pod on a dead node would never end.
     has_claims = not kubectl_commands.is_without_claims(manifest.stateful_set)
     may_delete = cause is not Cause.NODE_DOWN and has_claims

@@ -18,6 +18,7 @@ from replace_etcd.models.plan import Member, Verdict, any_refusal
 from replace_etcd.models.variants import AddedByImage, AddedByImageAfterEdit, AddedByWorkflow
 from replace_etcd.observation.files import NO_PROGRAM
 from replace_etcd.preflight.facts import Judged
+from replace_etcd.preflight.procedures.in_place import PlannedInPlace
 from replace_etcd.preflight.stages.new_pod import examine_scripts
 from replace_etcd.preflight.stateful_set.controllers import check_who_replaces
 from replace_etcd.record.by_hand import instructions
@@ -45,7 +46,7 @@ def script_hook(*command):
     return {"preStop": {"exec": {"command": list(command or ["/opt/prestop.sh"])}}}
 
 
-async def checked(situation, files):
+async def checked(situation, files, *, in_place=False):
     """Read the scripts and check them; `files` is the text of every file, or a function that answers each command."""
     cluster = Cluster()
     if isinstance(files, str):
@@ -63,7 +64,10 @@ async def checked(situation, files):
     if procedure.joining.edits_flag:
         procedure = replace(procedure, flag=find_flag(situation.manifest.pod_spec, "etcd"))
     start, checks = await examine_scripts(
-        attempt_on(cluster), procedure, situation.etcd, situation.site.volume
+        attempt_on(cluster),
+        PlannedInPlace() if in_place else procedure,
+        situation.etcd,
+        situation.site.volume,
     )
     return Judged(start, start.corrected(of_template) + checks)
 
@@ -115,15 +119,20 @@ async def test_the_file_that_would_make_the_new_member_delete_its_data_is_wiped(
     assert (await checked(bitnami("existing"), scripts)).value.removal_marker == marker
 
 
-@pytest.mark.parametrize(("marker", "is_refused"), [("etcd-1:2379", True), ("", False)])
-async def test_an_unfinished_disaster_recovery_is_refused(marker, is_refused):
+@pytest.mark.parametrize(
+    ("in_place", "marker", "is_refused"), [(True, "etcd-1:2379", True), (True, "", False), (False, "", True)]
+)
+async def test_disaster_recovery_is_accepted_only_in_place_and_without_its_marker(
+    in_place, marker, is_refused
+):
     situation = bitnami("existing")
     situation.manifest.pod_spec["containers"][0]["env"].append(
         {"name": "ETCD_DISASTER_RECOVERY", "value": "yes"}
     )
     _, checks = await checked(
-        situation, lambda words: CommandResult(marker if len(words) == 2 else ADDS, "", 0)
+        situation, lambda words: CommandResult(marker if len(words) == 2 else ADDS, "", 0), in_place=in_place
     )
+    assert "deletes its data" in str(not_ok(checks))
     assert any_refusal(checks) is is_refused
 
 
