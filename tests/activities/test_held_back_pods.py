@@ -2,12 +2,14 @@
 
 import pytest
 
+from activities.in_place import InPlaceActivities
 from replace_etcd.cluster import NAMESPACE
-from replace_etcd.errors import Forbidden
+from replace_etcd.errors import Forbidden, NotYet
 from replace_etcd.kubernetes.deletion import why_deleted
 from replace_etcd.kubernetes.edits import held_pod
-from replace_etcd.kubernetes.edits.patches import UNFENCED
+from replace_etcd.kubernetes.edits.patches import UNFENCED, added
 from replace_etcd.kubernetes.held_back_pods import create_held_back_pods
+from replace_etcd.models.steps import StepInput
 from replace_etcd.record.letting_go import find_deleted, let_go
 from tests.support.activity_harness import ActivityHarness
 from tests.support.lab.control_plane import kubelet
@@ -173,3 +175,19 @@ async def test_pod_is_created_without_the_option_that_would_delete_its_data(tool
     assert (await create(tools, scratch)).created == ["etcd-2"]
     (container,) = (await scratch.settled())["etcd-2"]["spec"]["containers"]
     assert container["env"] == [{"name": "ETCD_DISASTER_RECOVERY", "value": "no"}]
+
+
+async def test_rollback_starts_no_pod_that_would_delete_its_data(harness, scratch):
+    """No survivor of the harness has a pod."""
+
+    async def release_with(value):
+        env = [{"name": "ETCD_DISASTER_RECOVERY", "value": value}]
+        change = [added("/spec/template/spec/containers/0/env", env)]
+        await scratch.client.patch("statefulsets", "kube-etcd", change, scratch.namespace)
+        await harness.run(InPlaceActivities(harness.tools).release_failed_pod, harness.input(StepInput))
+
+    harness.target = harness.target.model_copy(update={"has_start_scripts": True})
+    await harness.claim()
+    with pytest.raises(NotYet, match="deletes its data"):
+        await release_with("yes")
+    await release_with("no")

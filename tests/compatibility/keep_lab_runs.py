@@ -76,7 +76,8 @@ async def replace_only_copy(product, _options):
         await product.lab.destroy(pod, "wipe")
     for number in range(10):
         await write(product, others[0], f"heartbeat-{number}")
-    return [await product.start(failed_replica=first, procedure="in-place", requested_by="ann")]
+    choice = {"failed_replica": first, "source": others[0]}
+    return [await product.start(procedure="in-place", requested_by="ann", **choice)]
 
 
 async def replace_behind_narrow_service(product, options):
