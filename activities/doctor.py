@@ -20,7 +20,7 @@ from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.lookup import find_stateful_set
 from replace_etcd.observation.namespace import find_budget
-from replace_etcd.observation.observe import observe, read_objects
+from replace_etcd.observation.observe import HURRIED, observe, read_objects
 from replace_etcd.observation.permissions import missing_rights
 from replace_etcd.observation.surroundings import read_nodes
 from replace_etcd.preflight.credentials.rights import (
@@ -204,7 +204,7 @@ async def examine_health(tools: Toolbox, stateful_set: Object) -> list[Check]:
     """Report the members' health. A failed member is only a warning, because the worker itself is not at fault."""
     try:
         async with asyncio.timeout(MEMBERS_SECONDS):
-            observed = await observe(tools, await read_objects(tools, stateful_set))
+            observed = await observe(tools, await read_objects(tools, stateful_set), HURRIED)
     except TimeoutError:
         return [
             Check.warn("members", f"the etcd members did not answer within {MEMBERS_SECONDS:.0f} s", SEE_PLAN)

@@ -7,6 +7,7 @@ members are asked again for as long as the caller's `patience` says.
 import asyncio
 import time
 from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
@@ -51,10 +52,14 @@ class WaitLimits:
     """The wait for a starting container, and for running members that do not answer while there is no majority."""
     defragmentation: float = 0.0
     pause: float = 0.3
+    hashes: float | None = None
+    """After this, the observation does without the hashes. By default, their limit grows with the database."""
 
 
 BRIEFLY = WaitLimits(answer=3.0, slow_answer=6.0, election=2.0, pause=2.0)
 """An election takes one to two election timeouts, 1 s each by default."""
+HURRIED = replace(BRIEFLY, hashes=10.0)
+"""For a caller with a deadline, which the hashes of a large database would outlast."""
 
 
 def while_quorum_is_uncertain(observed: Observation, limits: WaitLimits) -> float:
@@ -129,7 +134,9 @@ async def observe(
         members = [MemberEvidence(each.name, each.container, each.pod) for each in observed.members]
         asked = await _ask(tools, replace(asked, members=members), limits.answer)
         is_first = False
-    majority, observed = await gather(_ask_majority(etcd, observed), _with_the_rest(cluster, observed))
+    majority, observed = await gather(
+        _ask_majority_within(etcd, observed, limits.hashes), _with_the_rest(cluster, observed)
+    )
     observed = await with_comparisons(etcd, replace(observed, majority=majority))
     return replace(observed, now=replica.now_of(cluster))
 
@@ -226,7 +233,19 @@ async def with_majority_of_others(tools: Toolbox, observed: Observation, pod: st
     return replace(observed, majority=await _ask_majority(etcd, observed, but=pod))
 
 
-async def _ask_majority(etcd: EtcdClient, observed: Observation, but: str = "") -> MajorityView:
+async def _ask_majority_within(
+    etcd: EtcdClient, observed: Observation, seconds: float | None
+) -> MajorityView:
+    with suppress(TimeoutError):
+        async with asyncio.timeout(seconds):
+            return await _ask_majority(etcd, observed)
+    view = await _ask_majority(etcd, observed, with_hashes=False)
+    return replace(view, why_no_hashes=view.why_no_hashes or "the hashes take too long for an overview")
+
+
+async def _ask_majority(
+    etcd: EtcdClient, observed: Observation, but: str = "", *, with_hashes: bool = True
+) -> MajorityView:
     """Read the member list, the alarms and the hashes from the voters, with one exec in each. Learners serve none."""
     place = ReachedBy.of(observed)
     voters = [pod for pod, status in observed.following.items() if not status.learner and pod != but]
@@ -238,16 +257,17 @@ async def _ask_majority(etcd: EtcdClient, observed: Observation, but: str = "") 
         if not replace(observed, majority=MajorityView(listed.value)).has_majority:
             return MajorityView(listed.value, why_no_members=listed.error)
     questions = {pod: [MEMBER_LIST] for pod in voters} | {voters[0]: [MEMBER_LIST, ALARM_LIST]}
-    etcd = await prefetch_with_hashes(etcd, place, questions)
+    if with_hashes:
+        etcd = await prefetch_with_hashes(etcd, place, questions)
     lists = await gather(*(answer_of(partial(etcd.members_by, place, pod)) for pod in voters))
     _raise_if_not_sent(lists)
     failed = next((each for each in lists if each.error), CommandOutcome())
     if failed.error and not failed.is_denied:
         return MajorityView(why_no_hashes=failed.words, why_no_members=failed.error)
-    alarms, hashes = await gather(
-        answer_of(partial(etcd.alarms_by, place, voters[0])),
-        answer_of(partial(_confirmed_hashes, etcd, place, voters)),
-    )
+    alarms = await answer_of(partial(etcd.alarms_by, place, voters[0]))
+    hashes = CommandOutcome[dict[str, HashKv]]()
+    if with_hashes:
+        hashes = await answer_of(partial(_confirmed_hashes, etcd, place, voters))
     _raise_if_not_sent([alarms, hashes])
     is_agreed = all(each.value == lists[0].value for each in lists)
     return MajorityView(lists[0].value, alarms.value, hashes.value, hashes.words, failed.error, is_agreed)

@@ -4,10 +4,11 @@
 """
 
 from collections import Counter, defaultdict
+from collections.abc import Container
 from dataclasses import dataclass
 from functools import partial
 
-from replace_etcd.cluster import Object
+from replace_etcd.cluster import NODE, POD, Object
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.kubernetes.pods.member_pods import (
     claim_names,
@@ -28,7 +29,7 @@ NO_NODES = "nodes may not be listed, so a dead one is noticed late: grant list o
 FEW_ETCDS = 10
 """Up to this many clusters, `diagnose` compares the data of each. That reads every database in full."""
 DIAGNOSE_SECONDS, SECONDS_FOR_EACH = 60.0, 0.05
-"""The time limit of `diagnose`. It is longer than a survey's, because a late answer helps a person more than none."""
+"""The time limit of `diagnose` for more clusters. It exceeds a survey's: a late answer helps more than none."""
 
 
 @dataclass(frozen=True)
@@ -48,22 +49,40 @@ def is_thorough(namespace: str | None, count: int, *, trusts_ready: bool) -> boo
 
 
 async def examine_all(
-    tools: Toolbox, namespace: str | None, describe: Describe, *, trusts_ready: bool = True
+    tools: Toolbox,
+    namespace: str | None,
+    describe: Describe,
+    *,
+    trusts_ready: bool = True,
+    failed: Container[str] = (),
 ) -> AllEtcds:
-    """Diagnose the clusters of a namespace, or of all. Without `trusts_ready`, Ready pods do not prove health."""
+    """Diagnose the clusters of a namespace, or of all. Without `trusts_ready`, Ready pods do not prove health.
+
+    `failed` has the resources that a `forgiving` client could not read, for which no permission is missing.
+    """
     found, not_seen = await find_etcds(tools, namespace, describe)
     members = [(etcd, stateful_set, pod) for etcd, stateful_set in found for pod in pod_names(stateful_set)]
     containers = {(etcd.namespace, pod): etcd.container for etcd, _, pod in members}
     selectors = {_selector(stateful_set) for _, stateful_set in found}
-    pods, nodes = await gather(read_member_pods(tools, containers, selectors), read_ready_nodes(tools))
-    if pods.forbidden:
+    thoroughly = is_thorough(namespace, len(found), trusts_ready=trusts_ready)
+    pods, nodes = await gather(
+        read_member_pods(tools, containers, selectors, whole=thoroughly), read_ready_nodes(tools)
+    )
+    if pods.forbidden and POD.plural not in failed:
         not_seen.append(f"no pod may be read in {some_of(pods.forbidden)}: {GRANT_PODS}")
-    not_read = [NO_NODES] if nodes is None else []
+    not_read = [NO_NODES] if nodes is None and NODE.plural not in failed else []
     claims = {(etcd.namespace, pod): claim_names(stateful_set, pod) for etcd, stateful_set, pod in members}
     pods = await find_lost_nodes(tools, pods, claims, nodes or {})
     seconds = None if trusts_ready else DIAGNOSE_SECONDS + SECONDS_FOR_EACH * len(found)
-    survey = EtcdSurvey(tools.settings, EtcdClient(tools), pods, nodes, tools, seconds=seconds)
-    thoroughly = is_thorough(namespace, len(found), trusts_ready=trusts_ready)
+    survey = EtcdSurvey(
+        tools.settings,
+        EtcdClient(tools),
+        pods,
+        nodes,
+        tools,
+        seconds=seconds,
+        has_deadline=trusts_ready or not thoroughly,
+    )
     examine = partial(survey.examine, thoroughly=thoroughly, trusts_ready=trusts_ready)
     in_namespace = Counter(etcd.namespace for etcd, _ in found)
     etcds = await gather(*(examine(*each, is_alone=in_namespace[each[0].namespace] == 1) for each in found))
@@ -74,7 +93,9 @@ async def examine_all(
         for fact in each.evidence.all_unread if each.evidence else ():
             unread[fact.what].add(each.etcd.namespace)
     for what in sorted(unread.keys() - {STATUS, "nodes"}):
-        not_read.append(f"{what} may not be read in {some_of(unread[what])}, so the diagnosis is less exact")
+        not_read.append(
+            f"{what} could not be read in {some_of(unread[what])}, so the diagnosis is less exact"
+        )
     return AllEtcds(list(etcds), not_seen, not_read)
 
 

@@ -2,11 +2,11 @@
 
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import cast
 
-from replace_etcd.cluster import STATEFUL_SET, Object
+from replace_etcd.cluster import CONFIG_MAP, POD, STATEFUL_SET, Object
 from replace_etcd.diagnosis.alarms import way_for_live_data
 from replace_etcd.diagnosis.cautions import cautions_about
 from replace_etcd.diagnosis.quoting import quoted, without_passwords
@@ -37,6 +37,7 @@ from replace_etcd.runtime.token_bucket import TokenBucket
 from replace_etcd.settings import Settings
 from replace_etcd.survey.all_etcds import examine_all, is_thorough
 from replace_etcd.survey.conclusions import urgency_key
+from replace_etcd.survey.forgiving import forgiving
 from replace_etcd.survey.hosted_etcds import Describe, some_of
 from replace_etcd.survey.many_etcds import ExaminedEtcd
 from replace_etcd.survey.ticket import evidence_for_ticket
@@ -106,7 +107,9 @@ async def _tools_of_person(
 
 
 async def _survey(tools: Toolbox, namespace: str | None, describe: Describe) -> DirectSurvey:
-    found = await examine_all(tools, namespace, describe, trusts_ready=False)
+    failed: dict[str, str] = {}
+    tools = replace(tools, cluster=forgiving(tools.cluster, failed))
+    found = await examine_all(tools, namespace, describe, trusts_ready=False, failed=failed)
     not_seen = found.not_seen or ([] if found.etcds else [await _why_none(tools, namespace)])
     etcds = sorted(
         found.etcds, key=lambda each: (list(State).index(_state(each)), urgency_key(each.surveyed))
@@ -117,14 +120,32 @@ async def _survey(tools: Toolbox, namespace: str | None, describe: Describe) -> 
     healthy = {each.etcd.namespace for each in etcds if _state(each) is State.HEALTHY}
     found_records = await records_in(tools, healthy, are_few=in_detail)
     records = [found_records.get(each.etcd.namespace, []) for each in etcds]
+    held = await _held_without_etcd(tools, namespace) if namespace and not etcds else None
+    not_seen += [
+        f"the diagnosis is incomplete, because {what} could not be read: {why}"
+        for what, why in failed.items()
+    ]
+    diagnosed = [*map(_diagnosed, etcds, kept, cautions, records)]
+    if failed.keys() & {POD.plural, CONFIG_MAP.plural}:
+        diagnosed = [*map(_without_unchecked_advice, diagnosed)]
     result = Diagnosed(
-        etcds=[*map(_diagnosed, etcds, kept, cautions, records)],
+        etcds=diagnosed,
         not_seen=[without_passwords(each) for each in not_seen],
         not_read=[without_passwords(each) for each in found.not_read],
         made_at=datetime.now(UTC),
-        held=await _held_without_etcd(tools, namespace) if namespace and not etcds else None,
+        held=held,
     )
     return DirectSurvey(result, [each.evidence for each in etcds])
+
+
+def _without_unchecked_advice(etcd: DiagnosedEtcd) -> DiagnosedEtcd:
+    """A repair may do harm without the pods, etcd's options or a run's record. A replacement checks these itself."""
+    action = etcd.diagnosis.next if etcd.diagnosis else None
+    if etcd.next is None or (action and action.kind is ActionKind.REPLACE):
+        return etcd
+    again = ours("diagnose", user_cluster=etcd.namespace)
+    remedy = WayOut.of("too little was read to advise a repair; diagnose again", again)
+    return etcd.model_copy(update={"next": remedy})
 
 
 async def _held_without_etcd(tools: Toolbox, namespace: str) -> WayOut | None:
@@ -140,14 +161,16 @@ async def _kept_data(tools: Toolbox, found: ExaminedEtcd, *, in_detail: bool) ->
     """Return by pod what runs have kept. That takes an exec in every pod, which is too much for many clusters."""
     observed = found.evidence
     if observed is None or not in_detail:
-        why = "the pods may not be read" if in_detail else NAME_THE_NAMESPACE
+        why = "the pods could not be read" if in_detail else NAME_THE_NAMESPACE
         return {each.pod: Kept(why_incomplete=why) for each in found.surveyed.members}
     answers = await gather(*(find_kept_data(tools, observed, each) for each in observed.members))
     return {member.name: kept for member, kept in zip(observed.members, answers, strict=True)}
 
 
 async def _cautions(tools: Toolbox, observed: Observation | None) -> list[str]:
-    return cautions_about(await with_service(tools.cluster, observed)) if observed else []
+    if observed is None or not observed.container:  # only the listing is known, without etcd's options
+        return []
+    return cautions_about(await with_service(tools.cluster, observed))
 
 
 def _state(found: ExaminedEtcd) -> State:
@@ -228,7 +251,7 @@ def _summary(found: ExaminedEtcd, state: State) -> str:
     if state is State.STOPPED:
         return "The StatefulSet is scaled to 0."
     if found.evidence is None or found.diagnosis is None:
-        return "The pods may not be read."
+        return "The pods could not be read."
     if state is State.HEALTHY and len(found.evidence.statuses) < len(found.evidence.members):
         return "All pods are Ready, and a member reports a leader and no alarm."
     if state is State.HEALTHY or not found.diagnosis.is_healthy:

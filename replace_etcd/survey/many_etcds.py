@@ -8,7 +8,6 @@ a member reports an alarm or answers outside the majority, or if the Ready membe
 
 import asyncio
 from collections.abc import Sequence
-from contextlib import suppress
 from dataclasses import dataclass, replace
 
 from replace_etcd.cluster import Object
@@ -28,9 +27,17 @@ from replace_etcd.models.discovery import HostedEtcd
 from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.survey import Health, Replacement, SurveyedEtcd, SurveyedMember
-from replace_etcd.observation.observe import observe, read_objects
+from replace_etcd.observation.observe import BRIEFLY, HURRIED, observe, read_objects
 from replace_etcd.observation.replica import now_of
-from replace_etcd.observation.value import STATUS, Logs, MemberEvidence, NodeEvidence, Observation, Unread
+from replace_etcd.observation.value import (
+    STATUS,
+    Logs,
+    MajorityView,
+    MemberEvidence,
+    NodeEvidence,
+    Observation,
+    Unread,
+)
 from replace_etcd.record.unfinished_recovery import (
     UnfinishedRecovery,
     unfinished_recovery,
@@ -73,12 +80,15 @@ class EtcdSurvey:
         tools: Toolbox | None = None,
         *,
         seconds: float | None = None,
+        has_deadline: bool = True,
     ) -> None:
+        """Without a deadline, each read still has its own time limit."""
         self._tools = replace(tools or etcd.tools, settings=settings)
         self._pods = pods
         self._nodes = nodes
         self._at_once = asyncio.Semaphore(ASKED_AT_ONCE)
-        self._deadline = asyncio.get_running_loop().time() + (seconds or ALL_ANSWERS_SECONDS)
+        deadline = asyncio.get_running_loop().time() + (seconds or ALL_ANSWERS_SECONDS)
+        self._deadline = deadline if has_deadline else None
         self.without_logs: set[str] = set()
         """The namespaces in which the worker lacks the permission to read logs."""
 
@@ -161,9 +171,15 @@ class EtcdSurvey:
             witness = [member.name for member in members if member.is_only_ready][:1]
             observed = await self._asking(listed, also=witness)
         if thoroughly or not trusts_ready or _needs_examination(_trusting_readiness(observed)):
-            observed = await self._in_full(stateful_set) or (
-                await self._asking(listed) if observed is listed else observed
-            )
+            try:
+                observed = await self._in_full(stateful_set)
+            except (TimeoutError, NotSent, Forbidden) as error:
+                if observed is listed:
+                    ready = [member.name for member in members if member.is_only_ready]
+                    observed = await self._asking(listed, also=ready)
+                why = str(error) or "the survey's time limit has expired"
+                unread = (*observed.unread, Unread(f"part of the evidence ({why})", why))
+                observed = replace(observed, majority=MajorityView(why_no_hashes=why), unread=unread)
         if any(member.logs.is_forbidden and not member.status for member in observed.members):
             self.without_logs.add(etcd.namespace)
         return _trusting_readiness(observed)
@@ -189,11 +205,11 @@ class EtcdSurvey:
             unread = Logs(unread=str(error) or TOO_LATE, is_forbidden=isinstance(error, Forbidden))
             return replace(listed, members=[replace(each, logs=unread) for each in listed.members])
 
-    async def _in_full(self, stateful_set: Object) -> Observation | None:
-        with suppress(TimeoutError, NotSent):
-            async with asyncio.timeout_at(self._deadline + EXAMINATION_SECONDS), self._at_once:
-                return await observe(self._tools, await read_objects(self._tools, stateful_set))
-        return None
+    async def _in_full(self, stateful_set: Object) -> Observation:
+        deadline = None if self._deadline is None else self._deadline + EXAMINATION_SECONDS
+        async with asyncio.timeout_at(deadline), self._at_once:
+            objects = await read_objects(self._tools, stateful_set)
+            return await observe(self._tools, objects, BRIEFLY if deadline is None else HURRIED)
 
 
 def _needs_examination(observed: Observation) -> bool:

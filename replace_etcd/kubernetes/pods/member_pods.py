@@ -66,10 +66,13 @@ def claim_names(stateful_set: Object, pod: str) -> list[str]:
     return [f"{template['metadata']['name']}-{pod}" for template in templates]
 
 
-async def read_member_pods(tools: Toolbox, containers: dict[PodName, str], selectors: set[str]) -> MemberPods:
+async def read_member_pods(
+    tools: Toolbox, containers: dict[PodName, str], selectors: set[str], *, whole: bool = False
+) -> MemberPods:
     """Read the pods that are the keys of `containers`, whose values name etcd's container in each pod.
 
-    The pods are listed cluster-wide if the worker is permitted to, and otherwise in each namespace.
+    The pods are listed cluster-wide if the worker is permitted to, and otherwise in each namespace. With `whole`, a
+    Ready pod keeps all its fields, too.
     """
     pods: dict[PodName, MemberPod] = {}
     forbidden: set[str] = set()
@@ -83,7 +86,8 @@ async def read_member_pods(tools: Toolbox, containers: dict[PodName, str], selec
                 for pod in page:
                     name = pod["metadata"]["namespace"], pod["metadata"]["name"]
                     if name in containers:
-                        pods[name] = _read_pod(pod, containers[name])
+                        found = _read_pod(pod, containers[name])
+                        pods[name] = replace(found, pod=pod) if whole else found
 
     async def read_one(namespace: str) -> None:
         async with at_once:
