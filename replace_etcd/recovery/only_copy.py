@@ -55,9 +55,12 @@ async def compare_with_survivors(tools: Toolbox, target: ReplacementTarget, pod:
 
 
 async def _read(volume: MemberVolume) -> Files:
-    """etcd has no spare member meanwhile, so the log is read only from the database's last entry on."""
+    """etcd has no spare member meanwhile, so only the end of the log is read, from the database's last entry on."""
     files, names = await read_databases(volume, leaves=LAST_LEAVES)
-    await read_log(volume, files, names, min((each.index for each in files.databases), default=0))
+    await read_log(volume, files, names, min((each.index for each in files.databases), default=2**63))
+    if files.skips_entries and not files.has_data:  # the last file may just have been begun
+        files, names = await read_databases(volume, leaves=LAST_LEAVES)
+        await read_log(volume, files, names, 0)
     drop_idle_forks([files])
     return files
 
