@@ -38,6 +38,8 @@ class Directories:
         root = self._directory / f"etcd-{pod.rpartition('-')[2]}"
         (root / "scratch").mkdir(exist_ok=True)
         words = [word.replace(SCRATCH, f"{root}/scratch").replace(DATA, f"{root}/volume") for word in command]
+        # A Pod has its own share of the processor. Here, the lowest priority would wait for every other test.
+        words = [word.replace("nice -n 19 ", "") for word in words]
         if not shutil.which(words[0], path=self._environment["PATH"]):  # etcd 3.4 has no etcdutl
             raise NotStarted(f"{words[0]}: executable file not found")
         pipe = asyncio.subprocess.PIPE
