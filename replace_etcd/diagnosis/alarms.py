@@ -12,13 +12,14 @@ from replace_etcd.diagnosis.as_root import as_root, with_client_pod
 from replace_etcd.diagnosis.changes import MEBIBYTE, Change, of_container
 from replace_etcd.diagnosis.quota import higher_quota, quota_change
 from replace_etcd.diagnosis.repairs import joined, way_to_roll
-from replace_etcd.diagnosis.restarts import is_ordered
+from replace_etcd.diagnosis.restarts import COMMAND_SECONDS, is_ordered
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.pod_template import option
 from replace_etcd.models.commands import Command, ShellLine, in_sequence
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.value import Observation
+from replace_etcd.runtime.read_time import seconds_to_read
 
 Statuses = Mapping[str, MemberStatus]
 DEFAULT_QUOTA = 2 * 2**30
@@ -53,13 +54,18 @@ def way_to_free_space(observed: Observation, members: Statuses) -> WayOut:
     compacted = _is_compacted(observed, members)
     has_shrunk = _is_smaller_than(observed, last, int(FULL * quota))
     is_short = len(members) < len(observed.members)
+    seconds = COMMAND_SECONDS + seconds_to_read(size)
     way_out = WayOut.of(
         f"the database is full ({in_mebibytes(size)} of {of_quota}). Discard its history, defragment one"
         " member at a time with the leader last, and disarm the alarm. Each volume needs room for a copy of the"
         " database"
         + ("; with a member down, etcd may pause during each defragmentation" if is_short else ""),
-        *([] if compacted else [as_root(observed, first, ["compact", str(revision), "--physical"])]),
-        *(as_root(observed, pod, ["defrag"]) for pod in leader_last),
+        *(
+            []
+            if compacted
+            else [as_root(observed, first, ["compact", str(revision), "--physical"], seconds=seconds)]
+        ),
+        *(as_root(observed, pod, ["defrag"], seconds=seconds) for pod in leader_last),
         in_sequence(has_shrunk, as_root(observed, last, DISARM)),
         afterwards="the last command disarms the alarm only if the database has shrunk; then diagnose again"
         + (
@@ -80,7 +86,8 @@ def way_for_live_data(observed: Observation, members: Statuses) -> WayOut | None
     full = f"live data fills the database ({in_mebibytes(live)} of {of_quota}), so no compaction helps"
     leader_last = _leader_last(members)
     if not (higher := higher_quota(observed, quota)):
-        keys = as_root(observed, leader_last[0], ["get", "", "--prefix", "--keys-only"])
+        seconds = COMMAND_SECONDS + seconds_to_read(observed.health.database_size)
+        keys = as_root(observed, leader_last[0], ["get", "", "--prefix", "--keys-only"], seconds=seconds)
         way_out = WayOut.of(
             f"{full}. Delete keys through the application that owns them, or expand the volumes so that the quota can"
             " be raised. These prefixes have the most keys",

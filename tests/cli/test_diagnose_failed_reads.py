@@ -71,6 +71,7 @@ def to_replace(etcd):
     return {each.pod for each in failed if each.cause.cure is Cure.REPLACE}
 
 
+@pytest.mark.timeout(600)
 @pytest.mark.parametrize("trouble", ["none", "failed member", "no quorum"])
 async def test_each_read_fails_in_turn(backend, intercepted, trouble, capsys):
     cluster = await backend.make("Parallel")
