@@ -155,13 +155,13 @@ async def test_key_that_the_database_lacks_is_proved_by_the_log_and_a_deleted_ke
     assert "'/the-key-that-was-written'" in (await case.ends("damaged, as stated")).account
 
 
-async def test_value_is_not_taken_from_a_put_that_a_put_with_options_follows(case):
+async def test_wrong_value_that_a_later_put_has_kept_is_taken_from_the_log(case):
     cluster = await restored_member(case)
     await cluster.put("/password", "the value that was written")
     await cluster.put("/password", "", ignore_value=True)
     (volume,) = await case.cut()
     volume.change_value(b"the value that was written")
-    await case.ends(UNPROVED)
+    await case.ends(WHOLE)
 
 
 async def test_value_is_not_taken_from_a_put_before_a_hole(case):
