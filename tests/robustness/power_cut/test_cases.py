@@ -201,7 +201,7 @@ async def test_person_is_told_the_key_if_only_the_last_write_of_a_member_differs
     await cluster.put("/password", "the value of day 0")
     await cluster.flush()
     await cluster.keep("early")
-    early = volume_of(cluster, cluster.history, 2, case.directory, "early")
+    first_history = cluster.history
     if cause == "fork":
         await cluster.cut(0)
         await cluster.restore_from(before)
@@ -209,6 +209,7 @@ async def test_person_is_told_the_key_if_only_the_last_write_of_a_member_differs
     await cluster.purge()
     await cluster.keep("late")
     history = await cluster.cut()
+    early = volume_of(cluster, first_history, 2, case.directory, "early")
     with_log = volume_of(cluster, history, 0, case.directory)
     with_log.delete(with_log.database)
     with_database = volume_of(cluster, history, 1, case.directory, "late")
