@@ -268,7 +268,7 @@ class TestOnOneLab:
         assert (await own.restarts()).keys() == before
         await own.carry_out(await own.when(advises("first create kube-etcd-0, kube-etcd-1 and kube-etcd-2")))
         await own.carry_out(await own.when(lambda etcd: etcd["summary"].count("-wrong") == len(REPLICAS)))
-        assert "deletes its data" not in str((await own.when(is_healthy))["cautions"])
+        assert "deletes its data" not in str(await own.when(is_healthy))
         assert (await own.etcdctl("get", "kept")).split() == ["kept", "value"]
 
     @carries_out("diagnosis.update_strategy.way_back")
