@@ -21,6 +21,12 @@ def stored_by(release, folder=""):
     return {path.stem: lzma.decompress(path.read_bytes()) for path in (STATE / release / folder).glob("*.xz")}
 
 
+def without_withdrawn_advice(printed):
+    """Release 0.5.0 listed the restore of kept data as something to do. Following that advice lost writes."""
+    advice = b"to do: to restore that data in place of the present data, or with --dry-run to compare the two"
+    return printed.replace(b'"%s", ' % advice, b"").replace(b"%s; " % advice, b"")
+
+
 def releases_with(folder):
     """The releases whose stored state has this folder."""
     return [release for release in RELEASES if (STATE / release / folder).exists()]

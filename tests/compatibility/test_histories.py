@@ -74,8 +74,15 @@ IN_PLACE = (
     "hand_over_member",
     "release_failed_pod",
 )
-FEATURES_SINCE_0_4 = FEATURES_OF_0_2 | FEATURES_OF_0_3 | {f"activity {name}" for name in IN_PLACE}
-FEATURES = {"0.1.0": FEATURES_OF_0_1, "0.2.0": FEATURES_OF_0_2, "0.3.0": FEATURES_OF_0_3}
+FEATURES_OF_0_4 = FEATURES_OF_0_2 | FEATURES_OF_0_3 | {f"activity {name}" for name in IN_PLACE}
+SINCE_0_5 = ("create_learner_pod", "try_new_volume", "copy_snapshot", "start_held_back_pods")
+FEATURES_SINCE_0_5 = FEATURES_OF_0_4 | {f"activity {name}" for name in SINCE_0_5}
+FEATURES = {
+    "0.1.0": FEATURES_OF_0_1,
+    "0.2.0": FEATURES_OF_0_2,
+    "0.3.0": FEATURES_OF_0_3,
+    "0.4.0": FEATURES_OF_0_4,
+}
 
 
 class Replay(Interceptor):
@@ -203,7 +210,7 @@ def codec(tmp_path):
 
 @pytest.mark.parametrize("release", RELEASES)
 def test_there_is_a_history_of_every_outcome_workflow_and_encoding(histories, release):
-    wanted = FEATURES.get(release, FEATURES_SINCE_0_4)
+    wanted = FEATURES.get(release, FEATURES_SINCE_0_5)
     assert wanted - set().union(*map(features, histories[release].values())) == set()
 
 

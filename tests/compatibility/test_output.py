@@ -20,7 +20,7 @@ from replace_etcd.models.janitor import RestoreResult
 from replace_etcd.models.plan import Check
 from replace_etcd.models.result import Outcome, ReplacementResult
 from replace_etcd.temporal.replacements import Ending
-from tests.compatibility.kept import RELEASES, stored_by
+from tests.compatibility.kept import RELEASES, stored_by, without_withdrawn_advice
 from tests.compatibility.names import changes
 
 EXIT_CODES = {
@@ -171,6 +171,6 @@ def test_the_audit_is_exported_with_the_fields_that_it_had(stored, form, parse, 
     monkeypatch.setenv("REPLACE_ETCD_AUDIT", f"sqlite:///{tmp_path / 'audit.db'}")
     exported = CliRunner().invoke(app, ["audit", "export", "--format", form])
     assert exported.exit_code == 0, exported.output
-    released = parse(stored[f"export.{form}"].decode())
+    released = parse(without_withdrawn_advice(stored[f"export.{form}"]).decode())
     assert released
     assert [*changes(released, parse(exported.stdout), form, values=True)] == []

@@ -11,7 +11,7 @@ from temporalio.worker import UnsandboxedWorkflowRunner, Worker
 
 from replace_etcd.models.record import RECORD, Record
 from tests.compatibility.keep_state import IN_PLACE, WITH_NEW_VOLUME, answers_of, confirm_node_down
-from tests.compatibility.kept import RELEASES, stored_by
+from tests.compatibility.kept import RELEASES, stored_by, without_withdrawn_advice
 from tests.compatibility.names import changes
 from tests.support.command_server import WORKER, program
 from tests.support.faults import user_cluster
@@ -73,7 +73,7 @@ def request_for(name):
 @pytest.fixture(scope="module")
 def released(stored):
     """What commands printed."""
-    return json.loads(stored["answers.json"])
+    return json.loads(without_withdrawn_advice(stored["answers.json"]))
 
 
 @pytest_asyncio.fixture(loop_scope="module", scope="module")
@@ -113,7 +113,7 @@ async def test_each_record_keeps_its_values(release):
 
 
 @pytest.mark.tier("ci")
-async def test_each_record_leads_to_the_step_to_resume_from(product, interrupted):
+async def test_each_record_leads_to_the_step_to_resume_from(product, interrupted, stored):
     runner = UnsandboxedWorkflowRunner()
     async with Worker(product.client, task_queue="test", workflows=[Preflights], workflow_runner=runner):
         found = await product.client.execute_workflow(
@@ -124,7 +124,13 @@ async def test_each_record_leads_to_the_step_to_resume_from(product, interrupted
             run_timeout=timedelta(seconds=WITHIN),
         )
     steps = {name: answer["plan"]["resume"]["step"] for name, answer in found.items()}
-    assert steps == {name: RESUMED[name] for name in interrupted}
+    expected = {name: RESUMED[name] for name in interrupted}
+    learning = json.loads(stored["admin_cluster.json"])["etcd"].get("in-place-learning")
+    if learning and any(each["learner"] for each in learning["members"]):
+        expected["in-place-learning"] = (
+            "adding"  # since 0.5.0, the lost request is the one that starts the learner
+        )
+    assert steps == expected
     in_place = {name for name, answer in found.items() if answer["plan"]["pins"].get("in_place")}
     assert in_place == {name for name in interrupted if name.startswith(IN_PLACE)}
 

@@ -8,13 +8,12 @@ import json
 import pytest
 
 from tests.compatibility import classes, flatten, signatures, surface, values
-from tests.compatibility.kept import SURFACE
+from tests.compatibility.kept import RELEASES, SURFACE
 from tests.compatibility.names import incompatible
 from tests.support.documents import page
 
 pytestmark = pytest.mark.tier("ci")
 
-RELEASES = sorted(folder.name for folder in SURFACE.iterdir())
 RELEASED = {
     release: {path.stem: json.loads(path.read_text()) for path in (SURFACE / release).iterdir()}
     for release in RELEASES

@@ -37,7 +37,13 @@ from tests.support.scripted_recovery import asked, recovery_record, script_recov
 from tests.support.scripted_worker import script, scripted
 from tests.support.waiting import until
 
-COMMITS = {"0.1.0": "dfd2e8e", "0.2.0": "3f3e070", "0.3.0": "1deecba6", "0.4.0": "be03dde7"}
+COMMITS = {
+    "0.1.0": "dfd2e8e",
+    "0.2.0": "3f3e070",
+    "0.3.0": "1deecba6",
+    "0.4.0": "be03dde7",
+    "0.5.0": "cf86ebae",
+}
 ALL = pytest.mark.tier("all")
 WITHIN = 240.0
 REPOSITORY = Path(__file__).parents[2]
@@ -109,7 +115,8 @@ def migrate(url, code, folder):
         ),
         pytest.param("0.3.0", (), {}, id="0.3.0", marks=ALL),
         pytest.param("0.4.0", (), {}, id="0.4.0 with the runbook", marks=ALL),
-        pytest.param("0.4.0", (), {"procedure": "in-place"}, id="0.4.0 in place"),
+        pytest.param("0.4.0", (), {"procedure": "in-place"}, id="0.4.0 in place", marks=ALL),
+        pytest.param("0.5.0", (), {"procedure": "in-place"}, id="0.5.0 in place"),
     ],
 )
 async def test_new_workers_finish_what_old_ones_began(released, shapes, fields, database, tmp_path):
