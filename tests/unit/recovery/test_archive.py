@@ -1,9 +1,9 @@
 """Snapshots as backup tools write them."""
 
 import gzip
+import hashlib
 import io
 import lzma
-import random
 import struct
 import tarfile
 
@@ -77,7 +77,7 @@ def in_two_parts(content):
 @pytest.mark.parametrize("padding", [None, 0, 2**21], ids=["file", "tar", "tar with large records"])
 @pytest.mark.parametrize("damage", ["flipped bit", "lost end"])
 async def test_the_checksum_of_the_compression_is_verified(tmp_path, compress, padding, damage):
-    database = SNAPSHOT + random.Random(0).randbytes(200_000)  # stored as it is, so only the checksum differs
+    database = SNAPSHOT + hashlib.shake_128().digest(200_000)  # does not compress
     packed = bytearray(compress(database if padding is None else tar(db=database) + bytes(padding)))
     assert await unpack(tmp_path, packed) == database
     if damage == "flipped bit":
