@@ -250,7 +250,10 @@ def way_to_regain_quorum(observed: Observation, findings: Mapping[str, Finding])
     repair = way_to_repair(observed, findings) or WayOut.of(NO_LEADER)
     before = [*repair.afterwards_parts, ". "] if repair.afterwards else []
     return WayOut.of(
-        ["the data may be intact, so restore nothing: ", *repair.sentence_parts],
+        [
+            "the data may be intact, though the volumes were not compared, so try this repair first: ",
+            *repair.sentence_parts,
+        ],
         *repair.typed_commands,
         afterwards=[*before, f"{RECOVER}: ", *recover_instead(observed.stateful_set).typed_commands],
     )

@@ -285,7 +285,7 @@ def test_a_learner_that_answers_does_not_bring_a_quorum_back():
 def test_repair_is_advised_before_a_restore_if_the_pods_only_lack_their_image():
     no_image = pod({"waiting": {"reason": "ImagePullBackOff"}})
     diagnosis = diagnosed(answering(0, leader_id="0"), silent(no_image), silent(no_image, 2))
-    assert "so restore nothing" in diagnosis.way_out.sentence
+    assert "so try this repair first" in diagnosis.way_out.sentence
 
 
 def test_remedy_does_not_delete_a_pod_whose_claim_is_terminating():

@@ -125,7 +125,7 @@ def test_the_advised_command_never_refuses_with_other_advice(fates, beyond, alar
         ("healthy differs healthy removed healthy", None, "repair", "--initial-cluster does not name"),
         ("healthy removed removed", None, "add_members", "replace-etcd recover"),
         ("healthy damaged damaged", None, "restore", "replace-etcd recover"),
-        ("healthy image damaged", None, "repair", "so restore nothing"),
+        ("healthy image damaged", None, "repair", "so try this repair first"),
         ("healthy healthy", "with claim", "repair", "scale statefulset etcd --replicas=3"),
         ("healthy healthy healthy", "without claim", "repair", "member remove a3"),
         ("healthy", "with claim", "repair", "scale statefulset etcd --replicas=2"),
