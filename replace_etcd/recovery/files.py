@@ -79,6 +79,8 @@ async def read_databases(
         except CommandFailed as error:
             states, problem = [], _of_the_disk(error)
             files.problem = problem
+        # A restore resets the index, so the state from before the restore does not belong to this log.
+        states = [each for each in states if each.index <= states[0].index]
         # etcd creates an empty database at each start at which it finds none.
         files.databases += [each for each in states[: 1 if snapshot else 2] if each.index or each.revision]
         files.database_problem = problem
