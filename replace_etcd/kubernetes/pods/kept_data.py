@@ -31,7 +31,7 @@ DESCRIBE = rf"""
 describe() {{
 kind=data
 [ -d "$1/member" ] || kind=empty
-[ ! -L "$1" ] || kind=link
+[ ! -L "$1" ] || kind="link"
 for place in .wal log "$2" {DEFAULT_LOG}; do [ ! -d "$1/$place" ] || break; done
 size=$(du -sk "$1" 2>/dev/null) || size=
 echo "$1 $kind ${{size%%[!0-9]*}} $(stat -c %Y "$1" 2>/dev/null) $place"
@@ -41,6 +41,7 @@ LIST = rf"""{DESCRIBE}
 [ -e "$1" ] || exit 0
 cd "$1" || exit
 [ -r . ] || {{ echo "$1 is not readable" >&2; exit 1; }}
+# shellcheck disable=SC2231 # $2 is a pattern
 for kept in {OLD_DATA}* $2/*/old $2/*/undone; do
 [ ! -d "$kept" ] || describe "$kept" "$3"
 done
