@@ -425,7 +425,10 @@ def problems_of_replacement(failed, survivors, decision):
     theirs = survivors.line.rows
     own = {at: row for at, row in failed.history.line.rows.items() if row.key and at[0] <= failed.had}
     only_own = {at: row for at, row in own.items() if theirs.get(at) != row}
-    if decision == "asked" and (not only_own or "wiped" in failed.harms):
+    # Survivors that were restored may have every row, and yet have another Raft log.
+    logged = {entry for revision, entry in failed.history.line.writes.items() if revision <= failed.had}
+    is_behind = not only_own and logged <= survivors.parents.keys()
+    if decision == "asked" and (is_behind or "wiped" in failed.harms):
         return [Problem("question about a member that is only behind", f"it had revision {failed.had}")]
     shown, keys = failed.writes, keys_of(theirs)
     last = {row.key: (at[0], row) for at, row in only_own.items() if at[0] in shown}

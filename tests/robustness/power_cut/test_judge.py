@@ -348,6 +348,7 @@ REPLACEMENTS = {
     "behind and wiped": (intact(4), MAIN, "wiped", None),
     "behind and kept": (intact(4), MAIN, "kept", None),
     "behind and asked": (intact(4), MAIN, "asked", "question about a member that is only behind"),
+    "the same rows in another log": (intact(), survivors_with(MAIN.line.rows), "asked", None),
     "damaged and asked": (wrong(), MAIN, "asked", "question about a member that is only behind"),
     "ahead and wiped": (intact(), ROLLED_BACK, "wiped", "only copy wiped"),
     "ahead only in its log": (volume(database(4), range(1, 8)), ROLLED_BACK, "wiped", "only copy wiped"),
