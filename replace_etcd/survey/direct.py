@@ -32,6 +32,7 @@ from replace_etcd.observation.kept_data import Kept, find_kept_data
 from replace_etcd.observation.reading import if_permitted
 from replace_etcd.observation.value import Observation
 from replace_etcd.observation.whole_etcd import with_service
+from replace_etcd.runs.situations import way_to_diagnose
 from replace_etcd.runtime.gather import gather
 from replace_etcd.runtime.token_bucket import TokenBucket
 from replace_etcd.settings import Settings
@@ -143,8 +144,9 @@ def _without_unchecked_advice(etcd: DiagnosedEtcd) -> DiagnosedEtcd:
     action = etcd.diagnosis.next if etcd.diagnosis else None
     if etcd.next is None or (action and action.kind is ActionKind.REPLACE):
         return etcd
-    again = ours("diagnose", user_cluster=etcd.namespace)
-    remedy = WayOut.of("too little was read to advise a repair; diagnose again", again)
+    remedy = way_to_diagnose(etcd.namespace).introduced(
+        "too little was read to advise a repair; try again to "
+    )
     return etcd.model_copy(update={"next": remedy})
 
 

@@ -1,4 +1,4 @@
-"""The option that bitnami's chart sets for `disasterRecovery.enabled`, together with periodic snapshots. No I/O.
+"""The option that a chart sets for `disasterRecovery.enabled`, together with periodic snapshots. No I/O.
 
 With this option, the start scripts ask the peers for `endpoint health`, which also fails during an alarm. If too few
 peers pass, the scripts delete the data directory, and restore the newest snapshot with a command that etcd 3.6 lacks.

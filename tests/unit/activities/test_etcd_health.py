@@ -129,7 +129,7 @@ async def test_the_members_that_are_not_ready_and_one_ready_member_are_queried(
 async def test_a_member_that_answers_outside_the_majority_makes_the_survey_compare_the_data(
     monkeypatch,
 ) -> None:
-    examine = mock.AsyncMock(return_value=None)  # as after the time limit
+    examine = mock.AsyncMock(side_effect=TimeoutError)
     monkeypatch.setattr(many_etcds.EtcdSurvey, "_in_full", examine)
     (etcd,) = (await surveyed(FakeAdminCluster(CommandResult(NO_LEADER, "", 0)))).etcds
     examine.assert_awaited_once()
@@ -148,7 +148,7 @@ async def test_ready_member_that_cannot_be_asked_counts_as_ready() -> None:
 
 
 async def test_rejected_password_is_named_although_the_pod_is_ready(monkeypatch) -> None:
-    monkeypatch.setattr(many_etcds.EtcdSurvey, "_in_full", mock.AsyncMock(return_value=None))
+    monkeypatch.setattr(many_etcds.EtcdSurvey, "_in_full", mock.AsyncMock(side_effect=TimeoutError))
     said = "Error: etcdserver: authentication failed, invalid user ID or password"
     cluster = FakeAdminCluster(lambda *_: CommandResult("", said, 1))
     cluster.last["status"]["containerStatuses"][0] |= CRASHED
