@@ -12,6 +12,7 @@ from replace_etcd.etcd.etcdctl import Alarm
 from replace_etcd.kubernetes.shapes.disaster_recovery import VARIABLE, may_be_on, turned_off
 from replace_etcd.models.etcd_diagnosis import ActionKind
 from replace_etcd.observation.value import MajorityView, NodeEvidence
+from replace_etcd.recovery.target import _check_start
 from tests.unit.diagnosis import examples as ex
 from tests.unit.diagnosis.installed import (
     CONTAINER,
@@ -23,6 +24,7 @@ from tests.unit.diagnosis.installed import (
     unresolved,
     waits,
 )
+from tests.unit.recovery.targets import target
 
 SNAPSHOTS = {"volumeMounts": [*CONTAINER["volumeMounts"], {"name": "snapshots", "mountPath": "/snapshots"}]}
 FULL = MajorityView(alarms=[Alarm(member_id="a0", alarm="NOSPACE")])
@@ -68,6 +70,16 @@ def test_the_only_advice_is_to_turn_the_option_off(states, majority):
     remedies = [found.next.way_out, found.way_out, *(each.way_out for each in found.failed if each.way_out)]
     assert found.next.kind is ActionKind.REPAIR
     assert all(map(only_turns_off, remedies)), remedies
+
+
+def test_recovery_is_refused_while_it_would_start_etcd_with_the_option():
+    def refusals(installed):
+        checks = _check_start(installed.observation(*[crashes(ex.DAMAGED)] * 3), target())
+        return [each for each in checks if each.verdict == "refuse"]
+
+    installed = Installed(**variable("yes"))
+    assert [*map(only_turns_off, refusals(installed))] == [True]
+    assert refusals(Installed(**variable("no"))) == []
 
 
 @pytest.mark.parametrize("replicas", [0, 1])
