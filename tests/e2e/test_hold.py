@@ -33,24 +33,25 @@ from tests.support.waiting import until
 
 pytestmark = [pytest.mark.tier("ci"), pytest.mark.needs("namespaces"), pytest.mark.timeout(600)]
 ON_DELETE = {"type": "OnDelete"}
-HIDE_THE_DATABASE = "cd /var/lib/etcd/member/snap && mv db hidden && mkdir db"
+BLOCK_THE_START = "cd /var/lib/etcd/member && mkdir .touch && : >.touch/marker"
+"""etcd tries its directory by writing `.touch`. Its log and its database stay readable, and so can be compared."""
 
 
 async def fail_with_an_alarm_and_an_unknown_error(product):
     (member,) = [each for each in await product.members() if each.name == FAILED]
     alarm = {"action": "ACTIVATE", "alarm": "NOSPACE", "memberID": str(int(member.id, 16))}
     await product.lab.call_etcd(FAILED, "maintenance/alarm", alarm)
-    command = ["sh", "-c", HIDE_THE_DATABASE]
-    hidden = await product.cluster.execute(NAMESPACE, FAILED, SETTINGS.container, command, seconds=30)
-    assert hidden.exit_code == 0, hidden.stderr
+    command = ["sh", "-c", BLOCK_THE_START]
+    blocked = await product.cluster.execute(NAMESPACE, FAILED, SETTINGS.container, command, seconds=30)
+    assert blocked.exit_code == 0, blocked.stderr
     await product.lab.destroy(FAILED, "hang")
     await product.lab.signal_member(FAILED, "kill")
     await diagnosed_when(product.lab.kubeconfig, NAMESPACE, lambda etcd: "unrecognized error" in str(etcd))
 
 
-async def old_database(product):
-    """The inode of the failed member's database, by path; empty once the file is deleted."""
-    return {path: inode for path, inode in (await product.lab.files()).items() if path.endswith("/hidden")}
+async def old_data_marker(product):
+    """The inode of a file in the failed member's old data, by path; empty once the file is deleted."""
+    return {path: inode for path, inode in (await product.lab.files()).items() if path.endswith("/marker")}
 
 
 async def test_held_run_guards_the_survivors_and_the_next_run_deletes_the_old_data(tmp_path):
@@ -61,7 +62,7 @@ async def test_held_run_guards_the_survivors_and_the_next_run_deletes_the_old_da
 
         await product.lab.start_traffic()
         await fail_with_an_alarm_and_an_unknown_error(product)
-        ((path, inode),) = (await old_database(product)).items()
+        ((path, inode),) = (await old_data_marker(product)).items()
         assert "space exceeded" in (await product.etcdctl(SURVIVORS[0], "put", "a", "b")).stderr
 
         run = await into_the_window(product, limits={"rejoin": "PT3S"})
@@ -78,7 +79,7 @@ async def test_held_run_guards_the_survivors_and_the_next_run_deletes_the_old_da
         resting = await product.lab.report()
         nothing_lost(resting)
         assert resting.after.pdb_spec["maxUnavailable"] == 0
-        ((moved_to, kept),) = (await old_database(product)).items()
+        ((moved_to, kept),) = (await old_data_marker(product)).items()
         assert (moved_to != path, kept) == (True, inode)
 
         await let_it_start(product)
@@ -86,4 +87,4 @@ async def test_held_run_guards_the_survivors_and_the_next_run_deletes_the_old_da
         await nothing_left(product)
         replaced(result, await product.judgement())
         assert result.new_member_id == left.new_member_id
-        assert await old_database(product) == {}
+        assert await old_data_marker(product) == {}
