@@ -141,10 +141,16 @@ def test_stored_runs_have_every_answer(file, tmp_path):
     for details in stored(file, tmp_path):
         summary = summary_of(details)
         assert all(statements and all(statements) for _, statements in summary.rows)
-        assert summary.acted_as == ["not recorded"] or "run of its own" in summary.acted_as[0]
-        assert "name verified by a token" not in summary.approved[0]
+        if file.relative_to(STATE).parts[0] < "0.5.0":  # no user and no proof of a name was recorded
+            assert summary.acted_as == ["not recorded"] or "run of its own" in summary.acted_as[0]
+            assert "name verified by a token" not in summary.approved[0]
         assert summary.changed[0] in "".join(row_of(details).values())
         assert "Summary" in replacement_page(details)
+
+
+def test_stored_verified_approval_stays_verified(tmp_path):
+    approvals = [summary_of(each).approved[0] for each in stored(STATE / "0.5.0/audit.db.xz", tmp_path)]
+    assert any("bob (through the HTTP API, name verified by a token)" in each for each in approvals)
 
 
 def test_run_of_the_first_release_has_its_checks_as_evidence(tmp_path):
