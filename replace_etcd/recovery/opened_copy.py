@@ -235,7 +235,7 @@ async def opened(
     volume: MemberVolume, directory: str, seconds: float | None = None
 ) -> AsyncIterator[OpenedCopy]:
     """Run etcd on a copy during the block; `SnapshotDamaged` if etcd does not start on that data."""
-    seconds = seconds or volume.seconds_for_data
+    seconds = volume.seconds_for_data if seconds is None else seconds
     copy = OpenedCopy(volume, directory)
     tasks = [asyncio.create_task(copy.serve()), asyncio.create_task(copy.until_ready())]
     try:

@@ -4,7 +4,6 @@ import asyncio
 import shutil
 from contextlib import AsyncExitStack, suppress
 from dataclasses import fields, replace
-from functools import partial
 from unittest.mock import patch
 
 from replace_etcd.errors import NotYet, PreconditionFailed
@@ -81,7 +80,11 @@ async def refusal_of_snapshot(release, directory, file):
 
 async def refusal_of_slow_start(release, directory, size):
     """Return the error of a recovery that gives etcd no time to start; empty if the recovery goes on."""
-    with patch("replace_etcd.recovery.source.opened", partial(opened, seconds=0)):
+
+    def without_time(volume, directory, seconds=None):
+        return opened(volume, directory, 0)
+
+    with patch("replace_etcd.recovery.source.opened", without_time):
         try:
             await recover(release, directory, size)
         except PreconditionFailed as error:
