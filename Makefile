@@ -66,7 +66,7 @@ tests: $(VENV)/.tests-compiled optional-programs
 	$(WATCH) $(BIN)/python -m pytest --numprocesses=$(JOBS) $(ARGS)
 
 # What neither `make test` nor CI runs, with the releases of etcd in ETCD_ASSETS; as root. Without SHARD, every shard.
-SHARDS = $(or $(SHARD),$(shell $(BIN)/python -c 'from tests.support.shards import SHARDS; print(*SHARDS)'))
+SHARDS = $(or $(SHARD),$(shell $(BIN)/python -c 'from tests.support.suite.shards import SHARDS; print(*SHARDS)'))
 test-all: setup
 	@$(FETCH) --optional kubernetes-1.22 kubernetes-1.25 kubernetes-1.30
 	@failed=; for shard in $(SHARDS); do \
@@ -77,7 +77,7 @@ test-all: setup
 # Random faults, many to a run: `make explore SEEDS=100`, or `make explore SEED=7` to replay one.
 SEEDS ?= 10
 explore: setup
-	$(BIN)/python -m tests.robustness.explorer $(if $(SEED),--seed $(SEED),--seeds $(SEEDS)) $(ARGS)
+	$(BIN)/python -m tests.lab.explorer $(if $(SEED),--seed $(SEED),--seeds $(SEEDS)) $(ARGS)
 
 # Incidents on real nodes, and a person who types only what is printed; as root: `make on-call SEEDS=60`, or SEED=7.
 on-call: setup
@@ -85,8 +85,8 @@ on-call: setup
 
 # The documents' pictures of the Web UI and of our pages, by the system's Chromium.
 screenshots: setup
-	$(BIN)/python -m tests.ui.screenshots
-	$(BIN)/python -m tests.ui.page_screenshots
+	$(BIN)/python -m tests.temporal.ui.screenshots
+	$(BIN)/python -m tests.lab.ui.page_screenshots
 
 # Measured on a quiet machine (docs/benchmarks.md); `make bench` takes about two hours.
 RUNS ?= 3
@@ -118,7 +118,7 @@ lint: $(VENV)/.ready
 	$(BIN)/mypy
 	$(BIN)/lint-imports
 	@$(FETCH) --optional shellcheck
-	$(BIN)/python -m tests.shell
+	$(BIN)/python -m tests.unit.shell
 
 # Both locks hold for every supported CPython, on x86-64 and arm64: `--universal` writes markers, not one machine's
 # choice. Pins stay as they are; `make lock ARGS=--upgrade` moves them.

@@ -21,8 +21,8 @@ from benchmarks.say import say
 from lab.binaries import control_plane_folder
 from lab.options import parse_size
 from tests.support.backends.real_nodes import RealNodesBackend
-from tests.support.link import link_to
-from tests.support.local_mode import Command, person
+from tests.support.clients.local_mode import Command, person
+from tests.support.network.link import link_to
 
 VPN = {"bits_per_second": 20e6, "round_trip": 0.05}
 POLL_SECONDS = 0.25

@@ -16,9 +16,9 @@ from lab.fixture.names import NAMESPACE, REPLICAS
 from lab.options import LabOptions
 from lab.runner import running_lab
 from tests.support.backends.model import MADE_AT_ONCE, model_backend
-from tests.support.diagnosing import diagnosed_when
 from tests.support.faults.nodes import ModelCluster
 from tests.support.product import run_cli
+from tests.support.remedies.diagnosing import diagnosed_when
 
 
 class Diagnoses(Model):

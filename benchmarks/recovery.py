@@ -15,8 +15,8 @@ from benchmarks.models import Comparison, machine, save
 from benchmarks.say import say
 from lab.fixture.names import NAMESPACE, REPLICAS, STATEFUL_SET
 from tests.support.backends.real_nodes import RealNodesBackend, eventually, real_nodes_backend
-from tests.support.recovery import read
-from tests.support.way_out import paste
+from tests.support.recoveries.recovery import read
+from tests.support.remedies.way_out import paste
 
 SCRIPT = Path(__file__).with_name("vendor_restore.sh")
 RECOVER = ("recover", "-n", NAMESPACE, "--confirm", STATEFUL_SET)

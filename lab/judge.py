@@ -1,7 +1,7 @@
 """Judges an operation by lost writes, restarts of survivors, and the time without a PodDisruptionBudget.
 
 These are pure functions of the observations. They are tested with passing and failing scenarios
-(tests/lab/test_judge.py), since a judge that has never reported a failure cannot be trusted.
+(tests/unit/lab/test_judge.py), since a judge that has never reported a failure cannot be trusted.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Selects the tests of the wanted tiers (`support/tiers.py`) whose needs (`support/needs.py`) this machine meets.
+"""Selects the tests of the wanted tiers (`tiers.py`) whose needs (`needs.py`) this machine meets.
 
 Tests run in parallel, since most of them wait. The tests of one file stay together, because they share fixtures. Each
 end-to-end test is scheduled separately, because it starts its own servers, unless it is in a class that shares a lab.
@@ -23,14 +23,15 @@ from xdist.scheduler import LoadScopeScheduling
 
 from lab.binaries import fallbacks
 from replace_etcd.programs import Program, ProgramUnavailable, installed
-from tests.support import hangs, loopback, postgres
-from tests.support.command_server import PYTHON, program
-from tests.support.ledger import plugin as ledger
-from tests.support.needs import NEEDS
-from tests.support.own_audit import AUDIT
-from tests.support.servers import server
-from tests.support.shards import shard_of
-from tests.support.tiers import SELECTED, SHARD, TIERS, tier_of
+from tests.support.audit import postgres
+from tests.support.audit.own_audit import AUDIT
+from tests.support.suite import hangs, loopback
+from tests.support.suite.command_server import PYTHON, program
+from tests.support.suite.ledger import plugin as ledger
+from tests.support.suite.needs import NEEDS
+from tests.support.suite.shards import shard_of
+from tests.support.suite.tiers import SELECTED, SHARD, TIERS, tier_of
+from tests.support.temporal.servers import server
 
 __all__ = ["server"]
 
@@ -42,9 +43,9 @@ END_TO_END = {"e2e", "attacks"}
 TAKE_MINUTES = tuple(
     f"tests/{name}"
     for name in (
-        "robustness/recovery/test_every_path",
-        "activities/test_recovery_guards",
-        "robustness/test_quick_tier",
+        "lab/matrix/recovery/test_every_path",
+        "lab/activities/test_recovery_guards",
+        "lab/matrix/test_quick_tier",
     )
 )
 UNIT = "tests/unit/"

@@ -1,7 +1,7 @@
 """The control plane of the lab: a real one from KUBEBUILDER_ASSETS, or a simulated one of our own.
 
-Both are started the same way and answer the same API; tests/lab/test_side_by_side.py compares them. Either runs on
-the host's loopback, for tests, or inside the lab's network namespace.
+Both are started the same way and answer the same API; tests/lab/simulation/test_side_by_side.py compares them. Either
+runs on the host's loopback, for tests, or inside the lab's network namespace.
 """
 
 from __future__ import annotations

@@ -1,1 +1,1 @@
-"""How Kubernetes behaves, on the simulated and the real control plane."""
+"""Tests that need the lab or a part of it: a control plane, real etcd, or simulated nodes."""

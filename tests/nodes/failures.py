@@ -8,7 +8,7 @@ from lab.fixture.user_cluster import IMAGE
 from lab.observe import is_ready
 from tests.nodes.situation import Situation, by_the_diagnosis
 from tests.support.backends.real_nodes import CONTAINER, FAILED, eventually, refusal_of, setting
-from tests.support.way_out import carries_out
+from tests.support.remedies.way_out import carries_out
 
 OTHERS = ("kube-etcd-0", "kube-etcd-2")
 POD = "/spec/template/spec"

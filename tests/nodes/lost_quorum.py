@@ -3,7 +3,7 @@
 from lab.real_nodes.models import Reset
 from tests.nodes.hosted_api_server import STORAGES, HostedApiServer, watched_server
 from tests.support.backends.real_nodes import etcd_of, eventually, reset
-from tests.support.recovery import recover, workloads
+from tests.support.recoveries.recovery import recover, workloads
 
 
 async def cluster(product, series="", patch=(), *, api_server=False, neighbours=False, **options):

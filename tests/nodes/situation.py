@@ -20,7 +20,7 @@ from tests.nodes.evidence import save_evidence
 from tests.support.backends.real_nodes import FAILED, POLL, cli, continuing, eventually
 from tests.support.faults.observations import sightings
 from tests.support.product import WITHIN, ProductHarness
-from tests.support.way_out import carry_out
+from tests.support.remedies.way_out import carry_out
 
 EVIDENCE = "REPLACE_ETCD_TEST_EVIDENCE"
 """A folder in which to save what Kubernetes, etcd and the plan said in each situation."""

@@ -5,7 +5,7 @@ import pytest
 from lab.real_nodes import provisioner
 from tests.nodes.chart import PODS, Chart
 from tests.support.backends.real_nodes import ON_REAL_NODES, eventually
-from tests.support.recovery import recover
+from tests.support.recoveries.recovery import recover
 
 pytestmark = [*ON_REAL_NODES, pytest.mark.tier("all")]
 

@@ -18,10 +18,10 @@ from lab.real_nodes.network import node_address
 from lab.relay import Relay
 from replace_etcd import __version__
 from tests.nodes.worker_image import worker_image
-from tests.support.admin_shell import AdminShell, commands_of
 from tests.support.backends.real_nodes import ON_REAL_NODES, reset
+from tests.support.clients.admin_shell import AdminShell, commands_of
 from tests.support.product import WITHIN, replaced
-from tests.support.worker_account import Identity
+from tests.support.rights.worker_account import Identity
 
 pytestmark = [*ON_REAL_NODES, pytest.mark.tier("all"), pytest.mark.needs("helm")]
 

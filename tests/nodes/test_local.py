@@ -25,8 +25,8 @@ from lab.fixture.names import NAMESPACE
 from lab.real_nodes.models import Reset
 from replace_etcd.cli.exits import Exit
 from tests.support.backends.real_nodes import ON_REAL_NODES, reset
-from tests.support.binaries import beside_python
-from tests.support.local_mode import person
+from tests.support.clients.binaries import beside_python
+from tests.support.clients.local_mode import person
 from tests.support.product import WITHIN, nothing_lost
 
 pytestmark = [*ON_REAL_NODES, pytest.mark.tier("all"), pytest.mark.needs("git")]

@@ -21,7 +21,7 @@ from tests.support.backends.real_nodes import (
     setting,
 )
 from tests.support.faults.observations import sightings
-from tests.support.way_out import paste
+from tests.support.remedies.way_out import paste
 
 pytestmark = [*ON_REAL_NODES, pytest.mark.tier("all")]
 

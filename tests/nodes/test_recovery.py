@@ -17,10 +17,10 @@ from tests.support.backends.real_nodes import (
     reset,
     setting,
 )
-from tests.support.rbac import FILE
-from tests.support.recovery import recover, workloads
-from tests.support.way_out import carries_out, carry_out
-from tests.support.worker_account import Identity
+from tests.support.recoveries.recovery import recover, workloads
+from tests.support.remedies.way_out import carries_out, carry_out
+from tests.support.rights.rbac import FILE
+from tests.support.rights.worker_account import Identity
 
 pytestmark = [*ON_REAL_NODES, pytest.mark.tier("all")]
 

@@ -9,10 +9,10 @@ from lab.nodes.images import tools
 from lab.real_nodes.images import DISTROLESS
 from tests.nodes.chart import PODS, Chart
 from tests.nodes.lost_quorum import cluster, recovered
-from tests.support.admission import admit_again, deny
 from tests.support.backends.real_nodes import ON_REAL_NODES, eventually, refusal_of
-from tests.support.recovery import power_off, read, recover, write
-from tests.support.way_out import check_of
+from tests.support.kubernetes.admission import admit_again, deny
+from tests.support.recoveries.recovery import power_off, read, recover, write
+from tests.support.remedies.way_out import check_of
 
 pytestmark = [*ON_REAL_NODES, pytest.mark.tier("all")]
 UNPARSED = '{"spec": {"containers": [{"name": "trial", "image": "etcd@stopped"}]}}'

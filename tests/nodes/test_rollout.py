@@ -8,8 +8,8 @@ from lab.real_nodes.models import Reset
 from replace_etcd.cli.exits import Exit
 from tests.nodes.situation import Played, Situation, assert_promises_kept, play, produced
 from tests.support.backends.real_nodes import CONTAINER, ON_REAL_NODES, cli, eventually, setting
-from tests.support.meddling import into_the_drain, let_it_drain
-from tests.support.way_out import carries_out, command_lines, paste
+from tests.support.remedies.way_out import carries_out, command_lines, paste
+from tests.support.replacements.meddling import into_the_drain, let_it_drain
 
 pytestmark = [*ON_REAL_NODES, pytest.mark.tier("all")]
 

@@ -15,9 +15,9 @@ from tests.nodes.situation import (
     until_nothing_is_to_be_replaced,
 )
 from tests.support.backends.real_nodes import FAILED, ON_REAL_NODES, eventually
-from tests.support.other_objects import named
-from tests.support.records import record
-from tests.support.way_out import carries_out, carry_out, check_of
+from tests.support.doubles.records import record
+from tests.support.kubernetes.other_objects import named
+from tests.support.remedies.way_out import carries_out, carry_out, check_of
 
 pytestmark = ON_REAL_NODES
 

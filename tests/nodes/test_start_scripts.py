@@ -5,7 +5,7 @@ from temporalio.client import WorkflowFailureError
 
 from tests.nodes.chart import Chart
 from tests.support.backends.real_nodes import ON_REAL_NODES
-from tests.support.way_out import carries_out, check_of, paste
+from tests.support.remedies.way_out import carries_out, check_of, paste
 
 pytestmark = [*ON_REAL_NODES, pytest.mark.tier("all")]
 

@@ -8,7 +8,7 @@ import tarfile
 from pathlib import Path
 
 from lab.real_nodes.models import Image
-from tests.support import dockerfile
+from tests.support.repository import dockerfile
 
 UNUSED = ("site-packages", "test", "idlelib", "tkinter", "ensurepip", "config-")
 """Large parts of the standard library's folder."""

@@ -1,4 +1,4 @@
-"""The three test harnesses, and the helpers that several test folders share.
+"""The three test harnesses, and the helpers that several test folders share, grouped by subject.
 
 Use the cheapest harness that can show the behaviour:
 

@@ -39,7 +39,7 @@ from replace_etcd.toolbox import TemporalIdentity, Toolbox
 from tests.support.backends.lab import LabBackend, lab_backend
 from tests.support.lab.control_plane import client, control_plane, pki, scratch
 from tests.support.lab.scratch_namespace import ScratchNamespace
-from tests.support.script import TARGET
+from tests.support.scripted.script import TARGET
 
 __all__ = ["ActivityHarness", "ScriptedRuns", "client", "control_plane", "now", "pki", "scratch"]
 

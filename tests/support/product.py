@@ -37,15 +37,15 @@ from replace_etcd.models.steps import StepInput, StepResult
 from replace_etcd.settings import Settings
 from replace_etcd.temporal.service import TemporalRuns, cluster_id
 from replace_etcd.toolbox import TemporalIdentity, Toolbox
+from tests.support.audit.own_audit import AUDIT, own_audit
 from tests.support.backends import Backend
 from tests.support.backends.lab import LabBackend, lab_backend, newer_etcd, proxied_lab_backend
 from tests.support.backends.model import ModelBackend, State, model_backend
-from tests.support.binaries import beside_python
+from tests.support.clients.binaries import beside_python
 from tests.support.faults.nodes import Cluster, Disks, ModelCluster
 from tests.support.faults.proxy import Proxy, Rule
-from tests.support.ledger.steps import note_completed
-from tests.support.own_audit import AUDIT, own_audit
-from tests.support.tiers import SELECTED
+from tests.support.suite.ledger.steps import note_completed
+from tests.support.suite.tiers import SELECTED
 
 NAMESPACE = "user-cluster-1"
 FAILED = "kube-etcd-1"

@@ -19,8 +19,8 @@ from replace_etcd.models.janitor import RestoreResult
 from replace_etcd.models.result import ReplacementResult
 from replace_etcd.temporal.search_attributes import ALL
 from replace_etcd.temporal.task_queues import waits_of
-from tests.support.binaries import beside_python
-from tests.support.script import Script
+from tests.support.clients.binaries import beside_python
+from tests.support.scripted.script import Script
 from workflows.engine.delivery import DeliverAudit
 from workflows.inspections import DiagnoseWorker, DiscoverEtcd, SurveyEtcd
 from workflows.recover_etcd import RecoverEtcd

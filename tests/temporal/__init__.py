@@ -1,1 +1,1 @@
-"""Runs, connections and task queues, against a Temporal server."""
+"""Tests that need a Temporal server. The activities are scripted, and there is no cluster."""

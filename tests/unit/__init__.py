@@ -1,1 +1,1 @@
-"""Pure parts, and documents against code."""
+"""Tests that need neither Temporal nor a cluster: pure parts, stored files, and documents against code."""

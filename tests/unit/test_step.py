@@ -17,7 +17,7 @@ from replace_etcd.runs.situations import way_to_diagnose
 from replace_etcd.step import options_of, step
 from replace_etcd.temporal.encryption import Encryption, data_converter
 from replace_etcd.temporal.encryption_keys import KeyFile
-from tests.support.encryption import line
+from tests.support.temporal.encryption import line
 from workflows.engine import errors
 
 RUN = RunReference(workflow_id="replace-etcd.a", run_id="1")

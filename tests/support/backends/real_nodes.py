@@ -23,9 +23,9 @@ from lab.options import LabOptions
 from lab.real_nodes.models import Reset
 from lab.real_nodes.provisioner import STORAGE_CLASS
 from tests.support.backends.lab import LabBackend, lab_backend
+from tests.support.clients.terminal import Terminal
 from tests.support.lab.kubectl import Kubectl, KubectlError
 from tests.support.product import running_product
-from tests.support.terminal import Terminal
 
 FAILED = "kube-etcd-1"
 WITHIN = 240.0

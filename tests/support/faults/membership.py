@@ -1,6 +1,6 @@
 """A model of etcd's membership and data, small enough to run hundreds of replacements in parallel.
 
-It claims only the behaviour in the table of tests/robustness/test_membership.py, which also runs against real etcd.
+It claims only the behaviour in the table of tests/lab/matrix/test_membership.py, which also runs against real etcd.
 Where Raft leaves a choice, such as the next leader, the model takes the worst case. Each answer is computed from the
 current state, after `tick` has applied everything that has become possible.
 """

@@ -17,7 +17,7 @@ from typing import Any
 
 from lab.fixture.names import REPLICAS, node_of
 from lab.models import Fault as Damage
-from tests.support.order_of_steps import JOIN, MAKE_ROOM, RESTORE
+from tests.support.scripted.order_of_steps import JOIN, MAKE_ROOM, RESTORE
 
 Params = dict[str, Any]
 

@@ -8,8 +8,8 @@ from pathlib import Path
 
 from lab.processes import Component
 from lab.temporal_server import TemporalServer
+from tests.support.audit.own_audit import own_audit
 from tests.support.faults.proxy import Proxy
-from tests.support.own_audit import own_audit
 
 ROOT = Path(__file__).resolve().parents[3]
 

@@ -16,7 +16,7 @@ from replace_etcd.cluster import Object
 from replace_etcd.errors import Forbidden
 from replace_etcd.models.discovery import DiscoveryRequest, DiscoveryResult
 from replace_etcd.settings import Settings
-from tests.support import stateful_sets
+from tests.support.doubles import stateful_sets
 
 ALL = [stateful_sets.KUBECEPTION, stateful_sets.KAMAJI]
 

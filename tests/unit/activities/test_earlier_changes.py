@@ -10,8 +10,8 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.steps import EarlierChanges, Fence, StepInput
 from replace_etcd.models.target import Survivor
 from replace_etcd.record.config_map import new_record
-from tests.support.script import TARGET
-from tests.support.scripted_etcd import ScriptedEtcd
+from tests.support.etcd.scripted_etcd import ScriptedEtcd
+from tests.support.scripted.script import TARGET
 
 SURVIVORS = [Survivor(pod=f"kube-etcd-{n}", pod_uid="u", member_id=f"{10 + n:x}") for n in (0, 2)]
 FAILED = TARGET.model_copy(update={"member_id": "b", "survivors": SURVIVORS})

@@ -21,7 +21,7 @@ from replace_etcd.settings import Settings
 from replace_etcd.survey import many_etcds
 from replace_etcd.toolbox import TemporalIdentity, Toolbox
 from tests.support.activity_harness import ScriptedRuns
-from tests.support.stateful_sets import FLAGS, KUBECEPTION, POD_NAME, stateful_set
+from tests.support.doubles.stateful_sets import FLAGS, KUBECEPTION, POD_NAME, stateful_set
 
 HEADER = {"member_id": 1, "cluster_id": 2}
 STATUS = json.dumps([{"Status": {"header": HEADER, "version": "3.5.1", "leader": 10}}])

@@ -20,7 +20,7 @@ from replace_etcd.etcd.failure_watch import recorded_seconds, seen_just_now, sti
 from replace_etcd.etcd.survivors import pause_before_next_probe
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.steps import EvictionInput, Fence, WatchInput
-from tests.support.recheck import TARGET, still
+from tests.support.doubles.recheck import TARGET, still
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 FENCE = Fence(workflow_id="w", first_run_id="r", run_id="r", generation=1, phase=Phase.DRAINING)

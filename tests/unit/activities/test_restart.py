@@ -16,8 +16,8 @@ from replace_etcd.etcd.template import StatefulSetTemplate
 from replace_etcd.kubernetes.edits.cordon import HOLDER_PREFIX
 from replace_etcd.models.steps import LeftInPlace
 from replace_etcd.step import step
-from tests.support.recheck import TARGET
-from tests.support.scripted_etcd import NAMES, ScriptedEtcd
+from tests.support.doubles.recheck import TARGET
+from tests.support.etcd.scripted_etcd import NAMES, ScriptedEtcd
 
 FAILED = TARGET.replica
 NODE_OF_FAILED = f"node-of-{FAILED}"

@@ -20,10 +20,10 @@ from replace_etcd.preflight.stages.objects import ExaminedObjects
 from replace_etcd.preflight.stages.target import target_of
 from replace_etcd.record.by_hand import instructions
 from replace_etcd.settings import Settings
-from tests.support.planning import attempt_on, members_of, planning, resumed, resumed_with_silent
-from tests.support.records import record
-from tests.support.script import TARGET
-from tests.support.scripted_etcd import ScriptedEtcd
+from tests.support.doubles.planning import attempt_on, members_of, planning, resumed, resumed_with_silent
+from tests.support.doubles.records import record
+from tests.support.etcd.scripted_etcd import ScriptedEtcd
+from tests.support.scripted.script import TARGET
 
 CLAIMED = TARGET.model_copy(update={"member_id": "b2", "follows_earlier_removal": True})
 """Member b was removed, and its successor b2 was lost. The run that is to remove b2 has claimed the record."""

@@ -23,9 +23,9 @@ from replace_etcd.models.steps import Fence, StepInput
 from replace_etcd.preflight.facts import Manifest, PodNeeds, ReplicaNode
 from replace_etcd.preflight.pods.utility_image import check_image_on_node
 from replace_etcd.settings import PUBLIC_UTILITY_IMAGE, Settings
-from tests.support.ready_pods import Cluster
-from tests.support.script import TARGET
-from tests.support.stateful_sets import stateful_set
+from tests.support.doubles.ready_pods import Cluster
+from tests.support.doubles.stateful_sets import stateful_set
+from tests.support.scripted.script import TARGET
 from workflows.engine.errors import failure_of
 
 DEDICATED = {"key": "dedicated", "operator": "Equal", "value": "etcd", "effect": "NoSchedule"}

@@ -12,8 +12,8 @@ from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.command_results import answer_of
 from replace_etcd.etcd.health import ClusterHealth, read_health
 from replace_etcd.etcd.survivors import Survivors
-from tests.support.script import TARGET as SCRIPTED
-from tests.support.scripted_etcd import NAMES, ScriptedEtcd
+from tests.support.etcd.scripted_etcd import NAMES, ScriptedEtcd
+from tests.support.scripted.script import TARGET as SCRIPTED
 
 REPLACED = "kube-etcd-1"
 TIMED_OUT = "ended with exit code 1: context deadline exceeded"

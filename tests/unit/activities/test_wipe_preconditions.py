@@ -10,7 +10,7 @@ from replace_etcd.errors import PreconditionFailed, UtilityPodGone, VolumeTaken
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.steps import Fence, UtilityPodInput
 from replace_etcd.settings import Settings
-from tests.support.script import TARGET
+from tests.support.scripted.script import TARGET
 
 FENCE = Fence(workflow_id="w", first_run_id="r", run_id="r", generation=1, phase=Phase.CLEANING)
 INPUT = UtilityPodInput(target=TARGET, fence=FENCE, utility_uid="uid-utility", member_inode="7")

@@ -10,7 +10,7 @@ from typer.testing import CliRunner
 from replace_etcd.api import tokens
 from replace_etcd.cli import app
 from replace_etcd.runtime import logs
-from tests.support.addresses import refused_address
+from tests.support.network.addresses import refused_address
 
 HERE = ["--user-cluster", "user-cluster-1"]
 

@@ -29,7 +29,7 @@ from replace_etcd.models.situation import Situation
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.runs import situations, web_ui
 from replace_etcd.temporal.replacements import AttemptStatus, Ending
-from tests.support.audit_store import Run
+from tests.support.audit.audit_store import Run
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 SAID = "panic: kubectl delete ns a; replace-etcd abort a"

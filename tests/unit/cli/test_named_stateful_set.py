@@ -14,7 +14,7 @@ from typer.testing import CliRunner
 from replace_etcd.cli import app, connection
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.temporal import replacements
-from tests.support.api import Api, Apis
+from tests.support.clients.api import Api, Apis
 
 NAMED = ("tenant", "kamaji-etcd")
 

@@ -25,7 +25,7 @@ from replace_etcd.models.result import Outcome, Progress, ReplacementResult, Ste
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.runs.web_ui import refusal
 from replace_etcd.temporal.replacements import AttemptStatus, Ending
-from tests.support.script import PLAN, TARGET
+from tests.support.scripted.script import PLAN, TARGET
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 COMMAND = """kubectl -n a patch statefulset kube-etcd -p '{"a":"b; c [d] :smile:"}' --to=$(echo $(date) x)"""

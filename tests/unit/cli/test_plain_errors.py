@@ -16,7 +16,7 @@ from replace_etcd.models.invalid import invalid_setting, problems
 from replace_etcd.models.janitor import RestoreRequest
 from replace_etcd.models.request import Approval, Limits, NodeDown, ReplacementRequest, Resolution
 from replace_etcd.settings import Settings
-from tests.support.addresses import refused_address
+from tests.support.network.addresses import refused_address
 
 INTERNALS = re.compile(
     r"\w::\w|\{ \w+: |tonic|hyper|pydantic|[Ii]nput should|[Ss]tring should|Value error|\[-?a-z|\^"

@@ -12,7 +12,7 @@ from replace_etcd.preflight.procedures.in_place import PlannedInPlace
 from replace_etcd.preflight.procedures.runbook import PlannedRunbook
 from replace_etcd.preflight.stages.members import Unidentified, judge_members
 from replace_etcd.preflight.stages.survivors import check_statuses_and_quorum
-from tests.support.scripted_etcd import ScriptedEtcd
+from tests.support.etcd.scripted_etcd import ScriptedEtcd
 
 TOOLS = ScriptedEtcd().tools()
 

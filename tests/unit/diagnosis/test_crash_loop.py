@@ -10,8 +10,8 @@ from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.errors import ConnectionLost
 from replace_etcd.models.etcd_diagnosis import Cure
 from replace_etcd.observation.observe import WaitLimits, observe, read_objects
-from tests.support.etcd_checks import deploy
-from tests.support.scripted_etcd import NAMES, ScriptedEtcd
+from tests.support.etcd.etcd_checks import deploy
+from tests.support.etcd.scripted_etcd import NAMES, ScriptedEtcd
 from tests.unit.diagnosis.examples import BACK_OFF
 
 CRASHING, STRANDED, _ = NAMES

@@ -1,4 +1,4 @@
-"""The limits of the problems of a whole cluster. tests/e2e/test_diagnose.py produces each with real etcd."""
+"""The limits of the problems of a whole cluster. tests/lab/e2e/test_diagnose.py produces each with real etcd."""
 
 import pytest
 

@@ -13,8 +13,8 @@ from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, MEMBER_LIST
 from replace_etcd.etcd.health import read_health, read_statuses
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.models.target import ReplacementTarget
-from tests.support.recheck import TARGET
-from tests.support.scripted_etcd import ScriptedEtcd
+from tests.support.doubles.recheck import TARGET
+from tests.support.etcd.scripted_etcd import ScriptedEtcd
 
 
 def asked(*questions: list[str]) -> list[CommandResult]:

@@ -26,11 +26,11 @@ from replace_etcd.preflight.facts import Manifest, RootClient, Unfinished
 from replace_etcd.preflight.trials.probes import choose_client_endpoint
 from replace_etcd.record.by_hand import instructions
 from replace_etcd.settings import Settings
-from tests.support import stateful_sets
-from tests.support.ready_pods import OF_ROOT, Cluster
-from tests.support.records import record
-from tests.support.script import TARGET
-from tests.support.scripted_etcd import DENIED
+from tests.support.doubles import stateful_sets
+from tests.support.doubles.ready_pods import OF_ROOT, Cluster
+from tests.support.doubles.records import record
+from tests.support.etcd.scripted_etcd import DENIED
+from tests.support.scripted.script import TARGET
 
 NAME = client_pod_name(Settings())
 

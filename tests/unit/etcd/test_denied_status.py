@@ -1,6 +1,6 @@
 """A member that denies its status is alive: no command calls it failed, busy or a reason to restore.
 
-The error texts are those of real etcd. `tests/e2e/test_etcd_releases.py` has the same cases with real members.
+The error texts are those of real etcd. `tests/lab/e2e/test_etcd_releases.py` has the same cases with real members.
 """
 
 import pytest
@@ -20,11 +20,11 @@ from replace_etcd.preflight.members.joining import joins_as_learner
 from replace_etcd.preflight.procedures.runbook import PlannedRunbook
 from replace_etcd.preflight.stages import members as members_stage
 from replace_etcd.survey.many_etcds import EtcdSurvey
-from tests.support.etcd_checks import NAMESPACE, NO_WAITS, check, deploy, refusals
-from tests.support.ready_pods import OF_ROOT
-from tests.support.script import TARGET
-from tests.support.scripted_etcd import NAMES, SILENT
-from tests.support.starting_pods import StartingPods
+from tests.support.doubles.ready_pods import OF_ROOT
+from tests.support.doubles.starting_pods import StartingPods
+from tests.support.etcd.etcd_checks import NAMESPACE, NO_WAITS, check, deploy, refusals
+from tests.support.etcd.scripted_etcd import NAMES, SILENT
+from tests.support.scripted.script import TARGET
 
 STATUS, ALL = ("endpoint status",), ("endpoint status", "member list", "alarm list")
 DENIALS = (

@@ -18,11 +18,11 @@ from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.shapes.etcdctl_access import accesses
 from replace_etcd.observation.access import ReachedBy, try_other_accesses
 from replace_etcd.preflight.facts import Manifest
-from tests.support.addresses import refused_address
+from tests.support.doubles.stateful_sets import stateful_set
+from tests.support.etcd.scripted_etcd import ScriptedEtcd
 from tests.support.faults.ports import reserve
-from tests.support.script import TARGET
-from tests.support.scripted_etcd import ScriptedEtcd
-from tests.support.stateful_sets import stateful_set
+from tests.support.network.addresses import refused_address
+from tests.support.scripted.script import TARGET
 
 PODS = {"db-0": "127.0.0.10", "db-1": "127.0.0.11", "db-2": "127.0.0.12"}
 SURVIVORS = ["db-0", "db-1"]

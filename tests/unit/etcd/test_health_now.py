@@ -1,8 +1,8 @@
 """How etcd is when a run holds or ends."""
 
 from replace_etcd.etcd.survivors import Survivors
-from tests.support.script import TARGET
-from tests.support.scripted_etcd import ScriptedEtcd
+from tests.support.etcd.scripted_etcd import ScriptedEtcd
+from tests.support.scripted.script import TARGET
 
 
 async def test_a_voter_is_asked_for_the_member_list_because_a_learner_refuses_it():

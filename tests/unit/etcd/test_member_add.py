@@ -8,8 +8,8 @@ from replace_etcd.cluster import CommandResult
 from replace_etcd.errors import OutcomeUnknown
 from replace_etcd.etcd import joining
 from replace_etcd.etcd.survivors import Survivors
-from tests.support.script import TARGET
-from tests.support.scripted_etcd import ScriptedEtcd
+from tests.support.etcd.scripted_etcd import ScriptedEtcd
+from tests.support.scripted.script import TARGET
 
 
 class EtcdAfterRemoval(ScriptedEtcd):

@@ -11,8 +11,8 @@ from replace_etcd.errors import NoProgress, NotYet, RecordGone
 from replace_etcd.etcd import joining, progress
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.models.plan import Member
-from tests.support.script import TARGET
-from tests.support.scripted_etcd import ScriptedEtcd, status_of
+from tests.support.etcd.scripted_etcd import ScriptedEtcd, status_of
+from tests.support.scripted.script import TARGET
 
 PROMOTION = ["kube-etcd-1 endpoint status", "promote b"]
 

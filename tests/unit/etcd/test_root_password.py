@@ -18,7 +18,7 @@ from replace_etcd.preflight.facts import Manifest, RootClient
 from replace_etcd.preflight.members.joining import joins_as_learner
 from replace_etcd.preflight.procedures.runbook import PlannedRunbook
 from replace_etcd.settings import Settings
-from tests.support.stateful_sets import stateful_set
+from tests.support.doubles.stateful_sets import stateful_set
 
 ENDPOINT = "unix://etcd.sock:0"
 PASSWORD = "it's $HOME: 'root'"

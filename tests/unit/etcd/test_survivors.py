@@ -8,8 +8,8 @@ import pytest
 from replace_etcd.cluster import CommandResult
 from replace_etcd.etcd import client
 from replace_etcd.etcd.client import EtcdClient
-from tests.support.recheck import TARGET
-from tests.support.scripted_etcd import ScriptedEtcd
+from tests.support.doubles.recheck import TARGET
+from tests.support.etcd.scripted_etcd import ScriptedEtcd
 
 QUERY = ["endpoint", "status", "-w", "json"]
 

@@ -11,8 +11,8 @@ from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
 from replace_etcd.kubernetes.shapes.pod_template import NotFound
 from replace_etcd.models.data_volume import Claim, EmptyDir, HostPath
 from replace_etcd.models.target import ReplacementTarget
-from tests.support.script import TARGET
-from tests.support.without_claim import HOST_PATH, pod_on, stateful_set_on
+from tests.support.doubles.without_claim import HOST_PATH, pod_on, stateful_set_on
+from tests.support.scripted.script import TARGET
 
 SHARED = {"persistentVolumeClaim": {"claimName": "shared"}}
 

@@ -14,7 +14,7 @@ from replace_etcd.models.steps import DrainInput, Fence
 from replace_etcd.record.fence import Attempt
 from replace_etcd.settings import Settings
 from replace_etcd.toolbox import TemporalIdentity, Toolbox
-from tests.support.recheck import TARGET
+from tests.support.doubles.recheck import TARGET
 
 MANAGED = [{"kind": "ReplicaSet", "name": "web", "controller": True}]
 DAEMON = [{"kind": "DaemonSet", "controller": True}]

@@ -15,8 +15,8 @@ from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.pods.utility_pod import CONTAINER
 from replace_etcd.preflight.pods import likeness
 from replace_etcd.settings import Settings
-from tests.support.script import TARGET, VOTERS
-from tests.support.stateful_sets import stateful_set
+from tests.support.doubles.stateful_sets import stateful_set
+from tests.support.scripted.script import TARGET, VOTERS
 
 DATA = [{"name": "disk", "mountPath": "/data"}]
 AT_GATE = {

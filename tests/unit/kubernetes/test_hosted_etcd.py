@@ -8,8 +8,8 @@ from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps
 from replace_etcd.kubernetes.shapes.hosted_etcd import container_name, is_etcd_pod, is_of_runbook, read_etcd
 from replace_etcd.models.discovery import Certificates, DataDirectory, HostedEtcd, JoinMethod
-from tests.support import stateful_sets
-from tests.support.stateful_sets import FLAGS, POD_NAME, stateful_set
+from tests.support.doubles import stateful_sets
+from tests.support.doubles.stateful_sets import FLAGS, POD_NAME, stateful_set
 
 
 def read(made: Object) -> HostedEtcd:

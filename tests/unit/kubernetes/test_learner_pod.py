@@ -9,8 +9,8 @@ from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.pods.utility_image import pod_labels
 from replace_etcd.kubernetes.pods.utility_pod import NEVER
 from replace_etcd.settings import Settings
-from tests.support.script import TARGET, VOTERS
-from tests.support.stateful_sets import stateful_set
+from tests.support.doubles.stateful_sets import stateful_set
+from tests.support.scripted.script import TARGET, VOTERS
 
 LISTED = ",".join(f"{each.name}={each.peer_urls[0]}" for each in VOTERS)
 HELD = {"metadata": {"name": "kube-etcd-1", "uid": "held"}, "spec": {"nodeName": "node-2"}}

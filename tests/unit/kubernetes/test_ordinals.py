@@ -6,7 +6,7 @@ from dataclasses import replace
 from replace_etcd.kubernetes.pods.member_pods import MISSING
 from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
 from replace_etcd.survey.conclusions import unfinished_rollout
-from tests.support.stateful_sets import stateful_set
+from tests.support.doubles.stateful_sets import stateful_set
 
 
 def test_peer_urls_are_taken_from_the_first_pod() -> None:

@@ -11,7 +11,7 @@ from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
 from replace_etcd.kubernetes.shapes.known_shapes import client_secret
 from replace_etcd.kubernetes.shapes.pod_template import option
 from replace_etcd.settings import Settings
-from tests.support.stateful_sets import KAMAJI, stateful_set
+from tests.support.doubles.stateful_sets import KAMAJI, stateful_set
 
 
 def from_field(name: str, path: str) -> Object:

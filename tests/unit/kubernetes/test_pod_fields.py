@@ -11,7 +11,7 @@ from replace_etcd.kubernetes.pods.utility_pod import utility_pod, why_not_ready
 from replace_etcd.models.plan import Plan
 from replace_etcd.preflight.plan import with_target
 from replace_etcd.settings import Settings
-from tests.support.script import TARGET
+from tests.support.scripted.script import TARGET
 
 TAKEN = {
     "serviceAccountName": "etcd",

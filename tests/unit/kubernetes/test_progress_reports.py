@@ -13,7 +13,7 @@ from replace_etcd.etcd.joining import describe_lag
 from replace_etcd.kubernetes.edits import drain
 from replace_etcd.kubernetes.edits.drain import Drain
 from replace_etcd.settings import Settings
-from tests.support.scripted_etcd import status_of
+from tests.support.etcd.scripted_etcd import status_of
 
 
 class FakeNode:

@@ -1,4 +1,4 @@
-"""Quantities have the values of Kubernetes; tests/activities/test_as_controllers.py asks the API server."""
+"""Quantities have the values of Kubernetes; tests/lab/activities/test_as_controllers.py asks the API server."""
 
 from decimal import Decimal
 

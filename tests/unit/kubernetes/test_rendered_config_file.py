@@ -15,8 +15,8 @@ from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd, why_not_in_pla
 from replace_etcd.kubernetes.shapes.known_shapes import has_start_scripts
 from replace_etcd.kubernetes.shapes.pod_template import option
 from replace_etcd.settings import Settings
-from tests.support.script import TARGET, VOTERS
-from tests.support.stateful_sets import POD_NAME, stateful_set
+from tests.support.doubles.stateful_sets import POD_NAME, stateful_set
+from tests.support.scripted.script import TARGET, VOTERS
 
 POD = "kube-etcd-1"
 HELD = {"metadata": {"name": POD, "uid": "held"}, "spec": {}}

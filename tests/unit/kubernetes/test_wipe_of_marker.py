@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.support.script import TARGET
-from tests.support.volumes import MEMBER, private_volume
+from tests.support.etcd.volumes import MEMBER, private_volume
+from tests.support.scripted.script import TARGET
 
 pytestmark = pytest.mark.needs("mounts")
 

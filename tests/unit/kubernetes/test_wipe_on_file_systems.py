@@ -17,8 +17,8 @@ from replace_etcd.kubernetes.pods.wipe import (
 from replace_etcd.preflight.storage.volume import FILES, ROOM
 from replace_etcd.preflight.storage.volume import WIPE as TRIAL
 from replace_etcd.preflight.trials.volume import try_volume
-from tests.support.script import TARGET
-from tests.support.volumes import AS_USER, MEMBER, WITHOUT_CAPABILITIES, private_volume
+from tests.support.etcd.volumes import AS_USER, MEMBER, WITHOUT_CAPABILITIES, private_volume
+from tests.support.scripted.script import TARGET
 
 pytestmark = [pytest.mark.tier("ci"), pytest.mark.needs("mounts")]
 

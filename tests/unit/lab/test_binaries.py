@@ -13,7 +13,7 @@ from lab.binaries import (
     etcd_folder,
 )
 from lab.options import LabOptions
-from tests.support.documents import ROOT
+from tests.support.repository.documents import ROOT
 
 DOWNLOAD_URL = "https://dl.k8s.io/RELEASE/bin/linux/ARCH/NAME"
 

@@ -11,8 +11,8 @@ from replace_etcd.cli.requests import fleet_request_of, request_of
 from replace_etcd.models.failed_replicas import FailedReplicasRequest
 from replace_etcd.models.request import Approval, NodeDown, Procedure, ReplacementRequest
 from replace_etcd.temporal.replacements import payload
-from tests.support.documents import page, quoted, rows, section
-from tests.support.inputs import SERIALISERS, examples, meaning, models
+from tests.support.clients.inputs import SERIALISERS, examples, meaning, models
+from tests.support.repository.documents import page, quoted, rows, section
 
 each_model = pytest.mark.parametrize("model", models(), ids=lambda model: model.__name__)
 each_serialiser = pytest.mark.parametrize("serialise", SERIALISERS.values(), ids=SERIALISERS)

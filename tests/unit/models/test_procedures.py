@@ -3,7 +3,7 @@
 import pytest
 
 from replace_etcd.models.phase import Phase
-from tests.support.script import TARGET as SCRIPTED
+from tests.support.scripted.script import TARGET as SCRIPTED
 
 MOVE = {"volume_to_leave": "volume-1", "trial_claim": "data-next"}
 

@@ -19,8 +19,8 @@ from replace_etcd.models.result import Outcome
 from replace_etcd.models.survey import Health, Replacement, SurveyedEtcd, SurveyedMember
 from replace_etcd.monitoring import collector, etcd_clusters, replacements
 from replace_etcd.monitoring.gauges import Gauge
-from tests.support.documents import page
-from tests.support.monitoring import ALERTS, alerts, panel_queries
+from tests.support.repository.documents import page
+from tests.support.repository.monitoring import ALERTS, alerts, panel_queries
 from workflows.engine.questions import APPROVAL, HELD, NODE_DOWN
 
 CASES = Path(__file__).with_name("alert_rules.yaml")

@@ -15,8 +15,8 @@ from replace_etcd.preflight.procedures.runbook import PlannedRunbook
 from replace_etcd.preflight.recheck import must_keep_quorum
 from replace_etcd.preflight.stages.objects import examine_budget
 from replace_etcd.settings import Settings
-from tests.support import stateful_sets
-from tests.support.recheck import TARGET, still
+from tests.support.doubles import stateful_sets
+from tests.support.doubles.recheck import TARGET, still
 
 WEB: Object = {"metadata": {"name": "web-1", "labels": {"app": "web"}}}
 

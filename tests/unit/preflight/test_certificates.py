@@ -14,8 +14,8 @@ from replace_etcd.preflight.trials.certificates import check_in_utility_pod
 from replace_etcd.runtime.certificates import Certificate, parse_certificates, time_left
 from replace_etcd.settings import Settings
 from replace_etcd.toolbox import Toolbox
-from tests.support.script import TARGET
-from tests.support.scripted_etcd import certificate
+from tests.support.etcd.scripted_etcd import certificate
+from tests.support.scripted.script import TARGET
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 

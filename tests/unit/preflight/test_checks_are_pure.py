@@ -11,7 +11,7 @@ import tomllib
 from pathlib import Path
 
 from replace_etcd import preflight
-from tests.support.ledger import ways_out
+from tests.support.suite.ledger import ways_out
 
 ROOT = Path(preflight.__file__).parent
 SOURCES = {path.relative_to(ROOT).as_posix(): path.read_text() for path in ROOT.rglob("*.py")}

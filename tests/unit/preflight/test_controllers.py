@@ -24,9 +24,9 @@ from replace_etcd.preflight.stateful_set.controllers import check_who_replaces
 from replace_etcd.settings import Settings
 from replace_etcd.step import step
 from replace_etcd.temporal.runs import Chain
-from tests.support import stateful_sets
-from tests.support.records import record
-from tests.support.script import TARGET
+from tests.support.doubles import stateful_sets
+from tests.support.doubles.records import record
+from tests.support.scripted.script import TARGET
 
 
 def tools_for(*there: Object, may_list: bool = True, **settings: str) -> Any:

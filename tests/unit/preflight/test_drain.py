@@ -13,9 +13,9 @@ from replace_etcd.preflight.stages.objects import ExaminedObjects
 from replace_etcd.preflight.stages.old_pod import examine_old_pod
 from replace_etcd.preflight.trials import evictions
 from replace_etcd.settings import Settings
-from tests.support import stateful_sets
-from tests.support.planning import READY, attempt_on, planning
-from tests.support.scripted_etcd import ScriptedEtcd
+from tests.support.doubles import stateful_sets
+from tests.support.doubles.planning import READY, attempt_on, planning
+from tests.support.etcd.scripted_etcd import ScriptedEtcd
 
 UNDECIDED = Eviction(admitted=False, status=429, reason="is still being processed", undecided=True)
 NO_ROOM = Eviction(admitted=False, status=429, reason="needs 2 healthy pods and has 1 currently")

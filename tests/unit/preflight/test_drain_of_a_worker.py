@@ -5,7 +5,7 @@ import pytest
 from replace_etcd.kubernetes.edits.drain import LABELS, drain_verdicts
 from replace_etcd.models.plan import Verdict
 from replace_etcd.preflight.pods.drain import check_drain
-from tests.support.scripted_etcd import ScriptedEtcd
+from tests.support.etcd.scripted_etcd import ScriptedEtcd
 
 
 @pytest.mark.parametrize(("owner", "verdict"), [("ReplicaSet", Verdict.REFUSE), ("DaemonSet", Verdict.OK)])

@@ -32,11 +32,11 @@ from replace_etcd.preflight.stages import survivors as survivors_stage
 from replace_etcd.preflight.stages.members import Unidentified
 from replace_etcd.preflight.stages.objects import ExaminedObjects
 from replace_etcd.preflight.stages.survivors import examine_survivors
-from tests.support import scripted_etcd
-from tests.support.etcd_checks import NO_WAITS, check_request
-from tests.support.planning import members_of, planning, resumed
-from tests.support.records import record
-from tests.support.scripted_etcd import NAMES, ScriptedEtcd, certificate
+from tests.support.doubles.planning import members_of, planning, resumed
+from tests.support.doubles.records import record
+from tests.support.etcd import scripted_etcd
+from tests.support.etcd.etcd_checks import NO_WAITS, check_request
+from tests.support.etcd.scripted_etcd import NAMES, ScriptedEtcd, certificate
 
 REQUEST = ReplacementRequest(user_cluster="user-cluster-1")
 OK = Verdict.OK

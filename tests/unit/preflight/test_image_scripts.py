@@ -24,7 +24,7 @@ from replace_etcd.preflight.stateful_set.controllers import check_who_replaces
 from replace_etcd.record.by_hand import instructions
 from replace_etcd.record.template_guard import _restoring_patch
 from replace_etcd.settings import Settings
-from tests.support.planning import (
+from tests.support.doubles.planning import (
     STATE,
     Cluster,
     attempt_on,
@@ -34,8 +34,8 @@ from tests.support.planning import (
     resumed,
     resumed_with_silent,
 )
-from tests.support.records import record
-from tests.support.script import TARGET
+from tests.support.doubles.records import record
+from tests.support.scripted.script import TARGET
 
 ADDS = "etcdctl member add"
 LIFECYCLE = "/spec/template/spec/containers/0/lifecycle"

@@ -20,10 +20,10 @@ from replace_etcd.preflight.members.move import check_serving_member, serving_me
 from replace_etcd.preflight.procedures.in_place import PlannedInPlace
 from replace_etcd.preflight.stages.members import judge_members
 from replace_etcd.settings import Settings
-from tests.support.planning import planning
-from tests.support.records import record
-from tests.support.script import TARGET
-from tests.support.scripted_etcd import ScriptedEtcd
+from tests.support.doubles.planning import planning
+from tests.support.doubles.records import record
+from tests.support.etcd.scripted_etcd import ScriptedEtcd
+from tests.support.scripted.script import TARGET
 from tests.unit.diagnosis.observations import SLOW, observation, with_member
 
 HEALTHY = ["healthy"] * 3

@@ -20,8 +20,8 @@ from replace_etcd.preflight.stateful_set.new_member import (
     probe_deadline_seconds,
     service_of,
 )
-from tests.support.planning import members_of
-from tests.support.scripted_etcd import NAMES, ScriptedEtcd, status_of
+from tests.support.doubles.planning import members_of
+from tests.support.etcd.scripted_etcd import NAMES, ScriptedEtcd, status_of
 
 OK = Verdict.OK
 WARN = Verdict.WARN

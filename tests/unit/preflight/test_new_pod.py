@@ -23,8 +23,8 @@ from replace_etcd.preflight.stages.objects import ExaminedObjects
 from replace_etcd.preflight.stateful_set.controllers import check_who_replaces
 from replace_etcd.preflight.storage.claims import check_data_claim
 from replace_etcd.settings import Settings
-from tests.support import stateful_sets
-from tests.support.planning import (
+from tests.support.doubles import stateful_sets
+from tests.support.doubles.planning import (
     CRASHED,
     Cluster,
     attempt_on,
@@ -34,9 +34,9 @@ from tests.support.planning import (
     planning,
     resumed,
 )
-from tests.support.records import record
-from tests.support.script import TARGET
-from tests.support.scripted_etcd import NAMES
+from tests.support.doubles.records import record
+from tests.support.etcd.scripted_etcd import NAMES
+from tests.support.scripted.script import TARGET
 
 
 async def of_new_pod(situation, cluster=None, *, has_own_alarm=False):

@@ -27,10 +27,10 @@ from replace_etcd.preflight.facts import (
 from replace_etcd.preflight.stages.new_volume import examine_new_volume
 from replace_etcd.preflight.stages.site import Site
 from replace_etcd.preflight.storage.new_volume import claim_being_left
-from tests.support.planning import resumed
-from tests.support.records import NOW, record
-from tests.support.script import TARGET
-from tests.support.scripted_etcd import ScriptedEtcd
+from tests.support.doubles.planning import resumed
+from tests.support.doubles.records import NOW, record
+from tests.support.etcd.scripted_etcd import ScriptedEtcd
+from tests.support.scripted.script import TARGET
 
 CLAIM = "data-kube-etcd-1"
 PLACE: Object = {

@@ -16,8 +16,8 @@ from replace_etcd.preflight.members.last_start import LAST_START, last_start
 from replace_etcd.preflight.stages.old_pod import check_old_data
 from replace_etcd.preflight.storage.volume import VolumeTrial
 from replace_etcd.runs.situations import after
-from tests.support.planning import members_of, planning
-from tests.support.script import TARGET
+from tests.support.doubles.planning import members_of, planning
+from tests.support.scripted.script import TARGET
 from tests.unit.diagnosis.examples import compared
 
 

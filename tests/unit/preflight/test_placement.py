@@ -22,10 +22,10 @@ from replace_etcd.preflight.pods.placement import check_other_nodes, check_readi
 from replace_etcd.preflight.procedures.runbook import PlannedRunbook
 from replace_etcd.preflight.stages.old_pod import look_elsewhere
 from replace_etcd.preflight.stages.site import Site, observe_around
-from tests.support.planning import attempt_on, resumed
-from tests.support.records import record
-from tests.support.script import TARGET
-from tests.support.scripted_etcd import ScriptedEtcd
+from tests.support.doubles.planning import attempt_on, resumed
+from tests.support.doubles.records import record
+from tests.support.etcd.scripted_etcd import ScriptedEtcd
+from tests.support.scripted.script import TARGET
 
 RENEWED = (datetime.now(UTC) - timedelta(minutes=7)).isoformat().replace("+00:00", "Z")
 LEASE = {"spec": {"renewTime": RENEWED}}

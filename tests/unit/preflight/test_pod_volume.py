@@ -30,11 +30,11 @@ from replace_etcd.preflight.storage.pod_volume import check_failed_node
 from replace_etcd.preflight.storage.volume import check_files
 from replace_etcd.record.by_hand import instructions
 from replace_etcd.settings import Settings
-from tests.support.planning import Situation, attempt_on, members_of, only, resumed
-from tests.support.records import record
-from tests.support.script import TARGET
-from tests.support.scripted_etcd import ScriptedEtcd, status_of
-from tests.support.without_claim import HOST_PATH, pod_on, stateful_set_on
+from tests.support.doubles.planning import Situation, attempt_on, members_of, only, resumed
+from tests.support.doubles.records import record
+from tests.support.doubles.without_claim import HOST_PATH, pod_on, stateful_set_on
+from tests.support.etcd.scripted_etcd import ScriptedEtcd, status_of
+from tests.support.scripted.script import TARGET
 
 EMPTY_DIR = {"emptyDir": {}}
 

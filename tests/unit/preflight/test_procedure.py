@@ -16,7 +16,7 @@ from replace_etcd.preflight.procedures.in_place import PlannedInPlace
 from replace_etcd.preflight.procedures.runbook import PlannedRunbook
 from replace_etcd.preflight.stages.certificates import find_certificates
 from replace_etcd.settings import Settings
-from tests.support.planning import not_ok, planning
+from tests.support.doubles.planning import not_ok, planning
 
 
 def chosen(manifest, limits=None, **fields):

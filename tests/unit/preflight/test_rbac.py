@@ -16,7 +16,7 @@ from replace_etcd.preflight.credentials.rights import (
     volume_trial_rights,
 )
 from replace_etcd.settings import Settings
-from tests.support.rbac import BINDINGS, manifests, rights_of, roles
+from tests.support.rights.rbac import BINDINGS, manifests, rights_of, roles
 
 USER_CLUSTER = "user-cluster-1"
 SETTINGS = Settings()

@@ -12,8 +12,8 @@ from replace_etcd.errors import Forbidden, NotStarted, NotYet, PreconditionFaile
 from replace_etcd.etcd import keyspace
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.preflight.recheck import Moment, recheck_before_change
-from tests.support.recheck import TARGET, _pod, still
-from tests.support.scripted_etcd import ScriptedEtcd
+from tests.support.doubles.recheck import TARGET, _pod, still
+from tests.support.etcd.scripted_etcd import ScriptedEtcd
 
 
 @pytest.fixture(autouse=True)

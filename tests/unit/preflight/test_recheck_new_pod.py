@@ -6,7 +6,7 @@ from replace_etcd.cluster import CLAIM, NODE, POD, STATEFUL_SET, VOLUME
 from replace_etcd.errors import Forbidden, NotYet, PreconditionFailed
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.preflight.recheck import Moment, recheck_before_change
-from tests.support.recheck import TARGET, still
+from tests.support.doubles.recheck import TARGET, still
 
 TAINT = {"key": "maintenance", "value": "true", "effect": "NoSchedule"}
 

@@ -14,9 +14,9 @@ from replace_etcd.models.target import Survivor
 from replace_etcd.preflight.facts import Failure, Manifest, Product, Resumption
 from replace_etcd.preflight.procedures.runbook import PlannedRunbook
 from replace_etcd.preflight.stateful_set.rollout import check_rollout
-from tests.support.planning import resumed
-from tests.support.records import record
-from tests.support.script import TARGET
+from tests.support.doubles.planning import resumed
+from tests.support.doubles.records import record
+from tests.support.scripted.script import TARGET
 
 ARGS = ["--name=a", "--initial-cluster-state=new"]
 ON_DELETE = {"type": "OnDelete"}

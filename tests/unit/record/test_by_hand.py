@@ -18,9 +18,9 @@ from replace_etcd.models.result import Outcome
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.record.by_hand import instructions
 from replace_etcd.settings import Settings
-from tests.support.records import NEW, NOW, OLD, record
-from tests.support.script import TARGET
-from tests.support.tiers import SELECTED
+from tests.support.doubles.records import NEW, NOW, OLD, record
+from tests.support.scripted.script import TARGET
+from tests.support.suite.tiers import SELECTED
 
 SETTINGS = Settings()
 LIMIT = 100_000  # a ConfigMap may hold ten times as much

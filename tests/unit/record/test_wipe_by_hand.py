@@ -5,9 +5,9 @@ import pytest
 from replace_etcd.record.by_hand.completion import Completion
 from replace_etcd.record.by_hand.shell import numbered
 from replace_etcd.settings import Settings
-from tests.support.records import record
-from tests.support.script import TARGET
-from tests.support.volumes import MEMBER, private_volume
+from tests.support.doubles.records import record
+from tests.support.etcd.volumes import MEMBER, private_volume
+from tests.support.scripted.script import TARGET
 
 pytestmark = pytest.mark.needs("mounts")
 

@@ -12,7 +12,7 @@ from replace_etcd.recovery.files import read_databases, read_log, requests_of
 from replace_etcd.recovery.volume import MemberVolume
 from replace_etcd.recovery.ways import Part
 from replace_etcd.snapshot.transfer import SEND
-from tests.support.volume_directories import Directories, member_volumes
+from tests.support.etcd.volume_directories import Directories, member_volumes
 from tests.unit.recovery.logs import IDLE, content_of, encoded
 
 LAST = 4000

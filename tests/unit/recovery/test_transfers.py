@@ -8,7 +8,7 @@ import pytest
 from replace_etcd.errors import OutcomeUnknown
 from replace_etcd.recovery.volume import CHUNK_BYTES, SOURCE, MemberVolume
 from replace_etcd.snapshot import transfer
-from tests.support.volume_directories import Directories, member_volumes
+from tests.support.etcd.volume_directories import Directories, member_volumes
 
 CONTENT = os.urandom(5 * CHUNK_BYTES + 7)
 

@@ -18,8 +18,16 @@ from replace_etcd.models.result import Outcome, Progress
 from replace_etcd.settings import Settings
 from replace_etcd.temporal import search_attributes, service
 from replace_etcd.temporal.task_queues import waits_of
-from tests.support.declared import FORWARD_STEPS
-from tests.support.documents import DOCUMENTS, ROOT, page, quoted, rows, section, without_code_blocks
+from tests.support.repository.documents import (
+    DOCUMENTS,
+    ROOT,
+    page,
+    quoted,
+    rows,
+    section,
+    without_code_blocks,
+)
+from tests.support.scripted.declared import FORWARD_STEPS
 from workflows.engine.report import ERROR_TYPES
 from workflows.replace_etcd_replica import ReplaceEtcdReplica
 

@@ -7,7 +7,7 @@ import pytest
 import yaml
 
 from replace_etcd.programs import Program, installed
-from tests.support.documents import ROOT
+from tests.support.repository.documents import ROOT
 
 WORKFLOWS = sorted((ROOT / ".github" / "workflows").iterdir())
 STEPS = yaml.safe_load((ROOT / ".github/workflows/test.yml").read_text())["jobs"]["test"]["steps"]

@@ -22,7 +22,7 @@ def test_swallows_its_timeout():
 def test_a_hanging_test_is_ended_and_named(tmp_path):
     (tmp_path / "test_it.py").write_text(HANGS)
     run = subprocess.run(
-        [sys.executable, "-m", "pytest", "-p", "pytest_timeout", "-p", "tests.support.hangs"],
+        [sys.executable, "-m", "pytest", "-p", "pytest_timeout", "-p", "tests.support.suite.hangs"],
         cwd=tmp_path,
         env={
             "PATH": os.environ["PATH"],

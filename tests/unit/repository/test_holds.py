@@ -2,7 +2,7 @@
 
 import re
 
-from tests.support.documents import ROOT, page, rows, section
+from tests.support.repository.documents import ROOT, page, rows, section
 
 LOST_IN_THE_SWITCH = "test_switch_ends_after_node_claim_snapshot_and_stateful_set_are_lost"
 OF_A_REPLACEMENT = {

@@ -7,8 +7,8 @@ import sys
 import pytest
 from temporalio.api.history.v1 import HistoryEvent
 
-from tests.support.declared import DECLARED
-from tests.support.ledger import steps, ways_out
+from tests.support.scripted.declared import DECLARED
+from tests.support.suite.ledger import steps, ways_out
 
 REMEDIES = """
 import subprocess, sys

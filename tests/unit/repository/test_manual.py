@@ -8,8 +8,8 @@ import typer
 
 from replace_etcd.cli import invocation
 from replace_etcd.cli.app import app, kubectl_app
-from tests.support.documents import CODE_BLOCK, MANUAL, ROOT, page, quoted, rows, section
-from tests.support.shards import SHARDS
+from tests.support.repository.documents import CODE_BLOCK, MANUAL, ROOT, page, quoted, rows, section
+from tests.support.suite.shards import SHARDS
 
 README = (ROOT / "README.md").read_text()
 COMMAND = re.compile(r"^(?:\$ |\w+=\S+ +)*(kubectl )?replace-etcd (.*)", re.MULTILINE)

@@ -7,8 +7,8 @@ import yaml
 from replace_etcd.api.authentication import OPEN_PATHS
 from replace_etcd.api.tokens import Role
 from replace_etcd.models.request import ReplacementRequest
-from tests.support.documents import ROOT, page, quoted, rows, section
-from tests.support.rbac import RULES, rights_of
+from tests.support.repository.documents import ROOT, page, quoted, rows, section
+from tests.support.rights.rbac import RULES, rights_of
 
 PAGE = page("threat-model")
 API = rows(section(PAGE, "People and tools at the HTTP API"))

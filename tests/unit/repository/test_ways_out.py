@@ -16,7 +16,7 @@ COMMAND = re.compile(
 RELEASED = ("replace_etcd/compat/", "replace_etcd/models/advice_text.py")
 """These rebuild a remedy from the strings that an earlier release has stored."""
 BUILDERS = (
-    "replace_etcd/record/by_hand/",  # a script, which tests/e2e/test_by_hand.py runs
+    "replace_etcd/record/by_hand/",  # a script, which tests/lab/e2e/test_by_hand.py runs
     "replace_etcd/cli/commands/lab.py",  # how to inspect a lab
     "replace_etcd/audit/history_import.py",  # about a file, and not about a cluster
 )

@@ -1,6 +1,6 @@
 """`discover`, `survey`, `doctor` and `plan` have one judgement of a StatefulSet, and name only its own product.
 
-Of `plan`, the checks of the objects run here. tests/e2e/test_hosted_shapes.py runs the whole commands.
+Of `plan`, the checks of the objects run here. tests/lab/e2e/test_hosted_shapes.py runs the whole commands.
 """
 
 import copy
@@ -32,10 +32,10 @@ from replace_etcd.preflight.stages.objects import examine_objects
 from replace_etcd.preflight.template import describe
 from replace_etcd.step import step
 from replace_etcd.survey import all_etcds, direct
-from tests.support import stateful_sets as sets
-from tests.support.records import record
-from tests.support.scripted_etcd import NAMES, ScriptedEtcd
-from tests.support.scripted_recovery import recovery_record
+from tests.support.doubles import stateful_sets as sets
+from tests.support.doubles.records import record
+from tests.support.etcd.scripted_etcd import NAMES, ScriptedEtcd
+from tests.support.scripted.scripted_recovery import recovery_record
 
 # The record has one name for every product, because the janitor and the worker's role find it by that name.
 OF_GKE = re.compile(

@@ -15,7 +15,7 @@ from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps
 from replace_etcd.models.kept_data import KeptDirectory
 from replace_etcd.observation.kept_data import NO_SHELL, Kept, find_kept_data
 from replace_etcd.observation.value import of_objects
-from tests.support.without_claim import HOST_PATH, pod_on, stateful_set_on
+from tests.support.doubles.without_claim import HOST_PATH, pod_on, stateful_set_on
 from tests.unit.diagnosis import examples
 
 FIRST_ID = "8e9e05c52164694d"

@@ -10,8 +10,8 @@ from activities.doctor import examine_health
 from replace_etcd.cluster import POD, Object
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.observation import observe
-from tests.support.scripted_etcd import NAMES, ScriptedEtcd
-from tests.support.stateful_sets import KUBECEPTION
+from tests.support.doubles.stateful_sets import KUBECEPTION
+from tests.support.etcd.scripted_etcd import NAMES, ScriptedEtcd
 
 STATEFUL_SET: Object = {**KUBECEPTION, "metadata": {**KUBECEPTION["metadata"], "uid": "set"}}
 

@@ -6,9 +6,9 @@ from replace_etcd.models.failed_replicas import ApprovedPlan, digest
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Member
 from replace_etcd.models.request import Approval, NodeDown
-from tests.support.planning import resumed_with_silent
-from tests.support.records import record
-from tests.support.script import TARGET
+from tests.support.doubles.planning import resumed_with_silent
+from tests.support.doubles.records import record
+from tests.support.scripted.script import TARGET
 from workflows.replacement.approval import approval_holds
 from workflows.replacement.parent import Parent
 

@@ -10,7 +10,7 @@ from temporalio.testing import ActivityEnvironment
 from replace_etcd.errors import NotYet
 from replace_etcd.models.steps import StepResult
 from replace_etcd.step import MONTH, step
-from tests.support.declared import DECLARED
+from tests.support.scripted.declared import DECLARED
 from workflows.engine.activities import MAXIMUM_RETRY_INTERVAL, timeouts_of
 
 HASH_OR_COMPARE = {

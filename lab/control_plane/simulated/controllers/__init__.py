@@ -1,7 +1,7 @@
 """The simulated controllers, one module each, which imitate the corresponding Kubernetes controllers.
 
 They run in the API server's process and see every change at once, so an effect follows its cause within milliseconds.
-The real controllers are a little slower but otherwise behave the same, which tests/lab verifies.
+The real controllers are a little slower but otherwise behave the same, which tests/lab/simulation verifies.
 
 Little-known behaviour of the real controllers: a PodDisruptionBudget does not notice a new scale until one of its pods
 changes; a node without any condition loses its initial taint, and is schedulable until it reports that it is not ready;

@@ -1,6 +1,0 @@
-"""The fixtures of this folder."""
-
-from tests.support.api import api, apis
-from tests.support.terminal import client, script, user_cluster
-
-__all__ = ["api", "apis", "client", "script", "user_cluster"]

@@ -1,5 +1,0 @@
-"""The fixtures of this folder."""
-
-from tests.support.audit_store import a_run, server, store, url
-
-__all__ = ["a_run", "server", "store", "url"]

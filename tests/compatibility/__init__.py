@@ -1,1 +1,0 @@
-"""What was released keeps working."""

@@ -1,0 +1,110 @@
+"""What the worker sees of itself, on a real API: whole, and where something is missing."""
+
+from __future__ import annotations
+
+import copy
+from pathlib import Path
+
+import pytest
+from temporalio.testing import ActivityEnvironment
+
+from activities.doctor import DoctorActivities
+from replace_etcd.cluster import STATEFUL_SET, AdminCluster
+from replace_etcd.models.doctor import DoctorRequest, DoctorResult
+from replace_etcd.models.plan import Check, Verdict
+from replace_etcd.settings import Settings
+from replace_etcd.toolbox import Toolbox
+from tests.support.activity_harness import IDENTITY, ActivityHarness
+from tests.support.doubles.stateful_sets import KUBECEPTION
+from tests.support.lab.scratch_namespace import ScratchNamespace
+from tests.support.rights.limited_worker import worker
+
+__all__ = ["worker"]
+
+pytestmark = pytest.mark.tier("ci")
+
+
+async def diagnosed(
+    harness: ActivityHarness, cluster: AdminCluster, user_cluster: str | None, **settings: object
+) -> dict[str, Check]:
+    tools = Toolbox(cluster, Settings.model_validate(settings), IDENTITY, harness.tools.runs)
+    request = DoctorRequest(user_cluster=user_cluster)
+    seen: DoctorResult = await ActivityEnvironment().run(DoctorActivities(tools).diagnose, request)
+    assert seen.host
+    return {check.name: check for check in seen.checks}
+
+
+@pytest.fixture
+async def supported(harness: ActivityHarness, scratch: ScratchNamespace) -> None:
+    """Put a StatefulSet whose members can be replaced in the place of the harness's, which has one pod and no data."""
+    await harness.cluster.delete(
+        STATEFUL_SET, "kube-etcd", scratch.namespace, uid=harness.target.stateful_set_uid
+    )
+    await harness.cluster.wait_for(
+        STATEFUL_SET, "kube-etcd", scratch.namespace, lambda found: not found, seconds=60
+    )
+    made = copy.deepcopy(KUBECEPTION)
+    made["metadata"]["namespace"] = scratch.namespace
+    made["spec"]["template"]["spec"]["containers"][0]["name"] = "kube-etcd"
+    await harness.cluster.create(STATEFUL_SET, made, scratch.namespace)
+
+
+@pytest.mark.usefixtures("supported")
+async def test_worker_with_all_rights_passes(
+    harness: ActivityHarness, scratch: ScratchNamespace, tmp_path: Path
+) -> None:
+    seen = await diagnosed(
+        harness, harness.cluster, scratch.namespace, snapshot_dir=tmp_path, utility_image="etcd-util:1.28"
+    )
+    refused = [check for check in seen.values() if check.verdict is Verdict.REFUSE]
+    assert refused == []
+    assert "--initial-cluster-state=new" in seen["etcd"].evidence
+    assert seen["PodDisruptionBudget"].verdict is Verdict.WARN  # the harness creates none
+    assert seen["snapshots"].verdict is Verdict.OK
+    assert seen["utility image"].verdict is Verdict.OK
+
+
+async def test_a_worker_without_rights_names_what_is_missing(
+    harness: ActivityHarness, scratch: ScratchNamespace, worker: AdminCluster
+) -> None:
+    seen = await diagnosed(harness, worker, scratch.namespace, snapshot_dir="/no/such/place")
+    for name in (
+        "permissions, everywhere",
+        f"permissions, {scratch.namespace}",
+        "permissions, janitor",
+        "stop",
+        "user cluster",
+        "snapshots",
+    ):
+        assert seen[name].verdict is Verdict.REFUSE, name
+        assert seen[name].way_out
+    assert "patch nodes" in seen["permissions, everywhere"].evidence
+    assert "create pods/exec" in seen[f"permissions, {scratch.namespace}"].evidence
+    assert seen["utility image"].verdict is Verdict.WARN
+
+
+async def test_a_janitor_that_may_not_find_the_records_is_named(
+    harness: ActivityHarness, scratch: ScratchNamespace, worker: AdminCluster
+) -> None:
+    seen = await diagnosed(harness, worker, None)
+    assert "missing: list configmaps (cluster-wide)" in seen["permissions, janitor"].evidence
+    seen = await diagnosed(harness, worker, None, namespaces="a,b")
+    assert "get configmaps kube-etcd-replacement (namespace b)" in seen["permissions, janitor"].evidence
+    seen = await diagnosed(harness, worker, None, janitor_interval_seconds=0)
+    assert "permissions, janitor" not in seen
+
+
+@pytest.mark.usefixtures("supported")
+@pytest.mark.parametrize("setting", ["stateful_set", "container"])
+async def test_the_only_etcd_is_found_under_other_names(
+    harness: ActivityHarness, scratch: ScratchNamespace, setting: str
+) -> None:
+    seen = await diagnosed(harness, harness.cluster, scratch.namespace, **{setting: "other"})
+    assert seen["etcd"].verdict is Verdict.OK
+    assert seen["etcd"].evidence.startswith("StatefulSet kube-etcd, container kube-etcd: etcd, ")
+
+
+async def test_a_namespace_without_etcd_is_named(harness: ActivityHarness, scratch: ScratchNamespace) -> None:
+    seen = await diagnosed(harness, harness.cluster, "default")
+    assert seen["etcd"].verdict is Verdict.REFUSE
+    assert "check the namespace" in seen["etcd"].way_out

@@ -1,0 +1,1 @@
+"""The HTTP API with an admin cluster behind it."""

@@ -1,0 +1,1 @@
+"""The command line and the worker with an admin cluster behind them."""

@@ -1,0 +1,1 @@
+"""What was released keeps working: the surface, interrupted runs and upgrades."""

@@ -1,0 +1,313 @@
+"""`diagnose` on real etcd: what it says, that `survey` and `plan` say the same, and that its commands help."""
+
+import json
+import shlex
+import shutil
+import time
+
+import pytest
+import pytest_asyncio
+from temporalio.testing import ActivityEnvironment
+
+from activities.etcd_health import SurveyActivities
+from lab.binaries import etcd_assets
+from lab.fixture.names import NAMESPACE, REPLICAS, SECRET
+from lab.options import LabOptions
+from replace_etcd.models.result import ReplacementResult
+from replace_etcd.models.survey import SurveyRequest
+from replace_etcd.observation import kept_data
+from replace_etcd.survey import many_etcds
+from tests.support.activity_harness import ActivityHarness
+from tests.support.backends.lab import lab_backend
+from tests.support.kubernetes import audit_log
+from tests.support.lab.kubectl import KubectlError
+from tests.support.product import product_in_lab, replaced
+from tests.support.remedies.diagnosing import (
+    ETCDCTL,
+    OwnEtcd,
+    advises,
+    diagnose,
+    diagnosed_when,
+    has_problem,
+    is_healthy,
+)
+from tests.support.remedies.way_out import carries_out, paste
+
+pytestmark = [pytest.mark.tier("ci"), pytest.mark.needs("namespaces"), pytest.mark.timeout(600)]
+QUESTIONS = {"endpoint status", "endpoint hashkv", "member list", "alarm list"}
+QUOTA = 4 * 2**20
+
+
+@pytest.fixture(autouse=True)
+def patient_survey(monkeypatch):
+    monkeypatch.setattr(many_etcds, "ALL_ANSWERS_SECONDS", 120.0)
+
+
+async def assert_all_agree(backend, etcd):
+    """The plan refuses with the same diagnosis, and the survey of all namespaces finds no replacement possible."""
+    harness = ActivityHarness.in_lab(backend)
+    plan = await harness.plan(user_cluster=etcd["namespace"])
+    assert plan.target is None
+    assert plan.diagnosis.problem == etcd["diagnosis"]["problem"], plan.refusals
+    assert "quorum is lost" not in str(plan.refusals)
+    request = SurveyRequest(user_cluster=etcd["namespace"])
+    (surveyed,) = (
+        await ActivityEnvironment().run(SurveyActivities(harness.tools).survey_etcd, request)
+    ).etcds
+    assert (surveyed.replacement, surveyed.diagnosis.problem) == ("refused", plan.diagnosis.problem)
+
+
+@carries_out("survey.direct.next_step")
+async def test_it_only_reads_from_health_to_a_lost_quorum(tmp_path):
+    log = tmp_path / "audit.log"
+    async with lab_backend(LabOptions(kubernetes="simulated", audit_log=log)) as backend:
+        kubeconfig, began = backend.lab.kubeconfig, time.time()
+        (tmp_path / ".kube").mkdir()
+        (tmp_path / ".kube/config").symlink_to(kubeconfig)
+        code, output, errors = await diagnose("", HOME=str(tmp_path), PYTHONPROFILEIMPORTTIME="1")
+        assert (code, output.splitlines()[-1]) == (0, "All three members are healthy."), errors
+        assert [line.split()[3] for line in output.splitlines()[2:5]].count("leader") == 1
+        assert "replace_etcd.survey.direct" in errors
+        assert "temporalio" not in errors
+
+        code, output, errors = await diagnose(kubeconfig, "--user-cluster", "user-clustr-1")
+        assert (code, output) == (3, "")
+        assert f"did you mean {NAMESPACE}?" in errors
+
+        await backend.lab.destroy(REPLICAS[1], "corrupt-wal")
+        await diagnosed_when(
+            kubeconfig,
+            NAMESPACE,
+            lambda etcd: etcd["replacement"] == "possible" and "damaged" in etcd["summary"],
+        )
+        code, output, _ = await diagnose(kubeconfig)
+        assert code == 1
+        assert output.splitlines()[-1] == f"  replace-etcd --local start --user-cluster {NAMESPACE}"
+
+        await backend.lab.destroy(REPLICAS[2], "corrupt-wal")
+        etcd = await diagnosed_when(
+            kubeconfig,
+            NAMESPACE,
+            lambda etcd: etcd["replacement"] == "restore" and etcd["summary"].count("is damaged") == 2,
+        )
+        command, recover = etcd["next"]["commands"]
+        assert recover == f"replace-etcd recover --user-cluster {NAMESPACE} --stateful-set kube-etcd"
+        await paste([f"cd {tmp_path}; {command}; [ $? = 1 ]"], kubeconfig, tmp_path)
+        (reported,) = json.loads((tmp_path / "etcd-report.json").read_text())["etcds"]
+        assert "crc mismatch" in str(reported["evidence"]["members"][1])
+
+    requests = audit_log.requests(log, "replace-etcd", began, time.time())
+    assert {each.verb for each in requests if not each.command} == {"get", "list"}
+    execs = [each.command for each in requests if each.command]
+    batches = [each for each in execs if each[1] == "-c" and each[2] != kept_data.LIST]
+    batched = [shlex.split(question) for each in batches for question in each[4:]]
+    commands = [
+        [word for word in each if not word.startswith("--")] for each in (*execs, *batched) if each[1] != "-c"
+    ]
+    assert {" ".join(each[1:3]) for each in commands if each[0] != "cat"} == QUESTIONS
+
+
+@pytest.mark.tier("all")
+@pytest.mark.needs("kubectl")
+@carries_out("diagnosis.next_action.advise")
+async def test_the_next_command_replaces_the_member(tmp_path):
+    async with product_in_lab(LabOptions(kubernetes="simulated"), tmp_path) as product:
+        kubeconfig = product.lab.kubeconfig
+        await product.destroy(REPLICAS[1], "corrupt-wal")
+        etcd = await diagnosed_when(kubeconfig, NAMESPACE, lambda etcd: etcd["replacement"] == "possible")
+        await paste(etcd["next"]["commands"], kubeconfig, tmp_path, TEMPORAL_ADDRESS=product.temporal.address)
+        run = product.client.get_workflow_handle(f"replace-etcd.{NAMESPACE}", result_type=ReplacementResult)
+        replaced(await product.result(run), await product.judgement())
+        await diagnosed_when(kubeconfig, NAMESPACE, is_healthy)
+
+
+async def fill(own, key):
+    """Write until the quota is exceeded; `$i` in the key counts."""
+    put = f'{shlex.join(ETCDCTL)} put "{key}"'
+    script = f"i=0; while head -c 150000 /dev/zero | tr '\\0' x | {put}; do i=$((i+1)); done 2>&1"
+    assert "database space exceeded" in await own.kubectl("exec", REPLICAS[0], "--", "sh", "-c", script)
+
+
+async def fill_with_live_data(own):
+    """A defragmentation frees the pages that the writes have left, so it takes a few rounds."""
+    for turn in range(15):
+        await fill(own, f"/registry/events/{turn}-$i")
+        await own.carry_out(await own.when(has_problem("database_full", "Discard its history")))
+
+
+@pytest.mark.needs("kubectl")
+@pytest.mark.parametrize(
+    "release",
+    ["", pytest.param("3.5", marks=[pytest.mark.tier("all"), pytest.mark.needs("etcd-3.5")])],
+)
+@carries_out("diagnosis.alarms.way_to_free_space", "diagnosis.repairs.way_to_roll")
+async def test_a_full_database(tmp_path, release):
+    folders = [each for each in etcd_assets() if each.name.startswith(release)]
+    async with lab_backend(LabOptions(etcd=folders[-1] if folders else None)) as backend:
+        own = OwnEtcd(backend, "full", tmp_path)
+        own.set_flag("quota-backend-bytes", QUOTA)
+        await own.create()
+        await own.when(
+            lambda etcd: is_healthy(etcd) and all(each["health"] == "ready" for each in etcd["members"])
+        )
+        await own.etcdctl("put", "kept", "value")
+        before = await own.restarts()
+
+        await fill(own, "one-key")
+        etcd = await own.when(has_problem("database_full", "a quota of 4.0 MiB"))
+        await assert_all_agree(backend, etcd)
+        defragmented = [shlex.split(each)[4] for each in etcd["next"]["commands"] if each.endswith(" defrag")]
+        assert sorted(defragmented) == list(REPLICAS)
+        assert [each["role"] for each in etcd["members"] if each["pod"] == defragmented[-1]] == ["leader"]
+        await own.carry_out(etcd)
+        await own.when(is_healthy)
+        assert (await own.etcdctl("get", "kept")).split() == ["kept", "value"]
+
+        with pytest.raises(KubectlError, match="alarm disarm\nbytes: "):
+            await fill_with_live_data(own)
+        assert await own.restarts() == before
+        await own.carry_out(await own.when(has_problem("database_full", "Raise the quota to 8.0 MiB")))
+        await own.etcdctl("put", "again", "value")
+        assert (await own.etcdctl("get", "kept")).split() == ["kept", "value"]
+        assert (await own.when(is_healthy))["next"] is None
+        assert (await own.update_strategy())["type"] == "RollingUpdate"
+
+
+@pytest_asyncio.fixture(scope="class", loop_scope="class")
+async def backend():
+    async with lab_backend(LabOptions()) as started:
+        yield started
+
+
+@pytest.mark.tier("all")
+@pytest.mark.needs("kubectl")
+@pytest.mark.asyncio(loop_scope="class")
+class TestOnOneLab:
+    @carries_out("diagnosis.alarms.way_to_end_corrupt_alarm")
+    async def test_alarms_that_no_member_explains(self, backend, tmp_path):
+        kubeconfig = backend.lab.kubeconfig
+        for alarm, problem in (("NOSPACE", "database_full"), ("CORRUPT", "corrupt_alarm")):
+            raised = {"action": "ACTIVATE", "alarm": alarm, "memberID": "7"}
+            await backend.lab.call_etcd(REPLICAS[0], "maintenance/alarm", raised)
+            etcd = await diagnosed_when(kubeconfig, NAMESPACE, has_problem(problem))
+            assert f"{alarm} of a former member" in etcd["summary"]
+            await assert_all_agree(backend, etcd)
+            await paste(etcd["next"]["commands"], kubeconfig, tmp_path)
+            await diagnosed_when(kubeconfig, NAMESPACE, is_healthy)
+
+    @carries_out("diagnosis.expiry.way_to_renew")
+    async def test_expired_certificates(self, backend, tmp_path):
+        """Simulated nodes update the files of a Secret only for a new pod, so the test deletes the pods."""
+        own = OwnEtcd(backend, "expired", tmp_path)
+        await own.create()
+        await own.when(is_healthy)
+        await own.etcdctl("put", "kept", "value")
+        await own.kube.replace("secrets", own.secret(own.expired()), own.namespace)
+        await own.kubectl("delete", "pod", *REPLICAS)
+        etcd = await own.when(has_problem("expired_certificate", f"{SECRET}/etcd.crt, {SECRET}/etcd.key"))
+        assert "etcd.crt expired 20" in etcd["summary"]
+        await assert_all_agree(backend, etcd)
+
+        before = await own.kube.get("secrets", SECRET, own.namespace)
+        with pytest.raises(KubectlError):
+            await own.carry_out(etcd)
+        assert await own.kube.get("secrets", SECRET, own.namespace) == before
+
+        (tmp_path / SECRET).mkdir()
+        for file in (own.pair.certificate, own.pair.key):
+            shutil.copy(file, tmp_path / SECRET)
+        await own.carry_out(etcd)
+        await own.kubectl("delete", "pod", *REPLICAS)
+        await own.when(is_healthy)
+        assert (await own.etcdctl("get", "kept")).split() == ["kept", "value"]
+
+    @carries_out("diagnosis.repairs.way_to_apply")
+    async def test_a_cluster_that_never_formed_for_its_flag_and_its_probe(self, backend, tmp_path):
+        own = OwnEtcd(backend, "ordered", tmp_path)
+        own.set_flag("initial-cluster-state", "existing")
+        own.stateful_set["spec"]["podManagementPolicy"] = "OrderedReady"
+        own.container["readinessProbe"]["httpGet"]["path"] = "/health"
+        await own.create()
+        await own.carry_out(await own.when(has_problem("never_formed", "set --initial-cluster-state to new")))
+        etcd = await own.when(has_problem("never_formed", "remove the readinessProbe"))
+        await assert_all_agree(backend, etcd)
+        await own.carry_out(etcd)
+        await own.when(is_healthy)
+
+    @carries_out("diagnosis.alarms.way_for_live_data")
+    async def test_live_data_on_volumes_without_room_for_a_higher_quota(self, backend, tmp_path):
+        own = OwnEtcd(backend, "small", tmp_path)
+        own.set_flag("quota-backend-bytes", QUOTA)
+        own.stateful_set["spec"]["volumeClaimTemplates"][0]["spec"]["resources"]["requests"]["storage"] = (
+            "10Mi"
+        )
+        await own.create()
+        await own.when(is_healthy)
+        with pytest.raises(KubectlError, match="alarm disarm\nbytes: "):
+            await fill_with_live_data(own)
+        await own.carry_out(await own.when(has_problem("database_full", "expand the volumes")))
+        await own.etcdctl("del", "--prefix", "/registry/events/")
+        await own.carry_out(await own.when(has_problem("database_full", "Discard its history")))
+        await own.etcdctl("put", "again", "value")
+
+    @carries_out("diagnosis.safe_start.way_to_turn_off", "diagnosis.safe_start.way_to_renew_pods")
+    async def test_disaster_recovery_is_turned_off_before_any_pod_is_deleted(self, backend, tmp_path):
+        own = OwnEtcd(backend, "disaster", tmp_path)
+        own.container["env"].append({"name": "ETCD_DISASTER_RECOVERY", "value": "yes"})
+        own.stateful_set["spec"]["updateStrategy"] = {"type": "OnDelete"}
+        await own.create()
+        assert "deletes its data" in (await own.when(is_healthy))["cautions"][0]
+        await own.etcdctl("put", "kept", "value")
+        await own.add_flag("--wrong")
+        await own.kubectl("delete", "pod", *REPLICAS)
+        etcd = await own.when(lambda etcd: etcd["summary"].count("-wrong") == len(REPLICAS))
+        plan = await ActivityHarness.in_lab(backend).plan(user_cluster=own.namespace)
+        assert [each.commands for each in plan.refusals] == [etcd["next"]["commands"]]
+        before = (await own.restarts()).keys()
+        await own.carry_out(etcd)
+        assert (await own.restarts()).keys() == before
+        await own.carry_out(await own.when(advises("first create kube-etcd-0, kube-etcd-1 and kube-etcd-2")))
+        await own.carry_out(await own.when(lambda etcd: etcd["summary"].count("-wrong") == len(REPLICAS)))
+        assert "deletes its data" not in str(await own.when(is_healthy))
+        assert (await own.etcdctl("get", "kept")).split() == ["kept", "value"]
+
+    @carries_out("diagnosis.update_strategy.way_back")
+    async def test_rollout_of_a_wrong_option_is_rolled_back_to_the_update_strategy(self, backend, tmp_path):
+        own = OwnEtcd(backend, "rollout", tmp_path)
+        await own.create()
+        await own.when(is_healthy)
+        await own.add_flag("--no-such-option")
+        etcd = await own.when(advises("roll back to revision 1"))
+        survivors = await own.restarts(but=REPLICAS[2])
+        await own.carry_out(etcd)
+        await own.carry_out(await own.when(lambda etcd: is_healthy(etcd) and etcd["next"]))
+        assert (await own.update_strategy())["type"] == "RollingUpdate"
+        assert (await own.when(is_healthy))["next"] is None
+        assert await own.restarts(but=REPLICAS[2]) == survivors
+
+    @carries_out(
+        "diagnosis.repairs.way_to_restart", "diagnosis.repairs.joined", "diagnosis.repairs.by_recovery"
+    )
+    async def test_first_pod_that_cannot_start_holds_back_the_others(self, backend, tmp_path):
+        own = OwnEtcd(backend, "held", tmp_path)
+        await own.create()
+        await own.when(is_healthy)
+        await own.etcdctl("put", "kept", "value")
+        await own.kubectl("delete", "statefulset", "kube-etcd", "--cascade=foreground")
+        own.stateful_set["spec"]["podManagementPolicy"] = "OrderedReady"
+        own.container["readinessProbe"]["httpGet"]["path"] = "/health"
+        own.set_flag("no-such-option", "true")
+        await own.kube.create("statefulsets", own.stateful_set, own.namespace)
+        await own.carry_out(await own.when(advises("remove --no-such-option")))
+        etcd = await own.when(is_healthy)
+        assert (await own.etcdctl("get", "kept")).split() == ["kept", "value"]
+        assert "with OrderedReady the other pods wait" in etcd["cautions"][0]
+
+    @carries_out("diagnosis.root_causes.unpublished_names")
+    async def test_a_cluster_that_never_formed_for_its_service(self, backend, tmp_path):
+        own = OwnEtcd(backend, "new", tmp_path)
+        own.service["spec"]["publishNotReadyAddresses"] = False
+        own.container["readinessProbe"]["httpGet"]["path"] = "/health"
+        await own.create()
+        await own.carry_out(await own.when(has_problem("never_formed", "publish every pod")))
+        await own.when(is_healthy)

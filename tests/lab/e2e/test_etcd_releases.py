@@ -1,0 +1,236 @@
+"""What depends on etcd's release, played on real members: hashes after a compaction, promotion and authentication."""
+
+import asyncio
+import json
+import re
+import shlex
+from functools import partial
+from pathlib import Path
+from unittest.mock import AsyncMock
+
+import pytest
+
+from activities.doctor import examine_health
+from lab.binaries import distributed_etcd_folder, etcd_assets
+from lab.kube_client import KubeClient
+from lab.nodes.tasks import cancelled
+from lab.options import LabOptions
+from replace_etcd.errors import NoProgress
+from replace_etcd.etcd import joining, progress
+from replace_etcd.etcd.health import read_health
+from replace_etcd.etcd.survivors import Survivors
+from replace_etcd.kubernetes.shapes.etcdctl_access import documented_access
+from replace_etcd.models.phase import Phase
+from replace_etcd.observation.observe import observe, read_objects
+from replace_etcd.record.by_hand import instructions
+from replace_etcd.settings import Settings
+from tests.support.doubles.records import record
+from tests.support.etcd.etcd_checks import NAMESPACE, check, deploy, refusals
+from tests.support.etcd.loopback_etcd import FAILED, SURVIVORS, loopback_etcd
+from tests.support.etcd.scripted_etcd import NAMES
+from tests.support.faults.proxy import Held, Rule, on
+from tests.support.product import WITHIN, nothing_lost, product_behind_proxy, product_in_lab, replaced, until
+from tests.support.suite.needs import etcd_for_root
+
+pytestmark = [pytest.mark.tier("all"), pytest.mark.timeout(600)]
+RELEASES = pytest.mark.parametrize(
+    "binaries", [distributed_etcd_folder(), *etcd_assets()], ids=lambda folder: folder.name
+)
+THROUGH_CLIENT_POD = {"client_secret": "root", "client_endpoint": "https://{pod}.kube-etcd:2379"}
+
+
+def newest_of(series):
+    return [folder for folder in etcd_assets() if folder.name.startswith(f"{series}.")][-1]
+
+
+@pytest.fixture(autouse=True)
+def outside_a_step(monkeypatch):
+    for module in (joining, progress):
+        monkeypatch.setattr(module, "report_progress", lambda _: None)
+
+
+@RELEASES
+async def test_hashes_are_compared_after_a_compaction_at_the_newest_revision(binaries, tmp_path):
+    async with loopback_etcd(binaries, tmp_path) as etcd:
+        target, client = await etcd.target(), Survivors(etcd.tools())
+        await etcd.do(NAMES[0], "put", "key", "overwritten")
+        revision = await etcd.compact_at_newest_revision()
+        objects = await read_objects(etcd.tools(), deploy(etcd, etcd.initial_cluster))
+        view = (await observe(etcd.tools(), objects)).majority  # the diagnosis
+        assert (len(view.hashes or ()), view.why_no_hashes) == (3, "")
+
+        learner = await etcd.replace_with_learner()
+        await etcd.do(SURVIVORS[0], "member", "promote", learner)
+        await etcd.do(FAILED, "get", "key")
+        for pods in (SURVIVORS, [FAILED, *SURVIVORS]):  # the recheck, and the verification
+            health = await read_health(client, target, pods, listed_by=SURVIVORS)
+            assert (health.silent, health.difference, health.unanswered) == ({}, "", [])
+        by_hand = {(await etcd.do(pod, "endpoint", "hashkv")).split(", ")[1].strip() for pod in NAMES}
+        assert len(by_hand) == 1
+
+        await etcd.make_leader(SURVIVORS[0])
+        etcd.stop(FAILED)
+        state = await check(etcd, deploy(etcd, etcd.initial_cluster))
+        assert refusals(state) == {}
+        assert "hashkv" in {each.name for each in state.checks}
+        assert (await etcd.status(NAMES[0])).revision == revision, "nothing was written"
+
+
+@RELEASES
+async def test_learner_is_promoted_through_the_client_pod_after_the_leader_has_changed(binaries, tmp_path):
+    async with loopback_etcd(binaries, tmp_path) as etcd:
+        await etcd.enable_authentication()
+        etcd.user_of_pods = "etcd"
+        target = (await etcd.target()).model_copy(update=THROUGH_CLIENT_POD)
+        learner, permit = await etcd.replace_with_learner(), AsyncMock()
+
+        async def change_leader():  # between the question who leads and the first promotion
+            await etcd.make_leader(SURVIVORS[1])
+
+        permit.check_before_change.side_effect = change_leader
+        tools = etcd.tools(command_timeout_seconds=2)
+        promote = partial(joining.promote, Survivors(tools), permit, target, learner)
+        first = progress.Progress("learner", 60)
+        assert not await promote(first), "a follower cannot forward the promotion"
+        await progress.wait_until(promote, "learner", tools=tools, seconds=20)
+        assert await etcd.is_voter(learner)
+
+
+@RELEASES
+async def test_manual_instructions_promote_at_the_leader(binaries, tmp_path):
+    async with loopback_etcd(binaries, tmp_path) as etcd:
+        await etcd.enable_authentication()
+        target = await etcd.target()
+        learner = await etcd.replace_with_learner()
+        await etcd.make_leader(SURVIVORS[1])
+        lines = instructions(
+            record(phase=Phase.REJOINING, furthest=Phase.REJOINING, target=target), Settings()
+        ).splitlines()
+        wanted = ("members()", "leader()", "of_member()", "voter()", "new_id()", "until voter;")
+        files = f"--cacert={tmp_path}/ca.pem --cert={tmp_path}/root.pem --key={tmp_path}/root.pem"
+        urls = " ".join(f"{pod}) url={shlex.quote(etcd.url(pod))};;" for pod in NAMES)
+        on_loopback = f'etcdctl_in() ( case $1 in {urls} esac; shift; etcdctl --endpoints=$url {files} "$@" )'
+        script = "\n".join([on_loopback, *(line for line in lines if line.startswith(wanted))])
+        answer = await etcd.run("timeout", "30", "sh", "-c", script)
+        assert (answer.exit_code, await etcd.is_voter(learner)) == (0, True), answer
+
+
+@pytest.mark.needs("etcd-3.7")
+async def test_refused_promotion_ends_the_wait_although_a_writer_raises_the_learners_index(tmp_path):
+    async with loopback_etcd(newest_of("3.7"), tmp_path) as etcd:
+        await etcd.enable_authentication()
+        target, learner = await etcd.target(), await etcd.replace_with_learner()
+        etcd.user_of_pods = "etcd"  # may read the status, and may not promote
+
+        async def write():
+            while True:
+                await etcd.do(SURVIVORS[0], "put", "key", "value")
+
+        writer, before, tools = asyncio.create_task(write()), await etcd.status(FAILED), etcd.tools()
+        promote = partial(joining.promote, Survivors(tools), AsyncMock(), target, learner)
+        try:
+            with pytest.raises(
+                NoProgress, match=r"etcd refuses the promotion: .*etcdserver: user name not found"
+            ):
+                await asyncio.wait_for(progress.wait_until(promote, "learner", tools=tools, seconds=4), 40)
+        finally:
+            await cancelled(writer)
+        assert (await etcd.status(FAILED)).raft_applied_index > before.raft_applied_index + 3
+
+
+@pytest.mark.needs("etcd-3.7", "namespaces")
+async def test_run_holds_while_the_promotion_is_refused_and_ends_after_a_retry(tmp_path):
+    """Authentication is enabled just before the promotion, and the user of the pods may only read and write."""
+    promotion, retry = Held(), {"choice": "retry", "by": "ann"}
+    options = LabOptions(kubernetes="simulated", etcd=newest_of("3.7"))
+    async with product_behind_proxy(tmp_path, options) as product:
+
+        async def do(words):
+            answer = await product.etcdctl("kube-etcd-0", *words.split())
+            assert answer.exit_code == 0, answer.stderr
+
+        async def learners_index():
+            answer = await product.etcdctl("kube-etcd-1", "endpoint", "status", "-w", "json")
+            return json.loads(answer.stdout)[0]["Status"]["raftAppliedIndex"]
+
+        async def holds_for_the_refusal():
+            await do("put key value")
+            progress = await product.progress(handle)
+            if progress.waiting_for and "etcd refuses the promotion" not in progress.reason:
+                await handle.execute_update("resolve", retry)  # the withheld promotion has timed out
+                return ""
+            return progress.waiting_for and progress.reason
+
+        product.set_proxy_rules(Rule(on(path="exec.*command=member&command=promote"), promotion, times=None))
+        await product.destroy()
+        handle = await product.start(limits={"rejoin": "PT10S"})
+        await asyncio.wait_for(promotion.arrived.wait(), WITHIN)
+        user, before = Path(documented_access(Settings()).cert).stem, await learners_index()
+        for words in (
+            "user add root:secret",
+            "user grant-role root root",
+            "role add writer",
+            "role grant-permission writer readwrite key",
+            f"user add {user} --no-password",
+            f"user grant-role {user} writer",
+            "auth enable",
+        ):
+            await do(words)
+        promotion.release()
+
+        assert "permission denied" in await until(holds_for_the_refusal)
+        await do("auth disable --user=root:secret")
+        assert await learners_index() > before
+        assert [member.name for member in await product.members() if member.learner] == ["kube-etcd-1"]
+
+        await handle.execute_update("resolve", retry)
+        replaced(await product.result(handle), await product.judgement())
+
+
+@pytest.mark.parametrize(
+    "series", [pytest.param(each, marks=pytest.mark.needs(f"etcd-{each}")) for each in ("3.5", "3.6", "3.7")]
+)
+async def test_status_that_needs_a_password_is_read_from_a_client_pod(series, tmp_path):
+    async with loopback_etcd(newest_of(series), tmp_path, password="secret") as etcd:
+        await etcd.make_leader(SURVIVORS[0])
+        await etcd.enable_authentication()
+        etcd.stop(FAILED)
+        stateful_set = deploy(etcd, etcd.initial_cluster)
+        planned = await check(etcd, stateful_set, dry_run=True, client_secret="root/password")
+        of_doctor = await examine_health(etcd.tools(), stateful_set)
+        said = f"{refusals(planned)} {of_doctor}"
+        assert (list(refusals(planned)), etcd.created) == (["authentication"], [])
+        assert "user name is empty" in said
+        assert "restore" not in said
+        started = await check(etcd, stateful_set, client_secret="root/password")
+        assert (refusals(started), started.etcd.replica) == ({}, FAILED)
+
+
+@pytest.mark.needs("etcd-for-root", "namespaces")
+async def test_member_is_replaced_in_a_release_that_gives_only_root_its_status(tmp_path):
+    """Kamaji's pods have no certificate of root."""
+    options = LabOptions(kubernetes="simulated", shape="kamaji", etcd=etcd_for_root()[-1])
+    async with (
+        product_in_lab(options, tmp_path) as product,
+        KubeClient.from_kubeconfig(product.lab.kubeconfig) as admin,
+    ):
+        await product.destroy("kamaji-etcd-1", "corrupt-wal")
+        for command, words in (
+            ("plan --verbose", "--require-approval"),
+            ("doctor", "denies its status"),
+            ("survey", "damaged"),
+        ):
+            _, output, errors = await product.run_cli(
+                *command.split(), "--user-cluster", NAMESPACE, COLUMNS="2000"
+            )
+            said = " ".join((output + errors).split())
+            assert words in said, said
+            assert not re.search("restore(?!-interrupted)|quorum is lost|locked", said), said
+        assert not any("utility" in pod["metadata"]["name"] for pod in await admin.list("pods", NAMESPACE))
+        result = await product.result(await product.start())
+        report = await product.judgement()
+        pods = [pod["metadata"]["name"] for pod in await admin.list("pods", NAMESPACE)]
+    assert (result.outcome, result.left) == ("replaced", []), result.reason
+    assert result.plan.target.join_as_learner
+    assert "etcd-utility-client-trial" not in pods
+    nothing_lost(report)

@@ -1,0 +1,94 @@
+"""Kept data through the command line, on GKE's shape, where it lies inside the data directory."""
+
+import asyncio
+import re
+
+import pytest
+
+from lab.fixture.names import NAMESPACE, REPLICAS, STATEFUL_SET
+from lab.options import LabOptions
+from replace_etcd.cluster import CONFIG_MAP
+from replace_etcd.models.record import BY_HAND
+from tests.support.product import SETTINGS, product_in_lab
+from tests.support.recoveries.recovery import KEPT, write
+from tests.support.recoveries.split import keys_of, typed
+from tests.support.remedies.diagnosing import diagnosed_when, is_healthy
+from tests.support.remedies.way_out import carries_out, command_lines
+from tests.support.waiting import until
+
+pytestmark = [pytest.mark.tier("ci"), pytest.mark.needs("namespaces"), pytest.mark.timeout(900)]
+FIRST, SECOND, THIRD = REPLICAS
+ETCD = f"--user-cluster {NAMESPACE} --stateful-set {STATEFUL_SET}"
+LINE = re.compile(r"^kept data on the volumes? of .*: [\d.]+ MiB, set aside (?:on|from) \d{4}-", re.I | re.M)
+
+
+def lab(directory):
+    options = LabOptions(kubernetes="simulated", pod_management="Parallel")
+    return product_in_lab(options, directory, REPLACE_ETCD_SNAPSHOT_DIR=str(directory))
+
+
+async def succeeds(product, command):
+    result = await typed(product, command)
+    assert (result.outcome in ("replaced", "recovered"), result.left) == (True, []), result.reason
+    return result
+
+
+async def files_with(product, part):
+    return {path: inode for path, inode in (await product.lab.files()).items() if part in path}
+
+
+async def replace_first(product, options=""):
+    await diagnosed_when(product.lab.kubeconfig, NAMESPACE, is_healthy)
+    await product.lab.destroy(FIRST, "corrupt-db")
+    return await succeeds(product, f"replace-etcd start {ETCD} {options}")
+
+
+async def delete_as_printed(product):
+    """Delete the kept data by the command of `diagnose --verbose`, and return the lines of the plan."""
+    await diagnosed_when(product.lab.kubeconfig, NAMESPACE, is_healthy)
+    _, output, _ = await product.run_cli("diagnose", "--user-cluster", NAMESPACE, "--verbose")
+    result = await succeeds(product, command_lines(output)[-1])
+    assert await files_with(product, "/.replace-etcd-") == {}
+    return result.plan.actions
+
+
+async def test_a_recovery_is_undone_after_its_source_was_replaced(tmp_path):
+    async with lab(tmp_path) as product:
+        await write(product, FIRST, "before")
+        for pod in (SECOND, THIRD):
+            await product.lab.destroy(pod, "corrupt-wal")
+        database = await files_with(product, f"{FIRST}/member/snap/db")
+        recovered = await succeeds(product, f"replace-etcd recover {ETCD} --source {FIRST}")
+        assert [each.pod for each in recovered.kept] == [*REPLICAS]
+        kept = await files_with(product, KEPT)
+
+        await replace_first(product)
+        assert await files_with(product, KEPT) == kept
+
+        undone = await succeeds(product, f"replace-etcd recover {ETCD} --undo")
+        assert [each.path.rpartition("/")[2] for each in undone.kept] == ["undone"] * 3
+        assert await files_with(product, f"{FIRST}/member/snap/db") == database != {}
+
+
+@carries_out("diagnosis.whose_data.way_to_delete_kept_data")
+async def test_a_replacements_data_is_one_quiet_line_until_it_is_deleted(tmp_path):
+    async with lab(tmp_path) as product:
+        await write(product, SECOND, "real")
+
+        async def script_by_hand_keeps_the_data():
+            record = await product.cluster.get(CONFIG_MAP, SETTINGS.record, NAMESPACE)
+            return record and re.search(r"\.replace-etcd-old-[0-9a-f]+-history", record["data"][BY_HAND])
+
+        replaced, _ = await asyncio.gather(
+            replace_first(product, f"--source {SECOND}"), until(script_by_hand_keeps_the_data, within=300)
+        )
+        (kept,) = replaced.kept
+        assert replaced.situation.remedy == []
+        for command in (("status", NAMESPACE), ("diagnose", "--user-cluster", NAMESPACE)):
+            code, output, _ = await product.run_cli(*command)
+            assert (code, len(LINE.findall(output)), command_lines(output)) == (0, 1, []), output
+        _, output, _ = await product.run_cli("status", NAMESPACE, "--verbose")
+        assert command_lines(output)[0].endswith(f"--source {kept.source}")
+
+        assert f"delete {kept}" in await delete_as_printed(product)
+        assert await keys_of(product, FIRST) == {"real"}

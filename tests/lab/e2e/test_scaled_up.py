@@ -1,0 +1,97 @@
+"""One member has grown to three replicas, and nobody has added the members: the printed commands end with its data."""
+
+import pytest
+
+from lab.fixture.names import NAMESPACE, REPLICAS, SERVICE, STATEFUL_SET
+from lab.options import LabOptions
+from tests.support.product import product_in_lab, until
+from tests.support.recoveries.members_left import listed
+from tests.support.recoveries.recovery import recover, write
+from tests.support.recoveries.split import keys_of, set_arguments, split_off, typed
+from tests.support.remedies.diagnosing import diagnosed_when, is_healthy
+from tests.support.remedies.way_out import carries_out, paste
+
+pytestmark = [pytest.mark.needs("namespaces"), pytest.mark.timeout(900)]
+FIRST, *NEW = REPLICAS
+ROUTES = {"route-1", "route-2"}
+
+
+def lab(directory):
+    return product_in_lab(
+        LabOptions(kubernetes="simulated", pod_management="Parallel", shapes=("on-delete",)), directory
+    )
+
+
+def scale_up_with(product, words):
+    def holds(etcd):
+        return (
+            etcd["diagnosis"]
+            and etcd["diagnosis"].get("root_cause") == "scaled_up"
+            and words in etcd["summary"]
+            and "recover" in etcd["next"]["commands"][-1]  # not while a new pod is starting
+        )
+
+    return diagnosed_when(product.lab.kubeconfig, NAMESPACE, holds)
+
+
+async def assert_is_cured_without_restore(product, command):
+    cluster = (await product.lab.call_etcd(FIRST, "maintenance/status", {}))["header"]["cluster_id"]
+    result = await typed(product, command)
+    assert (result.outcome, result.snapshot) == ("recovered", None), result.reason
+    await diagnosed_when(product.lab.kubeconfig, NAMESPACE, is_healthy)
+    assert [await keys_of(product, pod) for pod in REPLICAS] == [ROUTES] * 3
+    assert (await product.lab.call_etcd(NEW[0], "maintenance/status", {}))["header"]["cluster_id"] == cluster
+    return result
+
+
+@pytest.mark.tier("ci")
+@carries_out("diagnosis.scaled_up.way_to_keep_original")
+async def test_the_second_cluster_gives_way_although_it_has_more_members_and_more_writes(tmp_path):
+    async with lab(tmp_path) as product:
+        await split_off(product, FIRST, ROUTES)
+        await product.lab.destroy(NEW[1], "hang")
+        for pod in NEW:
+            await product.lab.destroy(pod, "wipe")
+        for number in range(5):
+            await write(product, NEW[0], f"heartbeat-{number}")
+        (command,) = (await scale_up_with(product, "Clients have written"))["next"]["commands"]
+        result = await assert_is_cured_without_restore(product, command)
+        assert result.plan.actions[0].startswith("restore nothing, and lose no write of the voters")
+
+
+@pytest.mark.tier("all")
+@pytest.mark.needs("kubectl")
+@carries_out("diagnosis.membership.way_to_be_reachable")
+async def test_the_only_member_leaves_localhost_and_the_new_pods_join(tmp_path):
+    async with lab(tmp_path) as product:
+        usual = (await product.stateful_set())["spec"]["template"]["spec"]["containers"][0]["args"]
+        local = {
+            "--initial-cluster": f"{FIRST}=https://localhost:2380",
+            "--initial-advertise-peer-urls": "https://localhost:2380",
+            "--listen-peer-urls": "https://localhost:2380",
+        }
+        await restart_empty(product, [FIRST], usual, local)
+
+        async def is_alone():
+            return len(await listed(product, FIRST)) == 1
+
+        await until(is_alone)
+        for key in ROUTES:
+            await write(product, FIRST, key)
+        await product.lab.destroy(NEW[1], "hang")
+        await restart_empty(product, NEW, usual, {"--initial-cluster-state": "existing"})
+
+        *first, recovery = (await scale_up_with(product, f"its data in {FIRST}."))["next"]["commands"]
+        (refusal,) = (await recover(product, STATEFUL_SET)).plan.refusals
+        assert refusal.name == "peer URL"
+        await paste(first, product.lab.kubeconfig, tmp_path)
+        assert (await listed(product, FIRST))[0]["peerURLs"] == [f"https://{FIRST}.{SERVICE}:2380"]
+        await assert_is_cured_without_restore(product, recovery)
+
+
+async def restart_empty(product, pods, arguments, changed):
+    flags = [each.partition("=") for each in arguments]
+    await set_arguments(product, [name + equals + changed.get(name, value) for name, equals, value in flags])
+    for pod in pods:
+        await product.lab.destroy(pod, "wipe")
+        await product.kube.delete("pods", pod, NAMESPACE)

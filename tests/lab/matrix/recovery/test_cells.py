@@ -1,0 +1,43 @@
+"""The fault matrix of a recovery has every step and every fault, and its tests have every wanted cell."""
+
+import pytest
+
+from tests.lab.matrix.cells import Fault
+from tests.lab.matrix.recovery.cells import CELLS, FAULTS, FORBIDDEN, OF_A_STEP, ROWS, STAGES, STEPS, WANTED
+from tests.lab.matrix.recovery.matrix import PARTS, scenarios_for
+from tests.support.scripted.declared import DECLARED, OF_RECOVERY
+
+
+def test_every_step_of_a_recovery_has_a_row():
+    """On the matrix's paths no data is given up, so the snapshot is copied by the step that a replacement has, too."""
+    steps = (OF_RECOVERY - {"keep_source_snapshot"}) | {"copy_snapshot"}
+    assert {row.activity for row in ROWS} == steps, "add the step to STEPS in cells.py"
+
+
+def test_every_compensation_has_a_row_in_a_rollback():
+    compensations = {name for step in OF_RECOVERY for name in DECLARED[step].undo}
+    assert {step for path in FORBIDDEN for step in STEPS[path]} == compensations
+
+
+@pytest.mark.parametrize("stage", STAGES)
+def test_every_stage_gets_every_fault(stage):
+    assert {cell.fault for cell in WANTED if (cell.row.way, cell.row.activity) in STAGES[stage]} == set(
+        FAULTS
+    )
+
+
+def test_every_wanted_cell_belongs_to_one_lab_of_one_test():
+    of_tests = [cell for part in PARTS.values() for cells in part for cell in cells]
+    assert sorted(cell.name for cell in of_tests) == sorted(cell.name for cell in WANTED)
+
+
+def test_scenarios_have_every_cell_and_only_the_last_cell_may_end_a_run():
+    left = CELLS
+    while scenarios := scenarios_for(left):
+        cells = scenarios[0].cells
+        assert not any(cell.may_end for cell in cells[:-1])
+        others = [cell.row.activity for cell in cells if cell.fault not in OF_A_STEP]
+        assert all([cell.row.activity for cell in cells].count(step) == 1 for step in others)
+        assert [cell.fault for cell in cells].count(Fault.CANCELLED) <= 1
+        left = [cell for cell in left if cell not in cells]
+    assert left == []

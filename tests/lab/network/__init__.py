@@ -1,0 +1,1 @@
+"""The demo and the tests contact no other machine."""

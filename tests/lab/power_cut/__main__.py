@@ -1,0 +1,3 @@
+from tests.lab.power_cut.run import main
+
+raise SystemExit(main())

@@ -1,0 +1,117 @@
+"""What the damaged files still have, measured against the truth."""
+
+from dataclasses import dataclass
+
+from tests.lab.power_cut.formats import read_database, read_log
+from tests.lab.power_cut.truth import History
+
+
+@dataclass
+class Remains:
+    """What is left on one volume."""
+
+    pod: str
+    history: History
+    entries: set
+    """The entries with a right checksum, in `.wal.broken` too."""
+    log_end: int
+    """The last index that etcd itself would find in the log."""
+    states: list
+    """The states of the database, the newer first; None for a state whose structure is broken."""
+    sound: list
+    """The states of all database files, the previous states too, that have exactly the true rows."""
+    harms: list
+    had: int
+    """The last acknowledged revision that the volume had before its harms."""
+
+    @property
+    def current(self):
+        """The state that etcd would open, if its structure is whole."""
+        return next(iter(self.states), None)
+
+    @property
+    def has_sound_database(self):
+        return any(each is self.current for each in self.sound)
+
+    @property
+    def has_wrong_rows(self):
+        return self.current is not None and not self.has_sound_database
+
+    @property
+    def rows(self):
+        return {at: row for each in self.sound for at, row in each.rows.items()}
+
+    @property
+    def writes(self):
+        """The revisions of the history's writes that the volume shows, whether they are usable or not."""
+        line = self.history.line
+        in_log = {revision for revision, entry in line.writes.items() if entry in self.entries}
+        rows = (self.current.rows if self.current else {}) | self.rows
+        return in_log | {at[0] for at, row in rows.items() if row.key and line.rows.get(at) == row}
+
+    def has_last_write_of(self, other):
+        """Whether two logs or two sound databases have that write. An earlier write proves nothing: forks share one."""
+        last = max(other.writes, default=0)
+        in_logs = self.history.line.writes.get(last) in self.entries & other.entries
+        are_sound = self.has_sound_database and other.has_sound_database
+        return in_logs or (are_sound and (last, 0) in self.current.rows.keys() & other.current.rows.keys())
+
+    def contradicts(self, other):
+        """One row that differs only in its value is no contradiction, because a disk can have changed that value."""
+        own_entries = {(each.term, each.index): each for each in self.entries}
+        own_rows = self.rows
+        in_logs = any(own_entries.get((each.term, each.index), each) != each for each in other.entries)
+        differing = [(own_rows[at], row) for at, row in other.rows.items() if own_rows.get(at, row) != row]
+        return (
+            in_logs
+            or len(differing) > 1
+            or any(own._replace(value=row.value) != row for own, row in differing)
+        )
+
+
+def remains_of(volumes):
+    """Read the volumes. A single member that has started on its damage may have continued its history."""
+    logs = {each.pod: read_log(each.log) for each in volumes}
+    histories = {
+        history: history.continued_by(
+            logs[each.pod]
+            for each in volumes
+            if each.history is history and each.starts and len(volumes) == 1
+        )
+        for history in {each.history for each in volumes}
+    }
+    return [_read(each, histories[each.history], logs[each.pod]) for each in volumes]
+
+
+def _read(volume, history, log):
+    broken = read_log(sorted(volume.data.glob("member/wal/*.broken")))
+    states = read_database(volume.database) if volume.database.exists() else []
+    received = [
+        state for file in volume.data.glob("member/snap/*.snap.db") for state in read_database(file)[:1]
+    ]
+    sound = [
+        each for each in (*states, *received) if each and any(line.explains(each) for line in history.lines)
+    ]
+    entries = {*log.parents, *broken.parents}
+    return Remains(volume.pod, history, entries, log.end, states, sound, volume.harms, volume.had)
+
+
+def starts_of(history, remains):
+    """Return the indexes from which a replay can begin: those of sound databases, and that of an empty cluster."""
+    states = [state for each in remains for state in each.sound if state.rows]
+    starts = {each.index for each in states if history.line.explains(each)}
+    return starts if history.base.rows else {0, *starts}
+
+
+def usable_revision(history, remains):
+    """Return up to which write a sound database, or none, and the entries that follow it without a gap reach."""
+    line = history.line
+    own = [each for each in remains if each.history is history]
+    entries = set().union(*(each.entries for each in own))
+    starts = starts_of(history, own)
+    if not starts:
+        return 0
+    index = max(starts)
+    while line.entries.get(index + 1) in entries:
+        index += 1
+    return min(line.revision_at[index], history.acknowledged)

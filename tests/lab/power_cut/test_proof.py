@@ -1,0 +1,99 @@
+"""The proofs on real etcd, where the last writes are hard to find, or where a read of ours fails."""
+
+import pytest
+
+from replace_etcd.errors import CommandFailed
+from replace_etcd.etcd import running_member
+from replace_etcd.recovery import witness
+from replace_etcd.recovery.volume import MemberVolume
+from tests.lab.power_cut import people
+from tests.lab.power_cut.recovery import recover
+
+pytestmark = [pytest.mark.tier("ci"), pytest.mark.timeout(600), pytest.mark.needs("etcd-3.5", "etcd-3.6")]
+
+
+async def backed_up(case):
+    cluster = await case.start(snapshot_count=10_000)
+    await cluster.fill("/config", 20)
+    await cluster.fill("/leases", 150)
+    await cluster.flush()
+    await cluster.keep("early")
+    return cluster
+
+
+@pytest.mark.parametrize(("is_fork", "decision"), [(False, "wiped"), (True, "asked")])
+async def test_every_key_since_the_common_write_is_looked_up_in_a_large_database(
+    case, monkeypatch, is_fork, decision
+):
+    monkeypatch.setattr(running_member, "SMALL_DATABASE", 0)
+    monkeypatch.setattr(witness, "BYTES_BY_PAGE", 1000)
+    cluster = await backed_up(case)
+    await cluster.put("/config/3", "changed")
+    await cluster.fill("/leases", 150)
+    await cluster.flush()
+    _, *survivors = await case.cut(0)
+    if is_fork:
+        await people.put_back(cluster, survivors, "early")
+    async with people.running_on(cluster, survivors):
+        await cluster.put("/leases/0", "in place of the change")
+        for _ in range(3):
+            await cluster.fill("/leases", 150)
+        await cluster.compact()
+        await cluster.flush()
+    await case.replacement_ends(decision)
+
+
+async def test_writes_that_only_the_log_has_are_not_wiped(case):
+    cluster = await backed_up(case)
+    for number in range(5):
+        await cluster.put(f"/orders/{number}", "paid")
+    await cluster.flush()
+    failed, *survivors = await case.cut(0)
+    failed.database.write_bytes((cluster.data(0, "early") / "member/snap/db").read_bytes())
+    await people.put_back(cluster, survivors, "early")
+    async with people.running_on(cluster, survivors):
+        await cluster.heartbeats(50)
+    await case.replacement_ends("kept")
+
+
+async def test_users_that_only_the_failed_member_has_are_not_wiped(case):
+    cluster = await backed_up(case)
+    await cluster.add_users_and_leases()
+    await cluster.flush()
+    _, *survivors = await case.cut(0)
+    await people.put_back(cluster, survivors, "early")
+    async with people.running_on(cluster, survivors):
+        await cluster.heartbeats(50)
+    await case.replacement_ends("kept")
+
+
+async def test_two_members_from_an_older_snapshot_do_not_outvote_the_third(case):
+    cluster = await backed_up(case)
+    await cluster.fill("/orders", 50)
+    await cluster.keep("late")
+    volumes = await case.cut(0)
+    await people.restore(cluster, volumes[:1], "late")
+    await people.restore(cluster, volumes[1:], "early")
+    async with people.running_on(cluster, volumes):
+        await cluster.heartbeats(20)
+    assert not (await case.ends("asked: two histories")).damaged
+
+
+async def test_error_of_ours_does_not_let_older_data_win(case, monkeypatch):
+    cluster = await backed_up(case)
+    await cluster.kill(2)
+    await cluster.fill("/orders", 50)
+    newer, *_ = await case.cut(wiped=[1])
+    newer.delete(newer.log[0])
+    restore = MemberVolume.restore
+
+    async def fail_on_the_newer_volume(volume, *arguments):
+        if volume.name == newer.pod:
+            raise CommandFailed("etcdutl snapshot restore", 2, "too many open files")
+        await restore(volume, *arguments)
+
+    monkeypatch.setattr(MemberVolume, "restore", fail_on_the_newer_volume)
+    outcome = await recover(case.release, case.directory, 3)
+    assert (outcome.question, outcome.offered) == ("unopened", ["etcd-2"])
+    assert "too many open files" in outcome.wording
+    assert min(each.loss.writes for each in outcome.restores) >= 50

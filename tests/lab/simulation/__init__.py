@@ -1,0 +1,1 @@
+"""How Kubernetes behaves, on the simulated and the real control plane."""

@@ -1,0 +1,1 @@
+"""Our pages in a browser, from an alert to a replaced member."""

@@ -1,8 +1,0 @@
-"""`python -m tests.robustness.explorer`."""
-
-import sys
-
-from tests.robustness.explorer.run import main
-
-if __name__ == "__main__":
-    sys.exit(main())

@@ -1,3 +1,0 @@
-from tests.robustness.power_cut.run import main
-
-raise SystemExit(main())

@@ -1,0 +1,1 @@
+"""Audit stores on both databases, and events to fill them with."""

@@ -1,0 +1,49 @@
+"""Runs the commands of docs/install.md as their reader would."""
+
+import json
+import os
+import re
+import shutil
+import subprocess
+from pathlib import Path
+from typing import Any
+
+from lab.binaries import control_plane_folder
+from tests.support.repository.documents import ROOT, page, section
+
+Json = dict[str, Any]
+
+
+class AdminShell:
+    """A shell in a copy of `deploy`, as the administrator of an API server."""
+
+    def __init__(self, directory: Path, kubeconfig: Path) -> None:
+        self._directory = directory
+        path = f"{control_plane_folder()}:{os.environ['PATH']}"
+        self._environment = {"HOME": str(directory), "PATH": path, "KUBECONFIG": str(kubeconfig)}
+        shutil.copytree(ROOT / "deploy", directory / "deploy", symlinks=True)
+
+    def run(self, script: str, feed: str = "") -> str:
+        """Run a bash script that stops at its first error, and return its output."""
+        command = ["bash", "-euo", "pipefail", "-c", script]
+        done = subprocess.run(
+            command,
+            cwd=self._directory,
+            env=self._environment,
+            input=feed,
+            capture_output=True,
+            text=True,
+            check=False,
+        )
+        assert done.returncode == 0, done.stdout + done.stderr
+        return done.stdout
+
+    def get(self, *words: str) -> list[Json]:
+        """The objects that `kubectl get` finds."""
+        found: list[Json] = json.loads(self.run(f"kubectl get {' '.join(words)} --output json"))["items"]
+        return found
+
+
+def commands_of(way: str) -> list[str]:
+    """The code blocks in a section of docs/install.md."""
+    return re.findall(r"^```\n(.*?)^```$", section(page("install"), way), re.MULTILINE | re.DOTALL)

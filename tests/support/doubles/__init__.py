@@ -1,0 +1,1 @@
+"""Values and fake clusters for tests that need no API server."""

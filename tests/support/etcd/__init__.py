@@ -1,0 +1,1 @@
+"""etcd without Kubernetes: scripted answers, members on loopback, and volumes as directories."""

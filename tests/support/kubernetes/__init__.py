@@ -1,0 +1,1 @@
+"""Objects and behaviour of an admin cluster, for tests of single activities."""

@@ -1,0 +1,1 @@
+"""Loopback addresses, relays and proxies, and the check that no process contacts another machine."""

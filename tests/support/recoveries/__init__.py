@@ -1,0 +1,1 @@
+"""Incidents that need a recovery, and what must hold after it."""

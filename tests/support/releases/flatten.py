@@ -1,0 +1,91 @@
+"""Turns each description of `surface` into `Names`."""
+
+from tests.support.releases.names import Names
+
+
+def of_the_cli(described):
+    """Commands, and how they are called."""
+    names = Names()
+    for name, command in described.items():
+        _add_command(names, name, command)
+    return names
+
+
+def _add_command(names, name, command):
+    names.add(name)
+    arguments = 0
+    for each in command["parameters"]:
+        arguments += not each["options"]
+        for written in each["options"] or [f"argument {arguments}"]:
+            option = names.add(name, written, required=each["required"])
+            names.add(option, f"takes {each['takes']}")
+            if each["repeated"]:
+                names.add(option, "more than once")
+            for choice in each["choices"]:
+                names.add(option, choice)
+    for below, described in command["commands"].items():
+        _add_command(names, f"{name} {below}", described)
+
+
+def of_the_api(described):
+    """Routes, with what they take and answer, and the named schemas, which are the classes of a generated client."""
+    names = Names()
+    for name, schema in described["components"]["schemas"].items():
+        names.add_schema(names.add("schemas", name), schema, described, given=False)
+    for path, operations in described["paths"].items():
+        for method, operation in operations.items():
+            route = names.add(f"{method.upper()} {path}")
+            for each in operation.get("parameters", []):
+                parameter = names.add(route, each["in"], each["name"], required=each.get("required", False))
+                names.add_schema(parameter, each["schema"], described, given=True)
+            if body := operation.get("requestBody"):
+                taken = names.add(route, "body", required=body.get("required", False))
+                _add_content(names, taken, body, described, given=True)
+            for code, response in operation["responses"].items():
+                _add_content(names, names.add(route, code), response, described, given=False)
+    return names
+
+
+def _add_content(names, name, of, root, *, given):
+    for kind, content in of.get("content", {}).items():
+        names.add_schema(names.add(name, kind), content.get("schema", {}), root, given=given)
+
+
+def of_the_worker(described):
+    """What Temporal and its clients know of the worker."""
+    names = Names()
+    for sort in ("schedules", "search_attributes"):
+        for name, value in described[sort].items():
+            names.add(sort, name, value)
+    for sort in ("activities", "workflows"):
+        for name, each in described[sort].items():
+            known = names.add(sort, name)
+            _add_types(names, known, each, described)
+            for queue in each["task_queues"]:
+                names.add(known, f"on {queue}")
+            for handlers in ("queries", "signals", "updates"):
+                for handler, types in each.get(handlers, {}).items():
+                    _add_types(names, names.add(known, handlers, handler), types, described)
+    return names
+
+
+def _add_types(names, name, types, root):
+    """What is required counts in results too: histories hold those of the release."""
+    for schema in types["takes"]:
+        names.add_schema(names.add(name, "takes"), schema, root, given=True)
+    names.add_schema(names.add(name, "gives"), types["gives"], root, given=True)
+
+
+def of_the_settings(described):
+    """Variables of the environment."""
+    names = Names()
+    for prefix, schema in described.items():
+        fields = {f"{prefix}{name}".upper(): field for name, field in schema["properties"].items()}
+        required = [f"{prefix}{name}".upper() for name in schema.get("required", [])]
+        names.add_schema(
+            "environment", schema | {"properties": fields, "required": required}, schema, given=True
+        )
+    return names
+
+
+OF = {"cli": of_the_cli, "http": of_the_api, "worker": of_the_worker, "settings": of_the_settings}

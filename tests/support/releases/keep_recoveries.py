@@ -1,0 +1,147 @@
+"""Recovers real etcd in the lab, and keeps what the runs have stored.
+
+    python -m tests.support.releases.keep_recoveries VERSION HISTORIES [SCENARIO ...]
+
+That is the record and the marked objects in each phase, the names of the files on the volumes, the audit, and what its
+commands print. The histories go into the folder HISTORIES.
+"""
+
+import asyncio
+import json
+import lzma
+import sys
+import tempfile
+from contextlib import suppress
+from pathlib import Path
+
+from lab.kube_client import KubeClient
+from lab.options import LabOptions
+from replace_etcd.models.record import RECORD
+from tests.support.audit.own_audit import AUDIT
+from tests.support.faults.proxy import Rule, answers, on
+from tests.support.product import product_behind_proxy
+from tests.support.recoveries.members_left import ask, leave
+from tests.support.recoveries.recovery import approve, next_question, start_recovery
+from tests.support.releases.keep_lab_runs import marked_objects
+from tests.support.releases.keep_state import answers_of
+from tests.support.releases.kept import STATE
+from tests.support.releases.record_histories import record
+
+NAME = "kube-etcd"
+PODS = [f"{NAME}-{ordinal}" for ordinal in range(3)]
+IMPATIENT_WORKER = """
+import worker
+object.__setattr__(worker.RecoveryDataActivities.switch_data.step_options, "total", 30)
+worker.main()
+"""
+"""A switch that fails would be retried for ten minutes before the run holds."""
+
+
+class Recoveries:
+    """Runs recoveries in one lab, and collects what they store."""
+
+    def __init__(self, product, histories):
+        self.product, self._histories = product, histories
+        self.moments, self.volumes = {}, {}
+
+    async def restore_and_undo(self):
+        """A switch that stops after the first volume, its completion, and the undo."""
+        product = self.product
+        for pod in PODS[:2]:
+            await product.lab.destroy(pod, "corrupt-wal")
+        await product.worker.stop(grace=5.0)
+        product.set_proxy_rules(Rule(on(path="recovery-[12]/exec.*exchanged"), answers(403), times=None))
+        async with product.running("impatient", sys.executable, "-c", IMPATIENT_WORKER):
+            run = await self._approved()
+            assert (await next_question(product, run, "approval")).waiting_for == "resolve"
+            await run.execute_update("resolve", {"choice": "abandon", "by": "bob"})
+            await self._ends("left_incomplete", run, "half switched")
+        product.set_proxy_rules()
+        await product.replace_worker()
+
+        await self._ends("recovered", await self._approved(), "restored")
+        await self._ends("recovered", await self._approved(action="undo"), "undone")
+
+    async def add_and_delete(self):
+        """Two members have left and are added at the second attempt; then their old data is deleted."""
+        await leave(self.product, PODS[0], PODS[2], PODS[1])
+        run = await self._planned()
+        await run.execute_update("decline", {"approver": "bob"})
+        await self._ends("declined", run)
+        await self._ends("recovered", await self._approved(), "added")
+        await self._ends("recovered", await self._approved(action="delete_old_data"))
+
+    async def _planned(self, **fields):
+        run = await start_recovery(self.product, requested_by="ann", **fields)
+        progress = await next_question(self.product, run)
+        assert progress.waiting_for == "approval", progress.reason
+        return run
+
+    async def _approved(self, **fields):
+        run = await self._planned(**fields)
+        await approve(run, NAME)
+        return run
+
+    async def _ends(self, outcome, run, volumes=""):
+        result = await self.product.result(run)
+        assert result.outcome == outcome, result.reason
+        await record(
+            self.product.client, run.id, run.result_run_id, self._histories, f"lab_recovery_{outcome}"
+        )
+        if volumes:
+            self.volumes[volumes] = sorted(await self.product.lab.files())
+
+    async def follow_record(self, admin):
+        """Note the record, and every object that has a label or annotation of the product, in each new state."""
+        while True:
+            async for _, config_map in admin.watch("configmaps"):
+                if RECORD in config_map.get("data", {}):
+                    stored = json.loads(config_map["data"][RECORD])
+                    action = (
+                        "addition" if stored["recovery"].get("addition") else stored["recovery"]["action"]
+                    )
+                    name = " ".join(filter(None, (action, stored["phase"], stored["outcome"])))
+                    if name not in self.moments:
+                        self.moments[name] = {"objects": await marked_objects(admin)}
+                    self.moments[name]["record"] = config_map["data"]
+
+
+SCENARIOS = {"restore": Recoveries.restore_and_undo, "addition": Recoveries.add_and_delete}
+
+
+async def run_scenario(name, directory, histories):
+    """Return the files to keep, by name."""
+    settings = {
+        "REPLACE_ETCD_JANITOR_INTERVAL_SECONDS": "0",
+        "REPLACE_ETCD_SNAPSHOT_DIR": str(directory),
+        AUDIT: f"sqlite:///{directory / 'audit.db'}",
+    }
+    async with (
+        product_behind_proxy(directory, LabOptions(kubernetes="simulated"), **settings) as product,
+        KubeClient.from_kubeconfig(product.lab.kubeconfig) as admin,
+    ):
+        await ask(product, PODS[0], "kv/put", key="a2V5", value="")  # an empty cluster is never a source
+        recoveries = Recoveries(product, histories)
+        following = asyncio.create_task(recoveries.follow_record(admin))
+        await SCENARIOS[name](recoveries)
+        following.cancel()
+        with suppress(asyncio.CancelledError):
+            await following
+        await product.worker.stop(grace=5.0)
+        printed = await answers_of(product, ("audit list --plans", "audit show recover-etcd.user-cluster-1"))
+    stored = {"moments": recoveries.moments, "volumes": recoveries.volumes, "answers": printed}
+    return {"stored.json": json.dumps(stored).encode(), "audit.db": (directory / "audit.db").read_bytes()}
+
+
+async def main(version, histories, *names):
+    for name in names or SCENARIOS:
+        folder = STATE / version / "recoveries" / name
+        folder.mkdir(parents=True, exist_ok=True)
+        with tempfile.TemporaryDirectory() as directory:
+            files = await run_scenario(name, Path(directory), Path(histories))
+        for file, content in files.items():
+            (folder / f"{file}.xz").write_bytes(lzma.compress(content))
+
+
+if __name__ == "__main__":
+    asyncio.run(main(*sys.argv[1:]))

@@ -1,0 +1,1 @@
+"""Runs `diagnose`, and the commands that the product prints."""

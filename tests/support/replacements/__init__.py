@@ -1,0 +1,1 @@
+"""Incidents during a replacement, and what must hold after it."""

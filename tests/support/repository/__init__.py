@@ -1,0 +1,1 @@
+"""Reads the documents and the deployment files of this repository."""

@@ -1,0 +1,1 @@
+"""Identities with limited rights, and the NetworkPolicies."""

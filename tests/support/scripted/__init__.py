@@ -1,0 +1,1 @@
+"""Scripted results of activities, for `ScriptedWorker`."""

@@ -1,0 +1,1 @@
+"""What runs the tests: tiers, needs, shards, the ledger, and the plugins of pytest."""

@@ -1,0 +1,102 @@
+"""A pytest plugin that fails a run in which something dangerous was declared or required, but did not run.
+
+In every run, a test with the mark `carries_out` must run a command of each remedy that the mark names. With
+`--require-every-step`, as in CI, every changing step and every compensation must have been executed on real etcd and a
+real control plane, and every remedy with commands must have such a test in one of the tiers.
+"""
+
+import os
+import sys
+from pathlib import Path
+from tempfile import NamedTemporaryFile
+
+import pytest
+
+from replace_etcd.models.way_out import WayOut
+from tests.support.suite import ledger
+from tests.support.suite.ledger import steps, ways_out
+from tests.support.suite.ledger.on_path import sitecustomize
+
+REQUIRE = "--require-every-step"
+LINES: pytest.StashKey[list[str]] = pytest.StashKey()
+executed = []
+"""The command lines that this process has started during the current test."""
+
+
+def begin(config):
+    """Create the ledger. This comes before any process is started, so that every process is traced."""
+    file = NamedTemporaryFile(prefix="ledger-")  # noqa: SIM115 - it lasts as long as the run
+    config.add_cleanup(file.close)
+    os.environ[ledger.LEDGER] = file.name
+    folders = (str(Path(sitecustomize.__file__).parent), os.environ.get("PYTHONPATH"))
+    os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, folders))
+    sitecustomize.trace(WayOut, file.name)
+
+
+def pytest_configure(config):
+    config.addinivalue_line("markers", "carries_out(*ways_out): the remedies whose commands the test runs")
+    sys.addaudithook(_note_command)
+
+
+def _note_command(event, arguments):
+    if event == "subprocess.Popen":
+        words = arguments[1]
+        executed.append(" ".join(map(str, words)) if isinstance(words, list | tuple) else str(words))
+
+
+def _declared_by(item):
+    return [name for mark in item.iter_markers("carries_out") for name in mark.args]
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(items):
+    ledger.note("declared", *{name for item in items for name in _declared_by(item)})
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_call(item):
+    since = ledger.size()
+    executed.clear()
+    result = yield
+    for way_out in _declared_by(item):
+        built = ledger.read("built", since)
+        ledger.note("carried out", way_out, item.nodeid, ways_out.is_carried_out(way_out, built, executed))
+    return result
+
+
+def _all(kind):
+    return {value for values in ledger.read(kind) for value in values}
+
+
+def pytest_sessionfinish(session):
+    """Compare the ledger with what is required; only pytest's controller sees the whole ledger."""
+    config = session.config
+    if hasattr(config, "workerinput") or config.option.collectonly:
+        return
+    tried, counts = ledger.read("carried out"), []
+    missing = [f"{test} ran no command of {way_out}" for way_out, test, has_run in tried if not has_run]
+    if tried:
+        counts.append(f"Remedies whose commands ran: {len({each[0] for each in tried if each[2]})}.")
+    if config.getoption(REQUIRE):
+        required, completed = steps.required(), _all("steps")
+        built, declared = ways_out.builders(), _all("declared")
+        counts.append(
+            f"Remedies that a test of some tier carries out: {len(built & declared)} of {len(built)}."
+        )
+        counts.append(
+            "Changing steps and compensations that ran on real etcd and a real control plane:"
+            f" {len(required & completed)} of {len(required)}."
+        )
+        missing += [f"no test has executed {step}" for step in sorted(required - completed)]
+        missing += [f"no test carries out {way_out}" for way_out in sorted(built - declared)]
+        missing += [
+            f"a test names {way_out}, which builds no commands" for way_out in sorted(declared - built)
+        ]
+    config.stash[LINES] = [*counts, *(f"FAILED: {each}" for each in missing)]
+    if missing and session.exitstatus == pytest.ExitCode.OK:
+        session.exitstatus = pytest.ExitCode.TESTS_FAILED
+
+
+def pytest_terminal_summary(terminalreporter, config):
+    for line in config.stash.get(LINES, []):
+        terminalreporter.write_line(line, red=line.startswith("FAILED"))

@@ -1,0 +1,1 @@
+"""Temporal servers, and what an operator does to a run."""

@@ -1,0 +1,222 @@
+"""The audit tells a verified name from a stated name, and no client of Temporal can blur that difference.
+
+Temporal, the API, the workflows and the audit's activities are real; the steps are scripted.
+"""
+
+import uuid
+from datetime import timedelta
+
+import pytest
+from temporalio.client import WorkflowFailureError, WorkflowUpdateFailedError
+from temporalio.worker import UnsandboxedWorkflowRunner, Worker
+
+from activities.audit_log import AuditActivities
+from replace_etcd.audit import receipts
+from replace_etcd.audit.summary import summary_of
+from replace_etcd.models.audit import AuditEvent, EventKind
+from replace_etcd.models.channel import Channel
+from replace_etcd.models.failed_replicas import ApprovedPlan, RunningReplacements, digest
+from replace_etcd.models.request import Approval
+from replace_etcd.models.steps import PreflightResult, Undelivered
+from replace_etcd.settings import Settings
+from replace_etcd.temporal.described_runs import TemporalRuns
+from replace_etcd.temporal.task_queues import waits_of
+from replace_etcd.toolbox import TemporalIdentity, Toolbox
+from tests.support.clients.site import awaiting_approval, signed_in
+from tests.support.clients.terminal import terminal
+from tests.support.scripted.holds import waiting
+from tests.support.scripted.script import PLAN, TARGET
+from tests.support.scripted.scripted_recovery import script_recovery
+from tests.support.scripted.whole_node import has_failed
+from tests.support.waiting import until
+from workflows.engine.delivery import DeliverAudit
+from workflows.recover_etcd import RecoverEtcd
+from workflows.replace_etcd_replica import ReplaceEtcdReplica
+from workflows.replace_failed_replicas import ReplaceFailedReplicas
+
+__all__ = ["terminal"]
+
+pytestmark = pytest.mark.tier("ci")
+BOB = {"approver": "bob"}
+ONLY_VERIFIED = "accepts only verified approvals"
+
+
+class Team:
+    def __init__(self, client, api, script):
+        self.client, self.api, self.script = client, api, script
+
+    async def start(self, user_cluster):
+        path = await awaiting_approval(self.api, user_cluster)
+        return self.client.get_workflow_handle(f"replace-etcd.{user_cluster}", run_id=path.rpartition("/")[2])
+
+    async def start_in_temporal(self, workflow, *arguments):
+        name = f"replace-etcd.{uuid.uuid4().hex}"
+        started = await self.client.start_workflow(
+            workflow, args=arguments, id=name, task_queue=self.script.queue
+        )
+        return self.client.get_workflow_handle(name, run_id=started.first_execution_run_id)
+
+    async def approve_with_token(self, run, **body):
+        answer = await self.api.post(f"/v1/replacements/{run.run_id}/approve", body, "bob")
+        assert answer.status_code == 200, answer.text
+
+    async def details(self, run_id):
+        return await self.api.services.audit.ask(lambda store: store.show(run_id))
+
+    async def approval(self, run):
+        await run.result()
+        view = (await self.details(run.run_id)).replacement
+        return view.approved_by, view.approval_channel, view.approval_verified
+
+    def accepts_only_verified(self, step="preflight"):
+        plan = self.script.answers[step].plan.model_copy(update={"needs_verified_approval": True})
+        self.script.answers[step] = PreflightResult(plan=plan)
+
+
+@pytest.fixture
+async def team(client, api, script):
+    tools = Toolbox(None, Settings(), TemporalIdentity("", ""), TemporalRuns(client, ""), api.services.audit)
+    audit = AuditActivities(tools)
+    activities = [script.play, audit.append_audit_events, audit.check_approval]
+    async with (
+        Worker(
+            client,
+            task_queue=script.queue,
+            workflows=[ReplaceEtcdReplica, ReplaceFailedReplicas, RecoverEtcd, DeliverAudit],
+            activities=activities,
+            workflow_runner=UnsandboxedWorkflowRunner(),
+        ),
+        Worker(client, task_queue=waits_of(script.queue), activities=activities),
+    ):
+        yield Team(client, api, script)
+
+
+async def update_id_in(run):
+    events = (await run.fetch_history()).events
+    accepted = (each.workflow_execution_update_accepted_event_attributes for each in events)
+    return next(each.protocol_instance_id for each in accepted if each.protocol_instance_id)
+
+
+async def test_each_channel_is_recorded(team, terminal, user_cluster):
+    async def on_the_page(run):
+        bob = await signed_in(team.api, "bob")
+        await bob.press(await bob.open(f"/replacements/{run.run_id}"), "Approve", comment="größer\r\n")
+
+    ways = {
+        ("web_page", True): on_the_page,
+        ("http_api", True): team.approve_with_token,
+        ("command_line", False): lambda _: terminal("approve", user_cluster, "--by", "bob"),
+        ("temporal_update", False): lambda run: run.execute_update("approve", BOB),
+        ("temporal_signal", False): lambda run: run.signal("approve", BOB),
+    }
+    for (channel, is_verified), approve in ways.items():
+        run = await team.start(user_cluster)
+        await approve(run)
+        assert await team.approval(run) == ("bob", channel, is_verified)
+        summary = summary_of(await team.details(run.run_id))
+        assert ("name verified" in summary.approved[0]) == is_verified
+        assert "ann (name verified" in summary.requested[0]
+        page = await (await signed_in(team.api, "reader")).open(f"/replacements/{run.run_id}")
+        assert ("approved by bob (name only stated)" in page.text) != is_verified
+
+
+async def test_id_of_an_update_cannot_claim_a_verified_name(team, user_cluster):
+    first = await team.start(user_cluster)
+    await team.approve_with_token(first)
+    await first.result()
+    for update_id in (Channel.WEB_PAGE.new_update_id(), await update_id_in(first)):
+        run = await team.start(user_cluster)
+        await run.execute_update("approve", BOB, id=update_id)
+        assert await team.approval(run) == ("bob", "temporal_update", False)
+
+
+async def test_events_that_a_client_delivers_cannot_claim_a_verified_name(team, user_cluster):
+    run = await team.start(user_cluster)
+    await team.approve_with_token(run)
+    await run.result()
+    (real,) = [each for each in (await team.details(run.run_id)).events if each.kind is EventKind.APPROVED]
+    again = {"by": "bob", "comment": "", "sent_as": await update_id_in(run)}
+    forged = [
+        {"data": real.data},
+        {"data": again | {"by": "eve"}},
+        {"data": again | {"comment": "and wipe the others"}},
+        {"data": again, "kind": EventKind.DECLINED},
+        {"data": again, "at": real.at + receipts.VALID_FOR + timedelta(minutes=1)},
+        {"data": again, "run_id": "another"},
+        {"data": {"by": "eve", "request": {"requested_by": "eve"}}, "kind": EventKind.REQUESTED},
+    ]
+    events = [AuditEvent(**dict(real) | {"key": f"forged {n}"} | each) for n, each in enumerate(forged)]
+    await (await team.start_in_temporal("DeliverAudit", Undelivered(events=events))).result()
+
+    stored = [*await team.api.audit(run.run_id), *await team.api.audit("another")]
+    stored = [each for each in stored if each.key.startswith("forged")]
+    assert [each.data.get("verified", False) for each in stored] == [False] * (len(forged) - 1)
+    assert EventKind.REQUESTED not in [each.kind for each in stored]
+
+
+async def test_requester_in_temporal_is_only_stated(team, user_cluster):
+    run = await team.start_in_temporal(
+        "ReplaceEtcdReplica", {"user_cluster": user_cluster, "requested_by": "ann"}
+    )
+    await run.result()
+    assert "ann (name only stated)" in summary_of(await team.details(run.run_id)).requested[0]
+
+
+async def test_worker_can_accept_only_verified_approvals(team, terminal, user_cluster):
+    team.accepts_only_verified()
+    run = await team.start(user_cluster)
+    typed = await terminal("approve", user_cluster, "--by", "bob")
+    assert (typed.code, ONLY_VERIFIED in typed.err) == (3, True)
+    with pytest.raises(WorkflowUpdateFailedError) as forged:
+        await run.execute_update("approve", BOB, id=Channel.HTTP_API.new_update_id())
+    assert ONLY_VERIFIED in str(forged.value.cause)
+    await run.signal("approve", BOB)
+    assert ONLY_VERIFIED in (await waiting(run)).rejected_signal
+    assert team.script.calls.count("preflight") == 1
+
+    await team.approve_with_token(run)
+    assert await team.approval(run) == ("bob", "http_api", True)
+    assert [each.kind for each in await team.api.audit(run.run_id)].count(EventKind.REJECTED) == 3
+
+
+async def test_recovery_can_need_a_verified_approval(team, user_cluster):
+    script_recovery(team.script)
+    team.accepts_only_verified("plan_recovery")
+    started = (await team.api.post("/v1/recoveries", {"user_cluster": user_cluster})).json()
+    run = team.client.get_workflow_handle(f"recover-etcd.{user_cluster}", run_id=started["id"])
+    await waiting(run)
+    with pytest.raises(WorkflowUpdateFailedError):
+        await run.execute_update("approve", BOB | {"confirm": "kube-etcd"})
+    await team.approve_with_token(run, confirm="kube-etcd")
+    assert await team.approval(run) == ("bob", "http_api", True)
+
+
+async def test_approval_of_many_replicas_is_verified_in_each_replacement(team, user_cluster):
+    has_failed(team.script, user_cluster)
+    team.script.answers["find_running_replacements"] = RunningReplacements(needs_verified_approval=True)
+    team.accepts_only_verified()
+    run = await team.start_in_temporal("ReplaceFailedReplicas", {})
+    await waiting(run)
+    await until(lambda: team.details(run.run_id), within=60)
+    with pytest.raises(WorkflowUpdateFailedError):
+        await run.execute_update("approve", BOB)
+    await team.approve_with_token(run)
+    assert await team.approval(run) == ("bob", "http_api", True)
+
+    child = await team.client.get_workflow_handle(f"replace-etcd.{user_cluster}").describe()
+    (approved,) = summary_of(await team.details(child.run_id)).approved
+    assert "name verified" in approved
+    assert run.id in approved
+
+
+async def test_approval_cannot_be_passed_as_if_by_a_parent(team, user_cluster):
+    team.script.answers["preflight"] = PreflightResult(plan=PLAN)
+    team.accepts_only_verified()
+    claimed = ApprovedPlan(
+        digest=digest(TARGET), approval=Approval(**BOB), approval_sent_as=Channel.WEB_PAGE.new_update_id()
+    )
+    run = await team.start_in_temporal("ReplaceEtcdReplica", {"user_cluster": user_cluster}, claimed)
+    with pytest.raises(WorkflowFailureError) as refused:
+        await run.result()
+    assert ONLY_VERIFIED in str(refused.value.cause)
+    assert team.script.calls == ["preflight"]

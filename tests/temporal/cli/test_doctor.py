@@ -1,0 +1,54 @@
+"""`replace-etcd doctor`: the command checks Temporal, a worker checks the rest, and a missing worker fails fast."""
+
+from __future__ import annotations
+
+from temporalio.client import Client
+
+from replace_etcd.cli.commands import doctor
+from replace_etcd.models.doctor import DoctorResult
+from replace_etcd.models.plan import Check, Verdict
+from tests.support.clients.terminal import Terminal, an_older_worker, working
+from tests.support.scripted.script import Script
+
+
+def verdicts(checks: list[dict[str, str]]) -> dict[str, str]:
+    return {check["name"]: check["verdict"] for check in checks}
+
+
+async def test_reports_the_checks_of_the_worker(client: Client, terminal: Terminal, script: Script) -> None:
+    missing = Check(
+        name="permissions", verdict=Verdict.REFUSE, evidence="missing: patch nodes", way_out="grant it"
+    )
+    script.answers["diagnose"] = DoctorResult(checks=[missing], host="worker-0", version="0.1.0")
+    async with working(client, script):
+        people, programs = (
+            await terminal("doctor"),
+            await terminal("doctor", "--user-cluster", "uc", "--json"),
+        )
+    assert (people.code, people.err) == (3, "")
+    assert "refuse  permissions        missing: patch nodes (grant it)" in people.out
+    assert "checked by the worker 0.1.0 on worker-0" in people.out
+    assert verdicts(programs.json["checks"]) == {
+        "Temporal": "ok",
+        "search attributes": "ok",
+        "janitor": "warn",
+        "worker": "ok",
+        "permissions": "refuse",
+    }
+    assert script.inputs["diagnose"] == {"user_cluster": "uc"}
+
+
+async def test_missing_worker_is_reported_immediately(client: Client, terminal: Terminal) -> None:
+    answer = await terminal("doctor", "--json", REPLACE_ETCD_TASK_QUEUE="nobody-polls-this")
+    assert answer.code == 1
+    assert "no worker polls the task queue nobody-polls-this" in answer.err
+    assert verdicts(answer.json["checks"])["worker"] == "refuse"
+    assert answer.json["worker"] is None
+
+
+async def test_a_worker_of_an_earlier_version_is_a_warning(client: Client) -> None:
+    queue = "polled-by-an-old-worker"
+    async with an_older_worker(client, queue):
+        check = await doctor.check_worker(client, queue)
+    assert check.verdict is Verdict.WARN
+    assert f"no worker polls the task queue {queue}.waits" in check.evidence

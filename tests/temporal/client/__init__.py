@@ -1,0 +1,1 @@
+"""Runs, connections and task queues, against a Temporal server."""

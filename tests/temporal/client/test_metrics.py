@@ -1,0 +1,206 @@
+"""The worker's metrics: all workers report the same values for a replacement, also after a restart."""
+
+import asyncio
+import re
+import time
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager
+from datetime import UTC, datetime, timedelta
+
+import aiohttp
+import pytest
+from temporalio.client import Client, WorkflowFailureError
+from temporalio.contrib.pydantic import pydantic_data_converter
+from temporalio.exceptions import ApplicationError
+from temporalio.worker import UnsandboxedWorkflowRunner
+
+from lab.control_plane.serving import LOOPBACK, reserve_port
+from lab.temporal_server import TemporalServer
+from replace_etcd.errors import ReplacementError
+from replace_etcd.models.steps import MembersSeen, StepResult
+from replace_etcd.models.survey import Health, Replacement, SurveyedEtcd, SurveyedMember, SurveyResult
+from replace_etcd.monitoring import collector
+from replace_etcd.monitoring.gauges import Gauge, Reading, serve_metrics
+from replace_etcd.monitoring.replacements import (
+    WAITING,
+    WITHOUT_BUDGET,
+    WITHOUT_FAULT_TOLERANCE,
+    ReplacementMetrics,
+)
+from replace_etcd.temporal.service import register_search_attributes
+from tests.support.repository.monitoring import named_metrics
+from tests.support.scripted.script import VOTERS, Script
+from tests.support.scripted_worker import running_script
+from workflows.engine import versions
+
+pytestmark = pytest.mark.tier("ci")
+
+ONE_FAILED = SurveyedEtcd(
+    namespace="user-cluster-1",
+    name="kube-etcd",
+    members=[
+        SurveyedMember(pod=f"kube-etcd-{number}", health=health)
+        for number, health in enumerate((Health.READY, Health.FAILED, Health.READY))
+    ],
+    replacement=Replacement.POSSIBLE,
+)
+
+
+def free_address() -> str:
+    with reserve_port() as reserved:
+        return f"{LOOPBACK}:{reserved.getsockname()[1]}"
+
+
+class Process:
+    """The metrics endpoint of a worker's process, as Prometheus reads it."""
+
+    def __init__(self, address: str, client: Client) -> None:
+        self.client = client
+        self._address = address
+
+    async def metrics(self) -> dict[str, float]:
+        """The metrics by name and label, without the label for the task queue."""
+        async with aiohttp.ClientSession() as session, session.get(f"http://{self._address}/metrics") as page:
+            text = re.sub(r'task_queue="\w+",?', "", await page.text()).replace(",}", "}")
+        return {name: float(value) for name, value in re.findall(r"^([a-z]\S*) (\S+)$", text, re.MULTILINE)}
+
+    async def until(self, series: str) -> dict[str, float]:
+        """Wait until one metric is no longer 0, and return all metrics of the next reading."""
+        await self._until(series, 0.0)
+        return await self._until('replace_etcd_read_timestamp_seconds{source="replacements"}', time.time())
+
+    async def _until(self, series: str, more_than: float) -> dict[str, float]:
+        async with asyncio.timeout(120):
+            while True:
+                metrics = await self.metrics()
+                if metrics.get(series, 0.0) > more_than:
+                    return metrics
+                await asyncio.sleep(0.1)
+
+
+@asynccontextmanager
+async def process(server: TemporalServer, namespace: str, task_queue: str) -> AsyncIterator[Process]:
+    """A process with the metrics set up as in `worker.py`."""
+    address = free_address()
+    runtime = serve_metrics(address)
+    client = await Client.connect(
+        server.address, namespace=namespace, data_converter=pydantic_data_converter, runtime=runtime
+    )
+    await register_search_attributes(client)
+    async with collector.collecting(client, task_queue, runtime):
+        yield Process(address, client)
+
+
+@pytest.fixture
+def as_in_release_0_3(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Only the runs of that release delete the PodDisruptionBudget."""
+    monkeypatch.setattr(versions, "budget_is_never_deleted", lambda: False)
+
+
+@pytest.mark.usefixtures("as_in_release_0_3")
+async def test_all_workers_report_the_same_metrics_also_after_a_restart(
+    server: TemporalServer, namespaces: Iterator[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(collector, "REPLACEMENTS_SECONDS", 0.5)
+    namespace, script = next(namespaces), Script()
+    script.answers["survey_etcd"] = SurveyResult(etcds=[ONE_FAILED], seen=4)
+    script.errors["cordon_node"] = ApplicationError("once")
+    now = datetime.now(UTC)
+    script.answers["delete_pod_disruption_budget"] = StepResult(started_at=now)
+    script.answers["protect_survivors"] = StepResult(finished_at=now + timedelta(seconds=2))
+    script.answers["wait_for_voter"] = MembersSeen(members=VOTERS, finished_at=now + timedelta(minutes=5))
+    async with process(server, namespace, script.queue) as first:
+        async with running_script(first.client, script, workflow_runner=UnsandboxedWorkflowRunner()):
+            run = await first.client.start_workflow(
+                "ReplaceEtcdReplica",
+                {"user_cluster": "user-cluster-1", "require_approval": True},
+                id="replace-etcd.user-cluster-1",
+                task_queue=script.queue,
+            )
+            waiting = await first.until('replace_etcd_replacements_running{phase="waiting_for_approval"}')
+            assert waiting['replace_etcd_waiting_seconds{waiting_for="approval"}'] > 0
+            clusters = await first.until('replace_etcd_etcd_clusters{state="no_fault_tolerance"}')
+            assert clusters['replace_etcd_etcd_clusters{state="healthy"}'] == 3
+            await run.execute_update("approve", {"approver": "ann"})
+            await asyncio.wait_for(run.result(), 120)
+            ended = await first.until('replace_etcd_replacements_ended{outcome="replaced"}')
+        async with process(server, namespace, script.queue) as restarted:
+            again = await restarted.until('replace_etcd_replacements_ended{outcome="replaced"}')
+    assert ended['replace_etcd_waiting_seconds{waiting_for="approval"}'] == 0
+    assert ended['replace_etcd_without_budget_seconds{replacements="ended"}'] == 2
+    assert 200 < ended['replace_etcd_without_fault_tolerance_seconds{replacements="ended"}'] <= 300
+    of_replacements = re.compile("replace_etcd_(replacements|waiting|without)")
+    assert [each for each in ended.items() if of_replacements.match(each[0])] == [
+        each for each in again.items() if of_replacements.match(each[0])
+    ]
+    assert named_metrics() <= {series.partition("{")[0] for series in ended}
+    assert by_step(ended, "execution_failed_total") == {"cordon_node": 1}
+    assert by_step(ended, "succeed_endtoend_latency_seconds_count")["preflight"] == 2
+    assert by_step(ended, "succeed_endtoend_latency_seconds_sum")["cordon_node"] > 0
+
+
+def by_step(metrics: dict[str, float], name: str) -> dict[str, float]:
+    """The values of one of the SDK's metrics of activities."""
+    series = re.compile(rf'temporal_activity_{name}{{.*activity_type="(\w+)"')
+    return {found[1]: value for each, value in metrics.items() if (found := series.match(each))}
+
+
+async def until_nonzero(client: Client, script: Script, gauge: Gauge, value: str) -> Reading:
+    """Wait until this gauge is no longer 0, and return the metrics of the replacements."""
+    async with asyncio.timeout(120):
+        while True:
+            reading = await ReplacementMetrics(client, script.queue).read()
+            if reading[gauge].get(value):
+                return reading
+            await asyncio.sleep(0.1)
+
+
+@pytest.mark.usefixtures("as_in_release_0_3")
+async def test_durations_of_running_and_held_replacements_count_up_to_now(
+    server: TemporalServer, namespaces: Iterator[str]
+) -> None:
+    client = await Client.connect(
+        server.address, namespace=next(namespaces), data_converter=pydantic_data_converter
+    )
+    await register_search_attributes(client)
+    script, began = Script(), datetime.now(UTC)
+
+    def elapsed() -> float:
+        return (datetime.now(UTC) - began).total_seconds()
+
+    script.answers["delete_pod_disruption_budget"] = StepResult(started_at=began - timedelta(hours=1))
+    script.block("evict_failed_pod")
+    script.fail("add_member")
+    script.block("stand_guard")
+    async with running_script(client, script, workflow_runner=UnsandboxedWorkflowRunner()):
+        run = await client.start_workflow(
+            "ReplaceEtcdReplica",
+            {"user_cluster": "user-cluster-1"},
+            id="replace-etcd.user-cluster-1",
+            task_queue=script.queue,
+        )
+        await asyncio.wait_for(script.begun["evict_failed_pod"].wait(), 120)
+        running = await until_nonzero(client, script, WITHOUT_BUDGET, "running")
+        assert 3600 < running[WITHOUT_BUDGET]["running"] < 3600 + elapsed()
+        assert 0 < running[WITHOUT_FAULT_TOLERANCE]["running"] < elapsed()
+        assert not running[WAITING]
+
+        before = elapsed()
+        script.release("evict_failed_pod")
+        await asyncio.wait_for(script.begun["stand_guard"].wait(), 120)
+        held = await until_nonzero(client, script, WAITING, "resolve")
+        assert 0 < held[WAITING]["resolve"] < elapsed() - before
+        assert held[WITHOUT_BUDGET]["running"] == 0, "the PodDisruptionBudget exists again during the hold"
+        longer = held[WITHOUT_FAULT_TOLERANCE]["running"]
+        assert running[WITHOUT_FAULT_TOLERANCE]["running"] < longer < elapsed()
+        await run.execute_update("resolve", {"choice": "abandon", "by": "ann"})
+        with pytest.raises(WorkflowFailureError):
+            await asyncio.wait_for(run.result(), 120)
+
+
+def test_metrics_address_in_use_is_reported() -> None:
+    with reserve_port() as reserved:
+        reserved.listen()
+        address = f"{LOOPBACK}:{reserved.getsockname()[1]}"
+        with pytest.raises(ReplacementError, match=f"REPLACE_ETCD_METRICS_ADDRESS={address} cannot be used"):
+            serve_metrics(address)

@@ -1,0 +1,1 @@
+"""Released names and values of a newer release, in running workflows."""

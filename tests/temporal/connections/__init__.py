@@ -1,0 +1,1 @@
+"""Connections to Temporal and to the API server: identities and proxies."""

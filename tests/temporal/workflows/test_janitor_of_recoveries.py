@@ -1,0 +1,55 @@
+"""The janitor rolls back a recovery that was terminated before the switch, never switches data, and tells people."""
+
+import pytest
+
+from replace_etcd.models.janitor import JanitorAction, RecoveryTakenOver
+from replace_etcd.models.phase import Phase
+from replace_etcd.models.recovery import Action
+from replace_etcd.models.result import Outcome
+from tests.support.scripted.interrupted import FIND, ONE, TAKE, found, records, restored
+from tests.support.scripted.scripted_recovery import in_time, recovery_record
+from workflows.recovery.rollback import OF_A_SWITCH
+
+RECOVERY = {"action": Action.RESTORE, "replica": "kube-etcd", "workflow_id": "recover-etcd.user-cluster-1"}
+ROLLBACK = ["take_over_recovery", *(each.__name__ for each in OF_A_SWITCH[1:])]
+"""Without a rename, nothing has blocked etcd."""
+
+
+def terminated(script, seen, reached, *others):
+    """`seen` is the phase that the search finds, and `reached` the phase when the record is taken over."""
+    records(script, *others, found(phase=seen, **RECOVERY))
+    script.answers["take_over_recovery"] = RecoveryTakenOver(
+        target=recovery_record(reached).recovery, furthest=reached, previous_run_ids=["first"], note="go on"
+    )
+
+
+async def test_before_the_switch_everything_is_put_back(scripted):
+    terminated(scripted.script, Phase.STOPPING, Phase.STOPPING)
+    record = await restored(scripted)
+    assert scripted.script.calls == [FIND, *ROLLBACK]
+    assert record.reason.endswith("while stopping; everything is restored; the quorum is not recovered")
+    (notice,) = scripted.script.notices
+    assert (notice.event, notice.action, notice.reason) == (Outcome.INTERRUPTED, "restore", record.reason)
+
+
+@pytest.mark.parametrize("seen", [Phase.STOPPING, Phase.SWITCHING])
+async def test_after_the_switch_only_the_reason_is_written_down(scripted, seen):
+    terminated(scripted.script, seen, Phase.SWITCHING)
+    record = await restored(scripted)
+    assert scripted.script.calls == [FIND, "take_over_recovery", "note_recovery_reason"]
+    noted = scripted.script.inputs["note_recovery_reason"]
+    assert (noted["outcome"], noted["reason"]) == ("interrupted", record.reason)
+    assert [notice.reason.rpartition("; ")[2] for notice in scripted.script.notices] == ["go on"]
+
+
+async def test_a_replacement_on_hold_does_not_hide_the_recovery(scripted):
+    terminated(scripted.script, Phase.STOPPING, Phase.STOPPING, found(JanitorAction.RUNNING, Phase.HELD))
+    result = await in_time((await scripted.start_janitor(ONE)).result())
+    assert [record.outcome for record in result.records] == [None, Outcome.INTERRUPTED]
+    assert TAKE not in scripted.script.calls
+
+
+async def test_take_over_is_only_for_replacements(scripted):
+    records(scripted.script)
+    await in_time((await scripted.start_janitor(ONE | {"take_over": "it is gone"})).result())
+    assert not scripted.script.inputs[FIND]["with_recoveries"]

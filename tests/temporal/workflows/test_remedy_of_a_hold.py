@@ -1,0 +1,151 @@
+"""The diagnosis of a pod that cannot start reaches the hold as a value: cause, Kubernetes' words, and the remedy."""
+
+import pytest
+from temporalio.testing import ActivityEnvironment
+
+from activities.recovery_cluster import why_no_leader
+from replace_etcd.diagnosis import waiting
+from replace_etcd.errors import NoProgress, NotYet
+from replace_etcd.etcd.progress import wait_until
+from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis
+from replace_etcd.models.failure import Failure
+from replace_etcd.models.plan import Check
+from replace_etcd.models.steps import LeftInPlace, PreflightResult, StepResult
+from replace_etcd.models.way_out import WayOut
+from replace_etcd.runs.situations import RETRY, way_to_diagnose
+from replace_etcd.step import step
+from tests.support.doubles.stateful_sets import stateful_set
+from tests.support.etcd.scripted_etcd import ScriptedEtcd
+from tests.support.scripted import scripted_recovery
+from tests.support.scripted.holds import asked, held
+from tests.support.scripted.script import PLAN, TARGET
+
+SCHEDULER = "0/3 nodes are available: 1 Insufficient cpu; 2 node(s) had volume node affinity conflict"
+QUOTA = f"create Pod {TARGET.replica} failed: exceeded quota: pods; run: kubectl get quota"
+PENDING = {
+    "metadata": {"name": TARGET.replica, "uid": "new"},
+    "spec": {"containers": [{"name": TARGET.container}]},
+    "status": {"conditions": [{"type": "PodScheduled", "status": "False", "message": SCHEDULER}]},
+}
+ABANDON = {"choice": "abandon", "by": "ann"}
+
+
+@pytest.fixture
+def cluster(monkeypatch):
+    """A cluster without the new pod, in which a problem needs a person as soon as it is seen."""
+    monkeypatch.setattr(waiting, "DIAGNOSIS_SECONDS", 0)
+    monkeypatch.setattr(waiting, "LASTING_SECONDS", 0)
+    cluster = ScriptedEtcd()
+    etcd = stateful_set()
+    etcd["metadata"]["uid"] = TARGET.stateful_set_uid
+    cluster.objects = {("statefulsets", TARGET.stateful_set): etcd}
+    return cluster
+
+
+async def error_of(work):
+    """Return what a step raises for Temporal if it does this work."""
+
+    @step(attempt=1)
+    async def failing() -> StepResult:
+        await work()
+        return StepResult()
+
+    with pytest.raises(NoProgress) as raised:
+        await ActivityEnvironment().run(failing)
+    return raised.value
+
+
+async def error_of_the_wait(cluster):
+    async def is_silent(_):
+        raise NotYet("the new member does not answer")
+
+    reached = waiting.with_diagnosis(is_silent, cluster.tools(), TARGET)
+    return await error_of(lambda: wait_until(reached, "the new member", tools=cluster.tools(), seconds=60))
+
+
+@pytest.mark.parametrize(("in_place", "failing"), [(False, "promote_member"), (True, "wait_for_voter")])
+async def test_pod_that_cannot_be_scheduled(scripted, cluster, in_place, failing):
+    cluster.objects["pods", TARGET.replica] = PENDING
+    plan = PLAN.model_copy(update={"target": TARGET.model_copy(update={"in_place": in_place})})
+    scripted.script.answers["preflight"] = PreflightResult(plan=plan)
+    scripted.script.errors[failing] = await error_of_the_wait(cluster)
+    run = await scripted.start()
+    told = (await asked(run)).situation
+    cause = f"the new member cannot join, and waiting does not help: {TARGET.replica} cannot be scheduled"
+    assert told.typed_failure == Failure(step=failing, cause=cause, said=SCHEDULER)
+    remedy, retry = told.remedy
+    assert (remedy.sentence.startswith("fix the problem with the node"), retry) == (True, RETRY)
+
+    await run.execute_update("resolve", ABANDON)
+    _, result = await scripted.failure(run)
+    assert result.reason.startswith(f"{failing}: {cause}: {SCHEDULER}; {remedy}; ")
+    assert result.situation.remedy == [remedy, way_to_diagnose(result.user_cluster)]
+    assert scripted.script.notices[-1].situation == result.situation
+
+
+async def test_commands_come_from_the_remedy_and_never_from_the_words_of_kubernetes(scripted, cluster):
+    cluster.objects["events", "quota"] = {"type": "Warning", "message": QUOTA}
+    scripted.script.errors["promote_member"] = await error_of_the_wait(cluster)
+    run = await scripted.start()
+    progress = await asked(run)
+    assert progress.situation.typed_failure.said == QUOTA
+    remedy, retry = progress.situation.remedy
+    (command,) = remedy.typed_commands
+    assert ("annotate --overwrite statefulset" in str(command), retry) == (True, RETRY)
+    assert progress.reason.splitlines()[1:4] == [f"{remedy.sentence}:", str(command), RETRY.sentence]
+    await run.execute_update("resolve", ABANDON)
+    await scripted.failure(run)
+
+
+async def test_recovery_whose_member_has_no_pod(scripted, cluster):
+    cluster.objects["events", "quota"] = {"type": "Warning", "message": QUOTA}
+    member = await waiting.PodWatch(cluster.tools(), TARGET).diagnosis(TARGET.replica, at_once=True)
+
+    async def verify():
+        raise NoProgress(why_no_leader(EtcdDiagnosis(cure=Cure.REPAIR, summary=str(member), failed=[member])))
+
+    scripted_recovery.script_recovery(scripted.script)
+    scripted.script.errors["verify_recovery"] = await error_of(verify)
+    run = await scripted.client.start_workflow(
+        "RecoverEtcd", {"user_cluster": "user-cluster-1"}, id=scripted.queue, task_queue=scripted.queue
+    )
+    await scripted_recovery.asked(run, "approval")
+    await run.execute_update("approve", {"approver": "ann", "confirm": "kube-etcd"})
+    told = (await scripted_recovery.asked(run, "resolve")).situation
+    assert (told.step, told.typed_failure.findings) == ("verify_recovery", [str(member)])
+    assert member.way_out.typed_commands
+    assert told.remedy[:2] == [member.way_out, RETRY]
+    await run.execute_update("resolve", ABANDON)
+    await scripted.failure(run)
+
+
+async def test_refusals_of_both_releases_lead_to_retry(scripted):
+    run = await held(scripted, "add_member")
+    typed = Check.refuse("claim", "it is full", WayOut.of("expand it").then_start_again())
+    stored = {
+        "name": "node",
+        "verdict": "refuse",
+        "evidence": "it is full",
+        "way_out": "free it, then start again",
+    }
+    refused = PLAN.model_copy(update={"target": None, "checks": [typed, Check.model_validate(stored)]})
+    scripted.script.answers["preflight"] = PreflightResult(plan=refused)
+    await run.execute_update("resolve", {"choice": "retry", "by": "ann"})
+    await scripted_recovery.in_time(scripted.script.begun["stand_guard"].wait())
+    sentences = [each.sentence for each in (await asked(run)).situation.remedy]
+    assert sentences == ["expand it, then resolve retry", "free it, then resolve retry"]
+    await run.execute_update("resolve", ABANDON)
+    await scripted.failure(run)
+
+
+@pytest.mark.parametrize("is_typed", [True, False])
+async def test_remedy_for_what_a_rollback_leaves_is_left_to_do(scripted, is_typed):
+    remedy = way_to_diagnose("other")
+    left = Failure(cause="the strategy stays", remedies=[remedy])
+    result = LeftInPlace.of(left) if is_typed else LeftInPlace(left=[str(left)])
+    scripted.script.answers["restore_flag_and_strategy"] = result
+    scripted.script.fail("cordon_node")
+    _, ended = await scripted.failure(await scripted.start())
+    assert (ended.left, ended.reason.endswith(f"everything is restored, but: {left}")) == ([str(left)], True)
+    assert ended.situation.stays == ["everything is restored, but:", "left in place: the strategy stays"]
+    assert ended.situation.remedy[0] == remedy

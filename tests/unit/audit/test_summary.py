@@ -1,0 +1,165 @@
+"""An auditor's questions are answered alike in each medium, also for the runs that earlier releases have stored."""
+
+import csv
+import io
+import lzma
+from contextlib import closing
+from html import unescape
+
+import pytest
+
+from replace_etcd.audit.page import replacement_page
+from replace_etcd.audit.spreadsheet import LONGEST_CELL, write_csv
+from replace_etcd.audit.store import AuditStore
+from replace_etcd.audit.summary import summary_of
+from replace_etcd.audit.views import Filters, details_of
+from replace_etcd.cli.render.audit import print_details
+from replace_etcd.models.audit import EventKind
+from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis
+from replace_etcd.models.result import Outcome
+from replace_etcd.models.step_words import AUXILIARY, STEP_WORDS
+from tests.support.audit.audit_store import Run
+from tests.support.releases.kept import STATE
+from tests.support.scripted.declared import DECLARED
+from tests.support.scripted.script import PLAN
+from tests.support.scripted.scripted_recovery import SNAPSHOT
+
+DAMAGED = MemberDiagnosis(pod="kube-etcd-1", cause=Cause.DAMAGED_DATA, finding="crashes: walpb: crc mismatch")
+BROKEN = EtcdDiagnosis(cure=Cure.REPLACE, summary="The log of kube-etcd-1 is damaged.", failed=[DAMAGED])
+HEALTHY = EtcdDiagnosis(cure=Cure.NONE_NEEDED, summary="All three members are healthy.")
+
+
+def held_and_retried():
+    run = Run()
+
+    def planned(diagnosis):
+        plan = PLAN.model_copy(update={"diagnosis": diagnosis})
+        return run.event(EventKind.PLANNED, plan=plan.model_dump(mode="json"))
+
+    result = {"outcome": "replaced", "user_cluster": "a", "new_member_id": "b2", "left": ["a kept volume"]}
+    result["snapshot"] = SNAPSHOT.model_dump()
+    return details_of(
+        [
+            run.event(EventKind.STARTED, request={"requested_by": "ann"}, versions={"namespace": "default"}),
+            planned(BROKEN),
+            run.event(EventKind.APPROVED, by="bob", channel="temporal_update", verified=False),
+            planned(BROKEN),
+            run.step("take_snapshot", summary="take a snapshot", acted_as="first-worker"),
+            run.step("remove_member", summary="remove member b1", acted_as="second-worker"),
+            run.event(EventKind.RESOLVED, by="ann", choice="retry"),
+            planned(HEALTHY),
+            run.event(EventKind.FINISHED, Outcome.REPLACED, result=result),
+        ]
+    )
+
+
+def row_of(details):
+    text = io.StringIO()
+    write_csv(text, [details])
+    (row,) = csv.DictReader(io.StringIO(text.getvalue(), newline=""))
+    return row
+
+
+def stored(file, folder):
+    (folder / "audit.db").write_bytes(lzma.decompress(file.read_bytes()))
+    with closing(AuditStore.open(f"sqlite:///{folder / 'audit.db'}")) as store:
+        return list(store.each_in_detail(Filters(plans=True)))
+
+
+def test_each_plan_is_shown_at_its_time():
+    details = held_and_retried()
+    assert [(each.occasion, each.approved_by) for each in details.plans] == [
+        ("at the start", "bob"),
+        ("after the approval", None),
+        ("after a hold", None),
+    ]
+    page = replacement_page(details)
+    assert f"Diagnosis at the start: {BROKEN.summary}" in page
+    assert f"Diagnosis then: {HEALTHY.summary}" in page
+    assert "<dt>Temporal namespace</dt>" in page
+
+
+def test_every_medium_has_every_answer(capsys, monkeypatch):
+    details = held_and_retried()
+    summary = summary_of(details)
+    assert (summary.cause, summary.changed) == ([BROKEN.summary], ["remove member b1"])
+    assert summary.acted_as == ["first-worker", "second-worker"]
+    assert "crc mismatch" in summary.evidence[0]
+    assert summary.approved[0].startswith("bob (in a Temporal update, name only stated)")
+    assert "plan 1" in summary.approved[0]
+    assert "ann (not recorded whether the name was verified) decided a hold" in summary.approved[1]
+    assert summary.left == [
+        "a kept volume",
+        "a snapshot with all of etcd's data: worker-1:/snapshots/recovery.db",
+    ]
+
+    monkeypatch.setenv("COLUMNS", "500")
+    print_details(details)
+    for shown in (capsys.readouterr().out, unescape(replacement_page(details))):
+        assert [each for _, statements in summary.rows for each in statements if each not in shown] == []
+    row = row_of(details)
+    for name in ("cluster", "cause", "evidence", "acted_as", "changed", "lost", "left"):
+        assert row[name] == "; ".join(getattr(summary, name))
+    assert (row["procedure"], row["old_member_id"], row["new_member_id"]) == ("runbook", "b1", "b2")
+    assert (row["approval_channel"], row["approval_verified"]) == ("temporal_update", "False")
+
+
+def test_terminal_has_plans_and_answers_in_their_order(capsys, monkeypatch):
+    monkeypatch.setenv("COLUMNS", "500")
+    print_details(held_and_retried())
+    shown = capsys.readouterr().out
+    order = ["approved by bob (name only stated)", "plan 1, at the start", "the same steps as plan 1"]
+    places = [shown.index(each) for each in (*order, "resolved retry", "diagnosis then: All three")]
+    assert places == sorted(places)
+
+
+def test_run_without_its_own_end_does_not_claim_that_nothing_was_lost():
+    run = Run()
+    events = [run.event(EventKind.STARTED), run.event(EventKind.INTERRUPTED, Outcome.INTERRUPTED)]
+    summary = summary_of(details_of(events))
+    assert summary.lost[0].startswith("not known")
+    assert "may lack" in summary.changed[0]
+
+
+def test_cell_fits_into_a_spreadsheet():
+    run = Run()
+    steps = [run.step(f"cluster-{number}", summary="x" * 100) for number in range(500)]
+    assert len(row_of(details_of([run.event(EventKind.STARTED), *steps]))["changed"]) == LONGEST_CELL + 1
+
+
+def test_no_auxiliary_step_is_unknown_and_no_step_with_an_undo_of_the_users_objects_is_auxiliary():
+    assert STEP_WORDS.keys() >= AUXILIARY
+    undone_by = {undo for name in AUXILIARY for undo in DECLARED[name].undo}
+    assert undone_by <= AUXILIARY | {"uncordon_node"}  # which also releases the lock of a node
+
+
+@pytest.mark.parametrize(
+    "file", sorted(STATE.rglob("audit.db.xz")), ids=lambda file: str(file.relative_to(STATE))
+)
+def test_stored_runs_have_every_answer(file, tmp_path):
+    for details in stored(file, tmp_path):
+        summary = summary_of(details)
+        assert all(statements and all(statements) for _, statements in summary.rows)
+        if file.relative_to(STATE).parts[0] < "0.5.0":  # no user and no proof of a name was recorded
+            assert summary.acted_as == ["not recorded"] or "run of its own" in summary.acted_as[0]
+            assert "name verified by a token" not in summary.approved[0]
+        assert summary.changed[0] in "".join(row_of(details).values())
+        assert "Summary" in replacement_page(details)
+
+
+def test_stored_verified_approval_stays_verified(tmp_path):
+    approvals = [summary_of(each).approved[0] for each in stored(STATE / "0.5.0/audit.db.xz", tmp_path)]
+    assert any("bob (through the HTTP API, name verified by a token)" in each for each in approvals)
+
+
+def test_run_of_the_first_release_has_its_checks_as_evidence(tmp_path):
+    evidence = summary_of(stored(STATE / "0.1.0/audit.db.xz", tmp_path)[0]).evidence
+    assert "the failed member is silent: its endpoint does not answer" in evidence
+
+
+def test_stored_recovery_says_what_was_lost(tmp_path):
+    undone, recovered, *_ = map(summary_of, stored(STATE / "0.4.0/recoveries/restore/audit.db.xz", tmp_path))
+    assert undone.lost == ["the writes since the recovery are set aside"]
+    assert "up to 77 writes are lost" in recovered.lost[0]
+    assert "continues the run" in recovered.cause[0]
+    assert any("the former data is kept" in each for each in recovered.left)

@@ -1,0 +1,259 @@
+"""A replacement that a released worker has begun can be continued by this code.
+
+Each history is replayed in Temporal's sandbox, which also rejects calls that are not deterministic. The activities are
+scheduled with at least the fields that they had, and the workflow ends as it did.
+"""
+
+import copy
+import importlib
+import json
+
+import pytest
+from temporalio import workflow
+from temporalio.contrib.pydantic import pydantic_data_converter
+from temporalio.converter import StorageDriverStoreContext
+from temporalio.exceptions import ApplicationError
+from temporalio.worker import Interceptor, Replayer, WorkflowInboundInterceptor, WorkflowOutboundInterceptor
+from temporalio.worker.workflow_sandbox import SandboxedWorkflowRunner
+
+from replace_etcd.temporal.encryption import Encryption, data_converter
+from replace_etcd.temporal.encryption_keys import KeyFile
+from tests.support.releases.kept import (
+    KEY_FILE,
+    RELEASES,
+    SURFACE,
+    attributes,
+    features,
+    histories_of,
+    patch_ids,
+)
+from tests.support.releases.names import changes
+
+pytestmark = pytest.mark.tier("ci")
+
+WORKFLOWS = {
+    "ReplaceEtcdReplica": "workflows.replace_etcd_replica",
+    "RestoreInterruptedReplacement": "workflows.restore_interrupted",
+    "DiagnoseWorker": "workflows.doctor",
+    "DeliverAudit": "workflows.telling",
+    "ReplaceFailedReplicas": "workflows.replace_failed_replicas",
+    "DiscoverEtcd": "workflows.discover",
+    "SurveyEtcd": "workflows.survey_etcd",
+    "RecoverEtcd": "workflows.recover_etcd",
+}
+ACTIONS = ("restore", "from_snapshot", "undo", "delete_old_data", "addition")
+OUTCOMES = ("planned", "replaced", "refused", "declined", "rolled_back", "left_incomplete")
+FEATURES_OF_0_1 = {
+    *(f"ReplaceEtcdReplica {end}" for end in (*OUTCOMES, "canceled", "terminated", "InvalidInput")),
+    *(f"{name} completed" for name in ("RestoreInterruptedReplacement", "DiagnoseWorker", "DeliverAudit")),
+}
+FEATURES_OF_0_2 = FEATURES_OF_0_1 | {
+    *(f"ReplaceFailedReplicas {end}" for end in (*OUTCOMES, "cancelled")),
+    *("DiscoverEtcd completed", "SurveyEtcd completed"),
+    "activity release_volume_claim",  # --new-volume
+    *("binary/encrypted", "binary/zlib"),
+}
+RECOVERY_ENDS = ("planned", "recovered", "refused", "declined", "canceled", "terminated")
+FEATURES_OF_0_3 = (FEATURES_OF_0_2 - {"binary/encrypted", "binary/zlib"}) | {
+    *(f"RecoverEtcd {action} {end}" for action in ACTIONS for end in RECOVERY_ENDS),
+    *(
+        f"RecoverEtcd {action} {end}"
+        for action in ACTIONS
+        for end in ("rolled_back", "left_incomplete")
+        if action != "delete_old_data"  # it has nothing to roll back
+    ),
+    "RecoverEtcd InvalidInput",
+    "activity note_recovery_reason",  # a hold
+    "activity renew_lost_volumes",  # a lost node
+    "activity take_over_recovery",  # the janitor
+}
+IN_PLACE = (
+    "hold_failed_pod",
+    "remove_other_members",
+    "run_learner",
+    "hand_over_member",
+    "release_failed_pod",
+)
+FEATURES_OF_0_4 = FEATURES_OF_0_2 | FEATURES_OF_0_3 | {f"activity {name}" for name in IN_PLACE}
+SINCE_0_5 = ("create_learner_pod", "try_new_volume", "copy_snapshot", "start_held_back_pods")
+FEATURES_SINCE_0_5 = FEATURES_OF_0_4 | {f"activity {name}" for name in SINCE_0_5}
+FEATURES = {
+    "0.1.0": FEATURES_OF_0_1,
+    "0.2.0": FEATURES_OF_0_2,
+    "0.3.0": FEATURES_OF_0_3,
+    "0.4.0": FEATURES_OF_0_4,
+}
+
+
+class Replay(Interceptor):
+    """Notes the activities that a replay schedules, and how it ends."""
+
+    def begin(self):
+        self.inputs, self.task_queue, self.end, self.in_sandbox = [], "", None, False
+
+    def workflow_interceptor_class(self, input):
+        replay = self
+
+        class Outbound(WorkflowOutboundInterceptor):
+            def start_activity(self, input):
+                replay.inputs.append(input)
+                return super().start_activity(input)
+
+        class Inbound(WorkflowInboundInterceptor):
+            def init(self, outbound):
+                super().init(Outbound(outbound))
+
+            async def execute_workflow(self, input):
+                replay.task_queue = workflow.info().task_queue
+                replay.in_sandbox = workflow.unsafe.in_sandbox()
+                try:
+                    replay.end = await super().execute_workflow(input)
+                except ApplicationError as error:
+                    replay.end = error
+                    raise
+                return replay.end
+
+        return Inbound
+
+
+class Sandbox(SandboxedWorkflowRunner):
+    """Temporal's sandbox with its default restrictions.
+
+    The SDK enters the sandbox several times for each payload to ask for its context, which costs more than the workflow
+    itself. Our codec decodes without a context, so these questions are answered outside.
+    """
+
+    def create_instance(self, det):
+        instance = super().create_instance(det)
+        instance.get_serialization_context = lambda _: None
+        instance.get_external_store_context = lambda _: StorageDriverStoreContext(target=None)
+        return instance
+
+
+async def replayed(histories, codec):
+    """Each history with the error of its replay, if there was one, and the `Replay`."""
+    replay = Replay()
+
+    async def one_by_one():
+        for history in histories:
+            replay.begin()
+            yield history
+
+    replayer = Replayer(
+        workflows=[getattr(importlib.import_module(module), name) for name, module in WORKFLOWS.items()],
+        data_converter=data_converter(codec, encrypts=False),
+        interceptors=[replay],
+        workflow_runner=Sandbox(),
+        debug_mode=True,  # otherwise a task that takes 2 s on a busy machine counts as a deadlock
+        build_id="any",  # without one the SDK reads every module to compute it
+    )
+    async with replayer.workflow_replay_iterator(one_by_one()) as results:
+        async for result in results:
+            yield result.history, result.replay_failure, replay
+
+
+def changed_inputs(history, replay, codec):
+    """What a released activity would miss, and errors that are retried now and were not."""
+    (started,) = attributes(history, "workflow_execution_started")
+    for released in attributes(history, "activity_task_scheduled"):
+        name, now = released.activity_type.name, replay.inputs[int(released.activity_id) - 1]
+        queue = released.task_queue.name.removeprefix(started.task_queue.name)
+        if (now.task_queue or replay.task_queue).removeprefix(replay.task_queue) != queue:
+            yield f"{name} is scheduled on {now.task_queue}"
+        yield from changes(needed(name, decoded(released.input, codec)), encoded(now.args), name)
+        final = now.retry_policy.non_retryable_error_types if now.retry_policy else None
+        for error in set(released.retry_policy.non_retryable_error_types) - set(final or []):
+            yield f"{name} is retried after {error}"
+
+
+def needed(name, given):
+    """What a released activity was given, without the values that it takes for granted if they are left out."""
+    if name == "preflight":
+        granted = [("drain", "node"), ("pod_disruption_budget", "delete")]
+        return [{field: value for field, value in given[0].items() if (field, value) not in granted}]
+    return given
+
+
+def changed_end(history, replay, codec):
+    """What a released client would miss."""
+    for completed in attributes(history, "workflow_execution_completed"):
+        yield from changes(decoded(completed.result, codec), encoded([replay.end]), "result")
+    for failed in attributes(history, "workflow_execution_failed"):
+        released = failed.failure.application_failure_info
+        if isinstance(replay.end, ApplicationError) and replay.end.type == released.type:
+            yield from changes(decoded(released.details, codec), encoded(replay.end.details), "details")
+        else:
+            yield f"it ended with {replay.end!r}, not with {released.type}"
+
+
+def decoded(payloads, codec):
+    return [json.loads(codec.decrypt(payload).data or "null") for payload in payloads.payloads]
+
+
+def encoded(values):
+    """As they would be in a history."""
+    payloads = pydantic_data_converter.payload_converter.to_payloads(list(values))
+    return [json.loads(payload.data or "null") for payload in payloads]
+
+
+@pytest.fixture(scope="module")
+def histories():
+    return {release: histories_of(release) for release in RELEASES}
+
+
+@pytest.fixture
+def codec(tmp_path):
+    """It reads encrypted, compressed and plain payloads, as that of a worker with the key does."""
+    (tmp_path / "keys").write_text(KEY_FILE)
+    return Encryption(KeyFile(tmp_path / "keys"))
+
+
+@pytest.mark.parametrize("release", RELEASES)
+def test_there_is_a_history_of_every_outcome_workflow_and_encoding(histories, release):
+    wanted = FEATURES.get(release, FEATURES_SINCE_0_5)
+    assert wanted - set().union(*map(features, histories[release].values())) == set()
+
+
+@pytest.mark.parametrize("release", RELEASES[1:])
+def test_there_is_a_history_of_every_released_patch_id(histories, release):
+    released = set(json.loads((SURFACE / release / "patches.json").read_text()))
+    assert released
+    assert released - set().union(*map(patch_ids, histories[release].values())) == set()
+
+
+@pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")  # by a run that was terminated
+@pytest.mark.parametrize("release", RELEASES)
+async def test_each_history_replays_in_the_sandbox_with_the_same_inputs_and_result(histories, release, codec):
+    names, wrong = [*histories[release]], {}
+    async for history, error, replay in replayed(histories[release].values(), codec):
+        name = names.pop(0)
+        if error:
+            wrong[name] = [error]
+        elif not replay.in_sandbox:
+            wrong[name] = ["the workflow did not run in the sandbox"]
+        elif found := [*changed_inputs(history, replay, codec), *changed_end(history, replay, codec)]:
+            wrong[name] = found
+    assert (wrong, names) == ({}, [])
+
+
+async def test_each_change_is_named(histories, codec):
+    """Of two activities in the other order, another error, an error that was final, and missing fields."""
+    released = next(
+        each for each in histories[RELEASES[0]].values() if "ReplaceEtcdReplica rolled_back" in features(each)
+    )
+    swapped, other = copy.deepcopy(released), copy.deepcopy(released)
+    first, second, *_ = (input.activity_type for input in attributes(swapped, "activity_task_scheduled"))
+    first.name, second.name = second.name, first.name
+    async for _, error, _ in replayed([swapped], codec):
+        assert isinstance(error, workflow.NondeterminismError)
+
+    (failed,) = attributes(other, "workflow_execution_failed")
+    failed.failure.application_failure_info.type = "Reverted"
+    input, *_ = attributes(other, "activity_task_scheduled")
+    input.retry_policy.non_retryable_error_types.append("Changed")
+    async for _, error, replay in replayed([other], codec):
+        assert error is None
+        assert [line.rpartition(" ")[2] for line in changed_end(other, replay, codec)] == ["Reverted"]
+        assert f"{input.activity_type.name} is retried after Changed" in changed_inputs(other, replay, codec)
+        replay.inputs[0].args = [{}]
+        assert [line for line in changed_inputs(other, replay, codec) if line.endswith("is missing")]

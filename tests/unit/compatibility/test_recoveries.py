@@ -1,0 +1,147 @@
+"""What the recoveries of a release have stored is understood: records, annotations, kept data, and the audit."""
+
+import json
+import subprocess
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+from typer.testing import CliRunner
+
+from replace_etcd.cli import app
+from replace_etcd.cluster import CommandResult
+from replace_etcd.kubernetes.pods.utility_pod import DATA
+from replace_etcd.models.record import RECORD, Record
+from replace_etcd.record.unfinished_recovery import unfinished_recovery
+from replace_etcd.recovery.volume import MemberVolume
+from replace_etcd.settings import Settings
+from tests.support.releases.kept import releases_with, stored_by
+from tests.support.releases.names import changes
+
+SCENARIOS = ("restore", "addition")
+PHASES = {
+    *(f"restore {phase}" for phase in ("examining", "preparing", "stopping", "switching", "held")),
+    *(f"restore {phase}" for phase in ("held left_incomplete", "starting", "verifying", "restoring")),
+    *("undo switching", "delete_old_data preparing", "addition adding_members", "addition rolling_back"),
+}
+
+
+@pytest.fixture(scope="module", params=releases_with("recoveries"))
+def files(request):
+    return [stored_by(request.param, f"recoveries/{scenario}") for scenario in SCENARIOS]
+
+
+@pytest.fixture(scope="module")
+def stored(files):
+    """The moments and the volumes of all scenarios."""
+    each = [json.loads(scenario["stored.json"]) for scenario in files]
+    return {part: each[1][part] | each[0][part] for part in ("moments", "volumes")}
+
+
+def test_each_record_keeps_its_values(stored):
+    assert PHASES - stored["moments"].keys() == set()
+    for name, moment in stored["moments"].items():
+        now = Record.from_data(moment["record"]).to_data()[RECORD]
+        assert [*changes(json.loads(moment["record"][RECORD]), json.loads(now), name, values=True)] == []
+
+
+async def recovery_of(etcd, record):
+    async def get(*_):
+        return record and {"data": record}
+
+    return await unfinished_recovery(
+        SimpleNamespace(settings=Settings(), cluster=SimpleNamespace(get=get)), etcd
+    )
+
+
+@pytest.mark.parametrize("has_record", [True, False])
+async def test_half_switched_etcd_is_recognised_by_its_record_or_its_annotation(stored, has_record):
+    moment = stored["moments"]["restore held left_incomplete"]
+    (etcd,) = [each for each in moment["objects"] if each["metadata"]["name"] == "kube-etcd"]
+    found = await recovery_of(etcd, moment["record"] if has_record else None)
+    assert "only some volumes may have been switched" in found.evidence
+    assert ("cannot be read" in found.evidence) is not has_record
+
+
+async def test_record_of_a_newer_release_holds_the_etcd_without_an_annotation(stored):
+    released = json.loads(stored["moments"]["addition adding_members"]["record"][RECORD])
+    etcd = {"metadata": {"namespace": "user-cluster-1", "name": "kube-etcd"}}
+    found = await recovery_of(etcd, {RECORD: json.dumps(released | {"furthest": "compacting"})})
+    assert ("`compacting`" in found.evidence, found.way_out.commands) == (True, [])
+
+
+class Volume:
+    """One member's volume with the files that the release has left. Each file contains its original path."""
+
+    def __init__(self, stored, layout, moment, pod, folder):
+        target = Record.from_data(stored["moments"][moment]["record"]).recovery
+        (root,) = {
+            name.partition("/.replace-etcd")[0]
+            for name in stored["volumes"][layout]
+            if f"recovery-{pod}/" in name
+        }
+        self._folder = folder / pod
+        for name in stored["volumes"][layout]:
+            if name.startswith(f"{root}/"):
+                file = self._folder / Path(name).relative_to(root)
+                file.parent.mkdir(parents=True, exist_ok=True)
+                file.write_text(str(file.relative_to(self._folder)))
+        self.token = target.token
+        self.today = MemberVolume(
+            SimpleNamespace(cluster=self, settings=Settings()), target, target.member(pod)
+        )
+
+    async def execute(self, _namespace, _pod, _container, command, *, seconds):
+        words = [
+            word.replace(DATA, str(self._folder), 1) if word.startswith(DATA) else word for word in command
+        ]
+        words[2] = f"sync() {{ :; }}\n{words[2]}"  # it would wait for every file system of the machine
+        done = subprocess.run(words, capture_output=True, text=True, check=False, timeout=60)  # noqa: ASYNC221
+        return CommandResult(done.stdout, done.stderr, done.returncode)
+
+    def database(self):
+        """Where the database that etcd would open was in the release's layout."""
+        return (Path(self.today.data.replace(DATA, str(self._folder))) / "member/snap/db").read_text()
+
+    async def can_be_undone(self):
+        return {token: possible for token, (possible, _) in (await self.today.kept_data()).items()}
+
+
+async def test_half_done_switch_is_finished(stored, tmp_path):
+    switched, waiting = (
+        Volume(stored, "half switched", "restore held", pod, tmp_path)
+        for pod in ("kube-etcd-0", "kube-etcd-2")
+    )
+    before = switched.database()
+    for volume in (switched, waiting):
+        await volume.today.exchange("old", "new")
+        assert await volume.can_be_undone() == {volume.token: True}
+    assert switched.database() == before
+    assert f"/{waiting.token}/new/" in waiting.database()
+
+
+async def test_kept_data_is_found_and_returns_only_once(stored, tmp_path):
+    volume = Volume(stored, "restored", "restore starting", "kube-etcd-2", tmp_path / "restored")
+    assert await volume.can_be_undone() == {volume.token: True}
+    await volume.today.exchange("undone", "old")
+    assert f"/{volume.token}/old/" in volume.database()
+    undone = Volume(stored, "undone", "restore starting", "kube-etcd-2", tmp_path / "undone")
+    assert await undone.can_be_undone() == {volume.token: False}
+
+
+async def test_data_that_an_addition_has_kept_is_found_and_deleted(stored, tmp_path):
+    volume = Volume(stored, "added", "addition adding_members", "kube-etcd-2", tmp_path)
+    in_use = volume.database()
+    assert [*await volume.can_be_undone()] == [volume.token]
+    await volume.today.delete_kept_data()
+    assert ([*tmp_path.rglob(".replace-etcd*")], volume.database()) == ([], in_use)
+
+
+def test_the_audit_has_the_same_answers(files, tmp_path):
+    for number, scenario in enumerate(files):
+        (database := tmp_path / f"{number}.db").write_bytes(scenario["audit.db"])
+        environment = {"REPLACE_ETCD_AUDIT": f"sqlite:///{database}"}
+        for command, released in json.loads(scenario["stored.json"])["answers"].items():
+            now = CliRunner().invoke(app, [*command.split(), "--json"], env=environment)
+            assert [*changes(released, json.loads(now.stdout), command, values=True)] == []
+        assert CliRunner().invoke(app, ["audit", "verify"], env=environment).exit_code == 0

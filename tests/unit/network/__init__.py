@@ -1,0 +1,1 @@
+"""The plugin that keeps a test on loopback."""

@@ -1,0 +1,1 @@
+"""The image and the permissions of the deployment."""
