@@ -121,11 +121,12 @@ async def first_difference(one: LocalDatabase, other: LocalDatabase, revision: i
 
 
 async def agree_after(one: LocalDatabase, other: LocalDatabase, row: Row) -> bool:
-    """Whether both databases have the same put somewhere after this row."""
+    """Whether the last put that both databases have after this row is the same. An earlier put may agree by chance."""
+    agree = False
     async for own, theirs in _side_by_side(one, other, one.database.revision):
-        if own and own == theirs and own.is_put and own.key > row.key:
-            return True
-    return False
+        if own and theirs and own.is_put and own.key > row.key:
+            agree = own == theirs
+    return agree
 
 
 async def _side_by_side(one: LocalDatabase, other: LocalDatabase, revision: int) -> AsyncIterator[Difference]:

@@ -158,8 +158,8 @@ class Soundness:
         is_own = beginning == suspect.way.host and (witness.way.database or len(witness.way.parts) == 1)
         if difference is None or is_own or difference.row.revision > suspect.base_revision:
             return True
-        if (suspect.way.end, suspect.revision) == (witness.way.end, witness.revision):
-            return True
+        if suspect.way.end == witness.way.end:
+            return suspect.revision == witness.revision
         rows = await self._reader.rows_of(suspect.copy), await self._reader.rows_of(witness.copy)
         return await agree_after(*rows, difference.row)
 

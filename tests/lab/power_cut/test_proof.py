@@ -79,6 +79,24 @@ async def test_two_members_from_an_older_snapshot_do_not_outvote_the_third(case)
     assert not (await case.ends("asked: two histories")).damaged
 
 
+async def test_row_that_agrees_by_chance_does_not_prove_the_same_beginning(case):
+    """The second write after the early snapshot is repeated after the restore, where that snapshot numbers it alike."""
+    cluster = await backed_up(case)
+    for key in ("/order", "/same", "/invoice"):
+        await cluster.put(key, "value")
+    await cluster.keep("late")
+    volumes = await case.cut(0, wiped=[2])
+    await people.restore(cluster, volumes[:1], "late")
+    await people.restore(cluster, volumes[1:2], "early")
+    async with people.running_on(cluster, volumes[:2]):
+        for key in ("/first", "/same", "/last"):
+            await cluster.put(key, "value")
+        for member in cluster.running:  # their revisions differ, so `flush` would wait in vain
+            await cluster.keys(member)
+            await cluster.ask("maintenance/defragment", {}, member)
+    assert not (await case.ends("asked: two histories")).damaged
+
+
 async def test_error_of_ours_does_not_let_older_data_win(case, monkeypatch):
     cluster = await backed_up(case)
     await cluster.kill(2)
