@@ -3,7 +3,7 @@
 What the product says is checked, too, but excuses no loss and no wrong value that the product could have avoided.
 """
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import combinations
 from typing import NamedTuple
 
@@ -104,6 +104,9 @@ class Judge:
         self._usable = {each.history: usable_revision(each.history, remains) for each in remains}
 
     def problems(self, outcome):
+        if outcome.question == "histories":  # the person was told that this data is of another history
+            others = [each for each in outcome.restores if not self._seems_to_begin_otherwise(each.pod)]
+            outcome = replace(outcome, restores=others)
         found = [*self._of_damage(outcome), *self._of_majority(outcome), *self._of_question(outcome)]
         found += self._of_completeness(outcome)
         for restore in outcome.restores:
@@ -226,7 +229,10 @@ class Judge:
         return len(compacted) == len(match.wrong_keys)
 
     def _of_question(self, outcome):
-        if outcome.question == "histories" and len(self._usable) == 1:
+        is_one_history = len(self._usable) == 1 and not any(
+            map(self._seems_to_begin_otherwise, self._remains)
+        )
+        if outcome.question == "histories" and is_one_history:
             yield Problem('false "two histories"', "all volumes have one history")
         if (
             outcome.question == "damage"
@@ -242,6 +248,17 @@ class Judge:
             pairs = combinations(map(self._remains.get, dict.fromkeys(outcome.offered)), 2)
             if all(self._are_comparable(*pair) for pair in pairs):
                 yield Problem('false "cannot be compared"', f"the files of {outcome.offered} overlap")
+
+    def _seems_to_begin_otherwise(self, pod):
+        """Whether etcd has rebuilt a lost database from the log of a restored cluster.
+
+        The files are then those of a member that was restored from an empty snapshot, which has a history of its own.
+        """
+        remains = self._remains[pod]
+        history, state = remains.history, remains.current
+        if not (remains.has_wrong_rows and state.rows and history.base.rows):
+            return False
+        return History("rebuilt", parents=history.parents).line.explains(state)
 
     def _are_comparable(self, one, other):
         if one.history is not other.history:

@@ -363,3 +363,13 @@ REPLACEMENTS = {
 @pytest.mark.parametrize(("failed", "survivors", "decision", "kind"), REPLACEMENTS.values(), ids=REPLACEMENTS)
 def test_judge_finds_exactly_the_problem_of_a_replacement(failed, survivors, decision, kind):
     assert {each.kind for each in problems_of_replacement(failed, survivors, decision)} == {kind} - {None}
+
+
+@pytest.mark.parametrize(("state", "is_accepted"), [(database(4), True), (database(4, wrong=3), False)])
+def test_only_a_replay_without_the_restored_snapshot_may_be_called_another_history(state, is_accepted):
+    history = replace(MAIN, base=Database(0, {(2, 0): Row(b"restored", b"value", 2, 2, 1)}, {}))
+    whole = Database(LAST, history.line.rows, {LEASE: 5})
+    remains = [volume(whole, range(1, 8), (), history), volume(state, harms=["database"], history=history)]
+    judge = Judge([replace(each, pod=f"etcd-{number}") for number, each in enumerate(remains)])
+    problems = judge.problems(asked("histories", restore(whole), restore(state, "etcd-1")))
+    assert (problems == []) == is_accepted, problems
