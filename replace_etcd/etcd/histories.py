@@ -79,7 +79,7 @@ class Put(NamedTuple):
 
 
 class Logged(NamedTuple):
-    """The committed requests that a log has beyond its database. A request has no revision, and may have failed."""
+    """The requests that a log has beyond its database. A request has no revision, and may have failed."""
 
     puts: Sequence[Put] = ()
     """The last put of each key that no later request deletes, the newest first."""
@@ -365,9 +365,9 @@ def _written_instead(found: Keys, own_keys: Collection[bytes], revisions: range)
 async def _must_have_logged_writes(first: Witness, second: Witness) -> None:
     """A request may have failed, so a log contradicts nothing."""
     earlier, later = first.past, second.past
-    logged = await first.logged_until(later.applied)
-    if earlier.index >= later.applied and not later.serves and await _has_last_write(logged, second):
+    if not later.serves and await _has_last_write(first, second):
         return
+    logged = await first.logged_until(min(earlier.index, later.applied))
     if logged.ends_with_other_write:
         raise NoProof(f"the last request in the log of {earlier.name} cannot be looked up in {later.name}")
     revision = min(logged.highest_revision or later.revision, later.revision)
@@ -388,14 +388,16 @@ async def _must_have_logged_writes(first: Witness, second: Witness) -> None:
         raise NoProof(NO_EVIDENCE)
 
 
-async def _has_last_write(logged: Logged, witness: Witness) -> bool:
-    """Whether a log that reaches beyond a database has the last put of that database."""
-    puts = {put.key: put for put in logged.puts}
-    if puts:
-        async for write in witness.last_writes():
+async def _has_last_write(log: Witness, database: Witness) -> bool:
+    """Whether a log reaches a database, and has its last put. A log learns of a commit only after the entry."""
+    applied = database.past.applied
+    if all(each.last < applied for each in log.past.log):
+        return False
+    if puts := {put.key: put for put in (await log.logged_until(applied)).puts}:
+        async for write in database.last_writes():
             if write.version:
                 put = puts.get(write.key)
-                return put is not None and (put.keeps_value or put.value == await witness.value_of(write))
+                return put is not None and (put.keeps_value or put.value == await database.value_of(write))
     return False
 
 

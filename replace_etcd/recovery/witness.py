@@ -70,13 +70,10 @@ class VolumeWitness:
         return self._last_writes_at(self.past.revision)
 
     async def logged_until(self, index: int, /) -> Logged:
-        """Return the committed requests between the database and an index."""
+        """Return the requests between the database and an index."""
         past = self.past
         stretches = sorted(self._files.stretches, key=lambda each: each.end)
-        parts = [
-            Part(each, max(each.first, past.applied + 1), min(each.last, past.index, index))
-            for each in stretches
-        ]
+        parts = [Part(each, max(each.first, past.applied + 1), min(each.last, index)) for each in stretches]
         parts = [part for part in parts if part.first <= part.last]
         try:
             logged = await _logged_in(parts, self._volume)

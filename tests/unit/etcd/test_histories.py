@@ -224,3 +224,16 @@ async def test_relation_is_the_same_from_both_sides(one, other, relation):
 async def test_what_cannot_be_compared_is_neither_one_history_nor_another(case, is_one_history, with_more):
     found = await compare(*CASES[case][:2])
     assert (found.is_one_history, "".join(filter(found.has_more, "ab"))) == (is_one_history, with_more)
+
+
+@pytest.mark.parametrize(("last_put", "relation"), [("h=2", BEHIND), ("h=7", UNKNOWN)])
+async def test_log_with_the_last_put_of_a_database_need_not_know_of_its_commit(last_put, relation):
+    database = data("b", "h=1 h=2", index=4, applied=4)
+    only_log = with_log(log("a", (1, 1), (2, 2), (3, 2), (4, 2), 3), "h=1")
+    with_last_entry = with_log(only_log, last_put).logged
+
+    async def logged_until(index):
+        return with_last_entry if index == 4 else only_log.logged
+
+    only_log.logged_until = logged_until
+    assert (await compare(only_log, database)).relation is relation
