@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 from tests.lab.power_cut.formats import read_database, read_log
-from tests.lab.power_cut.truth import History
+from tests.lab.power_cut.truth import History, asks_for_write
 
 
 @dataclass
@@ -54,7 +54,14 @@ class Remains:
         last = max(other.writes, default=0)
         in_logs = self.history.line.writes.get(last) in self.entries & other.entries
         are_sound = self.has_sound_database and other.has_sound_database
-        return in_logs or (are_sound and (last, 0) in self.current.rows.keys() & other.current.rows.keys())
+        in_databases = are_sound and (last, 0) in self.current.rows.keys() & other.current.rows.keys()
+        return in_logs or (in_databases and not other.has_requests_beyond_database)
+
+    @property
+    def has_requests_beyond_database(self):
+        """A log does not show that a request has failed, so such a request may be a write that another volume lacks."""
+        committed = self.entries & {*self.history.line.entries.values()}
+        return any(each.index > self.current.index and asks_for_write(each) for each in committed)
 
     def contradicts(self, other):
         """One row that differs only in its value is no contradiction, because a disk can have changed that value."""

@@ -377,12 +377,15 @@ class Judge:
         return is_tie and is_offered and is_named
 
     def _may_be_fork(self, match, restore):
-        """Whether only members that end with the wrong write have its entry, so that it may be of their own history."""
+        """Whether no log links the two sides, and one side ends with the write in question, which may be its own."""
         revision = min(at[0] for at in match.true_changes)
         entry = match.line.writes.get(revision)
         holders = [each for each in self._of(match.history) if entry in each.entries]
         source = self._remains[restore.pod]
-        return all(max(each.writes) == revision and not each.entries & source.entries for each in holders)
+        return all(
+            revision in (max(each.writes), restore.database.revision) and not each.entries & source.entries
+            for each in holders
+        )
 
     def _of_loss(self, restore, match, outcome):
         loss, history = restore.loss, match.history

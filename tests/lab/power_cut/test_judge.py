@@ -373,3 +373,22 @@ def test_only_a_replay_without_the_restored_snapshot_may_be_called_another_histo
     judge = Judge([replace(each, pod=f"etcd-{number}") for number, each in enumerate(remains)])
     problems = judge.problems(asked("histories", restore(whole), restore(state, "etcd-1")))
     assert (problems == []) == is_accepted, problems
+
+
+def test_volume_with_a_request_beyond_its_database_need_not_be_comparable():
+    """Only the request that follows the database distinguishes the two volumes."""
+    newer = volume(database(), [7])
+    with_request = volume(database(4), [5])
+    with_request.history = newer.history = history_of("main")
+    del with_request.history.line.writes[5]  # as if that request had failed
+    assert not newer.has_last_write_of(with_request)
+    assert newer.has_last_write_of(replace(with_request, entries=set()))
+
+
+@pytest.mark.parametrize(("revision", "is_accepted"), [(3, True), (4, False)])
+def test_wrong_value_may_be_a_fork_only_if_it_is_the_last_write_of_one_side(revision, is_accepted):
+    state = database(revision, wrong=3)
+    remains = [volume(state, harms=["database with a wrong value"]), intact()]
+    judge = Judge([replace(each, pod=f"etcd-{number}") for number, each in enumerate(remains)])
+    problems = judge.problems(asked("incomparable", restore(state, writes=4), restore(database(), "etcd-1")))
+    assert ("wrong value" not in [each.kind for each in problems]) == is_accepted

@@ -24,6 +24,12 @@ def keys_of(rows, revision=None):
     return {key: row for key, row in last.items() if row.version}
 
 
+def asks_for_write(entry):
+    """Whether an entry is a request that changes keys unless it fails."""
+    request = {} if entry.kind else message(entry.data)
+    return HEADER in request and bool(request.keys() & {PUT, DELETE, TRANSACTION, REVOKE})
+
+
 def is_plain_put(entry):
     """Whether an entry is a put with only a key and a value, which only authentication can reject."""
     request = {} if entry.kind else message(entry.data)
