@@ -184,7 +184,8 @@ class Examination:
         # Every acknowledged write is in a majority of the logs, and so in one log of any majority.
         whole = {each.name.partition("/")[0] for each in group if self._has_whole_log(each)}
         is_enough = used is None or len(whole) >= quorum(len(self.pods))
-        beyond = {each.name: writes_beyond(used.way, each) for each in group if used}
+        newer = [files[name] for name in self._without_history if self.candidates[name].has_unopened_writes]
+        beyond = {each.name: writes_beyond(used.way, each) for each in (*group, *newer) if used}
         unknown = [pod for pod in self.pods if not is_enough and pod not in (*whole, *others)]
         # Whatever the other logs have, files that could not be compared may have a history of their own.
         unknown += [name for name in self._without_history if used and name not in unknown]
@@ -281,12 +282,14 @@ class Examination:
         return choice.can_be_source(self.candidates[files.name])
 
     async def _combine(self) -> None:
-        """Number the histories, and give one candidate of each history every entry of its group."""
+        """Number the histories, and give one candidate of each history every entry that its members have."""
         checks = [Soundness(self.reader, group.files) for group in self._groups]
         for group, soundness in zip(self._groups, checks, strict=True):
             hosts, comparison = group.files, group.comparison
             while hosts:
-                unsettled = await self._offer_best(soundness, hosts, group.files)
+                began_otherwise = comparison is not None and comparison.relation is Relation.ANOTHER
+                logs = hosts if began_otherwise else group.files
+                unsettled = await self._offer_best(soundness, hosts, logs)
                 self._number([each for each in hosts if each.name not in unsettled], comparison)
                 hosts = [each for each in hosts if each.name in unsettled]
                 comparison = next(iter(unsettled.values()), None)

@@ -156,12 +156,22 @@ class Soundness:
         difference = self._differences[suspect, witness]
         beginning = witness.way.host if witness.way.database else witness.way.parts[0].entries.source
         is_own = beginning == suspect.way.host and (witness.way.database or len(witness.way.parts) == 1)
-        if difference is None or is_own or difference.row.revision > suspect.base_revision:
+        if difference is None or is_own:
             return True
+        if difference.row.revision > suspect.base_revision:  # it has lost its end, or is an older snapshot
+            return self._has_applied_a_write(suspect.way)
         if suspect.way.end == witness.way.end:
             return suspect.revision == witness.revision
         rows = await self._reader.rows_of(suspect.copy), await self._reader.rows_of(witness.copy)
         return await agree_after(*rows, difference.row)
+
+    def _has_applied_a_write(self, way: Way) -> bool:
+        """False if the whole log shows that the database is as a restore has left it."""
+        index = way.database.index if way.database else 0
+        return not any(
+            each.first == 1 and each.last >= index and each.writes_after(0) == each.writes_after(index)
+            for each in self._reader.files[way.host].stretches
+        )
 
     async def _by_rows(self, suspect: OpenedWay, right: OpenedWay, _: Sequence[OpenedWay]) -> None:
         difference = self._differences[suspect, right]

@@ -413,7 +413,8 @@ class Judge:
         intact = [each.pod for each in self._of(history) if not each.harms]
         if blamed := [pod for pod in (*loss.unread, *loss.emptied) if pod in intact]:
             yield Problem("false warning", f"the files of {blamed} are intact")
-        if loss.uncounted and len(intact) >= self._quorum:
+        are_from_backups = any(each.had > self._in_a_majority(history) for each in self._of(history))
+        if loss.uncounted and len(intact) >= self._quorum and not are_from_backups:
             yield Problem("false warning", f"the loss can be counted, since {intact} are intact")
 
     def _of_silent_choice(self, restore, match):

@@ -97,6 +97,31 @@ async def test_row_that_agrees_by_chance_does_not_prove_the_same_beginning(case)
     assert not (await case.ends("asked: two histories")).damaged
 
 
+async def test_older_snapshot_that_has_never_run_is_not_damaged(case):
+    cluster = await backed_up(case)
+    await cluster.fill("/orders", 50)
+    await cluster.keep("late")
+    volumes = await case.cut(0)
+    await people.restore(cluster, volumes[:2], "late")
+    await people.restore(cluster, volumes[2:], "early")
+    async with people.running_on(cluster, volumes[:2]):
+        await cluster.heartbeats(20)
+    volumes[1].wipe()
+    assert not (await case.ends("asked: two histories")).damaged
+
+
+async def test_writes_of_a_newer_log_that_fits_no_database_are_counted(case):
+    cluster = await backed_up(case)
+    await cluster.fill_segment()
+    await cluster.fill("/orders", 50)
+    newer, *others = await case.cut(0)
+    await people.put_back(cluster, others, "early")
+    for file in (newer.database, newer.log[0]):
+        newer.delete(file)
+    outcome = await case.ends("asked: newer data cannot be opened")
+    assert min(each.loss.writes for each in outcome.restores) >= 50
+
+
 async def test_error_of_ours_does_not_let_older_data_win(case, monkeypatch):
     cluster = await backed_up(case)
     await cluster.kill(2)
