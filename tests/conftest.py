@@ -25,7 +25,7 @@ from lab.binaries import fallbacks
 from replace_etcd.programs import Program, ProgramUnavailable, installed
 from tests.support.audit import postgres
 from tests.support.audit.own_audit import AUDIT
-from tests.support.suite import hangs, loopback
+from tests.support.suite import durations, hangs, loopback
 from tests.support.suite.command_server import PYTHON, program
 from tests.support.suite.ledger import plugin as ledger
 from tests.support.suite.needs import NEEDS
@@ -45,7 +45,7 @@ TAKE_MINUTES = tuple(
     for name in (
         "lab/matrix/recovery/test_every_path",
         "lab/activities/test_recovery_guards",
-        "lab/matrix/test_quick_tier",
+        "lab/matrix/test_with_model",
     )
 )
 UNIT = "tests/unit/"
@@ -57,6 +57,7 @@ SUMMARY_LINES: pytest.StashKey[list[str]] = pytest.StashKey()
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(ledger.REQUIRE, action="store_true", help="fail unless every changing step was executed")
+    parser.addoption(durations.OPTION, action="store_true", help="print where the time went")
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -78,6 +79,8 @@ def pytest_configure(config: pytest.Config) -> None:
     config.pluginmanager.register(loopback)
     config.pluginmanager.register(ledger)
     config.pluginmanager.register(hangs)
+    if config.getoption(durations.OPTION):
+        config.pluginmanager.register(durations.Durations())
 
 
 @pytest.fixture(scope="session")
