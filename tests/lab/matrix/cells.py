@@ -8,7 +8,7 @@ until its cells run alone, which identifies the failing cell.
 from __future__ import annotations
 
 import sys
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
@@ -80,6 +80,16 @@ TOGETHER = (
 POINT_OF_NO_RETURN = "remove_member"
 TAKEN_FOR_ANOTHER = ("preflight", "claim_replacement_record")
 """Where a conflict that stays means that somebody else was first."""
+PHASES = {
+    **dict.fromkeys((Way.FORWARD, Way.DEAD, Way.LOST, Way.ALARMED), "runbook"),
+    **dict.fromkeys((Way.BACK, Way.RESET), "rollback of the runbook"),
+    **dict.fromkeys((Way.IN_PLACE, Way.MOVE), "in place"),
+    **dict.fromkeys((Way.IN_PLACE_BACK, Way.MOVE_BACK), "rollback in place"),
+    Way.HELD: "hold",
+    Way.INTERRUPTED: "janitor",
+}
+"""The removal divides each of the two procedures into two phases."""
+OF_EVERY_STEP = (Fault.FAILS, Fault.LOST)
 ROADS = (Way.FORWARD, Way.DEAD, Way.IN_PLACE, Way.MOVE)
 """Where a fault may end a replacement."""
 
@@ -223,6 +233,21 @@ def _row(way: Way, calls: Sequence[Call], order: list[str], name: str) -> Row:
 def cells(found: Iterable[Row], faults: Sequence[Fault] = tuple(Fault)) -> list[Cell]:
     """Every cell that there is: an exec is dropped only where there is one, and nothing comes after the last."""
     return [Cell(row, fault) for row in found for fault in faults if _is_there(row, fault)]
+
+
+def pairs(every: Sequence[Cell]) -> list[Cell]:
+    """Return the cells for CI: each step fails and loses a response, and each other fault meets each phase once.
+
+    The other faults take turns among the steps of a phase that change something.
+    """
+    groups = defaultdict[tuple[Fault, str, bool], list[Cell]](list)
+    for cell in every:
+        groups[cell.fault, PHASES[Way(cell.row.way)], cell.row.can_roll_back].append(cell)
+    chosen = []
+    for (fault, *_), group in groups.items():
+        changing = [cell for cell in group if cell.row.effect is Effect.CHANGE] or group
+        chosen += group if fault in OF_EVERY_STEP else [changing[list(Fault).index(fault) % len(changing)]]
+    return chosen
 
 
 def _is_there(row: Row, fault: Fault) -> bool:

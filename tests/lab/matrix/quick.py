@@ -10,8 +10,9 @@ import asyncio
 import re
 import sys
 import tempfile
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 import worker
@@ -27,12 +28,12 @@ WITHIN = 1800.0
 ELSEWHERE = {
     "keep_source_snapshot": "only reads, and only where a recovery gives data up; tests/lab/activities repeats it",
     "request_cancellation": "asks Temporal, and nothing on the wire",
-    "protect_stuck_replacement": "the janitor has tests of its own",
+    "protect_stuck_replacement": "needs a stuck run; tests/lab/e2e/test_janitor.py gives it faults",
     "let_go_of_deleted_etcd": "leaves no etcd to judge; tests/lab/e2e/test_whole_etcd.py gives it faults",
-    "delete_old_data": "needs a log, which the model lacks; comes after the verification, and may be left undone",
+    "delete_old_data": "needs a log, which the model lacks; tests/lab/e2e/test_hold.py gives it faults",
     **dict.fromkeys(
         ("stop_rollouts", "recreate_failed_pod", "adopt_replaced_pod"),
-        "the model has data only on claims; tests/nodes/test_without_claim.py has a few interruptions",
+        "the model has data only on claims; tests/nodes/test_without_claim.py gives them faults",
     ),
     **dict.fromkeys(
         ("watch_failed_member", "delete_pod_disruption_budget"),
@@ -99,7 +100,7 @@ class Played:
 
 
 async def play(
-    chosen: Callable[[Cell], bool],
+    choose: Callable[[list[Cell]], Iterable[Cell]],
     ways: Sequence[Way] = tuple(Way),
     *,
     real_etcd: bool = False,
@@ -110,7 +111,7 @@ async def play(
     with tempfile.TemporaryDirectory(prefix="faults-") as name:
         async with a_matrix(Path(name), etcd, at_once, hurry=not real_etcd) as matrix:
             rows = await matrix.rows(ways)
-            wanted = [cell for cell in cells(rows) if chosen(cell)]
+            wanted = [*choose(cells(rows))]
             return Played(rows, wanted, await matrix.play(wanted, report, within))
 
 
@@ -120,7 +121,8 @@ def main() -> int:
     parser.add_argument("cells", type=re.compile, help="a regular expression for the names of cells")
     parser.add_argument("--real-etcd", action="store_true", help="the newest etcd, instead of the model")
     given = parser.parse_args()
-    played = asyncio.run(play(lambda cell: bool(given.cells.search(cell.name)), real_etcd=given.real_etcd))
+    choose = partial(filter, lambda cell: given.cells.search(cell.name))
+    played = asyncio.run(play(choose, real_etcd=given.real_etcd))
     verdicts = {key_of(cell): said for cell, said in played.result.verdicts.items()}
     problems = [
         said for name in {cell.row.activity for cell in played.wanted} for said in played.problems(name)

@@ -4,7 +4,20 @@ from __future__ import annotations
 
 from functools import cache
 
-from tests.lab.matrix.cells import TOGETHER, Cell, Effect, Fault, Row, Scenario, Way, cells, pack
+from tests.lab.matrix.cells import (
+    OF_EVERY_STEP,
+    PHASES,
+    TOGETHER,
+    Cell,
+    Effect,
+    Fault,
+    Row,
+    Scenario,
+    Way,
+    cells,
+    pack,
+    pairs,
+)
 
 
 def row(place: int, way: Way = Way.FORWARD) -> Row:
@@ -69,3 +82,15 @@ def test_no_cell_drops_a_missing_exec_or_follows_the_last_activity() -> None:
     assert Cell(row(2), Fault.DROPPED) not in wanted
     assert Cell(row(3), Fault.DROPPED) in wanted
     assert Cell(row(9), Fault.TERMINATED_AFTER) not in wanted
+
+
+def test_pairs_give_every_step_both_faults_and_every_phase_each_other_fault_once() -> None:
+    chosen = pairs(cells(ROWS))
+    assert {cell for cell in chosen if cell.fault in OF_EVERY_STEP} == set(cells(ROWS, OF_EVERY_STEP))
+
+    def others(found: list[Cell]) -> list[tuple[Fault, str, bool]]:
+        return sorted(
+            (c.fault, PHASES[c.row.way], c.row.can_roll_back) for c in found if c.fault not in OF_EVERY_STEP
+        )
+
+    assert others(chosen) == sorted(set(others(cells(ROWS))))

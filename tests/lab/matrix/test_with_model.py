@@ -1,4 +1,4 @@
-"""Every cell of the fault matrix, against the model of etcd; one test for each activity.
+"""The fault matrix against the model of etcd, one test for each activity: the pairs in CI, and else every cell.
 
 All cells run at once, many in one replacement (tests/lab/matrix/matrix.py); each test reads its own results from the
 table.
@@ -12,7 +12,7 @@ from collections.abc import Callable
 import pytest
 
 from tests.lab.matrix import quick
-from tests.lab.matrix.cells import Way
+from tests.lab.matrix.cells import Way, pairs
 from tests.lab.matrix.matrix import RECORDED_WITHIN
 
 WITHIN = 3600
@@ -20,9 +20,12 @@ WITHIN = 3600
 pytestmark = [pytest.mark.tier("ci"), pytest.mark.timeout(RECORDED_WITHIN + WITHIN + 60)]
 
 
-@pytest.fixture(scope="module")
-def played(add_to_summary: Callable[[str], None]) -> quick.Played:
-    found = asyncio.run(quick.play(lambda _: True, tuple(Way), within=WITHIN))
+@pytest.fixture(
+    scope="module",
+    params=[pytest.param(pairs, id="pairs"), pytest.param(list, id="all", marks=pytest.mark.tier("all"))],
+)
+def played(request: pytest.FixtureRequest, add_to_summary: Callable[[str], None]) -> quick.Played:
+    found = asyncio.run(quick.play(request.param, tuple(Way), within=WITHIN))
     add_to_summary("Fault matrix with the model of etcd: " + "\n".join(found.summary))
     return found
 
