@@ -29,6 +29,7 @@ from tests.support.replacements.meddling import (
     nothing_left,
     record_of,
 )
+from tests.support.replacements.repetition import with_faults_in
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.tier("ci"), pytest.mark.needs("namespaces"), pytest.mark.timeout(600)]
@@ -83,7 +84,8 @@ async def test_held_run_guards_the_survivors_and_the_next_run_deletes_the_old_da
         assert (moved_to != path, kept) == (True, inode)
 
         await let_it_start(product)
-        result = await product.result(await product.start())
+        async with with_faults_in(product, "delete_old_data"):
+            result = await product.result(await product.start())
         await nothing_left(product)
         replaced(result, await product.judgement())
         assert result.new_member_id == left.new_member_id

@@ -16,6 +16,7 @@ from tests.support.faults.proxy import Held, Rule, answers, on
 from tests.support.lab.kubectl import Kubectl
 from tests.support.product import FAILED, NAMESPACE, product_behind_proxy, replaced, until
 from tests.support.replacements.meddling import asked
+from tests.support.replacements.repetition import with_faults_in
 from tests.support.rights.tenant import tenant_of
 
 pytestmark = [pytest.mark.tier("ci"), pytest.mark.needs("kubectl"), pytest.mark.timeout(900)]
@@ -41,7 +42,8 @@ async def test_two_of_five_are_replaced_and_then_one_by_a_tenant(tmp_path, kuber
 
         product.set_proxy_rules()
         await until(lambda: _all_fail(product, replicas[1::2]))
-        result = await product.result(await product.start())
+        async with with_faults_in(product, "remove_other_members", "restore_service"):
+            result = await product.result(await product.start())
         assert (result.outcome, result.left) == ("replaced", []), result.reason
         assert old.isdisjoint(member.id for member in await product.lab.members())
         assert str(result.etcd).startswith("5 of 5")
@@ -96,7 +98,10 @@ async def test_the_runbook_lets_a_survivor_start_on_the_cordoned_node(tmp_path, 
     options = LabOptions(
         kubernetes=kubernetes, pod_management="Parallel", shapes=("network-disks", "soft-anti-affinity")
     )
-    async with product_behind_proxy(tmp_path, options) as product:
+    async with (
+        product_behind_proxy(tmp_path, options) as product,
+        with_faults_in(product, "let_survivors_start"),
+    ):
         kubectl, survivor = Kubectl(product.lab.kubeconfig, NAMESPACE, tmp_path), "kube-etcd-2"
         node = (await product.cluster.get(POD, FAILED, NAMESPACE))["spec"]["nodeName"]
         others = [

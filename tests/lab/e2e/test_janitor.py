@@ -32,6 +32,7 @@ from tests.support.product import (
 )
 from tests.support.replacements.afterwards import nothing_left_behind
 from tests.support.replacements.meddling import let_it_drain
+from tests.support.replacements.repetition import with_faults_in
 from tests.support.replacements.shared_lab import block_the_drain, until_begun, with_failed_member
 from tests.support.temporal.janitor import CHILD, TYPE, restore
 from tests.support.temporal.resets import FIRST_TASK, reset_to
@@ -39,7 +40,6 @@ from tests.support.temporal.resets import FIRST_TASK, reset_to
 pytestmark = pytest.mark.timeout(600)
 EVERY_SECOND = {"REPLACE_ETCD_JANITOR_INTERVAL_SECONDS": "1"}
 NO_SCHEDULE = {"REPLACE_ETCD_JANITOR_INTERVAL_SECONDS": "0"}
-SOON_STUCK = {"REPLACE_ETCD_STUCK_AFTER_SECONDS": "0.001"}
 Run = WorkflowHandle[Any, ReplacementResult]
 
 
@@ -173,13 +173,15 @@ class TestOnOneLab:
     async def test_stuck_run_gets_its_budget_back_and_only_one_of_two_janitors_restores(
         self, product: ProductHarness
     ) -> None:
-        async with own_worker(product, **NO_SCHEDULE, **SOON_STUCK):
+        async with with_faults_in(product, "protect_stuck_replacement", stuck_after_seconds=0.001):
             run = await draining(product)
             await product.kube.delete("poddisruptionbudgets", "kube-etcd-pdb", NAMESPACE)
             await product.client.start_workflow(TYPE, {}, id="a-sweep", task_queue="replace-etcd")
             (stuck,) = (await sweep(product.client, "a-sweep")).records
             assert stuck.verdict is JanitorAction.STUCK
-            assert stuck.reason.endswith("PodDisruptionBudget kube-etcd-pdb was created again")
+            assert stuck.reason.endswith(
+                "PodDisruptionBudget kube-etcd-pdb exists"
+            )  # the last attempt's view
             assert (await product.lab.report()).pdb_restored
             assert (await the_record(product)).first_run_id == run.first_execution_run_id
 

@@ -14,12 +14,13 @@ from replace_etcd.kubernetes.edits.held_pod import FINALIZER, has_finalizer
 from replace_etcd.kubernetes.edits.stateful_set import revision_of
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from tests.support.clients.local_mode import hold, person
-from tests.support.faults.proxy import Held, Rule, answers, lose_the_answer, on
+from tests.support.faults.proxy import Held, Rule, answers, on
 from tests.support.lab.kubectl import Kubectl
 from tests.support.product import FAILED, NAMESPACE, SETTINGS, product_behind_proxy, until
 from tests.support.remedies.diagnosing import diagnosed_when
 from tests.support.remedies.way_out import carries_out, paste
 from tests.support.replacements.meddling import asked, edit, restart_rollout
+from tests.support.replacements.repetition import with_faults_in
 from tests.support.rights.tenant import tenant_of
 
 pytestmark = [
@@ -128,12 +129,11 @@ async def test_survivor_comes_back_voter_stays_until_its_pod_can_start_and_a_del
         is_whole(await product.judgement())
 
         await product.lab.destroy(FAILED, "corrupt-wal")
-        handle, addition = await until_the_addition(product)
-        release = {"method": "PATCH", "path": f"/pods/{FAILED}"}
-        product.set_proxy_rules(Rule(on(**release), answers(500)), Rule(on(**release), lose_the_answer))
-        await kubectl("delete", "statefulset", "kube-etcd", "--cascade=foreground", "--wait=false")
-        result = await product.result(handle)
-        addition.lose()
+        async with with_faults_in(product, "let_go_of_deleted_etcd"):
+            handle, addition = await until_the_addition(product)
+            await kubectl("delete", "statefulset", "kube-etcd", "--cascade=foreground", "--wait=false")
+            result = await product.result(handle)
+            addition.lose()
         assert result.outcome == "left_incomplete"
         assert f"StatefulSet {NAMESPACE}/kube-etcd is being deleted" in result.reason
         for kind, name in ((STATEFUL_SET, "kube-etcd"), (POD, LEARNER), (CONFIG_MAP, SETTINGS.record)):

@@ -1,6 +1,7 @@
-"""A worker for which the answer to every change is lost once, and which repeats every step."""
+"""Workers in the test's process whose changes meet faults, for the steps that no fault matrix reaches."""
 
 import re
+from collections import defaultdict
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from datetime import timedelta
@@ -12,37 +13,46 @@ from temporalio.exceptions import ApplicationError
 from temporalio.worker import ActivityInboundInterceptor, Interceptor
 
 from replace_etcd.errors import ClusterError
+from replace_etcd.kubernetes.client.admin_cluster import connect
 from replace_etcd.temporal import service
 from worker import working
 
-CHANGES_DATA = ("mv ", 'rm -rf "$work')
+CHANGES_DATA = ("mv ", 'rm -rf "$work', 'rm -rf "$1"')
 CHANGES_MEMBERS = re.compile(r"member (add|remove|promote) \S+")
+FAILS, LOST = "fails before its effect", "loses its answer"
+INJECTED = "injected into"
 RETRY_DELAY = timedelta(milliseconds=100)
 """A step with a dozen changes would otherwise spend minutes in the back-off between its attempts."""
 
 
-class LosingAnswers:
-    """A cluster that carries out each change, and answers its first occurrence in a step with an error."""
+class UnreliableCluster:
+    """A cluster that gives each change of these steps each fault once, in turn. Without `steps`, of every step."""
 
-    def __init__(self, cluster):
-        self._cluster, self.lost = cluster, set()
+    def __init__(self, cluster, faults, steps=()):
+        self._cluster, self._faults, self._steps = cluster, faults, steps
+        self.met = defaultdict(list)
+        """The faults of each change. A change is a tuple that begins with its step."""
 
     def __getattr__(self, name):
         call = getattr(self._cluster, name)
         if name not in ("create", "patch", "delete", "execute"):
             return call
 
-        async def losing(*arguments, **options):
-            answer = await call(*arguments, **options)
-            if (key := _key_of(name, arguments, options)) and key not in self.lost:
-                self.lost.add(key)
-                raise ClusterError(500, "InternalError", f"the answer to {key} is lost")
-            return answer
+        async def unreliable(*arguments, **options):
+            change = _change_of(name, arguments, options)
+            is_meant = change and change[0] in (self._steps or change[:1])
+            if not is_meant or len(self.met[change]) == len(self._faults):
+                return await call(*arguments, **options)
+            fault = self._faults[len(self.met[change])]
+            if fault == LOST:
+                await call(*arguments, **options)
+            self.met[change].append(fault)
+            raise ClusterError(500, "InternalError", f"{INJECTED} {change}: {fault}")
 
-        return losing
+        return unreliable
 
 
-def _key_of(name, arguments, options):
+def _change_of(name, arguments, options):
     step, (first, second, *_) = activity.info().activity_type, arguments
     if name == "execute":
         script = " ".join(arguments[3][:3])
@@ -54,23 +64,24 @@ def _key_of(name, arguments, options):
 
 
 class RepeatingSteps(temporalio.client.Interceptor, Interceptor):
-    """Loses the first result of each step, so that Temporal repeats a step that has done all its work."""
+    """Loses the first result of these steps, or of all, so that Temporal repeats a step that has done its work."""
 
-    def __init__(self):
-        self.repeated = set()
+    def __init__(self, steps):
+        self._steps, self._repeated = steps, set()
 
     def intercept_activity(self, next):
-        repeated = self.repeated
+        steps, repeated = self._steps, self._repeated
 
         class Losing(ActivityInboundInterceptor):
             async def execute_activity(self, input):
                 try:
                     result, info = await super().execute_activity(input), activity.info()
                 except ClusterError as error:
-                    if "is lost" not in str(error):
+                    if INJECTED not in str(error):
                         raise
                     raise ApplicationError(str(error), next_retry_delay=RETRY_DELAY) from None
-                if (key := (info.workflow_run_id, info.activity_id)) not in repeated:
+                is_meant = not steps or info.activity_type in steps
+                if is_meant and (key := (info.workflow_run_id, info.activity_id)) not in repeated:
                     repeated.add(key)
                     raise ApplicationError("the result is lost", next_retry_delay=RETRY_DELAY)
                 return result
@@ -80,13 +91,36 @@ class RepeatingSteps(temporalio.client.Interceptor, Interceptor):
 
 @asynccontextmanager
 async def repeating_worker(product):
-    """Run such a worker in this process; yield the changes whose answers were lost, each beginning with its step."""
-    tools = await product.toolbox()
-    cluster = LosingAnswers(tools.cluster)
-    settings = tools.settings.model_copy(update={"snapshot_dir": product.directory})
+    """Lose the answer to every change and the result of every step; yield the changes whose answers were lost."""
+    async with _working(product, [LOST], (), snapshot_dir=product.directory) as cluster:
+        yield cluster.met
+
+
+@asynccontextmanager
+async def with_faults_in(product, *steps, **settings):
+    """Replace the product's worker during the block. Each of these steps must meet both faults, and is repeated."""
+    faults, was_running = (FAILS, LOST), product.worker.running
+    await product.worker.stop(grace=5.0)
+    async with _working(product, faults, steps, failure_probe_seconds=3, **settings) as cluster:
+        yield
+    met = {(step, fault) for (step, *_), each in cluster.met.items() for fault in each}
+    assert met == {(step, fault) for step in steps for fault in faults}
+    if was_running:
+        await product.worker.start()
+
+
+@asynccontextmanager
+async def _working(product, faults, steps, **settings):
     client = await temporalio.client.Client.connect(
-        product.temporal.address, data_converter=pydantic_data_converter, interceptors=[RepeatingSteps()]
+        product.temporal.address, data_converter=pydantic_data_converter, interceptors=[RepeatingSteps(steps)]
     )
     await service.register_search_attributes(client)
-    async with working(client, replace(tools, cluster=cluster, settings=settings)):
-        yield cluster.lost
+    reliable, tools = await connect(str(product.backend.worker_kubeconfig), None), await product.toolbox()
+    cluster = UnreliableCluster(reliable, faults, steps)
+    try:
+        async with working(
+            client, replace(tools, cluster=cluster, settings=tools.settings.model_copy(update=settings))
+        ):
+            yield cluster
+    finally:
+        await reliable.close()
