@@ -1,4 +1,4 @@
-"""GitHub's workflow cannot run here, so it is linted, and compared with the command that contributors run."""
+"""GitHub's workflows cannot run here, so they are linted, and compared with the commands that contributors run."""
 
 import re
 import subprocess
@@ -8,9 +8,10 @@ import yaml
 
 from replace_etcd.programs import Program, installed
 from tests.support.repository.documents import ROOT
+from tests.support.suite.shards import SHARDS
 
 WORKFLOWS = sorted((ROOT / ".github" / "workflows").iterdir())
-STEPS = yaml.safe_load((ROOT / ".github/workflows/test.yml").read_text())["jobs"]["test"]["steps"]
+JOBS = {name: job for file in WORKFLOWS for name, job in yaml.safe_load(file.read_text())["jobs"].items()}
 
 
 @pytest.mark.needs("actionlint")
@@ -21,10 +22,15 @@ def test_actionlint_accepts_the_workflows() -> None:
 
 
 def test_the_workflow_runs_make_test_and_allows_no_warning() -> None:
-    assert STEPS[-1] == {"run": "make test ARGS=--max-warnings=0"}
+    assert JOBS["test"]["steps"][-1] == {"run": "make test ARGS=--max-warnings=0"}
+
+
+def test_the_weekly_job_runs_every_shard() -> None:
+    assert JOBS["test-all"]["strategy"]["matrix"]["shard"] == list(SHARDS)
+    assert JOBS["test-all"]["steps"][-1]["run"].endswith(" make test-all")
 
 
 def test_each_action_is_pinned_to_a_commit() -> None:
-    actions = [step["uses"] for step in STEPS if "uses" in step]
+    actions = [step["uses"] for job in JOBS.values() for step in job["steps"] if "uses" in step]
     assert actions
     assert [action for action in actions if not re.search(r"@[0-9a-f]{40}$", action)] == []
