@@ -222,6 +222,7 @@ OF_A_RUNNING_MEMBER = [
         f"{FAILED} runs, but is cut off",
         repair=by_the_diagnosis,
         marks=(carries_out("diagnosis.remedies.way_outside_template"),),
+        in_ci=True,
     ),
 ]
 WITH_INTACT_DATA = [

@@ -26,6 +26,7 @@ from tests.support.backends.real_nodes import (
 from tests.support.faults.observations import sightings
 from tests.support.product import as_before, nothing_lost, replaced
 from tests.support.remedies.way_out import carries_out, check_of, paste
+from tests.support.replacements.repetition import with_faults_in
 from worker import working
 
 pytestmark = [*ON_REAL_NODES, pytest.mark.tier("ci")]
@@ -149,8 +150,9 @@ async def test_rollback_leaves_the_failed_pod_and_the_next_run_replaces_it_on_it
     assert (await product.backend.pod())["metadata"]["uid"] == old["metadata"]["uid"]
     as_before(await product.lab.report())
 
-    await product.worker.start()
-    result = await finished(product, await product.start(limits=LIMITS))
+    steps = ("stop_rollouts", "recreate_failed_pod", "adopt_replaced_pod")
+    async with with_faults_in(product, *steps, snapshot_dir=product.directory / "snapshots"):
+        result = await finished(product, await product.start(limits=LIMITS))
     replaced(result, await judgement(product))
     await stays_where_it_was(product, old, source)
     assert await product.lab.run_on_node(spare, "ls", f"{PATH}/member") == "of-an-earlier-member\n"
@@ -233,7 +235,6 @@ async def test_terminated_run_is_resumed_where_members_share_a_node_and_a_host_p
         assert await product.lab.run_on_node(NODES[0], "ls", f"{PATH}/{member}/member") == "snap\nwal\n"
 
 
-@IN_ALL
 @carries_out("preflight.storage.pod_volume.check_failed_node")
 async def test_member_of_a_lost_node_is_removed_before_its_pod_moves(product, tmp_path):
     await cluster_on(product, HOST_PATH)

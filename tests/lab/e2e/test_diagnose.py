@@ -250,6 +250,7 @@ class TestOnOneLab:
         await own.carry_out(await own.when(has_problem("database_full", "Discard its history")))
         await own.etcdctl("put", "again", "value")
 
+    @pytest.mark.tier("ci")
     @carries_out("diagnosis.safe_start.way_to_turn_off", "diagnosis.safe_start.way_to_renew_pods")
     async def test_disaster_recovery_is_turned_off_before_any_pod_is_deleted(self, backend, tmp_path):
         own = OwnEtcd(backend, "disaster", tmp_path)

@@ -31,7 +31,7 @@ async def is_accepted(kubectl, removal):
 
 
 @carries_out("activities.verification.way_to_remove")
-@pytest.mark.tier("all")
+@pytest.mark.tier("ci")
 @pytest.mark.needs("namespaces", "kubectl", "etcd-3.5")
 async def test_run_holds_and_replaces_the_member_again_after_its_removal(tmp_path):
     async with product_behind_proxy(tmp_path, newer_etcd(kubernetes="simulated")) as product:

@@ -213,11 +213,9 @@ async def claim_is_being_deleted(context):
     await context.kubectl("delete", "pvc", claim_of(context.failed), "--wait=false")
 
 
-QUICK = [
+WITH_FLAGS = [
     Row("diagnosis.etcd_start.check_force_new_cluster", "--force-new-cluster", force_new_cluster),
     Row("preflight.stateful_set.rollout.way_back_to_template", "no rollout", template_that_no_pod_has),
-]
-OTHERS = [
     Row("diagnosis.etcd_start.way_to_set_once", "etcd options", flag_and_variable),
     Row("diagnosis.etcd_start.way_to_set_once", "etcd options", flag_and_config_map),
     Row(
@@ -278,22 +276,13 @@ def carries_out_rows(rows):
     return carries_out(*(row.way_out for row in rows))
 
 
-@pytest.mark.parametrize(
-    "rows",
-    [
-        pytest.param(QUICK, id="quick", marks=carries_out_rows(QUICK)),
-        pytest.param(
-            OTHERS,
-            id="others",
-            marks=[pytest.mark.tier("all"), pytest.mark.timeout(900), carries_out_rows(OTHERS)],
-        ),
-    ],
-)
-async def test_each_remedy_lets_the_plan_get_further(tmp_path, rows):
+@pytest.mark.timeout(900)
+@carries_out_rows(WITH_FLAGS)
+async def test_each_remedy_lets_the_plan_get_further(tmp_path):
     """The last pod fails, so that scaling down stops no survivor."""
     options = LabOptions(pod_management="Parallel")
     async with judged_context(options, "kube-etcd-2", tmp_path) as context:
-        await run_rows(context, rows)
+        await run_rows(context, WITH_FLAGS)
 
 
 @pytest.mark.tier("all")

@@ -1,4 +1,4 @@
-"""The three tiers of tests. A test's tier is its mark `tier`; of several marks, the latest tier counts.
+"""The three tiers of tests. A test's tier is its mark `tier`, else that of its class or its file.
 
 - `test`, without a mark: `make test`.
 - `ci`: `.ci/run` adds these. Every step that changes something is executed here, on real etcd and a real control plane.
@@ -15,7 +15,10 @@ SHARD = os.environ.get("REPLACE_ETCD_TEST_SHARD", "")
 
 
 def tier_of(item):
-    return max((mark.args[0] for mark in item.iter_markers("tier")), key=TIERS.index, default="test")
+    """Of the marks of a function and its parameters, the latest tier counts."""
+    marks = [*item.iter_markers_with_node("tier")]
+    closest = [mark.args[0] for node, mark in marks if node is marks[0][0]]
+    return max(closest, key=TIERS.index, default="test")
 
 
 def some_of(rows, *always):

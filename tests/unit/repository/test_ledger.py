@@ -8,7 +8,7 @@ import pytest
 from temporalio.api.history.v1 import HistoryEvent
 
 from tests.support.scripted.declared import DECLARED
-from tests.support.suite.ledger import steps, ways_out
+from tests.support.suite.ledger import not_in_ci, steps, ways_out
 
 REMEDIES = """
 import subprocess, sys
@@ -51,7 +51,15 @@ def test_a_run_of_passing_tests_fails_for_what_did_not_run(tmp_path):
     assert "test_runs_it ran no command" not in run.stdout
     assert "no test has executed renew_lost_volumes\n" in run.stdout
     assert "no test has executed uncordon_node in a rollback\n" in run.stdout
-    assert "no test carries out survey.direct." in run.stdout
+    assert "no test of this run has carried out survey.direct." in run.stdout
+
+
+def test_a_remedy_that_is_only_declared_does_not_count():
+    every = not_in_ci.LISTED | {"new"}
+    assert not_in_ci.problems(every, carried_out={"new"}, declared=every) == []
+    assert not_in_ci.problems(every, carried_out=set(), declared=every) == [
+        "no test of this run has carried out new"
+    ]
 
 
 @pytest.mark.parametrize(

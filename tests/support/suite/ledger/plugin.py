@@ -2,7 +2,7 @@
 
 In every run, a test with the mark `carries_out` must run a command of each remedy that the mark names. With
 `--require-every-step`, as in CI, every changing step and every compensation must have been executed on real etcd and a
-real control plane, and every remedy with commands must have such a test in one of the tiers.
+real control plane. The commands of every remedy must have run, too, unless `not_in_ci.py` gives a reason.
 """
 
 import os
@@ -14,7 +14,7 @@ import pytest
 
 from replace_etcd.models.way_out import WayOut
 from tests.support.suite import ledger
-from tests.support.suite.ledger import steps, ways_out
+from tests.support.suite.ledger import not_in_ci, steps, ways_out
 from tests.support.suite.ledger.on_path import sitecustomize
 
 REQUIRE = "--require-every-step"
@@ -73,25 +73,20 @@ def pytest_sessionfinish(session):
     config = session.config
     if hasattr(config, "workerinput") or config.option.collectonly:
         return
-    tried, counts = ledger.read("carried out"), []
+    tried = ledger.read("carried out")
     missing = [f"{test} ran no command of {way_out}" for way_out, test, has_run in tried if not has_run]
-    if tried:
-        counts.append(f"Remedies whose commands ran: {len({each[0] for each in tried if each[2]})}.")
+    carried_out = {way_out for way_out, _, has_run in tried if has_run}
+    counts = [f"Remedies whose commands ran: {len(carried_out)}."] if tried else []
     if config.getoption(REQUIRE):
+        builders = ways_out.builders()
         required, completed = steps.required(), _all("steps")
-        built, declared = ways_out.builders(), _all("declared")
-        counts.append(
-            f"Remedies that a test of some tier carries out: {len(built & declared)} of {len(built)}."
-        )
-        counts.append(
+        counts += [
+            f"Remedies that are left to make test-all: {len(builders - carried_out)} of {len(builders)}.",
             "Changing steps and compensations that ran on real etcd and a real control plane:"
-            f" {len(required & completed)} of {len(required)}."
-        )
-        missing += [f"no test has executed {step}" for step in sorted(required - completed)]
-        missing += [f"no test carries out {way_out}" for way_out in sorted(built - declared)]
-        missing += [
-            f"a test names {way_out}, which builds no commands" for way_out in sorted(declared - built)
+            f" {len(required & completed)} of {len(required)}.",
         ]
+        missing += [f"no test has executed {step}" for step in sorted(required - completed)]
+        missing += not_in_ci.problems(builders, carried_out, _all("declared"))
     config.stash[LINES] = [*counts, *(f"FAILED: {each}" for each in missing)]
     if missing and session.exitstatus == pytest.ExitCode.OK:
         session.exitstatus = pytest.ExitCode.TESTS_FAILED

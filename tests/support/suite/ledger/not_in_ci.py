@@ -1,0 +1,58 @@
+"""The remedies whose tests only `make test-all` runs, by reason. CI must run the commands of every other remedy."""
+
+HARMLESS = {
+    "diagnosis.etcd_start.way_to_remove_flags",
+    "diagnosis.etcd_start.way_to_unforce_config_map",
+    "kubernetes.edits.headless_service.way_to_restore",
+    "preflight.members.last_start.last_start",
+    "preflight.pods.placement.check_other_nodes",
+    "preflight.stateful_set.image_scripts.way_to_set_variable",
+    "preflight.stateful_set.rollout.check_outdated_survivors",
+    "recovery.addition.check_taints",
+    "recovery.target.check_empty_dirs",
+}
+"""These read, cordon or edit an object without a rollout."""
+OWN_COMMANDS = {
+    "activities.recovery_cluster.check_replacement",
+    "activities.recovery_cluster.check_unfinished",
+    "diagnosis.judge.recover_instead",
+    "diagnosis.membership.add_by_recovery",
+    "diagnosis.move.with_offer",
+    "diagnosis.password.untried_password",
+    "diagnosis.repairs.by_recovery",
+    "preflight.members.failed_member.way_without_failed_member",
+    "preflight.objects.refuse_stateful_set",
+    "record.unfinished_recovery.how_to_continue",
+    "recovery.findings.way_to_choose",
+    "recovery.findings.way_to_kept_data",
+    "recovery.password_change.way_to_restore_with_password",
+}
+"""These start, watch or stop a run. The run has its own plan and guards, and CI executes its steps."""
+REPAIRS_BY_HAND = {
+    "diagnosis.alarms.way_for_live_data",
+    "diagnosis.alarms.way_to_end_corrupt_alarm",
+    "diagnosis.as_root.with_client_pod",
+    "diagnosis.expiry.way_to_renew",
+    "diagnosis.judge.way_to_regain_quorum",
+    "diagnosis.membership.way_to_be_reachable",
+    "diagnosis.next_action.advise",
+    "diagnosis.repairs.joined",
+    "diagnosis.repairs.way_to_restart",
+    "diagnosis.root_causes.unpublished_names",
+    "diagnosis.update_strategy.way_back",
+    "kubernetes.edits.stateful_set.way_to_roll_out",
+    "recovery.password_change.way_to_restart",
+}
+"""Sequences that free space, or change the template and restart members. A run is the place for these: add none."""
+LISTED = HARMLESS | OWN_COMMANDS | REPAIRS_BY_HAND
+
+
+def problems(builders, carried_out, declared):
+    """Compare a run of CI with these lists."""
+    found = {
+        "no test of this run has carried out {}": builders - carried_out - LISTED,
+        "no test of any tier carries out {}": (builders & LISTED) - declared,
+        "{} is listed as not in CI, but has run": LISTED & carried_out,
+        "{} is named, but builds no commands": (declared | LISTED) - builders,
+    }
+    return [problem.format(name) for problem, names in found.items() for name in sorted(names)]
