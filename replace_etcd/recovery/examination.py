@@ -366,6 +366,16 @@ class Examination:
         ):
             if not starts:
                 self._change(pod, problem="etcd does not start on its files as they are")
+        as_restored = [*filter(self._is_as_restored, stopped)]
+        if len(as_restored) < len(sound):
+            for pod in as_restored:
+                self._change(
+                    pod, problem="it has no write since its restore, and may continue with other data"
+                )
+
+    def _is_as_restored(self, pod: str) -> bool:
+        """Every restored log begins alike. Only a write shows at which revision a member continues that log."""
+        return self.reader.files[pod].has_no_write_until(self.candidates[pod].raft_index)
 
     def _change(self, name: str, **fields: object) -> None:
         self.candidates[name] = self.candidates[name].model_copy(update=fields)

@@ -159,19 +159,12 @@ class Soundness:
         if difference is None or is_own:
             return True
         if difference.row.revision > suspect.base_revision:  # it has lost its end, or is an older snapshot
-            return self._has_applied_a_write(suspect.way)
+            database = suspect.way.database
+            return not (database and self._reader.files[suspect.way.host].has_no_write_until(database.index))
         if suspect.way.end == witness.way.end:
             return suspect.revision == witness.revision
         rows = await self._reader.rows_of(suspect.copy), await self._reader.rows_of(witness.copy)
         return await agree_after(*rows, difference.row)
-
-    def _has_applied_a_write(self, way: Way) -> bool:
-        """False if the whole log shows that the database is as a restore has left it."""
-        index = way.database.index if way.database else 0
-        return not any(
-            each.first == 1 and each.last >= index and each.writes_after(0) == each.writes_after(index)
-            for each in self._reader.files[way.host].stretches
-        )
 
     async def _by_rows(self, suspect: OpenedWay, right: OpenedWay, _: Sequence[OpenedWay]) -> None:
         difference = self._differences[suspect, right]

@@ -97,6 +97,13 @@ class Files:
             return f"its log ends early, in {log.files[-1]}"
         return ""
 
+    def has_no_write_until(self, index: int) -> bool:
+        """Whether the log shows that the data at this index is still as a restore has left it."""
+        return any(
+            each.first == 1 and each.last >= index and each.writes_after(0) == each.writes_after(index)
+            for each in self.stretches
+        )
+
     @property
     def has_whole_log(self) -> bool:
         """Whether the readable entries are known to end where the member stopped writing.

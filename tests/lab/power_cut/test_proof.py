@@ -110,6 +110,17 @@ async def test_older_snapshot_that_has_never_run_is_not_damaged(case):
     assert not (await case.ends("asked: two histories")).damaged
 
 
+async def test_newer_snapshot_that_has_never_run_does_not_count_toward_a_majority(case):
+    """Its data is a beginning of the others' data, but the member would apply their writes a second time."""
+    cluster = await backed_up(case)
+    await cluster.restore()
+    await cluster.fill("/orders", 50)
+    await cluster.keep("late")
+    volumes = await case.cut()
+    await people.restore(cluster, volumes[2:], "late")
+    assert (await case.ends("a majority is sound")).sound == ["etcd-0", "etcd-1"]
+
+
 async def test_writes_of_a_newer_log_that_fits_no_database_are_counted(case):
     cluster = await backed_up(case)
     await cluster.fill_segment()
