@@ -36,7 +36,7 @@ def test_the_readme_lists_every_command():
 
 
 def test_every_shard_is_described():
-    table = rows(section(page("reliability"), "What runs when"))
+    table = rows(section(page("reliability"), "The shards"))
     assert [int(number) for row in table for number in row[0].split(",")] == list(SHARDS)
 
 
