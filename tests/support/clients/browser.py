@@ -11,8 +11,8 @@ from contextlib import asynccontextmanager, nullcontext
 import uvicorn
 from playwright.async_api import Browser, Page, async_playwright, expect
 
+from tests.support.clients.web_ui import NO_OTHER_HOST, WITHIN_MS
 from tests.support.waiting import until
-from tests.temporal.ui.web_ui import NO_OTHER_HOST, WITHIN_MS
 
 PHONE, DESKTOP = 390, 1280
 HEIGHTS = {PHONE: 844, DESKTOP: 800}

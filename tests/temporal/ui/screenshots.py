@@ -12,7 +12,7 @@ from lab.demo.system import running_system
 from lab.options import LabOptions
 from replace_etcd.cli.render.progress import Narrator
 from replace_etcd.temporal import replacements
-from tests.temporal.ui.web_ui import web_ui
+from tests.support.clients.web_ui import web_ui
 
 IMAGES = Path(__file__).parents[3] / "docs" / "images"
 USER_CLUSTER = "user-cluster-1"

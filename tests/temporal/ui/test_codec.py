@@ -11,8 +11,8 @@ from replace_etcd.api import tokens
 from tests.support.clients.api_process import serving
 from tests.support.clients.browser import follow
 from tests.support.clients.terminal import client, user_cluster
+from tests.support.clients.web_ui import web_ui
 from tests.support.temporal.encryption import encrypting, line
-from tests.temporal.ui.web_ui import web_ui
 
 __all__ = ["client", "user_cluster"]
 

@@ -16,9 +16,9 @@ from replace_etcd.models.plan import DrainedPod
 from replace_etcd.models.steps import PreflightResult
 from replace_etcd.temporal import replacements
 from tests.support.clients.terminal import Terminal, client, script, user_cluster, working
+from tests.support.clients.web_ui import web_ui
 from tests.support.scripted.script import PLAN, Script
 from tests.support.waiting import until
-from tests.temporal.ui.web_ui import web_ui
 
 __all__ = ["client", "script", "user_cluster"]
 
