@@ -64,11 +64,16 @@ class Remains:
         return any(each.index > self.current.index and asks_for_write(each) for each in committed)
 
     def contradicts(self, other):
-        """One row that differs only in its value is no contradiction, because a disk can have changed that value."""
+        """One row that differs only in its value is no contradiction, because a disk can have changed that value.
+
+        The previous state of a sound database does not count: etcd may reuse its pages with the next write.
+        """
         own_entries = {(each.term, each.index): each for each in self.entries}
-        own_rows = self.rows
+        own_rows, other_rows = (
+            each.current.rows if each.has_sound_database else each.rows for each in (self, other)
+        )
         in_logs = any(own_entries.get((each.term, each.index), each) != each for each in other.entries)
-        differing = [(own_rows[at], row) for at, row in other.rows.items() if own_rows.get(at, row) != row]
+        differing = [(own_rows[at], row) for at, row in other_rows.items() if own_rows.get(at, row) != row]
         return (
             in_logs
             or len(differing) > 1
