@@ -14,10 +14,11 @@ from temporalio.worker import ActivityInboundInterceptor, Interceptor
 
 from replace_etcd.errors import ClusterError
 from replace_etcd.kubernetes.client.admin_cluster import connect
+from replace_etcd.kubernetes.pods.wipe import DELETE_OLD_DATA
 from replace_etcd.temporal import service
 from worker import working
 
-CHANGES_DATA = ("mv ", 'rm -rf "$work', 'rm -rf "$1"')
+CHANGES_DATA = ("mv ", 'rm -rf "$work', DELETE_OLD_DATA)
 CHANGES_MEMBERS = re.compile(r"member (add|remove|promote) \S+")
 FAILS, LOST = "fails before its effect", "loses its answer"
 INJECTED = "injected into"
