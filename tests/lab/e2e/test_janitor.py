@@ -18,6 +18,7 @@ from replace_etcd.cluster import CONFIG_MAP, NODE
 from replace_etcd.models.janitor import JanitorAction, Restored, RestoreResult
 from replace_etcd.models.record import Record
 from replace_etcd.models.result import Outcome, ReplacementResult
+from replace_etcd.temporal.service import ensure_schedule
 from tests.support.backends.lab import lab_backend
 from tests.support.product import (
     NAMESPACE,
@@ -142,12 +143,13 @@ async def product(tmp_path_factory):
 
 @asynccontextmanager
 async def own_worker(product: ProductHarness, **settings: str) -> AsyncIterator[None]:
-    """Run a worker during the block, with settings that the next test's worker does not inherit."""
+    """Run a worker during the block. The next test inherits neither its settings nor its Schedule."""
     await product.replace_worker(**settings)
     try:
         yield
     finally:
         await product.worker.stop(grace=5.0)
+        await ensure_schedule(product.client, "replace-etcd", 0)
 
 
 @pytest.mark.asyncio(loop_scope="class")
