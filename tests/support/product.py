@@ -9,11 +9,9 @@ from __future__ import annotations
 
 import asyncio
 import os
-import sys
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import replace
-from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, Generic, TypeVar
 
@@ -37,6 +35,7 @@ from replace_etcd.models.steps import StepInput, StepResult
 from replace_etcd.settings import Settings
 from replace_etcd.temporal.service import TemporalRuns, cluster_id
 from replace_etcd.toolbox import TemporalIdentity, Toolbox
+from tests.support import waiting
 from tests.support.audit.own_audit import AUDIT, own_audit
 from tests.support.backends import Backend
 from tests.support.backends.lab import LabBackend, lab_backend, newer_etcd, proxied_lab_backend
@@ -44,6 +43,8 @@ from tests.support.backends.model import ModelBackend, State, model_backend
 from tests.support.clients.binaries import beside_python
 from tests.support.faults.nodes import Cluster, Disks, ModelCluster
 from tests.support.faults.proxy import Proxy, Rule
+from tests.support.suite.command_server import COMMAND, HURRIED_WORKER, WORKER, program
+from tests.support.suite.durations import starting
 from tests.support.suite.ledger.steps import note_completed
 from tests.support.suite.tiers import SELECTED
 
@@ -53,7 +54,7 @@ SURVIVORS = ("kube-etcd-0", "kube-etcd-2")
 SETTINGS = Settings()
 WITHIN = 480.0
 STOP_WITHIN = 180.0
-POLL = 0.05
+POLL = 0.1
 QUERY_TRIES = 5
 """How often a query is sent if it times out because the worker is busy."""
 NOT_INHERITED = ("TEMPORAL_", "REPLACE_ETCD_", "KUBE")
@@ -78,7 +79,7 @@ class ProductHarness(Generic[B_co]):
         self.directory = directory
         self.environment = _environment(temporal, backend.worker_kubeconfig, directory)
         """The environment of the worker and of the other programs of the product."""
-        self.worker = _worker(directory, self.environment)
+        self.worker = self._new_worker({})
         """The worker process. It runs only after `with_worker` or `worker.start()`."""
         self.retries_every_query = False
         """Whether a query is repeated after any error, for tests that kill Temporal or the worker."""
@@ -116,20 +117,25 @@ class ProductHarness(Generic[B_co]):
     async def replace_worker(self, **settings: str) -> None:
         """Stop the worker, and start another with these additional environment variables."""
         await self.worker.stop(grace=5.0)
-        self.worker = _worker(self.directory, self.environment | settings)
+        self.worker = self._new_worker(settings)
         await self.worker.start()
+
+    def _new_worker(self, settings: Mapping[str, str]) -> Component:
+        """Behind the proxy a request can be delayed, and the test may rely on the whole lease."""
+        name = WORKER if self.backend.proxy else HURRIED_WORKER
+        return _worker(self.directory, self.environment | settings, name)
 
     @asynccontextmanager
     async def running(self, name: str, *command: str | Path, **environment: str) -> AsyncIterator[Component]:
         """Run a program during the block, in the product's environment."""
-        program = Component(
+        process = Component(
             name, command, directory=self.directory, environment=self.environment | environment
         )
-        await program.start()
+        await process.start()
         try:
-            yield program
+            yield process
         finally:
-            await program.stop(grace=STOP_WITHIN)
+            await process.stop(grace=STOP_WITHIN)
 
     async def run_cli(self, *words: str, **environment: str) -> tuple[int | None, str, str]:
         """Run `replace-etcd` in the product's environment; return its exit code, stdout and stderr."""
@@ -296,11 +302,7 @@ async def _progress(handle: Handle) -> Progress:
 
 async def until(condition: Callable[[], Awaitable[T]]) -> T:
     """Poll until the condition returns a true value, and return that value. Waits as long as a replacement may take."""
-    async with asyncio.timeout(WITHIN):
-        while True:
-            if answer := await condition():
-                return answer
-            await asyncio.sleep(POLL)
+    return await waiting.until(condition, WITHIN)
 
 
 def nothing_lost(report: LabReport) -> None:
@@ -351,8 +353,10 @@ async def running_product(
     """
     async with AsyncExitStack() as stack:
         if temporal is None:
-            temporal = await stack.enter_async_context(running_temporal(directory, database=database))
-        started = await stack.enter_async_context(backend)
+            with starting("Temporal"):
+                temporal = await stack.enter_async_context(running_temporal(directory, database=database))
+        with starting("the lab, or the model"):
+            started = await stack.enter_async_context(backend)
         client = await Client.connect(temporal.address, data_converter=pydantic_data_converter)
         is_counted = "ci" in SELECTED and await _is_real(started)
         yield ProductHarness(started, client, temporal, directory)
@@ -419,11 +423,8 @@ def worker_of(
     return _worker(directory, _environment(temporal, lab.kubeconfig, directory) | settings)
 
 
-def _worker(directory: Path, environment: Mapping[str, str]) -> Component:
-    spec = find_spec("worker")
-    assert spec is not None
-    assert spec.origin is not None
-    return Component("worker", [sys.executable, spec.origin], directory=directory, environment=environment)
+def _worker(directory: Path, environment: Mapping[str, str], name: str = WORKER) -> Component:
+    return Component("worker", program(name), directory=directory, environment=environment)
 
 
 def _environment(temporal: TemporalServer, kubeconfig: Path, directory: Path) -> dict[str, str]:
@@ -439,8 +440,9 @@ def _environment(temporal: TemporalServer, kubeconfig: Path, directory: Path) ->
 async def run_cli(words: Sequence[str], environment: Mapping[str, str]) -> tuple[int | None, str, str]:
     """Run `replace-etcd` with only these settings; return its exit code, stdout and stderr."""
     inherited = {name: value for name, value in os.environ.items() if not name.startswith(NOT_INHERITED)}
+    needs_new_interpreter = any(name.startswith("PYTHON") for name in environment)
     process = await asyncio.create_subprocess_exec(
-        beside_python("replace-etcd"),
+        *([beside_python("replace-etcd")] if needs_new_interpreter else program(COMMAND)),
         *words,
         stdin=asyncio.subprocess.DEVNULL,
         stdout=asyncio.subprocess.PIPE,

@@ -3,16 +3,23 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import Awaitable, Callable
+from typing import TypeVar
 
 WITHOUT_A_QUORUM = 60.0
 """Even on the slowest machine, writes pause for fewer seconds than this while there is a quorum."""
+SHORTEST_PAUSE, LONGEST_PAUSE = 0.05, 0.5
+T = TypeVar("T")
 
 
-async def until(holds: Callable[[], Awaitable[bool]], within: float = 60) -> None:
-    """Poll until the condition is true; raise TimeoutError after `within` seconds."""
+async def until(condition: Callable[[], Awaitable[T]], within: float = 60) -> T:
+    """Poll until the condition returns a true value, and return that value; `TimeoutError` after `within` seconds.
+
+    The pauses grow with the wait, because a poll may cost a workflow task, or the start of `etcdctl`.
+    """
+    began = time.monotonic()
     async with asyncio.timeout(within):
-        while True:
-            if await holds():
-                return
-            await asyncio.sleep(0.1)
+        while not (answer := await condition()):  # noqa: ASYNC110 - nothing announces the condition
+            await asyncio.sleep(min(SHORTEST_PAUSE + (time.monotonic() - began) / 10, LONGEST_PAUSE))
+    return answer

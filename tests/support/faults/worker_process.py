@@ -22,8 +22,8 @@ from replace_etcd import step
 from replace_etcd.etcd import client
 from replace_etcd.kubernetes.client import admin_cluster, api_server, websocket
 from replace_etcd.kubernetes.client.admin_cluster import KubernetesCluster
-from replace_etcd.record import fence
 from tests.support.faults.killer import again_and_again
+from tests.support.faults.lease import short_lease
 from tests.support.faults.proxy import PREFIX
 from workflows.engine import activities
 
@@ -58,12 +58,8 @@ class ClusterOfEach:
 
 
 def hurry() -> None:
-    """Divide the timeouts that fencing waits for by three, which keeps their proportions.
-
-    The heartbeat timeout is shortened too, so that a run detects a lost worker sooner.
-    """
-    fence.LEASE /= HURRY
-    fence.LEFT_FOR_A_CHANGE /= HURRY
+    """Shorten the lease, the timeouts of requests, and the heartbeat timeout after which a worker counts as lost."""
+    short_lease().start()
     api_server.REQUEST_SECONDS /= HURRY
     api_server.ANSWER_SECONDS /= HURRY
     websocket.HANDSHAKE_SECONDS /= HURRY

@@ -16,6 +16,7 @@ from replace_etcd.errors import ClusterError
 from replace_etcd.kubernetes.client.admin_cluster import connect
 from replace_etcd.kubernetes.pods.wipe import DELETE_OLD_DATA
 from replace_etcd.temporal import service
+from tests.support.faults.lease import short_lease
 from worker import working
 
 CHANGES_DATA = ("mv ", 'rm -rf "$work', DELETE_OLD_DATA)
@@ -119,9 +120,9 @@ async def _working(product, faults, steps, **settings):
     reliable, tools = await connect(str(product.backend.worker_kubeconfig), None), await product.toolbox()
     cluster = UnreliableCluster(reliable, faults, steps)
     try:
-        async with working(
-            client, replace(tools, cluster=cluster, settings=tools.settings.model_copy(update=settings))
-        ):
-            yield cluster
+        tools = replace(tools, cluster=cluster, settings=tools.settings.model_copy(update=settings))
+        with short_lease():
+            async with working(client, tools):
+                yield cluster
     finally:
         await reliable.close()

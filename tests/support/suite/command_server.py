@@ -17,6 +17,7 @@ import socket
 import subprocess
 import sys
 from collections.abc import Callable
+from contextlib import suppress
 from importlib import import_module
 from pathlib import Path
 from types import ModuleType
@@ -26,6 +27,7 @@ from replace_etcd.cli import commands
 from replace_etcd.runtime.process import run_and_exit
 
 COMMAND, WORKER, PYTHON = "replace_etcd.cli", "worker", "python"
+HURRIED_WORKER = "worker with a short lease"
 TOO = ("pytest", "replace_etcd.api.server", "lab.runner", "lab.temporal_server", "lab.kube_client")
 CLIENT = Path(__file__).with_name("command_client.py")
 ADDRESS = "COMMAND_SERVER"
@@ -57,6 +59,7 @@ def _serve(listener: socket.socket) -> NoReturn:
     for found in pkgutil.iter_modules(commands.__path__):  # the CLI imports a command only when it is run
         import_module(f"{commands.__name__}.{found.name}")
     programs = {name: import_module(name).main for name in (COMMAND, WORKER)} | {PYTHON: _python}
+    programs[HURRIED_WORKER] = _hurried_worker
     for name in TOO:
         import_module(name)
     gc.freeze()  # a garbage collection would copy the pages that the children share
@@ -69,6 +72,11 @@ def _serve(listener: socket.socket) -> NoReturn:
         if os.fork() == 0:
             _attend(connection, programs)
         connection.close()
+
+
+def _hurried_worker() -> int:
+    with import_module("tests.support.faults.lease").short_lease():
+        return import_module(WORKER).main()
 
 
 def _python() -> None:
@@ -93,10 +101,22 @@ def _attend(connection: socket.socket, programs: dict[str, Callable[[], int | No
         run_and_exit(programs[name])
     for stream in streams:
         os.close(stream)
-    connection.sendall(f"{pid}\n".encode())
-    _, status = os.waitpid(pid, 0)
-    connection.sendall(f"{os.waitstatus_to_exitcode(status)}\n".encode())
+    with suppress(BrokenPipeError):
+        connection.sendall(f"{pid}\n".encode())
+    status = _wait(pid, connection)
+    with suppress(BrokenPipeError):
+        connection.sendall(f"{os.waitstatus_to_exitcode(status)}\n".encode())
     os._exit(0)
+
+
+def _wait(pid: int, connection: socket.socket) -> int:
+    """Return the program's status. A client cannot forward SIGKILL, so the program is killed with its client."""
+    events = select.poll()
+    events.register(os.pidfd_open(pid), select.POLLIN)
+    events.register(connection, select.POLLHUP)
+    if connection.fileno() in dict(events.poll()):
+        os.kill(pid, signal.SIGKILL)
+    return os.waitpid(pid, 0)[1]
 
 
 def _take_over(streams: list[int], environment: dict[str, str], directory: str) -> None:

@@ -1,17 +1,30 @@
-"""A pytest plugin that says where the time of a run went: by folder, and in the slowest tests and fixtures.
+"""A pytest plugin that says where the time of a run went: by folder, test, fixture, server start and step.
 
 The times are those of pytest's workers, which run side by side, so their sum exceeds the duration of the run.
 """
 
 import time
 from collections import Counter
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
+from tests.support.suite import ledger
+
 SHOWN = 15
 OPTION = "--time-by-folder"
 KEY = "seconds_of_fixtures"
+STARTS, STEPS = "seconds to start", "seconds of a step"
+"""Kinds of entry in the ledger, each with a name and a number of seconds."""
+
+
+@contextmanager
+def starting(server):
+    """Count the duration of the block as the start of this server."""
+    began = time.monotonic()
+    yield
+    ledger.note(STARTS, server, time.monotonic() - began)
 
 
 class Durations:
@@ -50,12 +63,22 @@ class Durations:
             ("seconds by folder", folders.most_common()),
             ("slowest tests, with their fixtures", self._tests.most_common(SHOWN)),
             ("slowest fixtures, all set-ups together", self._fixtures.most_common(SHOWN)),
+            ("starts of servers, all together", _summed(STARTS)),
+            ("slowest steps on a real control plane, with their retries and timers", _summed(STEPS)),
         ):
             terminalreporter.section(title)
             for name, seconds in times:
                 terminalreporter.write_line(f"{seconds:7.1f}  {name}")
         idle, total = (now - before for now, before in zip(_ticks(), self._ticks, strict=True))
         terminalreporter.write_line(f"The cores were idle for {idle / max(total, 1):.0%} of the time.")
+
+
+def _summed(kind):
+    seconds, counts = Counter(), Counter()
+    for name, each in ledger.read(kind):
+        seconds[name] += each
+        counts[name] += 1
+    return [(f"{name}, {counts[name]} times", total) for name, total in seconds.most_common(SHOWN)]
 
 
 def _ticks():

@@ -6,7 +6,7 @@ from contextlib import suppress
 from temporalio.service import RPCError
 
 from tests.support.scripted.declared import DECLARED, REPORTING
-from tests.support.suite import ledger
+from tests.support.suite import durations, ledger
 from workflows.replacement.procedures import PROCEDURES
 
 CHANGE_NOTHING = REPORTING | {
@@ -57,3 +57,13 @@ async def note_completed(client):
             async for run in client.list_workflows():
                 history = await client.get_workflow_handle(run.id, run_id=run.run_id).fetch_history()
                 ledger.note("steps", *sorted(completed_in(history.events)))
+                _note_durations(history.events)
+
+
+def _note_durations(events):
+    for event in events:
+        if number := event.activity_task_completed_event_attributes.scheduled_event_id:
+            scheduled = events[number - 1]
+            name = scheduled.activity_task_scheduled_event_attributes.activity_type.name
+            seconds = (event.event_time.ToDatetime() - scheduled.event_time.ToDatetime()).total_seconds()
+            ledger.note(durations.STEPS, name, seconds)
