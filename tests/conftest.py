@@ -43,7 +43,7 @@ END_TO_END = {"e2e", "attacks"}
 TAKE_MINUTES = tuple(
     f"tests/{name}"
     for name in (
-        "lab/matrix/recovery/test_every_path",
+        "lab/matrix/recovery/test_pairs",
         "lab/activities/test_recovery_guards",
         "lab/matrix/test_with_model",
     )

@@ -31,7 +31,7 @@ OF_A_REPLACEMENT = {
 }
 OF_A_RECOVERY = {
     "a node or a claim is lost": [
-        "test_every_path_of_a_recovery_keeps_every_acknowledged_write",
+        "test_every_pair_is_clean",
         "test_node_that_comes_back_keeps_its_member",
         "test_undo_ends_without_the_volume_of_a_lost_node",
         LOST_IN_THE_SWITCH,

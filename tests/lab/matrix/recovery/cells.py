@@ -6,6 +6,8 @@ Not every cell proves something new, and each costs a lease of waiting. So `WANT
 - Every other fault tests code that all steps share: the retry policy, the fence, the janitor, and the continuation of a
   run. It is injected once in each stage of a recovery (`STAGES`), in the step that leaves the most behind.
 
+CI runs `PAIRS`: the same cells, but with a twin only once in each stage.
+
 To add a step, add a line to `STEPS`. The line names the requests that the faults hit, as regular expressions for
 `METHOD PATH` or for the command of an exec. If it names several, the faults are spread over them.
 """
@@ -14,7 +16,7 @@ import re
 from dataclasses import dataclass
 from enum import StrEnum
 
-from tests.lab.matrix.cells import Cell, Effect, Fault, Row, Scenario, Way, cells
+from tests.lab.matrix.cells import OF_EVERY_STEP, Cell, Effect, Fault, Row, Scenario, Way, cells
 from tests.support.faults.proxy import command_of
 
 
@@ -135,11 +137,11 @@ STEPS = {
     Path.PASSWORD_BACK: {"delete_removal_markers": ("removed from cluster",)},
     Way.INTERRUPTED: {"take_over_recovery": ("PUT .*/configmaps",)},
 }
-OF_A_STEP = (Fault.LOST, Fault.TWIN)
-"""The step is repeated after its effect, and a request of an earlier attempt takes effect after the step."""
+OF_A_STEP = (Fault.LOST, Fault.TWIN, Fault.FAILS)
+"""The step is repeated after or before its effect, or a request of an earlier attempt takes effect after the step."""
 FAULTS = (
     *OF_A_STEP,
-    *(Fault.FAILS, Fault.KILLED, Fault.CANCELLED),
+    *(Fault.KILLED, Fault.CANCELLED),
     *(Fault.TERMINATED, Fault.JANITOR, Fault.RESET, Fault.HTTP_403, Fault.DROPPED),
 )
 """The other faults test the Kubernetes client, which a recovery shares with a replacement."""
@@ -147,34 +149,33 @@ STOP_A_RUN = {Fault.CANCELLED, Fault.TERMINATED, Fault.JANITOR}
 STAGES = {
     "before the switch": {
         (Path.RESTORE, "examine_data"): (Fault.KILLED,),
-        (Path.RESTORE, "restore_beside_old_data"): (Fault.FAILS, Fault.TERMINATED, Fault.DROPPED),
+        (Path.RESTORE, "restore_beside_old_data"): (Fault.TERMINATED, Fault.DROPPED),
         (Path.RESTORE, "stop_clients"): (Fault.HTTP_403,),
-        (Path.RESTORE, "stop_members"): (Fault.JANITOR, Fault.CANCELLED),
+        (Path.RESTORE, "stop_members"): (Fault.TWIN, Fault.JANITOR, Fault.CANCELLED),
         (Path.RESTORE, LAST_BEFORE_THE_SWITCH): (Fault.RESET,),
         (Path.RENAME, "block_etcd"): (Fault.JANITOR,),
     },
     "after the switch": {
         (Path.LOST_NODE, "renew_lost_volumes"): (Fault.TERMINATED,),
-        (Path.RESTORE, SWITCH): (Fault.KILLED, Fault.DROPPED),
+        (Path.RESTORE, SWITCH): (Fault.TWIN, Fault.KILLED, Fault.DROPPED),
         (Path.UNDO, SWITCH): (Fault.JANITOR,),
         (Path.RESTORE, "delete_recovery_pods"): (Fault.CANCELLED,),
-        (Path.RESTORE, "start_members"): (Fault.FAILS, Fault.TERMINATED),
+        (Path.RESTORE, "start_members"): (Fault.TERMINATED,),
         (Path.RESTORE, "verify_recovery"): (Fault.RESET,),
         (Path.RESTORE, "start_clients"): (Fault.HTTP_403, Fault.JANITOR),
         (Path.RESTORE, COPY): (Fault.DROPPED,),
     },
     "rollback": {
         (Path.BACK, "discard_restored_data"): (Fault.DROPPED, Fault.KILLED),
-        (Path.BACK, "delete_recovery_pods"): (Fault.FAILS, Fault.CANCELLED),
-        (Path.BACK, "start_members"): (Fault.JANITOR,),
+        (Path.BACK, "delete_recovery_pods"): (Fault.CANCELLED,),
+        (Path.BACK, "start_members"): (Fault.TWIN, Fault.JANITOR),
         (Path.BACK, "start_clients"): (Fault.HTTP_403, Fault.RESET),
         (Path.ADD_BACK, "remove_learner"): (Fault.TERMINATED,),
     },
     "without a switch": {
         (Path.ADD, "examine_departed_data"): (Fault.DROPPED,),
         (Path.ADD, "stop_departed_pods"): (Fault.KILLED,),
-        (Path.ADD, "confirm_departed_data"): (Fault.FAILS,),
-        (Path.ADD, "add_learner"): (Fault.TERMINATED,),
+        (Path.ADD, "add_learner"): (Fault.TWIN, Fault.TERMINATED),
         (Path.ADD, "start_learner"): (Fault.HTTP_403,),
         (Path.ADD, "promote_learner"): (Fault.CANCELLED,),
         (Path.ADD, "verify_added_members"): (Fault.RESET,),
@@ -183,7 +184,7 @@ STAGES = {
         (Path.CHANGED_SECRET, "restart_with_password"): (Fault.CANCELLED, Fault.JANITOR),
     },
 }
-"""The steps in which each stage gets the faults that are not `OF_A_STEP`."""
+"""The steps in which each stage gets the faults that not every step gets."""
 ALSO_PASSES = {Path.HELD: Path.RESTORE, Path.LOST_NODE: Path.RESTORE, Path.BACK: Path.RESTORE}
 """A run on one of these paths also takes cells of the other path."""
 
@@ -235,11 +236,17 @@ def _step(path, name):
 ROWS = [_step(path, name) for path, steps in STEPS.items() for name in steps]
 CELLS = cells(ROWS, FAULTS)
 _ONCE_IN_A_STAGE = {step: faults for stage in STAGES.values() for step, faults in stage.items()}
-WANTED = [
-    cell
-    for cell in CELLS
-    if cell.fault in OF_A_STEP + _ONCE_IN_A_STAGE.get((cell.row.way, cell.row.activity), ())
-]
+
+
+def _with_faults_of_stages(of_every_step):
+    return [
+        cell
+        for cell in CELLS
+        if cell.fault in of_every_step + _ONCE_IN_A_STAGE.get((cell.row.way, cell.row.activity), ())
+    ]
+
+
+WANTED, PAIRS = _with_faults_of_stages(OF_A_STEP), _with_faults_of_stages(OF_EVERY_STEP)
 
 
 def next_scenario(path, left, *, ends):
@@ -276,5 +283,5 @@ def _excludes(one: Cell, other: Cell) -> bool:
     if COPY in (one.row.activity, other.row.activity) and STOP_A_RUN & {one.fault, other.fault}:
         return True
     if one.row.activity == other.row.activity:
-        return not (one.row == other.row and {one.fault, other.fault} == set(OF_A_STEP))
+        return not (one.row == other.row and {one.fault, other.fault} <= set(OF_A_STEP))
     return one.fault is other.fault is Fault.CANCELLED

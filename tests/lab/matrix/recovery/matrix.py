@@ -64,8 +64,8 @@ def scenarios_for(left):
 class Matrix:
     """The wanted cells of each lab, and their verdicts."""
 
-    def __init__(self, directory, *of_labs):
-        self._directory, self._of_labs = directory, of_labs
+    def __init__(self, directory, *of_labs, kubernetes="simulated"):
+        self._directory, self._of_labs, self._kubernetes = directory, of_labs, kubernetes
         self._verdicts, self._tries, self._labs, self._runs = {}, Counter(), itertools.count(), 0
         self.wanted = [cell for cells in of_labs for cell in cells]
 
@@ -101,7 +101,7 @@ class Matrix:
             directory.mkdir()
             of_password = [cell for cell in self._left(cells) if cell.row.way in OF_PASSWORD]
             in_lab = password_recoveries_in_lab if of_password else recoveries_in_lab
-            async with in_lab(directory, "simulated", hurry=True) as recoveries:
+            async with in_lab(directory, self._kubernetes) as recoveries:
                 await self._run_on(recoveries, of_password or cells)
 
     async def _run_on(self, recoveries, cells):

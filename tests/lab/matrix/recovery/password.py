@@ -74,11 +74,11 @@ class PasswordRecoveries:
 
 
 @asynccontextmanager
-async def password_recoveries_in_lab(directory, kubernetes, *, hurry):
+async def password_recoveries_in_lab(directory, kubernetes):
     """Start a lab with bitnami's chart, and a worker behind the proxy."""
     backend = proxied_lab_backend(LabOptions(kubernetes=kubernetes, shape="bitnami"), directory)
     async with running_product(backend, directory) as product:
-        worker = matrix_worker(directory, STEADY, product.proxy, product.temporal, hurry=hurry)
+        worker = matrix_worker(directory, STEADY, product.proxy, product.temporal, hurry=True)
         await worker.start()
         try:
             recoveries = PasswordRecoveries(product, worker)

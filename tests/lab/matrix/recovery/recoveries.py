@@ -71,11 +71,11 @@ class Recoveries:
 
 
 @asynccontextmanager
-async def recoveries_in_lab(directory, kubernetes, *, hurry):
-    """Start a lab and a worker behind the proxy; `hurry` shortens the lease and the timeouts of the worker."""
+async def recoveries_in_lab(directory, kubernetes):
+    """Start a lab and a worker behind the proxy."""
     backend = proxied_lab_backend(LabOptions(kubernetes=kubernetes, spare_nodes=1), directory)
     async with running_product(backend, directory) as product:
-        worker = matrix_worker(directory, STEADY, product.proxy, product.temporal, hurry=hurry)
+        worker = matrix_worker(directory, STEADY, product.proxy, product.temporal, hurry=True)
         await worker.start()
         try:
             yield Recoveries(product, worker)

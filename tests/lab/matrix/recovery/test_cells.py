@@ -3,7 +3,17 @@
 import pytest
 
 from tests.lab.matrix.cells import Fault
-from tests.lab.matrix.recovery.cells import CELLS, FAULTS, FORBIDDEN, OF_A_STEP, ROWS, STAGES, STEPS, WANTED
+from tests.lab.matrix.recovery.cells import (
+    CELLS,
+    FAULTS,
+    FORBIDDEN,
+    OF_A_STEP,
+    PAIRS,
+    ROWS,
+    STAGES,
+    STEPS,
+    WANTED,
+)
 from tests.lab.matrix.recovery.matrix import PARTS, scenarios_for
 from tests.support.scripted.declared import DECLARED, OF_RECOVERY
 
@@ -21,9 +31,12 @@ def test_every_compensation_has_a_row_in_a_rollback():
 
 @pytest.mark.parametrize("stage", STAGES)
 def test_every_stage_gets_every_fault(stage):
-    assert {cell.fault for cell in WANTED if (cell.row.way, cell.row.activity) in STAGES[stage]} == set(
-        FAULTS
-    )
+    assert {cell.fault for cell in PAIRS if (cell.row.way, cell.row.activity) in STAGES[stage]} == set(FAULTS)
+
+
+@pytest.mark.parametrize("fault", [Fault.FAILS, Fault.LOST])
+def test_every_step_fails_and_loses_a_response_in_ci(fault):
+    assert [cell.row for cell in PAIRS if cell.fault is fault] == ROWS
 
 
 def test_every_wanted_cell_belongs_to_one_lab_of_one_test():
