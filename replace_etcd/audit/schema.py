@@ -20,6 +20,7 @@ from replace_etcd.models.audit import ANSWERS, EventKind
 
 TIMEOUT_SECONDS = 5
 APPEND_LOCK = 0x72657463  # "retc" in ASCII; any number that no other program locks in this database
+LOCK_NOT_AVAILABLE = "55P03"  # PostgreSQL's code after `lock_timeout`
 POSITION = sa.BigInteger().with_variant(sa.Integer, "sqlite")
 
 APPENDED = ("audit_events", "audit_heads")
@@ -266,9 +267,20 @@ def database_errors(engine: sa.Engine) -> Iterator[None]:
             f"the audit database {url} refused: {_first_line(error)}; {way_out}"
         ) from error
     except SQLAlchemyError as error:
+        if _is_locked(error):
+            raise AuditUnavailable(
+                f"the audit database {url} is locked by another program: {_first_line(error)};"
+                " end that program's transaction, and try again"
+            ) from error
         raise AuditUnavailable(
             f"the audit database {url} cannot be used: {_first_line(error)}; check REPLACE_ETCD_AUDIT"
         ) from error
+
+
+def _is_locked(error: SQLAlchemyError) -> bool:
+    origin = getattr(error, "orig", None)
+    in_sqlite = getattr(origin, "sqlite_errorname", "").startswith(("SQLITE_BUSY", "SQLITE_LOCKED"))
+    return in_sqlite or getattr(origin, "sqlstate", "") == LOCK_NOT_AVAILABLE
 
 
 def _first_line(error: SQLAlchemyError) -> str:

@@ -8,6 +8,7 @@ from replace_etcd.audit.views import NOT_RECORDED, RecordedPlan, ReplacementDeta
 from replace_etcd.models import Message, kinds
 from replace_etcd.models.audit import IN_PARENT, AuditEvent, EventKind
 from replace_etcd.models.channel import provenance_of
+from replace_etcd.models.notice import WaitReason
 from replace_etcd.models.plan import Plan
 from replace_etcd.models.recovery import Candidate
 from replace_etcd.models.shown import is_known
@@ -15,6 +16,13 @@ from replace_etcd.models.shown import is_known
 IN_EACH_RUN = "each replacement is a run of its own in the audit"
 CHECKS_OF_THE_FAILURE = ("exactly one failed member", "the failed member is silent")
 UNKNOWN_PROVENANCE = "not recorded whether the name was verified"
+OTHER_ANSWERS = {
+    EventKind.DECLINED: "declined the plan",
+    EventKind.RESOLVED: "ended a hold with {choice}",
+    EventKind.NODE_CONFIRMED_DOWN: "confirmed a node to be off",
+    EventKind.ABORTED: "aborted the run",
+    EventKind.STOP_REQUESTED: "stopped the run",
+}
 LABELS = {
     "cluster": "cluster",
     "cause": "broken",
@@ -68,7 +76,7 @@ def summary_of(details: ReplacementDetails) -> Summary:
         cause=_cause(details) or unknown,
         evidence=_evidence(details) or unknown,
         requested=_requested(details),
-        approved=[_approved(details), *_later_decisions(details)],
+        approved=[_approved(details), *_four_eyes(details), *_other_answers(details)],
         acted_as=[*dict.fromkeys(step.acted_as for step in details.steps if step.acted_as)] or unknown,
         changed=changes_of(details),
         lost=unknown if is_of_many else losses_of(details),
@@ -154,6 +162,7 @@ def _approved(details: ReplacementDetails) -> str:
     if approval is None:
         kind = kinds.of_audited(details.request, view.action)
         is_needed = details.request.get("require_approval") or kind.has_children or view.action
+        is_needed = is_needed or any(each.plan.needs_approval for each in details.plans)
         return "nobody" if is_needed else "nobody; the request has asked for no approval"
     who = _sender_of(approval)
     if parent := approval.data.get(IN_PARENT):
@@ -163,20 +172,36 @@ def _approved(details: ReplacementDetails) -> str:
     return f"{who} at {_moment(approval.at)}{which}"
 
 
-def _later_decisions(details: ReplacementDetails) -> list[str]:
-    """A retry and the confirmation that a node is off also let a run go on."""
-    kinds_in_words = {
-        EventKind.RESOLVED: "decided a hold",
-        EventKind.NODE_CONFIRMED_DOWN: "confirmed a node to be off",
-    }
-    return [
-        f"{_sender_of(each)} {kinds_in_words[each.kind]} at {_moment(each.at)}"
-        for each in details.events
-        if each.kind in kinds_in_words
-    ]
+def _four_eyes(details: ReplacementDetails) -> list[str]:
+    view = details.replacement
+    if view.approved_by is None or (view.requester_verified and view.approval_verified):
+        return []
+    return ["a name is not verified, so the requester and the approver may be the same person"]
+
+
+def _other_answers(details: ReplacementDetails) -> list[str]:
+    """Every answer but the approval, accepted or not, and each hold that got no answer."""
+    lines, hold = [], None
+    for event in details.events:
+        if event.kind is EventKind.ASKED:
+            hold = event if event.data.get("waiting_for") == WaitReason.HELD else None
+        elif event.kind is EventKind.REJECTED:
+            sender, answer = event.data.get("by") or "somebody", event.data.get("update")
+            lines.append(f"{sender}'s {answer} was rejected at {_moment(event.at)}: {event.data.get('why')}")
+        elif event.kind in OTHER_ANSWERS:
+            what = OTHER_ANSWERS[event.kind].format(choice=event.data.get("choice"))
+            what += ", which ended a hold" if hold and event.kind is not EventKind.RESOLVED else ""
+            why = event.data.get("comment") or event.data.get("reason")
+            lines.append(f"{_sender_of(event)} {what} at {_moment(event.at)}" + (f": {why}" if why else ""))
+            hold = None
+    if hold and details.replacement.outcome:
+        lines.append(f"nobody answered the hold that began at {_moment(hold.at)}")
+    return lines
 
 
 def _sender_of(answer: AuditEvent) -> str:
+    if answer.kind is EventKind.STOP_REQUESTED:  # Temporal does not say who has cancelled a workflow
+        return str(answer.data.get("by"))
     return f"{answer.data.get('by')} ({provenance_of(answer) or UNKNOWN_PROVENANCE})"
 
 

@@ -98,28 +98,6 @@ STEP_WORDS = {
     "restart_with_password": "restarting the pods that have the old password",
     "verify_password": "verifying the logins",
 }
-AUXILIARY = frozenset(
-    (
-        # They read, or wait.
-        *("preflight", "watch_failed_member", "wait_until_failed_pod_is_gone", "wait_for_moved_pod"),
-        *("wait_for_voter", "verify_replacement", "settle_removal", "recall_what_was_begun"),
-        *("back_up_pod_disruption_budget", "take_snapshot", "copy_snapshot", "keep_source_snapshot"),
-        *("plan_recovery", "examine_data", "find_kept_data", "confirm_lost_quorum", "confirm_source"),
-        *("observe_members", "find_switched_volumes", "verify_recovery", "examine_departed_data"),
-        *("confirm_departed_data", "verify_added_members", "examine_password", "verify_password"),
-        # They write our record, or create or delete a Pod of ours.
-        *("claim_replacement_record", "take_node", "note_hold", "close_replacement_record"),
-        *(
-            "delete_replacement_record",
-            "claim_recovery_record",
-            "note_recovery_reason",
-            "delete_recovery_record",
-        ),
-        *("create_utility_pod", "delete_utility_pod", "create_learner_pod", "delete_learner_pod"),
-        "delete_recovery_pods",
-    )
-)
-"""The steps that the audit's summary does not list as changes. Any step of a newer release counts as a change."""
 
 
 def doing(name: str) -> str:

@@ -9,6 +9,7 @@ from lab.fixture.names import NAMESPACE, REPLICAS, STATEFUL_SET
 from lab.options import LabOptions
 from replace_etcd.cluster import CONFIG_MAP
 from replace_etcd.models.record import BY_HAND
+from tests.support.audit.own_audit import kept_audit, newest_summary
 from tests.support.product import SETTINGS, product_in_lab
 from tests.support.recoveries.recovery import KEPT, write
 from tests.support.recoveries.split import keys_of, typed
@@ -24,7 +25,9 @@ LINE = re.compile(r"^kept data on the volumes? of .*: [\d.]+ MiB, set aside (?:o
 
 def lab(directory):
     options = LabOptions(kubernetes="simulated", pod_management="Parallel")
-    return product_in_lab(options, directory, REPLACE_ETCD_SNAPSHOT_DIR=str(directory))
+    return product_in_lab(
+        options, directory, REPLACE_ETCD_SNAPSHOT_DIR=str(directory), **kept_audit(directory)
+    )
 
 
 async def succeeds(product, command):
@@ -61,8 +64,15 @@ async def test_a_recovery_is_undone_after_its_source_was_replaced(tmp_path):
         recovered = await succeeds(product, f"replace-etcd recover {ETCD} --source {FIRST}")
         assert [each.pod for each in recovered.kept] == [*REPLICAS]
         kept = await files_with(product, KEPT)
+        audit = await newest_summary(product, f"recover-etcd.{NAMESPACE}")
+        changed = dict(line.split(": ", 1) for line in audit["changed"])
+        replicas = (await product.kube.get("statefulsets", "kube-apiserver", NAMESPACE))["spec"]["replicas"]
+        assert changed[f"StatefulSet {NAMESPACE}/kube-apiserver"].endswith(f"0 → replicas: {replicas}")
+        assert f"→ the data of {FIRST} at revision" in changed["etcd's data"]
+        assert audit["lost"] == ["nothing: no data was deleted"]
 
         await replace_first(product)
+        assert (await newest_summary(product, NAMESPACE))["lost"][0].startswith("the old member's files")
         assert await files_with(product, KEPT) == kept
 
         undone = await succeeds(product, f"replace-etcd recover {ETCD} --undo")

@@ -14,6 +14,7 @@ from replace_etcd.cluster import CLAIM, NODE, POD, VOLUME
 from replace_etcd.kubernetes.edits.patches import added
 from replace_etcd.kubernetes.placement.storage import KEPT_FOR
 from replace_etcd.models.plan import NOTHING_TO_REPLACE
+from tests.support.audit.own_audit import kept_audit, newest_summary
 from tests.support.clients.local_mode import person
 from tests.support.product import NAMESPACE, as_before, product_in_lab, until
 from tests.support.remedies.diagnosing import diagnosed_when, is_healthy
@@ -78,7 +79,8 @@ async def test_healthy_leader_moves_on_request_and_a_rollback_leaves_it_alone(tm
     snapshots = tmp_path / "snapshots"
     snapshots.mkdir()
     move = {"failed_replica": MOVER, "new_volume": True, "procedure": procedure}
-    async with product_in_lab(LabOptions(), tmp_path, REPLACE_ETCD_SNAPSHOT_DIR=str(snapshots)) as product:
+    settings = {"REPLACE_ETCD_SNAPSHOT_DIR": str(snapshots)}
+    async with product_in_lab(LabOptions(), tmp_path, **settings, **kept_audit(tmp_path)) as product:
         await product.cluster.create(VOLUME, spare_volume(OWN_NODE))
         for volume in (OLD, SPARE):
             await product.cluster.patch(VOLUME, volume, None, DELETE_WITH_CLAIM)
@@ -100,7 +102,8 @@ async def test_healthy_leader_moves_on_request_and_a_rollback_leaves_it_alone(tm
         await spare_is_available(product)
 
         (snapshots / NAMESPACE).unlink()
-        run = await product.start(**move, require_approval=True)
+        await product.replace_worker(REPLACE_ETCD_REQUIRE_APPROVAL="true")
+        run = await product.start(**move)
 
         async def waits_for_approval():
             progress = await product.progress(run)
@@ -114,6 +117,13 @@ async def test_healthy_leader_moves_on_request_and_a_rollback_leaves_it_alone(tm
         notes = {step.name: step.note for step in result.steps}
         assert notes["move_leadership"].startswith("the leader is ")
         assert [*notes].index("move_leadership") < [*notes].index("remove_member")
+        audit = await newest_summary(product, NAMESPACE)
+        changed = dict(line.split(": ", 1) for line in audit["changed"])
+        (member,) = (each for each in await product.members("kube-etcd-0") if each.name == MOVER)
+        assert changed[f"member {MOVER}"].startswith(f"voter {result.old_member_id} → removed")
+        assert changed[f"member {MOVER}"].endswith(f"voter {member.id}")
+        assert f"{OLD} is kept" in changed[f"claim {claim_of(MOVER)}"]
+        assert audit["lost"] == ["nothing: no data was deleted"]
         history = (await run.fetch_history()).to_json()
     (tmp_path / "history.json").write_text(history)
     await replay(history)

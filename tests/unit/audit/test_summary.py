@@ -1,13 +1,18 @@
 """An auditor's questions are answered alike in each medium, also for the runs that earlier releases have stored."""
 
 import csv
+import inspect
 import io
 import lzma
+import re
+import sqlite3
 from contextlib import closing
 from html import unescape
 
 import pytest
 
+from replace_etcd.audit import schema
+from replace_etcd.audit.effects import recovery, replacement
 from replace_etcd.audit.page import replacement_page
 from replace_etcd.audit.spreadsheet import LONGEST_CELL, write_csv
 from replace_etcd.audit.store import AuditStore
@@ -17,10 +22,9 @@ from replace_etcd.cli.render.audit import print_details
 from replace_etcd.models.audit import EventKind
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis
 from replace_etcd.models.result import Outcome
-from replace_etcd.models.step_words import AUXILIARY, STEP_WORDS
+from replace_etcd.models.step_words import STEP_WORDS
 from tests.support.audit.audit_store import Run
 from tests.support.releases.kept import STATE
-from tests.support.scripted.declared import DECLARED
 from tests.support.scripted.script import PLAN
 from tests.support.scripted.scripted_recovery import SNAPSHOT
 
@@ -82,12 +86,13 @@ def test_each_plan_is_shown_at_its_time():
 def test_every_medium_has_every_answer(capsys, monkeypatch):
     details = held_and_retried()
     summary = summary_of(details)
-    assert (summary.cause, summary.changed) == ([BROKEN.summary], ["remove member b1"])
+    assert (summary.cause, summary.changed) == ([BROKEN.summary], ["member kube-etcd-1: voter b1 → removed"])
     assert summary.acted_as == ["first-worker", "second-worker"]
     assert "crc mismatch" in summary.evidence[0]
     assert summary.approved[0].startswith("bob (in a Temporal update, name only stated)")
     assert "plan 1" in summary.approved[0]
-    assert "ann (not recorded whether the name was verified) decided a hold" in summary.approved[1]
+    assert "may be the same person" in summary.approved[1]
+    assert "ann (not recorded whether the name was verified) ended a hold with retry" in summary.approved[2]
     assert summary.left == [
         "a kept volume",
         "a snapshot with all of etcd's data: worker-1:/snapshots/recovery.db",
@@ -127,10 +132,55 @@ def test_cell_fits_into_a_spreadsheet():
     assert len(row_of(details_of([run.event(EventKind.STARTED), *steps]))["changed"]) == LONGEST_CELL + 1
 
 
-def test_no_auxiliary_step_is_unknown_and_no_step_with_an_undo_of_the_users_objects_is_auxiliary():
-    assert STEP_WORDS.keys() >= AUXILIARY
-    undone_by = {undo for name in AUXILIARY for undo in DECLARED[name].undo}
-    assert undone_by <= AUXILIARY | {"uncordon_node"}  # which also releases the lock of a node
+def test_every_step_that_changes_an_object_of_the_user_has_an_effect():
+    without_effect = (
+        "^(preflight|plan|examine|find|confirm|observe|verify|watch|wait|settle|recall|back_up|note)"
+        "|snapshot|record|take_node|_(utility|learner|recovery)_pods?$|new_volume|adopt_replaced_pod"
+    )
+    parts_of_another_step = {
+        *("restore_beside_old_data", "discard_restored_data", "block_etcd", "unblock_etcd", "start_learner"),
+        *(
+            "hand_over_member",
+            "hand_over_added_member",
+            "replace_pod_with_wrong_flag",
+            "delete_removal_markers",
+        ),
+    }
+    source = inspect.getsource(replacement) + inspect.getsource(recovery)
+    missing = {
+        name for name in STEP_WORDS if f'"{name}"' not in source and not re.search(without_effect, name)
+    }
+    assert missing == parts_of_another_step
+
+
+def test_summary_names_rejected_answers_who_declined_and_an_unanswered_hold():
+    run = Run()
+    rejected = run.event(EventKind.REJECTED, update="approve", by="eve", why="no token")
+    declined = run.event(EventKind.DECLINED, by="bob", comment="not now", channel="web_page", verified=True)
+    _, first, second = summary_of(details_of([run.event(EventKind.STARTED), rejected, declined])).approved
+    assert re.fullmatch("eve's approve was rejected at .*: no token", first)
+    assert re.fullmatch(r"bob \(on the web page.*\) declined the plan at .*: not now", second)
+    held = [
+        run.event(EventKind.ASKED, waiting_for="held"),
+        run.event(EventKind.FINISHED, Outcome.LEFT_INCOMPLETE),
+    ]
+    assert summary_of(details_of(held)).approved[1].startswith("nobody answered the hold")
+
+
+def test_outcome_comes_before_a_leftover(tmp_path):
+    runs = stored(STATE / "0.5.0/audit.db.xz", tmp_path)
+    replaced = next(each for each in runs if each.replacement.outcome is Outcome.REPLACED)
+    assert replaced.result.left
+    assert "<h2>Outcome</h2>\n<p><b>Replaced.</b></p>" in replacement_page(replaced)
+    assert summary_of(replaced).lost == ["nothing: no data was deleted"]
+
+
+def test_locked_database_is_named_as_such(tmp_path, monkeypatch):
+    monkeypatch.setattr(schema, "TIMEOUT_SECONDS", 0)
+    with closing(sqlite3.connect(tmp_path / "audit.db")) as other:
+        other.execute("BEGIN EXCLUSIVE")
+        with pytest.raises(schema.AuditUnavailable, match="is locked by another program"):
+            AuditStore.open(f"sqlite:///{tmp_path / 'audit.db'}")
 
 
 @pytest.mark.parametrize(
@@ -157,9 +207,10 @@ def test_run_of_the_first_release_has_its_checks_as_evidence(tmp_path):
     assert "the failed member is silent: its endpoint does not answer" in evidence
 
 
-def test_stored_recovery_says_what_was_lost(tmp_path):
+def test_stored_recovery_says_what_is_no_longer_served(tmp_path):
     undone, recovered, *_ = map(summary_of, stored(STATE / "0.4.0/recoveries/restore/audit.db.xz", tmp_path))
-    assert undone.lost == ["the writes since the recovery are set aside"]
-    assert "up to 77 writes are lost" in recovered.lost[0]
+    assert undone.lost == recovered.lost == ["nothing: no data was deleted"]
+    assert any("the writes since the recovery are kept" in each for each in undone.changed)
+    assert any("not served any more: up to 77 writes" in each for each in recovered.changed)
     assert "continues the run" in recovered.cause[0]
     assert any("the former data is kept" in each for each in recovered.left)

@@ -1,0 +1,95 @@
+"""Joins the effects of a run's steps into the history of each object."""
+
+from dataclasses import dataclass, field
+
+from replace_etcd.audit.effects import recovery, replacement
+from replace_etcd.audit.effects.effect import Effect, Restoration
+from replace_etcd.audit.views import ReplacementDetails, StepView
+from replace_etcd.models.audit import EventKind
+from replace_etcd.models.plan import Plan
+from replace_etcd.models.result import Outcome
+from replace_etcd.models.step_words import STEP_WORDS
+
+ROLLED_BACK = (Outcome.ROLLED_BACK, Outcome.CANCELLED)
+NOT_RESTORED = "not restored"
+BY_AN_EARLIER_RUN = "as an earlier run left it"
+
+
+@dataclass
+class Changes:
+    """What a run has changed, and which data that has cost."""
+
+    states: dict[str, list[str]] = field(default_factory=dict)
+    """The states of each object, from the first to the last."""
+    lost: list[str] = field(default_factory=list)
+    unknown_steps: list[StepView] = field(default_factory=list)
+    """The steps of a newer release, and the replicas in a run of many."""
+
+    @property
+    def lines(self) -> list[str]:
+        """One line for each object that has changed."""
+        return [f"{name}: {' → '.join(states)}" for name, states in self.states.items() if len(states) > 1]
+
+    def _add(self, subject: str, before: str, after: str) -> None:
+        states = self.states.setdefault(subject, [before])
+        if states[-1] != after:
+            states.append(after)
+
+    def apply(self, effect: Effect, step: StepView) -> None:
+        """Add an effect. A step that has failed may have had its effect all the same."""
+        perhaps = "perhaps {} (the step failed)" if step.error else "{}"
+        self._add(effect.subject, effect.before, perhaps.format(effect.after))
+        if effect.lost:
+            self.lost.append(perhaps.format(effect.lost))
+
+    def restore(self, restoration: Restoration, *, is_whole: bool, follows_earlier_run: bool) -> None:
+        """Add a restoration, if there is something to restore."""
+        if follows_earlier_run or restoration.subject in self.states:
+            self._add(restoration.subject, BY_AN_EARLIER_RUN, restoration.after if is_whole else NOT_RESTORED)
+
+
+def changes_in(details: ReplacementDetails) -> Changes:
+    """Go through the steps of a run, each with the plan that was the latest at its time."""
+    changes, earlier = Changes(), list[StepView]()
+    follows_earlier_run = bool(details.plans and details.plans[0].plan.resume)
+    for step, plan in _steps_with_plans(details):
+        if step.name not in STEP_WORDS:
+            changes.unknown_steps.append(step)
+        elif plan and not _had_no_lasting_effect(step, details):
+            for each in (
+                *replacement.effects_of(step, plan, earlier),
+                *recovery.effects_of(step, plan, earlier),
+            ):
+                if isinstance(each, Effect):
+                    changes.apply(each, step)
+                else:
+                    is_whole = not (step.error or _has_left_something(step, details))
+                    changes.restore(each, is_whole=is_whole, follows_earlier_run=follows_earlier_run)
+        earlier.append(step)
+    return changes
+
+
+def _steps_with_plans(details: ReplacementDetails) -> list[tuple[StepView, Plan | None]]:
+    plans, latest, steps = iter(details.plans), None, []
+    for event in details.events:
+        if event.kind is EventKind.PLANNED and event.data.get("plan"):
+            plan = next(plans).plan
+            latest = plan if plan.target or plan.recovery else latest  # a refused plan has no target
+        elif event.kind is EventKind.STEP:
+            steps.append((StepView.model_validate(event.data), latest))
+    return steps
+
+
+def _had_no_lasting_effect(step: StepView, details: ReplacementDetails) -> bool:
+    """A failed step may have been repeated. And a run rolls back only if it knows that no member was removed."""
+    later = (each for each in details.steps if each.name == step.name and each.started_at > step.started_at)
+    is_not_removed = step.name == "remove_member" and details.replacement.outcome in ROLLED_BACK
+    return bool(step.error) and (is_not_removed or any(later))
+
+
+def _has_left_something(step: StepView, details: ReplacementDetails) -> bool:
+    """The janitor's steps have no evidence. Its last event lists the steps that have restored everything."""
+    if not step.by:
+        return bool(step.evidence.get("left"))
+    ends = (each.data.get("found", {}) for each in details.events if each.kind is EventKind.INTERRUPTED)
+    return any(found.get("left") and step.name not in found.get("restored", []) for found in ends)

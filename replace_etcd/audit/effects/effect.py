@@ -1,0 +1,42 @@
+"""The effect of one step on one object, and what both kinds of run do to the headless Service."""
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from replace_etcd.models.recovery import Target
+
+ONLY_READY = "publishes only Ready pods"
+
+
+@dataclass(frozen=True)
+class Effect:
+    """An object, with its state before and after a step."""
+
+    subject: str
+    before: str
+    after: str
+    lost: str = ""
+    """The data that exists nowhere any more."""
+
+
+@dataclass(frozen=True)
+class Restoration:
+    """A step that puts an object back. It has no effect unless this run, or a run before it, has changed the object."""
+
+    subject: str
+    after: str
+
+
+Effects = Iterator[Effect | Restoration]
+
+
+def widening_of_service(target: Target) -> Effects:
+    """The Service lets the members resolve a pod that is not Ready."""
+    if target.service_to_widen:
+        yield Effect(f"Service {target.service_to_widen}", ONLY_READY, "publishes all pods")
+
+
+def restoration_of_service(target: Target) -> Effects:
+    """The Service is put back."""
+    if target.service_to_widen:
+        yield Restoration(f"Service {target.service_to_widen}", ONLY_READY)
