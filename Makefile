@@ -34,12 +34,12 @@ $(VENV)/.ready: requirements.lock pyproject.toml
 	@echo "Installing replace-etcd and what it needs into $(VENV), which takes about a minute."
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { echo "Python 3.11 or newer is needed; name one with: make PYTHON=python3.12 ..." >&2; exit 1; }
 	@$(PYTHON) -c 'import ensurepip, venv' 2>/dev/null || { echo "This Python has no venv or no pip; on Debian and Ubuntu: apt install python3-venv" >&2; exit 1; }
-	$(PYTHON) -m venv $(VENV)
+	@$(PYTHON) -m venv $(VENV)
 	@awk '/^[a-z]/ {wanted = /^uv==/} wanted' requirements.lock >$(VENV)/uv.lock
-	$(PIP) install $(LOCKED) $(VENV)/uv.lock
-	{ ! $(PIP) config list | grep -q index && $(BIN)/uv pip install --quiet --python $(BIN)/python $(LOCKED) requirements.lock; } || \
+	@$(PIP) install $(LOCKED) $(VENV)/uv.lock
+	@{ ! $(PIP) config list | grep -q index && $(BIN)/uv pip install --quiet --python $(BIN)/python $(LOCKED) requirements.lock; } || \
 	  $(PIP) install --no-compile $(LOCKED) requirements.lock
-	$(BIN)/uv pip install --quiet --offline --no-cache --python $(BIN)/python --no-deps --no-build-isolation --editable .
+	@$(BIN)/uv pip install --quiet --offline --no-cache --python $(BIN)/python --no-deps --no-build-isolation --editable .
 	@touch $@
 
 # What dozens of processes import is compiled once. The tests do so by themselves, while mypy runs.
@@ -63,7 +63,7 @@ $(VENV)/.tests-compiled: $(VENV)/.ready
 # CI has them watched: nothing that they start may look up or contact anything beyond this machine.
 WATCH ?=
 tests: $(VENV)/.tests-compiled optional-programs
-	$(WATCH) $(BIN)/python -m pytest --numprocesses=$(JOBS) $(ARGS)
+	@$(WATCH) $(BIN)/python -m pytest --numprocesses=$(JOBS) $(ARGS)
 
 # What neither `make test` nor CI runs, with the releases of etcd in ETCD_ASSETS; as root. Without SHARD, every shard.
 SHARDS = $(or $(SHARD),$(shell $(BIN)/python -c 'from tests.support.suite.shards import SHARDS; print(*SHARDS)'))
@@ -113,12 +113,12 @@ bench-report: setup
 	$(BENCH) report
 
 lint: $(VENV)/.ready
-	$(BIN)/ruff check .
-	$(BIN)/ruff format --check .
-	$(BIN)/mypy
-	$(BIN)/lint-imports
+	@$(BIN)/ruff check .
+	@$(BIN)/ruff format --check .
+	@$(BIN)/mypy
+	@$(BIN)/lint-imports
 	@$(FETCH) --optional shellcheck
-	$(BIN)/python -m tests.unit.shell
+	@$(BIN)/python -m tests.unit.shell
 
 # Both locks hold for every supported CPython, on x86-64 and arm64: `--universal` writes markers, not one machine's
 # choice. Pins stay as they are; `make lock ARGS=--upgrade` moves them.

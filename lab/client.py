@@ -10,7 +10,7 @@ from typing import Any, Literal, Self
 import aiohttp
 
 from lab.layout import Layout
-from lab.models import Evidence, Fault, LabReport, LabStatus, Member, TrafficReport
+from lab.models import Evidence, Fault, LabReport, LabStatus, Member, ObjectsView, TrafficReport
 from lab.real_nodes.models import Image, Reset
 
 TIMEOUT = aiohttp.ClientTimeout(total=120)
@@ -75,6 +75,10 @@ class LabClient:
     async def report(self) -> LabReport:
         """Return the judge's report on everything that happened since the lab became healthy."""
         return LabReport.model_validate(await self._call("GET", "report"))
+
+    async def objects(self) -> ObjectsView:
+        """Return the present state of the objects that a replacement changes."""
+        return ObjectsView.model_validate(await self._call("GET", "objects"))
 
     async def evidence(self) -> Evidence:
         """Return the raw observations, for a caller that judges them itself. Stop the writers first."""

@@ -135,6 +135,7 @@ class ControlApi:
             [
                 web.get("/status", self._status),
                 web.get("/report", self._report),
+                web.get("/objects", self._objects),
                 web.get("/evidence", self._evidence),
                 web.get("/members", self._members),
                 web.get("/files", self._files),
@@ -169,6 +170,9 @@ class ControlApi:
 
     async def _report(self, _: web.Request) -> web.Response:
         return _answer(await self._cluster.report())
+
+    async def _objects(self, _: web.Request) -> web.Response:
+        return _answer(await observe.objects(self._cluster.client, self._cluster.shape))
 
     async def _evidence(self, _: web.Request) -> web.Response:
         return _answer(await self._cluster.evidence())

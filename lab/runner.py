@@ -100,7 +100,7 @@ async def running_lab(
                 cgroups.remove_abandoned()  # a lab that was killed could not remove its own
 
 
-def _importable_environment() -> dict[str, str]:
+def importable_environment() -> dict[str, str]:
     """Return an environment in which child processes import this copy of `lab`, from any working directory."""
     here = str(Path(__file__).resolve().parent.parent)
     return {**os.environ, "PYTHONPATH": os.pathsep.join(filter(None, (here, os.environ.get("PYTHONPATH"))))}
@@ -164,7 +164,7 @@ class _Lab:
                     stdin=subprocess.DEVNULL,
                     stdout=log,
                     stderr=log,
-                    env=_importable_environment(),
+                    env=importable_environment(),
                     pass_fds=(*descriptors, self._claim),
                     start_new_session=True,
                 )

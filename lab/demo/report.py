@@ -4,7 +4,8 @@ from datetime import datetime
 
 from pydantic import BaseModel, ConfigDict
 
-from lab.models import LabReport
+from lab.models import LabReport, ObjectsView
+from replace_etcd.models.in_words import in_words
 from replace_etcd.models.result import Outcome, Step
 
 IN_FLIGHT = 1
@@ -91,18 +92,29 @@ def build(
 
 def failures(outcome: Outcome | None, lab: LabReport) -> list[str]:
     """A message for each failed check; the demo succeeds only if the list is empty."""
+    unread = ", ".join(lab.judgement.unread_members)
+    checks = (
+        (outcome is Outcome.REPLACED, f"the outcome is {outcome or 'unknown'}, not replaced"),
+        (not unread, f"the writes could not be read back from {unread}"),
+        (has_all_voters(lab), f"there are not {VOTERS} started, healthy voters"),
+    )
+    return [sentence for passed, sentence in checks if not passed] + harm(lab)
+
+
+def harm(lab: LabReport) -> list[str]:
+    """A message for each way in which the cluster is worse off than before the run, however the run has ended."""
     before, after, judgement = lab.before, lab.after, lab.judgement
-    unread, restarted = ", ".join(judgement.unread_members), ", ".join(judgement.restarted)
+    unread = ", ".join(each for each in judgement.unread_members if each != lab.failed)
+    restarted = ", ".join(judgement.restarted)
     flag = f"--initial-cluster-state is {after.initial_cluster_state}, not {before.initial_cluster_state}"
     strategy = f"the update strategy is {after.update_strategy}, not {before.update_strategy}"
     cordoned = f"cordoned nodes: {after.unschedulable_nodes}, before: {before.unschedulable_nodes}"
     checks = (
-        (outcome is Outcome.REPLACED, f"the outcome is {outcome or 'unknown'}, not replaced"),
         (lab.traffic.acknowledged > 0, "no write was acknowledged, so lost writes cannot be counted"),
         (judgement.lost_writes == 0, f"{judgement.lost_writes} acknowledged writes are lost"),
-        (not judgement.unread_members, f"the writes could not be read back from {unread}"),
+        (not unread, f"the healthy members {unread} do not answer"),
         (judgement.survivor_restarts == 0, f"healthy members were restarted: {restarted}"),
-        (has_all_voters(lab), f"there are not {VOTERS} started, healthy voters"),
+        (len(lab.members) == VOTERS, f"etcd does not have {VOTERS} members"),
         (lab.pdb_restored, "the PodDisruptionBudget is not as it was"),
         (after.initial_cluster_state == before.initial_cluster_state, flag),
         (after.template_hash == before.template_hash, "the pod template of the StatefulSet is not as it was"),
@@ -147,6 +159,20 @@ def lines(report: DemoReport, lab: LabReport) -> list[tuple[str, str]]:
         ("update strategy", f"{report.update_strategy}, {_as_before(lab.strategy_restored)}"),
         ("nodes", f"{schedulable} schedulable, {_as_before(lab.nodes_restored)}"),
     ]
+
+
+def objects_over_time(lab: LabReport, during: ObjectsView) -> list[str]:
+    """A table of the objects that the runbook changes: before the run, when its step failed, and after the run."""
+    columns = [["", "PodDisruptionBudget", "--initial-cluster-state", "update strategy", "cordoned nodes"]]
+    for moment, objects in (("before", lab.before), ("during", during), ("after", lab.after)):
+        budget = in_words(objects.pdb_spec, without="selector") if objects.pdb_spec else "none"
+        strategy, cordoned = (
+            str(objects.update_strategy.get("type", "")),
+            ", ".join(objects.unschedulable_nodes),
+        )
+        columns.append([moment, budget, objects.initial_cluster_state, strategy, cordoned or "none"])
+    padded = [[cell.ljust(max(map(len, column))) for cell in column] for column in columns]
+    return ["  ".join(row).rstrip() for row in zip(*padded, strict=True)]
 
 
 def _member(member: ReportedMember) -> str:

@@ -25,7 +25,9 @@ from replace_etcd.cli.options import DemoFaultName, DrainModeName, FaultName, La
 from replace_etcd.cli.render.progress import Narrator, ProgressView
 from replace_etcd.cli.render.text import new_console
 from replace_etcd.models.recovery import RecoveryApproval, RecoveryRequest
-from replace_etcd.models.result import Progress
+from replace_etcd.models.request import Choice, Resolution
+from replace_etcd.models.result import Outcome, Progress
+from replace_etcd.models.step_words import STEP_WORDS
 from replace_etcd.runs.answers import APPROVAL
 from replace_etcd.runtime.waiting import waiting_for_a_person
 from replace_etcd.temporal import replacements
@@ -33,7 +35,10 @@ from replace_etcd.temporal import replacements
 NAME = "replace-etcd demo"
 REPLACED = "Replaced; no write lost, no healthy member restarted, everything as before."
 RECOVERED = "Recovered; three voters have the survivor's data, and the old data is kept."
+ROLLED_BACK = "Rolled back; no write lost, no healthy member restarted, everything as before."
 LEADER = "leader"
+TEAM_DATABASE_BYTES = 1_000_000
+"""No client writes in the team's demo, so its etcd is filled at the start."""
 
 
 @dataclass(frozen=True)
@@ -50,6 +55,7 @@ class DemoOptions:
     default_control_plane: bool = False
     """Whether `--kubernetes` was left out, so that a simulated control plane is a fallback."""
     team: bool = False
+    failing_step: str | None = None
 
 
 async def run_demo(options: DemoOptions) -> int:
@@ -58,6 +64,9 @@ async def run_demo(options: DemoOptions) -> int:
     replica = _replica(options, lab)
     if options.team:
         _check_team(options)
+        lab = lab.model_copy(update={"database_size": lab.database_size or TEAM_DATABASE_BYTES})
+    if options.failing_step:
+        _check_failing_step(options)
     keeps_snapshots = options.team or options.fault == "quorum"
     narrator = Narrator(new_console())
     narrator.say(f"starting Temporal and a lab ({lab.kubernetes} control plane)")
@@ -67,7 +76,9 @@ async def run_demo(options: DemoOptions) -> int:
     async with (
         lab_errors(),
         connection.expected_errors(),
-        running_system(lab, task_queue, narrator, keeps_snapshots=keeps_snapshots) as system,
+        running_system(
+            lab, task_queue, narrator, keeps_snapshots=keeps_snapshots, failing_step=options.failing_step
+        ) as system,
     ):
         for line in await describe_programs(lab, await system.lab.status()):
             narrator.say(line)
@@ -114,6 +125,16 @@ def _check_team(options: DemoOptions) -> None:
         raise CliError("--team needs the API: install replace-etcd[lab,api]")
 
 
+def _check_failing_step(options: DemoOptions) -> None:
+    """Refuse what `--fail-step` cannot do, before any process is started."""
+    if options.team or options.fault == "quorum":
+        raise CliError("--fail-step: only for a replacement; leave out --team and --fault quorum")
+    if options.failing_step not in STEP_WORDS:
+        raise CliError(
+            f"--fail-step: there is no step {options.failing_step}; try drain_node, or another of docs/runbook.md"
+        )
+
+
 async def _play_team(replica: str, fault: FaultName, system: DemoSystem, narrator: Narrator) -> NoReturn:
     async with team.running_api(system) as api:
         failed = await _destroy(replica, fault, system, narrator, writes=False)
@@ -145,7 +166,36 @@ async def _replace(failed: str, options: DemoOptions, system: DemoSystem, narrat
         },
     )
     run = await _start(request, system, narrator)
+    if options.failing_step:
+        return await _follow_failure(run, options, system, narrator)
     return judge(*await _follow(run, options, system, narrator), narrator.console)
+
+
+async def _follow_failure(
+    run: replacements.Handle, options: DemoOptions, system: DemoSystem, narrator: Narrator
+) -> int:
+    """Before the removal the run rolls back. After the removal the run holds, and finishes after a retry."""
+    is_retried = False
+
+    async def retry(progress: Progress, view: ProgressView) -> None:
+        nonlocal is_retried
+        if progress.waiting_for:
+            view.say("the member is removed, so the run holds in a safe state; answering as a person would")
+            choice = Choice.ABANDON if is_retried else Choice.RETRY
+            is_retried = True
+            await run.execute_update("resolve", Resolution(choice=choice, by=NAME))
+
+    ending, written, lab = await _follow(run, options, system, narrator, retry)
+    if (during := system.objects_at_the_failure) is None:
+        steps = ", ".join(dict.fromkeys(step.name for step in written.steps))
+        raise CliError(
+            f"--fail-step: this run has not reached {options.failing_step}; its steps were: {steps}"
+        )
+    table = [f"  {line}" for line in report.objects_over_time(lab, during)]
+    narrator.console.print("\n".join(["", *table]), markup=False, soft_wrap=True)
+    if ending.outcome not in (Outcome.ROLLED_BACK, Outcome.REFUSED):
+        return judge(ending, written, lab, narrator.console)
+    return _verdict(ending, report.harm(lab), ROLLED_BACK, narrator.console)
 
 
 async def _recover(stateful_set: str, options: DemoOptions, system: DemoSystem, narrator: Narrator) -> int:
@@ -207,14 +257,18 @@ def judge(
     for name, value in report.lines(written, lab):
         if not is_recovery or name in ("outcome", "writes", "members"):
             console.print(f"  {name:<20} {value}", markup=False, soft_wrap=True)
-    console.print()
     failures = (report.failures_of_recovery if is_recovery else report.failures)(ending.outcome, lab)
+    return _verdict(ending, failures, RECOVERED if is_recovery else REPLACED, console)
+
+
+def _verdict(ending: replacements.Ending, failures: list[str], success: str, console: Console) -> int:
+    console.print()
+    if not failures:
+        console.print(f"[green]{success}[/]", soft_wrap=True)
+        return Exit.OK
     for sentence in filter(None, [ending.reason, *failures]):
         console.print(f"[red]failed:[/] {escape(sentence)}", soft_wrap=True)
-    if failures:
-        return exit_code(ending) or Exit.FAILED
-    console.print(f"[green]{RECOVERED if is_recovery else REPLACED}[/]", soft_wrap=True)
-    return Exit.OK
+    return exit_code(ending) or Exit.FAILED
 
 
 def usage(system: DemoSystem) -> str:

@@ -5,7 +5,7 @@ import os
 import shutil
 import sys
 import tempfile
-from collections.abc import AsyncIterator, Awaitable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 from importlib.util import find_spec
@@ -17,10 +17,10 @@ from temporalio.client import Client
 
 from lab import binaries
 from lab.client import LabClient
-from lab.models import LabStatus
+from lab.models import LabStatus, ObjectsView
 from lab.options import LabOptions
 from lab.processes import Component
-from lab.runner import running_lab
+from lab.runner import importable_environment, running_lab
 from lab.temporal_server import TemporalServer, running_temporal
 from replace_etcd.cli.exits import CliError, Exit
 from replace_etcd.cli.render.progress import Narrator
@@ -33,6 +33,7 @@ T = TypeVar("T")
 START_TIMEOUT = 60.0
 POLL_SECONDS = 0.1
 LOG_LINES = 10
+AT_THE_FAILURE = "objects-at-the-failure.json"
 
 
 @dataclass(frozen=True)
@@ -54,6 +55,12 @@ class DemoSystem:
     def workflows_url(self) -> str:
         """The address below which the Web UI has the workflows."""
         return f"{self.temporal.ui}/namespaces/{self.client.namespace}/workflows"
+
+    @property
+    def objects_at_the_failure(self) -> ObjectsView | None:
+        """The lab's objects when the step of `--fail-step` failed; None if the run never reached that step."""
+        file = self.directory / AT_THE_FAILURE
+        return ObjectsView.model_validate_json(file.read_text()) if file.exists() else None
 
     def page_of(self, run: replacements.Handle) -> str:
         """The address of a run in the Web UI."""
@@ -86,7 +93,12 @@ class DemoSystem:
 
 @asynccontextmanager
 async def running_system(
-    options: LabOptions, task_queue: str, narrator: Narrator, *, keeps_snapshots: bool = False
+    options: LabOptions,
+    task_queue: str,
+    narrator: Narrator,
+    *,
+    keeps_snapshots: bool = False,
+    failing_step: str | None = None,
 ) -> AsyncIterator[DemoSystem]:
     """Run Temporal, a lab and the worker for the duration of the block; the worker may not be polling yet."""
     with tempfile.TemporaryDirectory(prefix="replace-etcd-demo-") as name:
@@ -97,7 +109,11 @@ async def running_system(
                 stack.enter_async_context(running_lab(options, directory / "lab", progress=narrator.say)),
             )
             settings = {"snapshot_dir": directory} if keeps_snapshots else {}
-            worker = worker_process(directory, temporal.address, lab.kubeconfig, task_queue, **settings)
+            places = (lab.layout.directory, directory / AT_THE_FAILURE)
+            failing = (failing_step, *places) if failing_step else ()
+            worker = worker_process(
+                directory, temporal.address, lab.kubeconfig, task_queue, failing, **settings
+            )
             stack.push_async_callback(worker.stop)
             await worker.start()
             converter = data_converter(Encryption(None), encrypts=False)
@@ -122,17 +138,26 @@ def program(name: str) -> str:
 
 
 def worker_process(
-    directory: Path, temporal: str, kubeconfig: Path, task_queue: str, **settings: object
+    directory: Path,
+    temporal: str,
+    kubeconfig: Path,
+    task_queue: str,
+    failing: Sequence[str | Path] = (),
+    **settings: object,
 ) -> Component:
-    """Build the worker's process."""
+    """Build the worker's process. `failing` are the arguments of `failing_worker.py`, if a step is to fail."""
     spec = find_spec("worker")
     if spec is None or spec.origin is None:
         raise CliError("worker.py is not installed; run the demo from a checkout with: make demo")
-    own = {"KUBECONFIG": kubeconfig} | {
-        f"REPLACE_ETCD_{name.upper()}": value for name, value in settings.items()
-    }
+    settings = {"require_approval": False, "only_verified_approvals": False} | settings
+    own: dict[str, object] = {f"REPLACE_ETCD_{name.upper()}": value for name, value in settings.items()}
+    own["KUBECONFIG"] = kubeconfig
+    script: list[str | Path] = [Path(spec.origin)]
+    if failing:
+        script = ["-m", "lab.demo.failing_worker", *failing]
+        own["PYTHONPATH"] = importable_environment()["PYTHONPATH"]
     command = _with_environment(directory, temporal, task_queue, own)
-    return Component("worker", [*command, sys.executable, Path(spec.origin)], directory=directory)
+    return Component("worker", [*command, sys.executable, *script], directory=directory)
 
 
 def api_process(system: DemoSystem, tokens_file: Path) -> Component:

@@ -13,7 +13,6 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import NoReturn
-from urllib.parse import urlencode
 
 import aiohttp
 
@@ -183,21 +182,17 @@ def _how_to_start(system: DemoSystem, failed: str, fault: str) -> list[str]:
     workflow_id, kind = _workflow_id(), kinds.REPLACEMENT.workflow_type
     fields = {"user_cluster": USER_CLUSTER, "failed_replica": failed, "requested_by": "you"}
     data = json.dumps(fields | {"require_approval": True})
-    form = urlencode(
-        {"workflowId": workflow_id, "taskQueue": system.task_queue, "workflowType": kind, "input": data}
-    )
     ours, temporal = program("replace-etcd"), shlex.quote(str(temporal_program()))
     address, queue = system.temporal.address, shlex.quote(system.task_queue)
     lab = shlex.quote(str(system.lab.layout.directory))
     return [
         "To start a run from Temporal's own clients, first destroy the member again:",
         f"  {ours} lab break {failed} --fault {fault} --dir {lab}",
-        "Then use Temporal's CLI, tctl, or the form of the Web UI, and approve the run on the first page:",
+        "Then use Temporal's CLI or tctl, and approve the run on the first page:",
         f"  {temporal} workflow start --address {address} --task-queue {queue} --type {kind} \\",
         f"    --workflow-id {workflow_id} --input '{data}'",
         f"  tctl --address {address} workflow start --taskqueue {queue} --workflow_type {kind} \\",
         f"    --workflow_id {workflow_id} --input '{data}'",
-        f"  Start form:        {system.workflows_url}/start-workflow?{form}",
         f"  Runs in Temporal:  {list_of_runs(system.temporal.ui)}",
         "",
         "Everything keeps running until Ctrl-C.",

@@ -1,6 +1,6 @@
 """The main procedure: the steps of the vendor's runbook, in an order that keeps the quorum.
 
-The numbers are the runbook's. Steps without a number are missing there (docs/contract.md has the reason for each). A
+The numbers are the runbook's. Steps without a number are missing there (docs/runbook.md has the reason for each). A
 step that fails raises, and `ReplaceEtcdReplica` then rolls back or holds.
 """
 

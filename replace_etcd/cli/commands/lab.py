@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import shlex
 import sys
+import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from dataclasses import asdict
@@ -39,6 +40,7 @@ LAB_PACKAGES = {"jsonpatch": "jsonpatch", "trustme": "trustme", "yaml": "pyyaml"
 """The lab's dependencies, by module. etcd and the Temporal CLI are not listed: they need not come from a package."""
 POLL_SECONDS = 5.0
 NOTICE_SECONDS = 0.5
+SURVIVAL_SECONDS, CRASHES = 20.0, 2
 ROOM_ELSEWHERE = {"shapes": ("soft-anti-affinity",), "spare_disk": True}
 """Lab options that let `--new-volume` move the member of a dead node to another node."""
 TEMPORAL = "127.0.0.1:7233"
@@ -207,15 +209,32 @@ async def break_lab(
     node: Annotated[str | None, "Turn off this node instead.", "NAME"] = None,
     fault: Fault = "corrupt-wal",
 ) -> int:
-    """Destroy a member of a running lab, or turn off a node."""
+    """Destroy a member of a running lab, or turn off a node. Exit code 1 if the member stays healthy."""
     if (replica is None) == (node is None):
         raise CliError("name the pod of a member, or a node with --node")
     async with _connect(directory) as lab:
         if node is not None:
             await _turn_off(lab, node)
         elif replica is not None:
-            typer.echo(f"{await lab.destroy(replica, fault)} is destroyed: {fault}")
+            name = await lab.destroy(replica, fault)
+            if await _serves_again(lab, name, hangs=fault == "hang"):
+                raise CliError(f"{name} is healthy in spite of {fault}; try another --fault", Exit.FAILED)
+            typer.echo(f"{name} is destroyed: {fault}")
     return Exit.OK
+
+
+async def _serves_again(lab: LabClient, name: str, *, hangs: bool) -> bool:
+    """Watch the member until it serves, or has crashed twice: etcd, or a start script, repairs some damage."""
+    deadline, restarts = time.monotonic() + SURVIVAL_SECONDS, set[int]()
+    with waiting_for(f"{name} to crash again"):
+        while True:
+            status = await lab.status()
+            if any(member.name == name and member.healthy for member in status.members):
+                return True
+            restarts |= {pod.restarts for pod in status.pods if pod.name == name}
+            if hangs or len(restarts) > CRASHES or time.monotonic() > deadline:
+                return False
+            await asyncio.sleep(NOTICE_SECONDS)
 
 
 async def _turn_off(lab: LabClient, node: str) -> None:

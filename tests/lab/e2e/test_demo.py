@@ -12,6 +12,7 @@ import pytest
 from lab.binaries import default_control_plane
 from tests.support.clients.demo import Demo, demo, interrupted_cleanly, leaves_nothing, marked_processes
 from tests.support.clients.demo_report import holds
+from tests.support.repository.documents import CODE_BLOCK, ROOT
 
 __all__ = ["demo"]
 
@@ -42,6 +43,27 @@ async def test_the_demo_replaces_the_member_and_reports(
     assert "done   releasing the lock" in demo.text
     assert "Replaced; no write lost" in demo.text
     leaves_nothing(demo)
+
+
+@pytest.mark.tier("ci")
+async def test_failed_step_shows_the_rollback_that_the_readme_shows(demo: Demo) -> None:
+    await demo.start("--fail-step", "drain_node", *SIMULATED)
+    assert await demo.end() == 0, demo.text
+    (shown,) = (
+        block for block in CODE_BLOCK.findall((ROOT / "README.md").read_text()) if "during" in block[:60]
+    )
+    assert [line for line in shown.splitlines() if line not in demo.text] == [], demo.text
+    leaves_nothing(demo)
+
+
+@pytest.mark.tier("all")
+async def test_step_that_fails_after_the_removal_is_retried(demo: Demo) -> None:
+    await demo.start("--fail-step", "add_member", *SIMULATED)
+    assert await demo.end() == 0, demo.text
+    assert ("the run holds in a safe state" in demo.text, "Replaced; no write lost" in demo.text) == (
+        True,
+        True,
+    )
 
 
 @pytest.mark.tier("all")

@@ -22,6 +22,12 @@ Team = Annotated[
     "Also start the API, and send an alert. You approve the replacement in a browser, and read the audit;"
     " everything keeps running until Ctrl-C.",
 ]
+FailStep = Annotated[
+    str | None,
+    "Let this step fail once, such as drain_node, and show the PodDisruptionBudget and the flag before, during and"
+    " after the run. The run rolls back; after the removal it holds, and is retried.",
+    "STEP",
+]
 JsonFile = Annotated[
     Path | None, typer.Option("--json", metavar="FILE", help="Write the report as JSON to this file.")
 ]
@@ -38,6 +44,7 @@ async def demo(
     keep: Keep = False,
     json_file: JsonFile = None,
     team: Team = False,
+    fail_step: FailStep = None,
 ) -> int:
     """Destroy an etcd member of a lab and replace it, while a client keeps writing.
 
@@ -45,8 +52,9 @@ async def demo(
     three-member etcd, and the worker; writes continuously, destroys one
     member, runs the workflow, and checks the result.
 
-    Exit code 0 only if the member was replaced, no write was lost, no
-    healthy member restarted, and everything is as it was before.
+    Exit code 0 only if the member was replaced (or, with --fail-step, the
+    run rolled back), no write was lost, no healthy member restarted, and
+    everything is as it was before.
     """
     require_lab()
     from lab.binaries import default_control_plane  # noqa: PLC0415 - only now importable
@@ -63,5 +71,6 @@ async def demo(
         default_control_plane=lab.kubernetes is None,
         json_file=json_file,
         team=team,
+        failing_step=fail_step,
     )
     return await run.run_demo(chosen)
