@@ -173,6 +173,7 @@ services:
       REPLACE_ETCD_ENCRYPTION_KEYS_FILE: &keys-file ${ENCRYPTION_KEYS:+/encryption-keys}
       REPLACE_ETCD_LOG_FORMAT: json
       REPLACE_ETCD_SNAPSHOT_DIR: /snapshots
+      REPLACE_ETCD_REQUIRE_APPROVAL: ${REQUIRE_APPROVAL:-false}
       # This role appends and reads; it cannot change existing events.
       REPLACE_ETCD_AUDIT: postgresql://replace_etcd_worker@postgresql/replace_etcd_audit
       PGPASSWORD: ${AUDIT_WORKER_PASSWORD:?run deploy/compose/create-env.sh}

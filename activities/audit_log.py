@@ -28,9 +28,9 @@ class AuditActivities(Activities):
 
     @step(attempt=5, total=8, only_reads=True)
     async def check_approval(self, approval: AuditEvent) -> ApprovalChecked:
-        """Find out whether the HTTP API has verified the approver's name."""
+        """Find out whether the HTTP API has verified the name in an approval, or in another answer."""
         if self._tools.audit is None:
-            return ApprovalChecked(note="no approval can be verified, because REPLACE_ETCD_AUDIT is empty")
+            return ApprovalChecked(note="no answer can be verified, because REPLACE_ETCD_AUDIT is empty")
         proved = await with_provenance(approval, self._tools.audit, self._tools.runs)
         return ApprovalChecked(is_verified=bool(proved.data.get(VERIFIED)))
 

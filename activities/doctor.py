@@ -64,6 +64,7 @@ class DoctorActivities(Activities):
             "stop": self._stop(),
             "node lock": self._node_lock(),
             "settings": self._settings(user_cluster),
+            "approvals": self._approvals(),
         }
         if user_cluster:
             examinations["user cluster"] = self._user_cluster(user_cluster)
@@ -161,6 +162,22 @@ class DoctorActivities(Activities):
             usable = os.access(directory, os.W_OK | os.X_OK) and directory.is_dir()
             way_out = "set REPLACE_ETCD_SNAPSHOT_DIR to a directory that the worker can write to"
             yield Check.require("snapshots", usable, f"{directory} on {host()}", way_out)
+
+    async def _approvals(self) -> AsyncIterator[Check]:
+        settings = self._tools.settings
+        when = "every run" if settings.require_approval else "a recovery, and a replacement that asks for it,"
+        names = "only with a token" if settings.only_verified_approvals else "under any stated name"
+        policy = f"{when} waits for approval; a run is approved or continued {names}"
+        if settings.only_verified_approvals and not settings.audit:
+            remedy = "set REPLACE_ETCD_AUDIT to the database of the HTTP API"
+            yield Check.refuse(
+                "approvals", f"{policy}, but without an audit no token can be verified", remedy
+            )
+        elif settings.only_verified_approvals and not settings.require_approval:
+            remedy = "set REPLACE_ETCD_REQUIRE_APPROVAL=true, or a request can leave the approval out"
+            yield Check.warn("approvals", policy, remedy)
+        else:
+            yield Check.ok("approvals", policy)
 
     async def _user_cluster(self, user_cluster: str) -> AsyncIterator[Check]:
         found = await find_stateful_set(self._tools, user_cluster)

@@ -17,7 +17,7 @@ from replace_etcd.models.commands import ours
 from replace_etcd.models.failure import as_line
 from replace_etcd.models.notice import Notice
 from replace_etcd.models.steps import NoticeInput, StepResult
-from replace_etcd.runs.answers import command
+from replace_etcd.runs.answers import command, needing_token
 from replace_etcd.step import HOUR, Checkpoint, report_progress, step
 
 Done = dict[str, str]
@@ -58,15 +58,18 @@ class NotificationActivities(Activities):
         """
         pages = self._tools.settings.notify_link_url.rstrip("/")
         kind = kinds.of_action(notice.action)
-        answers = [
-            str(command(choice, notice.run_id, kind)) for choice in notice.choices if choice in kind.answers
-        ]
+        needs_token = needing_token(
+            notice.choices, only_verified=self._tools.settings.only_verified_approvals
+        )
+        typed = [choice for choice in notice.choices if choice in kind.answers and choice not in needs_token]
+        answers = [str(command(choice, notice.run_id, kind)) for choice in typed]
         link = f"{pages}/replacements/{quote(notice.run_id, safe='')}" if pages else ""
         show = str(ours("status", notice.run_id))
         admin_cluster = self._tools.settings.admin_cluster  # the workflow cannot read settings
         option = f" --admin-cluster {admin_cluster}" if admin_cluster else ""
         starts = [each + option for each in notice.commands]
-        return notice.model_copy(update={"link": link, "commands": answers or starts or [show]})
+        commands = answers or starts or [show]
+        return notice.model_copy(update={"link": link, "commands": commands, "needs_token": needs_token})
 
     async def _with_requester(self, notice: Notice) -> Notice:
         """Fill in the requester from Temporal. It is missing if the request names nobody, and in a janitor's notice."""

@@ -137,8 +137,12 @@ class Settings(BaseSettings):
         description="URL of the audit database, SQLite or PostgreSQL; empty for no audit",
     )
 
+    require_approval: bool = Field(
+        default=False, description="every replacement waits for approval, whatever its request says"
+    )
     only_verified_approvals: bool = Field(
-        default=False, description="accept an approval only from the holder of a token of the HTTP API"
+        default=False,
+        description="accept an answer that lets a run continue only from the holder of a token of the HTTP API",
     )
 
     notify_webhook_url: SecretStr | None = Field(

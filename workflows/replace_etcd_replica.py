@@ -67,6 +67,8 @@ class ReplaceEtcdReplica(RunWorkflow):
                 return run.report.finish(Outcome.PLANNED)
             if parent:
                 await planning.take_approval_of_parent(run, parent)
+            else:
+                await planning.follow_approval_policy(run)
             if run.request.require_approval:
                 await planning.wait_for_approval(run)
         except Stopped:

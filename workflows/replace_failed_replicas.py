@@ -41,6 +41,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.result import Outcome, Overview, Progress, Step
     from replace_etcd.models.situation import Situation
+    from replace_etcd.runs.answers import needing_token
     from replace_etcd.runs.situations import SURVEY, after
     from replace_etcd.runs.web_ui import in_cluster, page, rejection
     from replace_etcd.temporal.text_limits import show_page
@@ -91,6 +92,11 @@ class ReplaceFailedReplicas(TakesAnswers):
             lambda: workflow.all_handlers_finished() and not self._replicas.at(Stage.STARTING)
         )
         return await self._finish(outcome, reason)
+
+    @property
+    def only_verified(self) -> bool:
+        """Whether the worker that found the replicas insists on verified answers."""
+        return self._replicas.state.needs_verified_approval
 
     async def _find_and_replace(self) -> tuple[Outcome, str]:
         replicas = self._replicas
@@ -205,7 +211,11 @@ class ReplaceFailedReplicas(TakesAnswers):
 
     def _publish(self) -> None:
         rows, choices = self._replicas.state.replicas, self._approval.choices
-        shown = page(workflow.info().workflow_id, rows, self._situation(), choices, self._replicas.request)
+        needs_token = needing_token(choices, only_verified=self.only_verified)
+        request = self._replicas.request
+        shown = page(
+            workflow.info().workflow_id, rows, self._situation(), choices, request, needs_token=needs_token
+        )
         above = [*rejection(self._rejections.last), *in_cluster(self._replicas.state.cluster)]
         show_page("\n".join([*above, shown]))
 
@@ -223,6 +233,7 @@ class ReplaceFailedReplicas(TakesAnswers):
             waiting_for=question.waiting_for if question else None,
             waiting_since=question.since if question else None,
             choices=self._approval.choices,
+            needs_token=needing_token(self._approval.choices, only_verified=self.only_verified),
             deadline=question.deadline if question else None,
             reason=question.why if question else self._reason,
             cluster=self._replicas.state.cluster,

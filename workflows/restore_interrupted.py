@@ -96,6 +96,8 @@ class RestoreInterruptedReplacement:
         elif found.records:
             self._set_search_attributes(found.records[0], request)
             self._records = [await self._restore(record, request) for record in found.records]
+        if self._steps.phase is not Phase.PREFLIGHT:
+            self._steps.phase = Phase.DONE
         self._publish()
         for record in self._records:
             if record.outcome is Outcome.INTERRUPTED:

@@ -118,22 +118,25 @@ class Approver:
 
     @property
     def has_answered(self) -> bool:
-        """Whether a plan was approved or declined here."""
+        """Whether a plan was approved or declined here, or is left to the holder of a token."""
         return bool(self._answered)
 
     async def answer(self, run: Run, progress: Progress, view: ProgressView) -> None:
-        """Answer once. A mistyped name is asked for again with the next progress; a wrong `--confirm` declines."""
+        """Answer once. A mistyped name is asked for again with the next progress; a rejected `--confirm` declines."""
         question = (run.id, progress.waiting_since)
+        if "approve" in progress.needs_token:
+            self._answered.add(question)
         if question in self._answered:
             return
         answer = self._without_asking(run) or await _ask(self._client, run, progress, view, self._by)
         if not isinstance(answer, Answer):
             return
-        if await _send(self._client, run, answer) or not isinstance(answer.argument, RecoveryApproval):
+        rejection = await _send(self._client, run, answer)
+        if not (rejection and isinstance(answer.argument, RecoveryApproval)):
             self._answered.add(question)
         elif self._confirm is not None:
             self._answered.add(question)
-            await _send(self._client, run, self._decline("--confirm does not name etcd's StatefulSet"))
+            await _send(self._client, run, self._decline(f"--confirm was rejected: {rejection}"))
 
     def _without_asking(self, run: Run) -> Answer | None:
         if self._confirm is not None:
@@ -410,8 +413,8 @@ async def _ask(
     return reply
 
 
-async def _send(client: Client, run: Run, answer: Answer) -> bool:
-    """Return whether the run has accepted the answer."""
+async def _send(client: Client, run: Run, answer: Answer) -> str:
+    """Return why the run has rejected the answer; empty if the run has accepted it."""
     try:
         await replacements.answer(
             replacements.handle(client, run.id, None),
@@ -421,13 +424,13 @@ async def _send(client: Client, run: Run, answer: Answer) -> bool:
         )
     except replacements.AnswerRejected as error:
         print_message(f"the answer was rejected: {error}")
-        return False
+        return str(error)
     except TimeoutError as error:
         go_on: list[Part] = ["check with:\n  ", answers.about_run("status", run.id)]
         if invocation.is_local():
             go_on = how_to_go_on(run, can_roll_back=False)
         raise CliError([f"{error}\n", *go_on], Exit.FAILED) from None
-    return True
+    return ""
 
 
 def _children_of(run: Run | None) -> list[str]:

@@ -6,8 +6,10 @@ from replace_etcd.toolbox import Toolbox
 
 
 async def as_made_by(tools: Toolbox, plan: Plan) -> Plan:
-    """Return the plan with the worker's cluster, and with the kind of approval that the worker accepts."""
+    """Return the plan with the worker's cluster, and with the worker's policy for approvals."""
     cluster = await identify_for_plan(tools.cluster, tools.settings.admin_cluster)
-    return plan.model_copy(
-        update={"cluster": cluster, "needs_verified_approval": tools.settings.only_verified_approvals}
-    )
+    policy = {
+        "needs_approval": tools.settings.require_approval,
+        "needs_verified_approval": tools.settings.only_verified_approvals,
+    }
+    return plan.model_copy(update={"cluster": cluster, **policy})

@@ -173,6 +173,7 @@ def local_settings(settings: Settings, state: State) -> Settings:
     update: dict[str, object] = {k: v for k, v in defaults.items() if k not in settings.model_fields_set}
     if os.environ.get("REPLACE_ETCD_SNAPSHOT_DIR") == "":
         update["snapshot_dir"] = None
+    update["only_verified_approvals"] = False  # no HTTP API can reach a local run
     return settings.model_copy(update=update)
 
 

@@ -18,6 +18,8 @@ class AnswerCommand:
     argument: dict[str, str]
 
 
+LET_A_RUN_CONTINUE = ("approve", "resolve retry", "confirm_node_down")
+"""The answers that a worker with REPLACE_ETCD_ONLY_VERIFIED_APPROVALS accepts only with a token. The others stop."""
 ARGUMENTS: dict[str, type[Input]] = {
     "approve": Approval,
     "decline": Approval,

@@ -194,6 +194,7 @@ class Continued(Message):
     """The ID of the approval's update."""
     needs_verified_approval: IfSet[bool] = False
     node_down: NodeDown | None = None
+    node_down_sent_as: IfSet[str] = ""
     incomplete: int = 0
     """How many replacements have failed after the removal since somebody last answered `retry`."""
     refused: int = 0
@@ -258,6 +259,7 @@ class ApprovedPlan(Message):
     approval: Approval
     approval_sent_as: IfSet[str] = ""
     node_down: NodeDown | None = None
+    node_down_sent_as: IfSet[str] = ""
     lost_lease: str | None = None
 
 

@@ -44,6 +44,8 @@ class Notice(Message):
     """The `reason` of the request. The notice's own `reason` is that of the event."""
     reason: str = ""
     choices: list[str] = []
+    needs_token: IfSet[list[str]] = []
+    """The choices that have no command, because the run accepts them only through the HTTP API or its pages."""
     deadline: datetime | None = None
     action: IfSet[str] = ""
     """Set only for a recovery: the `action` of its request."""
@@ -94,7 +96,10 @@ def _statements(notice: Notice) -> list[str]:
 
 def _answers(notice: Notice) -> list[str]:
     until = f", until {notice.deadline:%Y-%m-%d %H:%M} UTC" if notice.deadline else ""
-    return [f"Possible answers: {', '.join(notice.choices)}{until}"] if notice.choices else []
+    on_page = [
+        f"{each} (on the run's web page)" if each in notice.needs_token else each for each in notice.choices
+    ]
+    return [f"Possible answers: {', '.join(on_page)}{until}"] if notice.choices else []
 
 
 def sentence(notice: Notice) -> str:

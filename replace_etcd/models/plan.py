@@ -207,8 +207,9 @@ class Plan(Message):
     """For how long the failed member had not answered at the end of the preflight; 0 if it was not asked."""
     recovery: IfSet[RecoveryTarget | None] = None
     """In place of `target`, in the plan of a recovery. A refused plan may have it, to show the candidates."""
+    needs_approval: IfSet[bool] = False
     needs_verified_approval: IfSet[bool] = False
-    """The worker's setting, which a workflow cannot read."""
+    """These two are the worker's settings, which a workflow cannot read."""
     made_at: datetime
 
     @property

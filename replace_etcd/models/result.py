@@ -180,6 +180,8 @@ class Progress(Shown):
     verdicts: list[Check] = []
     actions: list[str] = []
     drained: list[DrainedPod] = []
+    needs_token: IfSet[list[str]] = []
+    """The choices that the run accepts only through the HTTP API or its pages."""
     rejected_signal: IfSet[str] = ""
     """Why the last answer that came as a signal was not accepted."""
     overview: IfSet[Overview | None] = None

@@ -1,8 +1,11 @@
 """The questions that a run asks, and the commands with which an operator answers them. No I/O."""
 
 import re
+from collections.abc import Iterable
 from dataclasses import dataclass
+from urllib.parse import quote
 
+from replace_etcd.models.answers import LET_A_RUN_CONTINUE
 from replace_etcd.models.commands import OurCommand, ours
 from replace_etcd.models.kinds import REPLACEMENT, RunKind
 from replace_etcd.models.request import DNS_LABEL
@@ -59,6 +62,17 @@ def command(choice: str, workflow_id: str, kind: RunKind) -> OurCommand:
     """The `replace-etcd` command that gives this answer."""
     answer = kind.answers[choice].command
     return answer.model_copy(update={"arguments": [*answer.arguments, user_cluster_of(workflow_id)]})
+
+
+def needing_token(choices: Iterable[str], *, only_verified: bool) -> list[str]:
+    """The choices that only the HTTP API and its pages can send."""
+    return [each for each in choices if only_verified and each in LET_A_RUN_CONTINUE]
+
+
+def with_token(choice: str, workflow_id: str, kind: RunKind) -> str:
+    """How to give an answer that needs a token; stands in place of the answer's command."""
+    route = f"/v1/replacements/{quote(workflow_id, safe='')}/{kind.answers[choice].command.name}"
+    return f"this answer needs a token: sign in on the run's web page, or POST {route}"
 
 
 def about_run(name: str, workflow_id: str) -> OurCommand:

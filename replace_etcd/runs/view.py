@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Any
 
-from temporalio.client import Client, WorkflowExecutionDescription
+from temporalio.client import Client, WorkflowExecution, WorkflowExecutionDescription
 
 from replace_etcd import shown_values
 from replace_etcd.audit.views import ReplacementDetails, ReplacementView
@@ -22,7 +22,7 @@ from replace_etcd.models.plan import Check, Plan, Verdict
 from replace_etcd.models.result import Outcome, Overview, Progress, ReplacementResult
 from replace_etcd.models.situation import Situation
 from replace_etcd.runs import situations
-from replace_etcd.runs.answers import question_of
+from replace_etcd.runs.answers import needing_token, question_of
 from replace_etcd.temporal import any_id, replacements, search_attributes
 from replace_etcd.temporal.replacements import AttemptStatus
 
@@ -83,7 +83,7 @@ class RunView:
         if self.is_live:
             return self.progress.phase.value
         described = self.found.described
-        return described.typed_search_attributes.get(search_attributes.PHASE) if described else None
+        return stored_phase(described) if described else None
 
     @property
     def title(self) -> str:
@@ -179,6 +179,12 @@ class RunView:
         return self.progress.phase in IRREVERSIBLE
 
 
+def stored_phase(run: WorkflowExecution) -> str | None:
+    """The phase that Temporal has stored. A terminated run, and one of an earlier release, may end in a rollback."""
+    phase = run.typed_search_attributes.get(search_attributes.PHASE)
+    return Phase.DONE.value if run.close_time and phase == Phase.ROLLING_BACK else phase
+
+
 def title_of(view: ReplacementView) -> str:
     """What a run is about, such as "kube-etcd-1 of user-cluster-1"."""
     return f"{view.subject or 'the failed replica'} of {view.where}"
@@ -226,11 +232,13 @@ def _from_audit(found: FoundRun) -> RunView:
 def _recorded_question(details: ReplacementDetails) -> dict[str, Any]:
     asked = next(event for event in reversed(details.events) if event.kind is EventKind.ASKED)
     kind = "approval" if asked.data.get("waiting_for") == Phase.WAITING_FOR_APPROVAL else "resolve"
-    recorded = {
+    recorded: dict[str, Any] = {
         name: asked.data[name]
         for name in ("choices", "deadline", "reason", "situation")
         if name in asked.data
     }
+    only_verified = bool(details.plan and details.plan.needs_verified_approval)
+    recorded["needs_token"] = needing_token(recorded.get("choices", []), only_verified=only_verified)
     return recorded | {"waiting_for": kind, "waiting_since": asked.at}
 
 

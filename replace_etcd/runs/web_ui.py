@@ -27,7 +27,7 @@ from replace_etcd.models.result import Progress, Step
 from replace_etcd.models.situation import Situation
 from replace_etcd.models.step_words import doing
 from replace_etcd.models.way_out import WayOut
-from replace_etcd.runs.answers import APPROVAL, command, question_of, who_and_why
+from replace_etcd.runs.answers import APPROVAL, command, question_of, who_and_why, with_token
 from replace_etcd.shown_values import Line
 
 VERDICTS = {Verdict.OK: "ok", Verdict.WARN: "**warn**", Verdict.REFUSE: "**refuse**"}
@@ -79,7 +79,9 @@ def details(workflow_id: str, request: Request, plan: Plan | None, progress: Pro
     lines += in_cluster(progress.cluster)
     lines += rejection(progress.rejected_signal)
     lines += _question(progress) if progress.waiting_for else []
-    answers = _answers(progress.choices, workflow_id, kind) if progress.waiting_for else []
+    answers = (
+        _answers(progress.choices, progress.needs_token, workflow_id, kind) if progress.waiting_for else []
+    )
     steps = _checklist(progress.steps, progress.current)
     diagnosis = _diagnosis(progress.diagnosis) if progress.diagnosis else []
     if plan is None:
@@ -165,13 +167,18 @@ def _question(progress: Progress) -> list[str]:
     return [f"**{heading}** (until {progress.deadline:%Y-%m-%d %H:%M} UTC).", ""]
 
 
-def _answers(choices: Sequence[str], workflow_id: str, kind: RunKind) -> list[str]:
+def _answers(
+    choices: Sequence[str], needs_token: Sequence[str], workflow_id: str, kind: RunKind
+) -> list[str]:
     lines = []
     for choice in choices:
         answer = kind.answers[choice]
+        lines += [f"**{choice}**: {answer.meaning}", ""]
+        if choice in needs_token:
+            lines += [as_markdown(with_token(choice, workflow_id, kind)), ""]
+            continue
         commands = [str(command(choice, workflow_id, kind)), temporal_command(choice, workflow_id, kind)]
-        lines += [f"**{choice}**: {answer.meaning}", "", *_block("\n".join(commands).splitlines()), ""]
-        lines += [in_web_ui(answer), ""]
+        lines += [*_block("\n".join(commands).splitlines()), "", in_web_ui(answer), ""]
     return lines
 
 
@@ -246,13 +253,15 @@ def page(
     told: Situation,
     choices: Sequence[str],
     request: Requested | None = None,
+    *,
+    needs_token: Sequence[str] = (),
 ) -> str:
     """Render the page of `ReplaceFailedReplicas`: the replicas in their order of replacement, and any question.
 
     The means to approve follow the request and the replicas; other answers come first.
     """
     lines = [f"### Failed replicas: {in_words(replicas) or 'none'}", "", *_situation(told)]
-    answers = _answers(choices, workflow_id, kinds.FLEET)
+    answers = _answers(choices, needs_token, workflow_id, kinds.FLEET)
     if "approve" not in choices:
         return "\n".join([*lines, *answers, *_table(replicas)])
     lines += _requested(request) if request else []

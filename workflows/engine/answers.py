@@ -20,13 +20,15 @@ from workflows.engine.questions import Asker
 
 with workflow.unsafe.imports_passed_through():
     from replace_etcd.models import Input
-    from replace_etcd.models.audit import EventKind
+    from replace_etcd.models.answers import LET_A_RUN_CONTINUE
+    from replace_etcd.models.audit import EventKind, data_of
     from replace_etcd.models.request import Approval, NodeDown, Resolution
     from replace_etcd.models.shown_question import HAS_CHANGED, is_for_another_question
     from replace_etcd.runs.web_ui import invalid_answer, invalid_input
 
 M = TypeVar("M", bound=BaseModel)
 LONGEST_NAME, LONGEST_REJECTION = 80, 1000
+NO_INPUT = 'this run has no input; start it again with etcd\'s namespace, as in {"user_cluster": "NAMESPACE"}'
 
 
 def accept(kind: type[M], submitted: Any) -> M:
@@ -37,13 +39,14 @@ def accept(kind: type[M], submitted: Any) -> M:
     try:
         return kind.model_validate(submitted)
     except ValidationError as error:
-        reason = invalid_input(error, kind)
-        raise ApplicationError(reason, type="InvalidInput", non_retryable=True) from None
+        reason = invalid_input(error, kind) if submitted else NO_INPUT
+        invalid = ApplicationError(reason, type="InvalidInput", non_retryable=True)
+        raise _without_stack_trace(invalid) from None
 
 
 def _without_stack_trace(error: ApplicationError) -> FailureError:
     """The Web UI would show the stack trace."""
-    info = ApplicationFailureInfo(type=error.type or "")
+    info = ApplicationFailureInfo(type=error.type or "", non_retryable=error.non_retryable)
     return FailureError(error.message, failure=Failure(message=error.message, application_failure_info=info))
 
 
@@ -80,6 +83,10 @@ def update(name: str) -> Any:
     return handler
 
 
+def _choice_of(name: str, answer: Input) -> str:
+    return f"{name} {answer.choice.value}" if isinstance(answer, Resolution) else name
+
+
 class TakesAnswers:
     """The base of the workflows that ask people."""
 
@@ -99,6 +106,11 @@ class TakesAnswers:
         self._asker = asker
         self._rejections = rejections
 
+    @property
+    def only_verified(self) -> bool:
+        """Whether an answer that lets the run continue needs a token of the HTTP API."""
+        raise NotImplementedError
+
     def listen(self) -> None:
         """Take signals from now on, also those that have arrived already."""
         for name in self.ANSWERS:
@@ -117,11 +129,11 @@ class TakesAnswers:
             raise _without_stack_trace(error) from None
 
     async def take_update(self, name: str, data: Any) -> None:
-        """Accept a validated update. The proof of an approver's name lies in a database, so it takes an activity."""
+        """Accept a validated update. The proof of a sender's name lies in a database, so it takes an activity."""
         answer = self.read_answer(name, data)
-        if name == "approve" and isinstance(answer, Approval) and self._asker.needs_verified_approval:
-            if why := await self._asker.why_not_accepted(answer):
-                self._rejections.note(name, answer.approver, why, is_signal=False)
+        if self._must_be_verified(name, answer):
+            if why := await self._asker.why_not_accepted(name, answer):
+                self._rejections.note(name, data_of(answer)["by"], why, is_signal=False)
                 raise _without_stack_trace(ApplicationError(why))
             self.validate_update(name, data)  # another answer may have arrived meanwhile
         self.accept_answer(name, answer)
@@ -139,7 +151,12 @@ class TakesAnswers:
 
     def check_answer(self, name: str, answer: Input) -> None:
         """Raise `ApplicationError` unless the run accepts this answer now."""
-        self._asker.must_wait_for(f"{name} {answer.choice.value}" if isinstance(answer, Resolution) else name)
+        self._asker.must_wait_for(_choice_of(name, answer))
+
+    def _must_be_verified(self, name: str, answer: Input) -> bool:
+        if not (self.only_verified and _choice_of(name, answer) in LET_A_RUN_CONTINUE):
+            return False
+        return name == "approve" or versions.every_answer_is_verified()
 
     def accept_answer(self, name: str, answer: Input) -> None:
         """Act on an answer that has passed the checks."""
@@ -152,9 +169,9 @@ class TakesAnswers:
         by = ""
         try:
             answer = self.read_answer(name, data)
-            by = getattr(answer, "by", "") or getattr(answer, "approver", "")
+            by = data_of(answer)["by"]
             self.check_answer(name, answer)
-            if name == "approve" and self._asker.needs_verified_approval:
+            if self._must_be_verified(name, answer):
                 raise ApplicationError(ONLY_VERIFIED)  # noqa: TRY301 - the HTTP API sends no signal
         except ApplicationError as error:
             self._rejections.note(name, by, error.message)

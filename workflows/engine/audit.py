@@ -35,8 +35,8 @@ with workflow.unsafe.imports_passed_through():
 # The fields of a result that the audit gets as events of their own.
 SEPARATE_EVENTS = {"steps", "plan", "replicas"}
 ONLY_VERIFIED = (
-    "this worker accepts only verified approvals (REPLACE_ETCD_ONLY_VERIFIED_APPROVALS):"
-    " sign in and approve on the run's web page, or through the HTTP API"
+    "this worker accepts only verified approvals (REPLACE_ETCD_ONLY_VERIFIED_APPROVALS), which applies to every"
+    " answer that lets a run continue: sign in and answer on the run's web page, or through the HTTP API"
 )
 
 
@@ -141,13 +141,13 @@ class AuditTrail:
         self.note(kind, **data)
         self.deliver()
 
-    async def why_not_verified(self, approval: Input, sent_as: str) -> str:
-        """Ask the audit database whether the HTTP API has verified an approval; empty if it has."""
-        event = self._event(EventKind.APPROVED, None, data_of(approval) | {SENT_AS: sent_as})
+    async def why_not_verified(self, kind: EventKind, answer: Input, sent_as: str) -> str:
+        """Ask the audit database whether the HTTP API has verified the sender of an answer; empty if it has."""
+        event = self._event(kind, None, data_of(answer) | {SENT_AS: sent_as})
         try:
-            checked = await start(AuditActivities.check_approval, event, "check the approver's name")
+            checked = await start(AuditActivities.check_approval, event, "check the sender's name")
         except ActivityError as error:
-            return f"the approver's name could not be verified: {failure_of(error).description}"
+            return f"the sender's name could not be verified: {failure_of(error).description}"
         return "" if checked.is_verified else checked.note or ONLY_VERIFIED
 
     def note_question(self, asks: WaitReason, reason: str, choices: list[str], deadline: datetime) -> None:

@@ -11,7 +11,8 @@ from workflows.engine.audit import AuditTrail, current_update_id
 from workflows.engine.steps import StepRunner
 
 with workflow.unsafe.imports_passed_through():
-    from replace_etcd.models.audit import EventKind
+    from replace_etcd.models import Input
+    from replace_etcd.models.audit import KIND_OF_UPDATE, EventKind
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.notice import WaitReason
     from replace_etcd.models.request import Approval, NodeDown, Resolution, SignedReason
@@ -44,7 +45,6 @@ class Asker:
         self._audit = audit
         self._changed = changed
         self.open: Question | None = None
-        self.needs_verified_approval = False
         self.declined: Approval | None = None
         self._resolved: Resolution | None = None
 
@@ -57,9 +57,9 @@ class Asker:
         """Raise `ApplicationError` unless the run accepts this choice now."""
         raise NotImplementedError
 
-    async def why_not_accepted(self, approval: Approval) -> str:
-        """Say why the approval that is arriving does not count as verified; empty if it does."""
-        return await self._audit.why_not_verified(approval, current_update_id())
+    async def why_not_accepted(self, name: str, answer: Input) -> str:
+        """Say why the answer that is arriving does not count as verified; empty if it does."""
+        return await self._audit.why_not_verified(KIND_OF_UPDATE[name], answer, current_update_id())
 
     def decline(self, approval: Approval) -> None:
         """Accept that the plan is declined, and add that answer to the audit."""

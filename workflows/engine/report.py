@@ -28,6 +28,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.situation import Situation
     from replace_etcd.models.steps import RunReference
     from replace_etcd.runs import situations
+    from replace_etcd.runs.answers import needing_token
     from replace_etcd.runs.web_ui import details
     from replace_etcd.temporal.search_attributes import (
         FAILED_REPLICA,
@@ -72,6 +73,11 @@ class RunReport(Generic[RequestT]):
         """The kind of the run."""
         return kinds.of_request(self.request)
 
+    @property
+    def only_verified(self) -> bool:
+        """Whether the worker that made the latest plan insists on verified answers."""
+        return bool(self.plan and self.plan.needs_verified_approval)
+
     def begin(self, request: RequestT) -> None:
         """Set the search attributes by which the run is found, and start its audit trail."""
         self.request = request
@@ -104,7 +110,8 @@ class RunReport(Generic[RequestT]):
             current_since=steps.current_since,
             waiting_for=question.waiting_for if question else None,
             waiting_since=question.since if question else None,
-            choices=question.choices if question else [],
+            choices=self._questions.choices,
+            needs_token=needing_token(self._questions.choices, only_verified=self.only_verified),
             deadline=question.deadline if question else None,
             reason=question.why if question else self._reason,
             cluster=self.plan.cluster if self.plan else None,
@@ -169,6 +176,7 @@ class RunReport(Generic[RequestT]):
         self._ending = self._explain(outcome, reason, stays)
         if outcome is self.kind.success:
             self._steps.enter(Phase.DONE)
+        self._steps.phase = Phase.DONE  # after a failure without the command of `enter`, which no history has
         workflow.upsert_search_attributes([OUTCOME.value_set(outcome.value)])
         self.show()
         result = self._result(outcome)

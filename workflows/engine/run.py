@@ -67,7 +67,6 @@ class BaseRun(Generic[RequestT, StepsT, ReportT_co]):
         `unchanged` says that the run has changed nothing, which a person who declines knows already.
         """
         self.steps.enter(Phase.WAITING_FOR_APPROVAL)
-        self.questions.needs_verified_approval = self.plan.needs_verified_approval
         is_answered = await self.questions.wait_for_approval(limit)
         why = self.questions.why_declined(limit, is_answered=is_answered)
         if not is_answered:
@@ -99,6 +98,11 @@ class RunWorkflow(TakesAnswers):
     def __init__(self, run: BaseRun[Any, Any, RunReport[Any]]) -> None:
         super().__init__(run.questions, run.report.rejections)
         self._base = run
+
+    @property
+    def only_verified(self) -> bool:
+        """Whether the worker that made the latest plan insists on verified answers."""
+        return self._base.report.only_verified
 
     @workflow.query(name="progress")
     def progress(self) -> Progress:

@@ -115,6 +115,11 @@ def new_volume_is_tried() -> bool:
     return workflow.patched("a-new-volume-is-tried")
 
 
+def every_answer_is_verified() -> bool:
+    """Whether a worker that insists on verified approvals also verifies `retry` and `confirm_node_down`."""
+    return workflow.patched("every-answer-is-verified")
+
+
 def mark_earlier_changes_inherited() -> None:
     """Mark that the run takes responsibility for what earlier runs have changed or sent."""
     workflow.deprecate_patch("nothing-begun-is-forgotten")

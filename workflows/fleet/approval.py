@@ -44,6 +44,7 @@ class FleetApproval(Asker):
     def confirm_node_down(self, reason: NodeDown) -> None:
         """Accept the confirmation that the machine is off, for every replica on that node."""
         self._replicas.state.node_down = reason
+        self._replicas.state.node_down_sent_as = current_update_id()
         self._audit.note_answer(EventKind.NODE_CONFIRMED_DOWN, reason)
 
     def must_wait_for(self, choice: str) -> None:
@@ -72,7 +73,6 @@ class FleetApproval(Asker):
             in_words(state.replicas), *state.not_seen, *lost, replaced, _claims_and_volumes(planned)
         )
         answers = ["approve", "decline"]
-        self.needs_verified_approval = state.needs_verified_approval
         limit = request.limits.approval
         is_answered = await self._ask(APPROVAL, answers, limit, why, self._is_answered)
         return self.why_declined(limit, is_answered=is_answered)

@@ -329,6 +329,7 @@ class FailedReplicas:
             approval=approval,
             approval_sent_as=self.state.approval_sent_as,
             node_down=self.state.node_down if row.lost_lease is not None else None,
+            node_down_sent_as=self.state.node_down_sent_as,
             lost_lease=row.lost_lease,
         )
         try:

@@ -6,9 +6,12 @@ The parent asks people once for all replicas, and sends one notification when al
 from temporalio import workflow
 from temporalio.exceptions import FailureError
 
+from workflows.engine import versions
+from workflows.engine.audit import AuditTrail
 from workflows.replacement.approval import is_deleted
 
 with workflow.unsafe.imports_passed_through():
+    from replace_etcd.models.audit import EventKind
     from replace_etcd.models.failed_replicas import ApprovedPlan, ReplicaEvent, digest
     from replace_etcd.models.notice import WaitReason
     from replace_etcd.models.request import NodeDown
@@ -35,6 +38,13 @@ class Parent:
     def _node_was_deleted(self, target: ReplacementTarget) -> bool:
         """Whether the deletion of the node is the only change since the approval."""
         return digest(target.without_node) == self._approved.digest_without_node and is_deleted(target)
+
+    async def forget_unverified_node_down(self, audit: AuditTrail) -> None:
+        """Any client can pass a confirmation in a run's input. Without a proof, the replacement asks people itself."""
+        if self._node_down and versions.every_answer_is_verified():
+            sent_as = self._approved.node_down_sent_as
+            if await audit.why_not_verified(EventKind.NODE_CONFIRMED_DOWN, self._node_down, sent_as):
+                self._node_down = None
 
     def take_node_down(self, target: ReplacementTarget) -> NodeDown | None:
         """Return the parent's confirmation that the node is off. It is valid once, and only if the node stayed off."""

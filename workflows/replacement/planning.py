@@ -12,6 +12,7 @@ from workflows.replacement.run import Run
 
 with workflow.unsafe.imports_passed_through():
     from activities.preflight import PreflightActivities
+    from replace_etcd.models.audit import EventKind
     from replace_etcd.models.ending import Refusal
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.plan import Plan, Resume
@@ -28,6 +29,13 @@ async def make_plan(run: Run) -> None:
     if plan.target is None:
         run.report.fail(Outcome.REFUSED, Refusal.by(plan.refusals), nothing_changed())
     _adopt(run, plan, plan.target)
+
+
+async def follow_approval_policy(run: Run) -> None:
+    """Treat the request as one for approval if the worker insists, and make the more detailed plan for an approver."""
+    if run.plan.needs_approval and not run.request.require_approval:
+        run.report.request = run.request.model_copy(update={"require_approval": True})
+        await make_plan(run)
 
 
 async def wait_for_approval(run: Run) -> None:
@@ -55,10 +63,12 @@ async def take_approval_of_parent(run: Run, parent: Parent) -> None:
         await make_plan(run)
     if not is_approved():
         run.report.fail(Outcome.REFUSED, CHANGED_SINCE_APPROVAL, nothing_changed())
-    if run.plan.needs_verified_approval and (
-        why := await run.audit.why_not_verified(parent.approval, parent.approval_sent_as)
-    ):
-        run.report.fail(Outcome.REFUSED, why, nothing_changed())
+    if run.plan.needs_verified_approval:
+        if why := await run.audit.why_not_verified(
+            EventKind.APPROVED, parent.approval, parent.approval_sent_as
+        ):
+            run.report.fail(Outcome.REFUSED, why, nothing_changed())
+        await parent.forget_unverified_node_down(run.audit)
     run.questions.approve(parent.approval, parent.approval_sent_as)
 
 

@@ -44,7 +44,8 @@ class Button:
     choice: str
     kind: Kind
     meaning: str
-    command: OurCommand
+    command: OurCommand | None
+    """None if the run would reject the answer from a terminal."""
     obstacle: str
 
 
@@ -67,7 +68,8 @@ def _button(run: RunView, caller: Caller, choice: str) -> Button:
     obstacle = missing_role(caller, *kind.roles)
     if choice == "approve" and run.view.requested_by == caller.name:
         obstacle = "You requested this run, so somebody else has to approve it."
-    return Button(choice, kind, meaning, command(choice, run.view.run_id, run.found.kind), obstacle)
+    typed = None if choice in run.progress.needs_token else command(choice, run.view.run_id, run.found.kind)
+    return Button(choice, kind, meaning, typed, obstacle)
 
 
 def missing_role(caller: Caller, *roles: Role) -> str:

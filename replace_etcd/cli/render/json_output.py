@@ -12,9 +12,9 @@ from replace_etcd.models.failure import Failure
 from replace_etcd.models.plan import Check
 from replace_etcd.models.record import Record
 from replace_etcd.models.situation import Situation
-from replace_etcd.runs.view import RunView
+from replace_etcd.runs.view import RunView, stored_phase
 from replace_etcd.temporal.replacements import Ending, outcome_of
-from replace_etcd.temporal.search_attributes import FAILED_REPLICA, INCIDENT, PHASE, USER_CLUSTER
+from replace_etcd.temporal.search_attributes import FAILED_REPLICA, INCIDENT, USER_CLUSTER
 
 REPLICA_FIELDS = {
     *("user_cluster", "stateful_set", "replica", "node", "stage", "outcome", "reason"),
@@ -76,7 +76,7 @@ def listed_run(run: WorkflowExecution, requested_by: str) -> dict[str, Any]:
         "replica": attributes.get(FAILED_REPLICA),
         "incident": attributes.get(INCIDENT),
         "requested_by": requested_by,
-        "phase": attributes.get(PHASE),
+        "phase": stored_phase(run),
         "outcome": outcome_of(run),
         "started_at": run.start_time.isoformat(),
         "closed_at": run.close_time.isoformat() if run.close_time else None,

@@ -40,7 +40,7 @@ from replace_etcd.models.result import Progress, Step, one_line
 from replace_etcd.models.situation import Situation
 from replace_etcd.models.step_words import STEP_WORDS, doing
 from replace_etcd.models.transfer import TransferProgress
-from replace_etcd.runs.answers import APPROVAL, command, question_of
+from replace_etcd.runs.answers import APPROVAL, command, question_of, with_token
 from replace_etcd.runtime.waiting import reported_by
 from replace_etcd.temporal.replacements import AttemptStatus
 
@@ -166,12 +166,16 @@ class ProgressView:
             self._narrator.say(f"{'the run' if is_local() else 'the worker'} {state}")
         if progress is None:
             return
+        if "approve" in progress.needs_token:  # no option of this command can approve
+            self._is_approved = self._owes_plan = False
         self._print_approved_plan(progress)
         if self._is_approved and progress.waiting_for == APPROVAL:
             progress = progress.model_copy(update={"waiting_for": None, "phase": Phase.PREFLIGHT})
         self._progress = progress
         self._attempt = attempt
-        question = progress if with_answers else progress.model_copy(update={"choices": []})
+        question = (
+            progress if with_answers or progress.needs_token else progress.model_copy(update={"choices": []})
+        )
         self._close_question(self._workflow_id, question)
         self.finished(progress.steps)
         if self._live and attempt:
@@ -371,7 +375,10 @@ def print_question(
     answers = kind.answers
     for choice in (each for each in progress.choices if each in answers):
         print_prose(console, f"{answers[choice].meaning}:")
-        print_line(console, ["  ", command(choice, workflow_id, kind)], "bold")
+        if choice in progress.needs_token:
+            print_prose(console, with_token(choice, workflow_id, kind), label=Text("  "))
+        else:
+            print_line(console, ["  ", command(choice, workflow_id, kind)], "bold")
 
 
 def phase_line(progress: Progress, phases: tuple[Phase, ...]) -> Text:

@@ -49,6 +49,18 @@ async def supported(harness: ActivityHarness, scratch: ScratchNamespace) -> None
     await harness.cluster.create(STATEFUL_SET, made, scratch.namespace)
 
 
+async def test_policy_for_approvals_is_stated(harness: ActivityHarness) -> None:
+    async def policy(**settings):
+        check = (await diagnosed(harness, harness.cluster, None, **settings))["approvals"]
+        return check.verdict, check.evidence.startswith("every run"), "only with a token" in check.evidence
+
+    verified = {"only_verified_approvals": True, "audit": "sqlite://"}
+    assert await policy() == (Verdict.OK, False, False)
+    assert await policy(**verified) == (Verdict.WARN, False, True)
+    assert await policy(**verified, require_approval=True) == (Verdict.OK, True, True)
+    assert await policy(**verified | {"audit": ""}, require_approval=True) == (Verdict.REFUSE, True, True)
+
+
 @pytest.mark.usefixtures("supported")
 async def test_worker_with_all_rights_passes(
     harness: ActivityHarness, scratch: ScratchNamespace, tmp_path: Path

@@ -333,7 +333,7 @@ async def test_plan_names_the_admin_cluster_else_the_context_else_the_uid(cluste
     try:
         context = yaml.safe_load(clusters[0].read_text())["current-context"]
         for settings, name in (
-            (Settings(admin_cluster="berlin", only_verified_approvals=True), "berlin"),
+            (Settings(admin_cluster="berlin", only_verified_approvals=True, require_approval=True), "berlin"),
             (Settings(), context),
         ):
             tools, run = (
@@ -348,9 +348,8 @@ async def test_plan_names_the_admin_cluster_else_the_context_else_the_uid(cluste
             )
             node = await run(SurveyActivities(tools).survey_etcd, SurveyRequest(user_cluster="default"))
             assert {each.cluster.name for each in (replacement.plan, recovery.plan, node)} == {name}
-            assert {each.plan.needs_verified_approval for each in (replacement, recovery)} == {
-                name == "berlin"
-            }
+            for plan in (replacement.plan, recovery.plan):
+                assert plan.needs_verified_approval == plan.needs_approval == (name == "berlin")
         cluster.configuration = Configuration(host="https://ann:secret@10.96.0.1/")
         uid = (await cluster.get(NAMESPACE, "kube-system"))["metadata"]["uid"]
         assert (

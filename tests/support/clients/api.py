@@ -29,6 +29,7 @@ PEOPLE = {
     "bob": ["read", "start", "approve"],
     "reader": ["read"],
     "starter": ["start"],
+    "starter-and-reader": ["start", "read"],
     "monitoring": ["alert"],
 }
 

@@ -20,7 +20,7 @@ def commands(user_cluster):
     return {verb: dict(zip(words[::2], words[1::2], strict=True)) for verb, *words in typed}
 
 
-@pytest.mark.tier("all")
+@pytest.mark.tier("ci")
 async def test_commands_of_the_guide_start_approve_and_list_a_replacement(client, script, user_cluster):
     start, query, signal, observe, listing = commands(user_cluster).values()
     script.queue = start["--taskqueue"]

@@ -1,4 +1,4 @@
-"""Starting a replacement through Temporal's own HTTP API, with the curl commands of docs/start.md."""
+"""Starting a replacement through Temporal's own HTTP API, with the curl commands of docs/api.md."""
 
 from __future__ import annotations
 
@@ -41,23 +41,17 @@ async def test_curl_commands_of_the_guide_start_one_replacement_and_query_its_pr
 ) -> None:
     start, query = commands(server, user_cluster)
     script.queue = "replace-etcd"  # the task queue of the guide
-    begun = script.block("drain_node")
     async with working(client, script):
         code, first = await typed(start)
         assert (code, first["started"]) == (0, True)
-        await asyncio.wait_for(begun.wait(), 60)
         assert await typed(start) == (0, first)
         code, refused = await typed(start.replace("INC-77", "INC-78"))
         assert (code, "already" in refused["message"]) == (22, True)
 
-        async def draining() -> bool | None:
+        async def waits() -> bool | None:
             _, answer = await typed(query)
             told = answer["queryResult"][0] if isinstance(answer.get("queryResult"), list) else answer
-            return True if "draining" in json.dumps(told) else None
+            return True if "waiting_for_approval" in json.dumps(told) else None
 
-        assert await eventually(draining)
-        script.release("drain_node")
-        result = await asyncio.wait_for(
-            client.get_workflow_handle(f"replace-etcd.{user_cluster}").result(), 60
-        )
-    assert result["outcome"] == "replaced"
+        assert await eventually(waits)
+    assert script.calls == ["preflight"]

@@ -47,3 +47,5 @@ async def test_no_input_at_all_is_wrong_input_too(scripted: ScriptedWorker) -> N
         await handle.result()
     assert isinstance(caught.value.cause, ApplicationError)
     assert caught.value.cause.type == "InvalidInput"
+    assert caught.value.cause.message.startswith("this run has no input")
+    assert caught.value.cause.failure.stack_trace == ""
