@@ -186,7 +186,7 @@ STAGES = {
 }
 """The steps in which each stage gets the faults that not every step gets."""
 ALSO_PASSES = {Path.HELD: Path.RESTORE, Path.LOST_NODE: Path.RESTORE, Path.BACK: Path.RESTORE}
-"""A run on one of these paths also takes cells of the other path."""
+"""A run on one of these paths also takes cells of the other path, but copies no snapshot afterwards."""
 
 
 @dataclass(frozen=True)
@@ -260,9 +260,8 @@ def next_scenario(path, left, *, ends):
     chosen = own[:1]
     for cell in left:
         row = cell.row
-        is_passed = row.way is path or (
-            row.way is ALSO_PASSES.get(path) and (path is not Path.BACK or row.can_roll_back)
-        )
+        is_also_passed = row.way is ALSO_PASSES.get(path) and row.activity != COPY
+        is_passed = row.way is path or (is_also_passed and (path is not Path.BACK or row.can_roll_back))
         is_in_time = not ends or row.place < chosen[0].row.place
         if (
             is_passed

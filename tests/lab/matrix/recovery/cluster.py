@@ -20,6 +20,7 @@ class LabCluster:
 
     def __init__(self, product):
         self._product, self._lab, self._kube = product, product.lab, product.kube
+        self._on_spare_volume = frozenset()  # what earlier runs have kept there is not left by the run that takes it
         self.acknowledged = frozenset()
         self.serving = len(REPLICAS)
         self.old_data = {}
@@ -103,7 +104,9 @@ class LabCluster:
         """Turn the node on again, and offer its volume to the next member that needs one."""
         (node, volume), self._lost = self._lost, None
         await self._lab.power_on(node)
-        await self._kube.patch("persistentvolumes", volume, {"spec": {"claimRef": None}})
+        spare = await self._kube.patch("persistentvolumes", volume, {"spec": {"claimRef": None}})
+        disk = f"{spare['spec']['local']['path']}/"
+        self._on_spare_volume |= {path for path in await self._lab.files() if disk in path and KEPT in path}
 
     async def scale_up(self):
         """Do what the record warns against."""
@@ -138,7 +141,8 @@ class LabCluster:
             running=running,
             databases={path: inode for path, inode in files.items() if path.endswith("/snap/db")},
             logs={path: inode for path, inode in files.items() if path.endswith(".wal")},
-            kept=frozenset(path for path in files if KEPT in path and any(disk in path for disk in disks)),
+            kept=frozenset(path for path in files if KEPT in path and any(disk in path for disk in disks))
+            - self._on_spare_volume,
             record=await self.record(),
             members={each.get("name", ""): each.get("isLearner", False) for each in members},
             peer_urls={each.get("name", ""): each["peerURLs"] for each in members},
