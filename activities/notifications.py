@@ -11,7 +11,6 @@ from temporalio.exceptions import ApplicationError
 
 from activities import Activities
 from replace_etcd.audit.views import NOT_RECORDED
-from replace_etcd.compat import stored_names
 from replace_etcd.models import kinds
 from replace_etcd.models.commands import ours
 from replace_etcd.models.failure import as_line
@@ -90,8 +89,9 @@ def _done_before() -> Done:
     match activity.info().heartbeat_details:
         case [_, value]:
             return dict(value)
-        case [str(text)]:
-            return stored_names.notified_receivers(text)
+        case [str(text)] if text.startswith("told: "):  # of a release up to 0.4.0
+            entries = text.removeprefix("told: ").split(", ")
+            return dict(each.partition(" gave up: ")[::2] for each in entries if each)
     return {}
 
 

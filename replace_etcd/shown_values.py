@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from pydantic import ValidationError
 
-from replace_etcd.compat import stored_failures, stored_kept_data, stored_names, stored_texts
+from replace_etcd.models import stored_failures, stored_kept_data, stored_texts
 from replace_etcd.models.commands import Command
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.internal import Excerpt
@@ -130,7 +130,7 @@ def reason_of_record(record: Restored) -> str:
 
 def user_cluster_of(finding: Check) -> str:
     """Return one of the user clusters that have this finding of a run of many replicas."""
-    return finding.typed_user_cluster or stored_names.first_user_cluster(finding.name)
+    return finding.typed_user_cluster or stored_texts.first_user_cluster(finding.name)
 
 
 def reason_of_replicas(finding: Check) -> str:

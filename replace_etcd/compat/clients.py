@@ -50,7 +50,7 @@ def _kinds() -> Any:
 
 
 def _stored_texts() -> Any:
-    return import_module("replace_etcd.compat.stored_texts")
+    return import_module("replace_etcd.models.stored_texts")
 
 
 def is_command(line: str) -> Any:

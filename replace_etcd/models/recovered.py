@@ -3,7 +3,7 @@
 No I/O. What releases up to 0.4.0 have stored lacks the typed fields, so `stored_news` reads the texts instead.
 """
 
-from replace_etcd.compat import stored_news
+from replace_etcd.models import stored_news
 from replace_etcd.models.etcd_diagnosis import Cure
 from replace_etcd.models.plan import Check, Plan
 from replace_etcd.models.result import Outcome, ReplacementResult, Step

@@ -6,7 +6,6 @@ from typing import Annotated, Any, Self
 from pydantic import Field, StringConstraints, model_validator
 from pydantic.json_schema import SkipJsonSchema
 
-from replace_etcd.compat import stored_names
 from replace_etcd.models import Input, Message
 from replace_etcd.models.data_volume import Claim, EmptyDir, HostPath, UnknownVolume
 from replace_etcd.models.internal import Internal
@@ -35,6 +34,7 @@ ID_PREFIX = "recover-etcd."
 RECORD_SUFFIX = "-recovery"
 """Follows the name of a replacement's record. A recovery has its own record: a replacement may be on hold meanwhile."""
 THE_FILE = "the snapshot file"
+UNNAMED_NODE = "the node of "
 SOUND = "sound"
 """`POD/sound` names the sound data of a volume that also has newer, damaged data."""
 SourceName = Annotated[
@@ -224,14 +224,15 @@ class LostNode(Message):
     @classmethod
     def of_volume(cls, volume: str) -> Self:
         """Return the node of a PersistentVolume that names no node."""
-        return cls(name=f"the node of {volume}", typed_volume=volume)
+        return cls(name=UNNAMED_NODE + volume, typed_volume=volume)
 
     @model_validator(mode="before")
     @classmethod
     def _with_stored_volume(cls, fields: Any) -> Any:
-        if not isinstance(fields, dict) or fields.get("typed_volume"):
+        """Releases up to 0.4.0 have stored the volume only in the name."""
+        if not isinstance(fields, dict) or not (name := str(fields.get("name"))).startswith(UNNAMED_NODE):
             return fields
-        return fields | {"typed_volume": stored_names.volume_of_unnamed_node(str(fields.get("name")))}
+        return fields | {"typed_volume": name.removeprefix(UNNAMED_NODE)}
 
 
 class RecoveryMember(Message):

@@ -3,7 +3,6 @@
 from datetime import datetime
 from enum import StrEnum
 
-from replace_etcd.compat import stored_names
 from replace_etcd.models import Message
 from replace_etcd.models.cluster_identity import ClusterIdentity
 from replace_etcd.models.ending import Quotation
@@ -66,9 +65,15 @@ class Step(Message):
     @property
     def words(self) -> str:
         """What the step does, for people. In the run of many replicas, a step is named after its namespace."""
-        return self.typed_words or stored_names.words_of_step(
-            self.name, self.summary, self.note, doing(self.name)
-        )
+        return self.typed_words or self._words_up_to_0_4()
+
+    def _words_up_to_0_4(self) -> str:
+        """Only the summary or the note of such a step shows a special case."""
+        usual = doing(self.name)
+        if self.name == "restore_initial_cluster_state" and self.note.rpartition("=")[2] == "new":
+            return f"{usual} to new"
+        is_check = self.name == "hand_over_member" and self.summary.startswith("checking ")
+        return self.summary if is_check else usual
 
 
 class EtcdNow(Message):

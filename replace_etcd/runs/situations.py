@@ -3,8 +3,6 @@
 from collections.abc import Sequence
 from datetime import datetime
 
-from replace_etcd.compat.stored_failures import remedy_in
-from replace_etcd.compat.stored_kept_data import with_quiet_kept_data
 from replace_etcd.models import kinds
 from replace_etcd.models.advice_text import printable
 from replace_etcd.models.commands import Command, Kubectl, ShellLine, ours
@@ -17,6 +15,8 @@ from replace_etcd.models.recovery import Action, RecoveryTarget
 from replace_etcd.models.result import EtcdNow
 from replace_etcd.models.situation import Situation
 from replace_etcd.models.steps import SnapshotToCopy
+from replace_etcd.models.stored_failures import remedy_in
+from replace_etcd.models.stored_kept_data import with_quiet_kept_data
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.models.way_out import WayOut
 

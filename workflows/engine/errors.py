@@ -8,10 +8,10 @@ from temporalio.exceptions import ActivityError, ApplicationError, TimeoutError,
 with workflow.unsafe.imports_passed_through():
     from pydantic import ValidationError
 
-    from replace_etcd.compat.stored_failures import failure_in
     from replace_etcd.models import heartbeat
     from replace_etcd.models.ending import reason_from
     from replace_etcd.models.failure import Failure
+    from replace_etcd.models.stored_failures import failure_in
 
 GIVES_UP = "this run changes nothing any more"
 

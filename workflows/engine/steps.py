@@ -15,7 +15,6 @@ from workflows.engine.activities import Activity, InputT, ResultT, Timeouts, con
 from workflows.engine.errors import Halted, StepFailed, Stopped, failure_of
 
 with workflow.unsafe.imports_passed_through():
-    from replace_etcd.compat.stored_failures import failure_in
     from replace_etcd.errors import ALWAYS_FINAL, FINAL
     from replace_etcd.models.ending import Restoration
     from replace_etcd.models.failure import Failure
@@ -26,6 +25,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.result import EtcdNow, Step
     from replace_etcd.models.step_words import doing
     from replace_etcd.models.steps import Fence, LeftInPlace, StepResult
+    from replace_etcd.models.stored_failures import failure_in
     from replace_etcd.step import options_of
 
 

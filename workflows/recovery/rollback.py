@@ -15,13 +15,13 @@ with workflow.unsafe.imports_passed_through():
     from activities.recovery_password import RecoveryPasswordActivities as Password
     from activities.recovery_peer_urls import RecoveryPeerUrlActivities as PeerUrls
     from activities.recovery_workloads import RecoveryWorkloadActivities as Workloads
-    from replace_etcd.compat.stored_failures import failure_in
     from replace_etcd.models.ending import Restoration, Statement, reason_fields
     from replace_etcd.models.janitor import RecoveryTakenOver
     from replace_etcd.models.phase import IRREVERSIBLE, Phase
     from replace_etcd.models.recovery import Action, Procedure, RecoveryRequest
     from replace_etcd.models.request import Limits
     from replace_etcd.models.result import Outcome, ReplacementResult
+    from replace_etcd.models.stored_failures import failure_in
 
 OF_A_SWITCH = (
     PeerUrls.unblock_etcd,

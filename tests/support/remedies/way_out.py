@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from lab.binaries import control_plane_folder
-from replace_etcd.compat.stored_texts import clauses, is_command
+from replace_etcd.models.stored_texts import clauses, is_command
 from tests.support.lab.kubectl import KubectlError
 
 WITHIN = 240.0

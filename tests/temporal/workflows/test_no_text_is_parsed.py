@@ -17,8 +17,8 @@ from replace_etcd.cli.render.audit import print_details
 from replace_etcd.cli.render.etcd_clusters import print_survey
 from replace_etcd.cli.render.progress import Narrator, ProgressView
 from replace_etcd.cli.render.replacements import print_ending, print_failed_replicas, print_steps
-from replace_etcd.compat import stored_failures, stored_names, stored_news, stored_texts
 from replace_etcd.errors import NoProgress, PreconditionFailed
+from replace_etcd.models import stored_failures, stored_news, stored_texts
 from replace_etcd.models.commands import Kubectl, ours
 from replace_etcd.models.discovery import HostedEtcd
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cure, EtcdDiagnosis, NextAction
@@ -61,7 +61,6 @@ def plugin_without_parsers(monkeypatch):
     for module in (stored_texts, stored_failures, stored_news):
         for name, _ in inspect.getmembers(module, inspect.isfunction):
             monkeypatch.setattr(module, name, refuse)
-    monkeypatch.setattr(stored_names, "first_user_cluster", refuse)
     monkeypatch.setenv("REPLACE_ETCD_CONTEXT", "b")
     monkeypatch.setenv("COLUMNS", "300")
     invocation.begin(invocation.KUBECTL, [])

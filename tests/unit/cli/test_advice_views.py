@@ -10,7 +10,6 @@ from rich.console import Console
 from replace_etcd import shown_values
 from replace_etcd.cli.render.plan import print_plan, print_plan_to_approve
 from replace_etcd.cli.render.text import lines_of_remedy, print_lines
-from replace_etcd.compat.stored_texts import clauses
 from replace_etcd.models.ending import Refusal
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis
 from replace_etcd.models.failure import Failure
@@ -18,6 +17,7 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Check, Plan, Verdict
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import Progress, one_line
+from replace_etcd.models.stored_texts import clauses
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.runs.situations import as_reason, held
 from replace_etcd.runs.web_ui import details

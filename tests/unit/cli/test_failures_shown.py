@@ -14,7 +14,7 @@ from replace_etcd.cli.render.audit import print_details
 from replace_etcd.cli.render.plan import print_checks
 from replace_etcd.cli.render.progress import Narrator, ProgressView
 from replace_etcd.cli.render.replacements import print_ending, print_taken_over
-from replace_etcd.compat import stored_texts
+from replace_etcd.models import stored_texts
 from replace_etcd.models.audit import EventKind
 from replace_etcd.models.commands import Kubectl, ours
 from replace_etcd.models.failure import Failure

@@ -15,10 +15,10 @@ from temporalio.api.workflow.v1 import PendingActivityInfo
 from temporalio.converter import DataConverter
 
 from replace_etcd.cli.render.progress import Narrator, ProgressView
-from replace_etcd.compat.stored_failures import failure_in_reason
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.result import Overview, Progress, Step
+from replace_etcd.models.stored_failures import failure_in_reason
 from replace_etcd.runs import situations
 from replace_etcd.runtime.waiting import Silence
 from replace_etcd.temporal.replacements import AttemptStatus, attempt, progress_and_attempt

@@ -2,9 +2,9 @@
 
 import pytest
 
-from replace_etcd.compat.stored_texts import clauses, is_command
 from replace_etcd.etcd.histories import shown_key
 from replace_etcd.etcd.key_counts import KeyCounts
+from replace_etcd.models.stored_texts import clauses, is_command
 
 
 @pytest.mark.parametrize(

@@ -20,7 +20,9 @@ class LabCluster:
 
     def __init__(self, product):
         self._product, self._lab, self._kube = product, product.lab, product.kube
-        self._on_spare_volume = frozenset()  # what earlier runs have kept there is not left by the run that takes it
+        self._on_spare_volume = (
+            frozenset()
+        )  # what earlier runs have kept there is not left by the run that takes it
         self.acknowledged = frozenset()
         self.serving = len(REPLICAS)
         self.old_data = {}

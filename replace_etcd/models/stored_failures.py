@@ -3,7 +3,7 @@
 Such a text is the message of a step's error, an entry of `left`, the `reason` of a run, or the `way_out` of a check.
 """
 
-from replace_etcd.compat import stored_news, stored_texts
+from replace_etcd.models import stored_news, stored_texts
 from replace_etcd.models.commands import Command
 from replace_etcd.models.failure import Failure, as_line
 from replace_etcd.models.plan import Check

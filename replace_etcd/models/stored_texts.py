@@ -69,6 +69,11 @@ def clauses(text: str) -> list[str]:
     return [printable(clause) for each in parts for clause in each]
 
 
+def first_user_cluster(names: str) -> str:
+    """Return the first of the user clusters after which a finding of many replicas is named."""
+    return names.partition(",")[0]
+
+
 def is_command(line: str) -> bool:
     """Whether the whole line is a command."""
     return _COMMAND.fullmatch(line) is not None
