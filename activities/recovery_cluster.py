@@ -59,16 +59,16 @@ from replace_etcd.observation.value import Observation
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.record.node_holders import read_record
 from replace_etcd.record.unfinished_replacement import with_unfinished_replacement
-from replace_etcd.recovery import for_recovery, identity
-from replace_etcd.recovery.addition import plan_addition
+from replace_etcd.recovery import for_recovery
 from replace_etcd.recovery.answers import ANSWER_SECONDS, ask_running_members, read_stateful_set, with_quorum
-from replace_etcd.recovery.choice import certain_revision
-from replace_etcd.recovery.findings import (
+from replace_etcd.recovery.choice.findings import (
     UNDO_LOSES,
     check_next_action,
     check_snapshot_directory,
     differs_from,
 )
+from replace_etcd.recovery.choice.ranking import certain_revision
+from replace_etcd.recovery.etcd_files import identity
 from replace_etcd.recovery.members import (
     WITHOUT_VOLUME,
     advertised_peer_urls,
@@ -76,10 +76,11 @@ from replace_etcd.recovery.members import (
     lost_node_of,
     on_lost_node,
 )
-from replace_etcd.recovery.password_change import plan_password_change
 from replace_etcd.recovery.peer_urls import update_with_quorum
-from replace_etcd.recovery.pod import is_over, recovery_pod_name
+from replace_etcd.recovery.procedures.addition import plan_addition
+from replace_etcd.recovery.procedures.password_change import plan_password_change
 from replace_etcd.recovery.target import plan_target
+from replace_etcd.recovery.volumes.pod import is_over, recovery_pod_name
 from replace_etcd.runs.situations import way_to_diagnose, way_to_fetch_snapshot
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import MONTH, report_progress, step

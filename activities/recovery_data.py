@@ -45,39 +45,41 @@ from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.observe import observe, read_objects
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.record.unfinished_replacement import with_unfinished_replacement
-from replace_etcd.recovery import choice, identity, in_place
 from replace_etcd.recovery.answers import (
     ask_running_members,
     read_stateful_set,
     with_quorum,
     without_outside_leader,
 )
-from replace_etcd.recovery.distribution import distribute, state_in, state_on_worker
-from replace_etcd.recovery.examination import Examination
-from replace_etcd.recovery.findings import (
+from replace_etcd.recovery.choice import ranking
+from replace_etcd.recovery.choice.examination import Examination
+from replace_etcd.recovery.choice.findings import (
     action_instead,
     check_kept_source,
     check_need,
     check_v2_keys,
     with_learners,
 )
-from replace_etcd.recovery.held_back import pods_to_start
-from replace_etcd.recovery.kept_data import plan_deletion, plan_undo
-from replace_etcd.recovery.later_copy import name_of_copy, plan_copy
-from replace_etcd.recovery.opened_copy import delete_copies
-from replace_etcd.recovery.peer_urls import Names, check_hooks
-from replace_etcd.recovery.pod import recovery_pod_name
-from replace_etcd.recovery.pods import mount, with_few_attempts
-from replace_etcd.recovery.renaming import renaming_of_followers, renaming_of_volumes
-from replace_etcd.recovery.source import Reader, file_of
-from replace_etcd.recovery.source_snapshot import (
+from replace_etcd.recovery.choice.later_copy import name_of_copy, plan_copy
+from replace_etcd.recovery.choice.renaming import renaming_of_followers, renaming_of_volumes
+from replace_etcd.recovery.choice.source import Reader, file_of
+from replace_etcd.recovery.choice.source_snapshot import (
     check_room,
     refuse_snapshot_directory,
     save_source,
     with_peer_urls,
 )
-from replace_etcd.recovery.usable_volumes import mount_usable, with_usable_volumes
-from replace_etcd.recovery.volume import RUNNING, SOURCE, MemberVolume, kept_by
+from replace_etcd.recovery.etcd_files import identity
+from replace_etcd.recovery.peer_urls import Names, check_hooks
+from replace_etcd.recovery.procedures.held_back import pods_to_start
+from replace_etcd.recovery.procedures.kept_data import plan_deletion, plan_undo
+from replace_etcd.recovery.procedures.usable_volumes import mount_usable, with_usable_volumes
+from replace_etcd.recovery.volumes import in_place
+from replace_etcd.recovery.volumes.distribution import distribute, state_in, state_on_worker
+from replace_etcd.recovery.volumes.opened_copy import delete_copies
+from replace_etcd.recovery.volumes.pod import recovery_pod_name
+from replace_etcd.recovery.volumes.pods import mount, with_few_attempts
+from replace_etcd.recovery.volumes.volume import RUNNING, SOURCE, MemberVolume, kept_by
 from replace_etcd.runtime.gather import gather
 from replace_etcd.snapshot.file import mebibytes
 from replace_etcd.snapshot.on_worker import SnapshotOnWorker, directory_problem, folder_for, host
@@ -123,7 +125,7 @@ class RecoverySourceActivities(RecoveryActivities):
             if is_planning and not found.wanted and (lesser := await self._with_held_back(target, no_vote)):
                 await gather(*map(delete_copies, volumes))
                 return TargetUpdated(target=lesser, note="the pods that are held back have sound data")
-            if not choice.is_kept(found.wanted or "") or found.wanted in found.candidates:
+            if not ranking.is_kept(found.wanted or "") or found.wanted in found.candidates:
                 checks += check_need(target, input.request, no_vote, await self._next_action(target, no_vote))
             checks += check_hooks(target, [*statuses]) if target.renaming else []
             if target.source is None:
@@ -140,7 +142,7 @@ class RecoverySourceActivities(RecoveryActivities):
             await gather(*map(delete_copies, volumes))
         if not is_planning:
             _must_be_as_approved(input.target, target, checks)
-        note = choice.describe(target.source) if target.source else "no source"
+        note = ranking.describe(target.source) if target.source else "no source"
         return TargetUpdated(target=target, checks=checks if is_planning else [], note=note, **later)
 
     @step(
@@ -254,7 +256,7 @@ class RecoverySourceActivities(RecoveryActivities):
             )
         read = {each.pod: _not_read(each.pod, target) for each in target.members} | found.candidates
         candidates = [
-            choice.with_verdict(each, source, is_wanted=bool(found.wanted)) for each in read.values()
+            ranking.with_verdict(each, source, is_wanted=bool(found.wanted)) for each in read.values()
         ]
         is_in_use = any(each.is_exclusive for each in target.members) or (source and source.name in serving)
         may_change = is_in_use or target.renaming  # the members may still get entries from another cluster
@@ -271,7 +273,7 @@ class RecoverySourceActivities(RecoveryActivities):
 
     async def _next_action(self, target: RecoveryTarget, unsound: Sequence[str]) -> NextAction | None:
         """Return what to do instead of a restore, for members that serve or have sound data."""
-        if not (target.serving_revision or choice.sound_majority(target.candidates, unsound, target.voters)):
+        if not (target.serving_revision or ranking.sound_majority(target.candidates, unsound, target.voters)):
             return None
         objects = await read_objects(self._tools, await read_stateful_set(self._tools, target))
         observed = await observe(self._tools, replace(objects, etcdctl=target.etcdctl))
@@ -357,7 +359,7 @@ async def _must_not_be_newer(
         return
     now = await reader.open_alone(files)
     is_expected = target.source.reading is Reading.FILE and before.reading in (Reading.NONE, Reading.SERVING)
-    if choice.is_newer(now, target.source, before) and not is_expected:
+    if ranking.is_newer(now, target.source, before) and not is_expected:
         raise PreconditionFailed(f"{now.name} has newer data than the plan knew, at revision {now.revision}")
 
 

@@ -57,15 +57,17 @@ from replace_etcd.observation.observe import read_objects
 from replace_etcd.observation.replica import collect_member, now_of
 from replace_etcd.observation.value import MemberEvidence
 from replace_etcd.record.fence import Attempt, fenced
-from replace_etcd.recovery.addition import (
+from replace_etcd.recovery.answers import read_stateful_set
+from replace_etcd.recovery.choice.ranking import can_be_source
+from replace_etcd.recovery.choice.source import Reader
+from replace_etcd.recovery.choice.witness import VolumeWitness
+from replace_etcd.recovery.procedures.addition import (
     addition_of,
     check_data,
     check_learners,
     with_comparison,
 )
-from replace_etcd.recovery.answers import read_stateful_set
-from replace_etcd.recovery.choice import can_be_source
-from replace_etcd.recovery.departed import (
+from replace_etcd.recovery.procedures.departed import (
     Voters,
     ask_voters,
     change_members,
@@ -76,12 +78,10 @@ from replace_etcd.recovery.departed import (
     undo_edits_of_release_0_3,
     without_leftovers,
 )
-from replace_etcd.recovery.opened_copy import delete_copies
-from replace_etcd.recovery.pod import recovery_pod_name
-from replace_etcd.recovery.pods import ATTEMPTS, delete_pod, mount, with_few_attempts
-from replace_etcd.recovery.source import Reader
-from replace_etcd.recovery.volume import WAL_BYTES, MemberVolume, kept_by
-from replace_etcd.recovery.witness import VolumeWitness
+from replace_etcd.recovery.volumes.opened_copy import delete_copies
+from replace_etcd.recovery.volumes.pod import recovery_pod_name
+from replace_etcd.recovery.volumes.pods import ATTEMPTS, delete_pod, mount, with_few_attempts
+from replace_etcd.recovery.volumes.volume import WAL_BYTES, MemberVolume, kept_by
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import FIRST, HOUR, MONTH, report_progress, step
 

@@ -25,13 +25,15 @@ from replace_etcd.observation.observe import observe, read_objects
 from replace_etcd.observation.value import Observation
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.record.unfinished_replacement import with_unfinished_replacement
-from replace_etcd.recovery import in_place
 from replace_etcd.recovery.answers import ANSWER_SECONDS, read_stateful_set
-from replace_etcd.recovery.files import read_databases
-from replace_etcd.recovery.findings import check_next_action, check_snapshot_directory
-from replace_etcd.recovery.logins import RunningMembers, try_on_copy
-from replace_etcd.recovery.maintenance import first_with_quorum, peer_volumes, start_maintenance_pod
-from replace_etcd.recovery.password_change import (
+from replace_etcd.recovery.choice.findings import check_next_action, check_snapshot_directory
+from replace_etcd.recovery.procedures.logins import RunningMembers, try_on_copy
+from replace_etcd.recovery.procedures.maintenance import (
+    first_with_quorum,
+    peer_volumes,
+    start_maintenance_pod,
+)
+from replace_etcd.recovery.procedures.password_change import (
     CHECK,
     Logins,
     change_of,
@@ -43,9 +45,12 @@ from replace_etcd.recovery.password_change import (
     refuse_maintenance,
     way_to_restart,
 )
-from replace_etcd.recovery.pod import LABEL
-from replace_etcd.recovery.pods import CannotMount, delete_pod, mount, with_few_attempts
-from replace_etcd.recovery.root_password import (
+from replace_etcd.recovery.target import with_admitted_stop
+from replace_etcd.recovery.volumes import in_place
+from replace_etcd.recovery.volumes.files import read_databases
+from replace_etcd.recovery.volumes.pod import LABEL
+from replace_etcd.recovery.volumes.pods import CannotMount, delete_pod, mount, with_few_attempts
+from replace_etcd.recovery.volumes.root_password import (
     LOGIN_SECONDS,
     PASSWD,
     Login,
@@ -53,8 +58,7 @@ from replace_etcd.recovery.root_password import (
     read_password,
     with_login,
 )
-from replace_etcd.recovery.target import with_admitted_stop
-from replace_etcd.recovery.volume import MemberVolume
+from replace_etcd.recovery.volumes.volume import MemberVolume
 from replace_etcd.runs.situations import way_to_diagnose
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import FIRST, HOUR, MONTH, report_progress, step

@@ -17,7 +17,7 @@ from replace_etcd.models.steps import LeftInPlace, StepResult
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.recovery.answers import ask_running_members, with_quorum
-from replace_etcd.recovery.pods import mount
+from replace_etcd.recovery.volumes.pods import mount
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import FIRST, report_progress, step
 

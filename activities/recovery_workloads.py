@@ -28,12 +28,12 @@ from replace_etcd.models.recovery_steps import RecoveryInput, RecoveryPodsInput
 from replace_etcd.models.steps import LeftInPlace, StepResult
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.record.fence import Attempt, fenced
-from replace_etcd.recovery import in_place
 from replace_etcd.recovery.answers import read_stateful_set
 from replace_etcd.recovery.clients import SCALABLE
 from replace_etcd.recovery.members import new_claim
-from replace_etcd.recovery.pod import LABEL, member_pod, owner_of, recovery_pod_name
-from replace_etcd.recovery.pods import GONE_SECONDS, delete_pod
+from replace_etcd.recovery.volumes import in_place
+from replace_etcd.recovery.volumes.pod import LABEL, member_pod, owner_of, recovery_pod_name
+from replace_etcd.recovery.volumes.pods import GONE_SECONDS, delete_pod
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import FIRST, report_progress, step
 

@@ -26,7 +26,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.phase import IRREVERSIBLE, Phase
     from replace_etcd.models.recovery import Procedure, RecoveryApproval, RecoveryRequest
     from replace_etcd.models.result import Outcome, ReplacementResult
-    from replace_etcd.recovery.actions import actions_of
+    from replace_etcd.recovery.procedures.actions import actions_of
 
 
 class _Procedure(Protocol):

@@ -18,7 +18,7 @@ async def _strategy_back(self: Any, attempt: Any, pins: Any) -> Any:
 
 
 async def _compare_history(self: Any, candidate: Any, newest: Any) -> Any:
-    witness = import_module("replace_etcd.recovery.witness").VolumeWitness
+    witness = import_module("replace_etcd.recovery.choice.witness").VolumeWitness
     histories = import_module("replace_etcd.etcd.histories")
     names = {candidate.name, newest.name}
     if len(names & self.files.keys()) < 2:
@@ -74,6 +74,14 @@ NAMES = OldNames(
                     "certificate_volumes config_maps data_directory etcdctl_access flag_in_config_map hosted_etcd"
                     " known_shapes pod_template"
                 ),
+            },
+        ),
+        **refiled(
+            "replace_etcd.recovery",
+            {
+                "recovery.volumes": "opened_copy volume",
+                "recovery.choice": "source",
+                "recovery.procedures": "departed",
             },
         ),
         "activities.announcing": "replace_etcd.record.events",
@@ -273,8 +281,8 @@ NAMES = OldNames(
         "replace_etcd.record.by_hand.shell.Step": {"words": "explanation"},
         "replace_etcd.record.by_hand.steps.Steps": {"pins": "target", "no_utility_pod": "delete_utility_pod"},
         "replace_etcd.record.fence.Attempt": {"look": "peek", "hold": "check_before_change"},
-        "replace_etcd.recovery.opened_copy.OpenedCopy": {"commit_index": property(_commit_index)},
-        "replace_etcd.recovery.source.Reader": {"compare_history": _compare_history},
+        "replace_etcd.recovery.volumes.opened_copy.OpenedCopy": {"commit_index": property(_commit_index)},
+        "replace_etcd.recovery.choice.source.Reader": {"compare_history": _compare_history},
         "replace_etcd.snapshot.file.TrailingChecksum": {
             "is_there": "is_present",
             "holds": "is_valid",

@@ -9,7 +9,7 @@ from replace_etcd.etcd.health import largest_group_with_leader, read_statuses
 from replace_etcd.etcd.survivors import Survivors, container_runs
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
 from replace_etcd.models.recovery import RecoveryTarget
-from replace_etcd.recovery import identity
+from replace_etcd.recovery.etcd_files import identity
 from replace_etcd.toolbox import Toolbox
 
 ANSWER_SECONDS = 3.0

@@ -29,7 +29,7 @@ from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import LostNode, RecoveryMember
 from replace_etcd.observation.replica import STORAGE, VOLUMES, visible_nodes
 from replace_etcd.observation.value import MemberEvidence, Observation
-from replace_etcd.recovery.pod import is_over
+from replace_etcd.recovery.volumes.pod import is_over
 
 WITH_SELINUX = ("Bottlerocket", "Red Hat Enterprise Linux CoreOS", "Fedora CoreOS")
 WITHOUT_VOLUME: Object = {"needs_volume": True, "node": "", "pod_ip": "", "is_exclusive": False}

@@ -35,12 +35,12 @@ from replace_etcd.observation.access import client_secrets
 from replace_etcd.observation.files import read_pod_needs
 from replace_etcd.observation.replica import visible_nodes
 from replace_etcd.observation.value import Observation
+from replace_etcd.recovery.choice.findings import check_v2_keys
 from replace_etcd.recovery.clients import find_clients
-from replace_etcd.recovery.findings import check_v2_keys
-from replace_etcd.recovery.in_place import UNKNOWN_DIGEST, stopped_pod
 from replace_etcd.recovery.members import describe_members
 from replace_etcd.recovery.peer_urls import check_advertised, has_pre_stop_hook
-from replace_etcd.recovery.pod import recovery_pod
+from replace_etcd.recovery.volumes.in_place import UNKNOWN_DIGEST, stopped_pod
+from replace_etcd.recovery.volumes.pod import recovery_pod
 from replace_etcd.settings import PUBLIC_UTILITY_IMAGE, Settings
 from replace_etcd.toolbox import Toolbox
 

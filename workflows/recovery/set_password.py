@@ -17,8 +17,8 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.result import Outcome
-    from replace_etcd.recovery.addition import ONLY_FOR_A_RESTORE
-    from replace_etcd.recovery.password_change import change_of, needs_new_approval
+    from replace_etcd.recovery.procedures.addition import ONLY_FOR_A_RESTORE
+    from replace_etcd.recovery.procedures.password_change import change_of, needs_new_approval
 
 
 async def examine(run: Run) -> None:

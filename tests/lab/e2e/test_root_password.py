@@ -207,7 +207,7 @@ async def test_an_uncertain_password_is_refused(tmp_path):
 
 @pytest.mark.tier("all")
 @pytest.mark.needs("kubernetes")
-@carries_out("recovery.password_change.way_to_restart")
+@carries_out("recovery.procedures.password_change.way_to_restart")
 async def test_a_secret_that_works_again_is_not_set_and_its_pods_are_restarted_by_hand(tmp_path):
     """Somebody puts the old password back while the run waits for its approval."""
     async with lab(tmp_path, kubernetes="real") as product:
@@ -243,7 +243,7 @@ async def test_with_a_lost_quorum_the_restore_sets_the_password(tmp_path):
 
 
 @pytest.mark.tier("all")
-@carries_out("recovery.password_change.way_to_restore_with_password")
+@carries_out("recovery.procedures.password_change.way_to_restore_with_password")
 async def test_if_no_other_pod_can_have_the_peer_certificates_the_plan_offers_a_restore(tmp_path):
     peer = "/opt/bitnami/etcd/certs/peer"
     mounts = [{"name": "etcd-peer-certs", "mountPath": "/from"}, {"name": "copied", "mountPath": peer}]

@@ -9,13 +9,13 @@ from unittest.mock import patch
 from replace_etcd.errors import NotYet, PreconditionFailed
 from replace_etcd.models.plan import Verdict
 from replace_etcd.models.recovery import RecoveryRequest
-from replace_etcd.recovery import choice
-from replace_etcd.recovery.examination import Examination
-from replace_etcd.recovery.findings import check_need
-from replace_etcd.recovery.opened_copy import delete_copies, opened
-from replace_etcd.recovery.source import Reader
-from replace_etcd.recovery.source_snapshot import save_source
-from replace_etcd.recovery.volume import SOURCE, MemberVolume
+from replace_etcd.recovery.choice import ranking
+from replace_etcd.recovery.choice.examination import Examination
+from replace_etcd.recovery.choice.findings import check_need
+from replace_etcd.recovery.choice.source import Reader
+from replace_etcd.recovery.choice.source_snapshot import save_source
+from replace_etcd.recovery.volumes.opened_copy import delete_copies, opened
+from replace_etcd.recovery.volumes.volume import SOURCE, MemberVolume
 from tests.lab.power_cut.cluster import cluster_of
 from tests.lab.power_cut.formats import read_database
 from tests.lab.power_cut.judge import Outcome, Restore, Stated
@@ -41,11 +41,11 @@ async def recover(release, directory, size, *, open_seconds=0):
         outcome.question = found.question.kind.value
         outcome.offered = [each.pod for each in found.question.shown]
     else:
-        outcome.sound = choice.sound_majority(candidates, [], size)
+        outcome.sound = ranking.sound_majority(candidates, [], size)
         if restore:
             outcome.restores.append(restore)
         elif outcome.sound:
-            choices = [choice.newest_of([found.candidates[pod] for pod in outcome.sound])]
+            choices = [ranking.newest_of([found.candidates[pod] for pod in outcome.sound])]
     for each in choices:
         _, restore = await _recover(release, directory, size, each.name, open_seconds)
         if restore and each.loss:  # the person has chosen by the loss in the question
@@ -62,7 +62,7 @@ def _question(release, directory, found):
 
 
 def _with_choice(target, found):
-    source = choice.choose([*found.candidates.values()], found.wanted)
+    source = ranking.choose([*found.candidates.values()], found.wanted)
     return target.model_copy(update={"candidates": [*found.candidates.values()], "source": source})
 
 
@@ -75,7 +75,7 @@ async def refusal_of_snapshot(release, directory, file):
         candidate = await Reader(target, tools.settings, stack).read_file(
             volumes[0], file, file.stat().st_size
         )
-    return "" if choice.can_be_source(candidate) else candidate.problem
+    return "" if ranking.can_be_source(candidate) else candidate.problem
 
 
 async def refusal_of_slow_start(release, directory, size):
@@ -84,7 +84,7 @@ async def refusal_of_slow_start(release, directory, size):
     def without_time(volume, directory, seconds=None):
         return opened(volume, directory, 0)
 
-    with patch("replace_etcd.recovery.source.opened", without_time):
+    with patch("replace_etcd.recovery.choice.source.opened", without_time):
         try:
             await recover(release, directory, size)
         except PreconditionFailed as error:

@@ -4,9 +4,9 @@ import pytest
 
 from lab.binaries import etcd_assets
 from replace_etcd.cluster import CommandResult
-from replace_etcd.recovery.distribution import distribute, state_in, state_on_worker
-from replace_etcd.recovery.opened_copy import WITHOUT_LOGIN
-from replace_etcd.recovery.volume import MemberVolume
+from replace_etcd.recovery.volumes.distribution import distribute, state_in, state_on_worker
+from replace_etcd.recovery.volumes.opened_copy import WITHOUT_LOGIN
+from replace_etcd.recovery.volumes.volume import MemberVolume
 from tests.lab.power_cut.cluster import cluster_of
 from tests.support.etcd.volume_directories import Directories, member_volumes
 

@@ -12,7 +12,7 @@ from replace_etcd.errors import NotStarted
 from replace_etcd.kubernetes.pods.utility_pod import DATA, SCRATCH
 from replace_etcd.models.data_volume import Claim
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
-from replace_etcd.recovery.volume import MemberVolume
+from replace_etcd.recovery.volumes.volume import MemberVolume
 from replace_etcd.settings import Settings
 
 

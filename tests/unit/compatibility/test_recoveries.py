@@ -13,7 +13,7 @@ from replace_etcd.cluster import CommandResult
 from replace_etcd.kubernetes.pods.utility_pod import DATA
 from replace_etcd.models.record import RECORD, Record
 from replace_etcd.record.unfinished_recovery import unfinished_recovery
-from replace_etcd.recovery.volume import MemberVolume
+from replace_etcd.recovery.volumes.volume import MemberVolume
 from replace_etcd.settings import Settings
 from tests.support.releases.kept import releases_with, stored_by
 from tests.support.releases.names import changes

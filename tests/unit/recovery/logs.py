@@ -4,9 +4,9 @@ import struct
 
 import google_crc32c
 
-from replace_etcd.recovery import messages, wal
-from replace_etcd.recovery.database import Database
-from replace_etcd.recovery.ways import Files
+from replace_etcd.recovery.etcd_files import messages, wal
+from replace_etcd.recovery.etcd_files.database import Database
+from replace_etcd.recovery.etcd_files.ways import Files
 
 IDLE = "idle"
 """In place of a value: the empty entry with which a leader begins."""

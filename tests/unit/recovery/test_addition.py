@@ -4,7 +4,7 @@ import pytest
 
 from replace_etcd.etcd.histories import Comparison, Relation
 from replace_etcd.models.recovery import Addition
-from replace_etcd.recovery.addition import check_data, check_taints, with_comparison
+from replace_etcd.recovery.procedures.addition import check_data, check_taints, with_comparison
 from tests.support.etcd.scripted_etcd import ScriptedEtcd
 from tests.unit.recovery.targets import copy, target
 

@@ -8,10 +8,11 @@ from replace_etcd.etcd.histories import Relation
 from replace_etcd.models.etcd_diagnosis import ActionKind, NextAction
 from replace_etcd.models.recovery import THE_FILE, Candidate, Loss, Reading, RecoveryRequest, VolumeFacts
 from replace_etcd.models.way_out import WayOut
-from replace_etcd.recovery import choice, identity
-from replace_etcd.recovery.actions import actions_of
-from replace_etcd.recovery.examination import Examination
-from replace_etcd.recovery.findings import check_need, differs_from
+from replace_etcd.recovery.choice import ranking
+from replace_etcd.recovery.choice.examination import Examination
+from replace_etcd.recovery.choice.findings import check_need, differs_from
+from replace_etcd.recovery.etcd_files import identity
+from replace_etcd.recovery.procedures.actions import actions_of
 from tests.unit.recovery.targets import copy, damaged, target
 
 DATABASE = {"reading": Reading.DATABASE, "problem": "it has no log"}
@@ -49,7 +50,7 @@ FILE = Candidate(name=THE_FILE, reading=Reading.FILE, revision=300)
 )
 def test_source(candidates, chosen):
     for ordered in (candidates, candidates[::-1]):
-        source = choice.choose(ordered)
+        source = ranking.choose(ordered)
         assert (source and source.name) == chosen
 
 
@@ -68,14 +69,14 @@ async def test_damaged_data_is_a_choice_only_if_it_can_be_restored(error, chosen
 
 def test_requested_source_may_be_older_but_not_empty():
     candidates = [copy(0, 90), copy(1, 100), copy(2, 1)]
-    assert choice.choose(candidates, "etcd-0").name == "etcd-0"
-    assert choice.choose(candidates, "etcd-2") is None
-    assert "10 revisions AHEAD" in choice.with_verdict(candidates[1], candidates[0], is_wanted=True).verdict
+    assert ranking.choose(candidates, "etcd-0").name == "etcd-0"
+    assert ranking.choose(candidates, "etcd-2") is None
+    assert "10 revisions AHEAD" in ranking.with_verdict(candidates[1], candidates[0], is_wanted=True).verdict
 
 
 def test_bump_passes_every_revision_although_the_last_deletions_were_compacted():
-    first, last_change = choice.BUMP + 450, 280
-    assert last_change + choice.revision_bump([copy(0, first), FILE], last_change) == first + choice.BUMP
+    first, last_change = ranking.BUMP + 450, 280
+    assert last_change + ranking.revision_bump([copy(0, first), FILE], last_change) == first + ranking.BUMP
 
 
 def with_log_to(index):
@@ -97,7 +98,7 @@ def with_log_to(index):
     ],
 )
 def test_member_that_has_changed_since_the_plan(before, now, is_newer):
-    assert choice.is_newer(now, copy(1, 100), before) == is_newer
+    assert ranking.is_newer(now, copy(1, 100), before) == is_newer
 
 
 @pytest.mark.parametrize(
@@ -152,7 +153,7 @@ def test_member_that_has_changed_since_the_plan(before, now, is_newer):
 )
 def test_only_the_least_that_helps_is_done(candidates, unsound, fields, refusal):
     request = RecoveryRequest(user_cluster="tenant", **fields)
-    source = choice.choose(candidates, THE_FILE if request.from_snapshot else request.source)
+    source = ranking.choose(candidates, THE_FILE if request.from_snapshot else request.source)
     serving = max((each.revision for each in candidates if each.reading is Reading.SERVING), default=0)
     planned = target(candidates=candidates, source=source, serving_revision=serving, loss=Loss())
     checks = check_need(planned, request, unsound)
@@ -184,7 +185,7 @@ def test_older_data_is_restored_only_on_request_beside_newer_data_that_cannot_be
     assert "etcd-0 is newer, but etcdutl ran out of memory" in check.evidence
     assert "up to 7 writes" in check.evidence
     assert [command.split()[-1] for command in check.commands] == ["etcd-2"]
-    assert (choice.choose(candidates), choice.choose(candidates, "etcd-2")) == (None, candidates[1])
+    assert (ranking.choose(candidates), ranking.choose(candidates, "etcd-2")) == (None, candidates[1])
 
 
 def logged(number, committed, last=0, **facts):
@@ -209,7 +210,7 @@ EMPTIED = Candidate(name="etcd-0", facts=VolumeFacts())
     ],
 )
 def test_nothing_is_restored_only_if_every_quorum_has_the_committed_writes(candidates, is_sound):
-    assert bool(choice.sound_majority(candidates, [], 3)) is is_sound
+    assert bool(ranking.sound_majority(candidates, [], 3)) is is_sound
 
 
 def test_data_of_a_quorum_is_chosen_by_a_replacement():

@@ -2,7 +2,7 @@
 
 import pytest
 
-from replace_etcd.recovery import wal
+from replace_etcd.recovery.etcd_files import wal
 from tests.unit.recovery.logs import IDLE, content_of, log_of
 
 EVERY_TYPE = content_of({"index": 0, "term": 0}, (1, 2), (2, 2, IDLE), 2, {"index": 2, "term": 2}, (3, 2), 3)

@@ -14,14 +14,14 @@ from replace_etcd.kubernetes.shapes.root_password import login_variables, passwo
 from replace_etcd.models.recovery import PasswordChange
 from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.observation.value import MemberEvidence, Observation
-from replace_etcd.recovery.password_change import (
+from replace_etcd.recovery.procedures.password_change import (
     Logins,
     RootLogin,
     choose_way,
     foreign_peers,
     needs_new_approval,
 )
-from replace_etcd.recovery.root_password import FIND, Login
+from replace_etcd.recovery.volumes.root_password import FIND, Login
 from tests.unit.recovery.targets import target
 
 PODS = ["etcd-0", "etcd-1", "etcd-2"]

@@ -10,10 +10,10 @@ from replace_etcd.errors import PreconditionFailed
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
 from replace_etcd.observation.value import Observation
 from replace_etcd.recovery.members import _relabels
-from replace_etcd.recovery.pod import recovery_pod, volume_source
-from replace_etcd.recovery.pods import _can_be_used
 from replace_etcd.recovery.target import _check_start
-from replace_etcd.recovery.volume import MemberVolume
+from replace_etcd.recovery.volumes.pod import recovery_pod, volume_source
+from replace_etcd.recovery.volumes.pods import _can_be_used
+from replace_etcd.recovery.volumes.volume import MemberVolume
 from replace_etcd.settings import Settings
 from tests.unit.recovery.targets import target
 

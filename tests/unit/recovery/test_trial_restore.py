@@ -6,8 +6,8 @@ from unittest.mock import AsyncMock
 import pytest
 
 from replace_etcd.errors import CommandFailed
-from replace_etcd.recovery.source import Reader
-from replace_etcd.recovery.volume import KILLED
+from replace_etcd.recovery.choice.source import Reader
+from replace_etcd.recovery.volumes.volume import KILLED
 
 
 async def why_not_restorable(*, saving=None, restoring=None):

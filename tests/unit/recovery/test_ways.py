@@ -2,8 +2,8 @@
 
 import pytest
 
-from replace_etcd.recovery import wal
-from replace_etcd.recovery.ways import Files, drop_idle_forks, ways_of, writes_beyond
+from replace_etcd.recovery.etcd_files import wal
+from replace_etcd.recovery.etcd_files.ways import Files, drop_idle_forks, ways_of, writes_beyond
 from tests.unit.recovery.logs import IDLE, content_of, encoded, log_of, record_of, volume
 
 

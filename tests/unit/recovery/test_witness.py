@@ -5,8 +5,8 @@ from dataclasses import replace
 import pytest
 
 from replace_etcd.etcd.histories import NoProof
-from replace_etcd.recovery.database import Row, key_of
-from replace_etcd.recovery.witness import VolumeWitness
+from replace_etcd.recovery.choice.witness import VolumeWitness
+from replace_etcd.recovery.etcd_files.database import Row, key_of
 from tests.unit.recovery.logs import IDLE, encoded, volume
 
 DAMAGED_LOG = (1, 1, IDLE), None

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from replace_etcd.models.phase import Phase
 from replace_etcd.record.by_hand import instructions
-from replace_etcd.recovery import volume
+from replace_etcd.recovery.volumes import volume
 from replace_etcd.settings import Settings
 from tests.support.doubles.records import record
 from tests.support.scripted.script import TARGET

@@ -8,7 +8,7 @@ HARMLESS = {
     "preflight.pods.placement.check_other_nodes",
     "preflight.stateful_set.image_scripts.way_to_set_variable",
     "preflight.stateful_set.rollout.check_outdated_survivors",
-    "recovery.addition.check_taints",
+    "recovery.procedures.addition.check_taints",
     "recovery.target.check_empty_dirs",
 }
 """These read, cordon or edit an object without a rollout."""
@@ -23,9 +23,9 @@ OWN_COMMANDS = {
     "preflight.members.failed_member.way_without_failed_member",
     "preflight.objects.refuse_stateful_set",
     "record.unfinished_recovery.how_to_continue",
-    "recovery.findings.way_to_choose",
-    "recovery.findings.way_to_kept_data",
-    "recovery.password_change.way_to_restore_with_password",
+    "recovery.choice.findings.way_to_choose",
+    "recovery.choice.findings.way_to_kept_data",
+    "recovery.procedures.password_change.way_to_restore_with_password",
 }
 """These start, watch or stop a run. The run has its own plan and guards, and CI executes its steps."""
 REPAIRS_BY_HAND = {
@@ -41,7 +41,7 @@ REPAIRS_BY_HAND = {
     "diagnosis.root_causes.unpublished_names",
     "diagnosis.update_strategy.way_back",
     "kubernetes.edits.stateful_set.way_to_roll_out",
-    "recovery.password_change.way_to_restart",
+    "recovery.procedures.password_change.way_to_restart",
 }
 """Sequences that free space, or change the template and restart members. A run is the place for these: add none."""
 LISTED = HARMLESS | OWN_COMMANDS | REPAIRS_BY_HAND

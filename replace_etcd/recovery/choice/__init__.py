@@ -1,0 +1,1 @@
+"""Examines the data on the volumes, and chooses what is restored."""

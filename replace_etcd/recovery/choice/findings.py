@@ -1,0 +1,342 @@
+"""Decides from the examined data whether a restore is the least that helps, and what it may lose. No I/O."""
+
+from collections.abc import Collection, Mapping
+
+from replace_etcd.diagnosis.membership import way_to_scale_back
+from replace_etcd.diagnosis.next_action import OUTLAST_A_RESTORE
+from replace_etcd.diagnosis.repairs import joined
+from replace_etcd.etcd.etcdctl import MemberStatus
+from replace_etcd.etcd.histories import EMPTY_REVISION, Relation
+from replace_etcd.kubernetes import kubectl_commands
+from replace_etcd.models.commands import Command, OurCommand, ours
+from replace_etcd.models.etcd_diagnosis import ActionKind, Cure, EtcdDiagnosis, NextAction, Problem, RootCause
+from replace_etcd.models.kinds import RECOVERY
+from replace_etcd.models.plan import Check, introduced
+from replace_etcd.models.recovery import (
+    THE_FILE,
+    Action,
+    Candidate,
+    Loss,
+    Reading,
+    RecoveryRequest,
+    RecoveryTarget,
+)
+from replace_etcd.models.way_out import WayOut
+from replace_etcd.observation.value import Observation
+from replace_etcd.recovery.choice import ranking
+from replace_etcd.recovery.members import advertised_peer_urls
+from replace_etcd.recovery.peer_urls import has_stale_followers
+from replace_etcd.settings import Settings
+
+NEEDED = "need for a restore"
+UNDO_LOSES = "everything written since the recovery is set aside, and the quorum is lost again"
+
+
+def check_next_action(
+    request: RecoveryRequest, observed: Observation, diagnosis: EtcdDiagnosis
+) -> list[Check]:
+    """Refuse what needs no look at the volumes. While a quorum serves, only they show whether it was wiped."""
+    if observed.claims_without_replica and not observed.has_majority:
+        return [Check.refuse(NEEDED, *way_to_scale_back(observed))]
+    if request.action is Action.DELETE_OLD_DATA:
+        way_out = "keep the old data until every member is healthy"
+        return [Check.require("health", diagnosis.cure is Cure.NONE_NEEDED, diagnosis.summary, way_out)]
+    if request.action is Action.UNDO:
+        return [Check.warn("lost writes", UNDO_LOSES)]
+    return _check_before_restore(request, observed, diagnosis)
+
+
+def _check_before_restore(
+    request: RecoveryRequest, observed: Observation, diagnosis: EtcdDiagnosis
+) -> list[Check]:
+    advice = least_cure(diagnosis) or ""
+    lasting = [member for member in diagnosis.failed if member.cause in OUTLAST_A_RESTORE]
+    names_other_data = bool(request.from_snapshot) or ranking.is_kept(request.source or "")
+    is_decision = diagnosis.next is not None and diagnosis.next.kind is ActionKind.DECIDE
+    is_part_of_other_cluster = (
+        is_decision
+        and diagnosis.root_cause is RootCause.OTHER_LEADER
+        and not has_stale_followers(observed, advertised_peer_urls(observed))
+    )
+    # The member list shows whether that leader is another cluster's. If it is not, the examination refuses.
+    if diagnosis.cure is Cure.UNKNOWN and not observed.is_led_from_outside:
+        return [Check.refuse(NEEDED, "it is not certain that the quorum is lost", advice)]
+    if diagnosis.cure is Cure.NONE_NEEDED and not names_other_data:
+        evidence = f"etcd still has a quorum. {diagnosis.summary}"
+        return [Check.refuse(NEEDED, evidence, "nothing is to be recovered")]
+    if is_part_of_other_cluster or diagnosis.problem in (Problem.EXPIRED_CERTIFICATE, Problem.NEVER_FORMED):
+        return [Check.refuse(NEEDED, diagnosis.summary, advice)]
+    if not lasting:
+        return []
+    if len(observed.members) - len(lasting) < observed.quorum:
+        return [Check.refuse("start of the members", [*map(str, lasting)], advice)]
+    return [Check.warn("start of the members", [*map(str, lasting)], lasting[0].way_out or "")]
+
+
+def least_cure(diagnosis: EtcdDiagnosis) -> WayOut | None:
+    """Return the diagnosis's remedy, without the recovery that refuses with it; None if there is no other."""
+    if diagnosis.next is None:
+        return None
+    advised = diagnosis.next.way_out
+    if not _leads_to_recovery(advised):
+        quoted = next((at for at, part in enumerate(advised.afterwards_parts) if _runs_recover(part)), 0)
+        # The part before a quoted command introduces that command.
+        return advised.with_afterwards(advised.afterwards_parts[: quoted - 1]) if quoted else advised
+    repairs = [
+        each.way_out for each in diagnosis.failed if each.way_out and not _leads_to_recovery(each.way_out)
+    ]
+    return joined(repairs) if repairs else None
+
+
+def action_instead(diagnosis: EtcdDiagnosis) -> NextAction | None:
+    """Return the diagnosis's next action with the `least_cure`."""
+    cure = least_cure(diagnosis)
+    return NextAction(kind=diagnosis.next.kind, way_out=cure) if diagnosis.next and cure else None
+
+
+def _leads_to_recovery(way_out: WayOut) -> bool:
+    return any(map(_runs_recover, way_out.typed_commands))
+
+
+def _runs_recover(command: Command | str) -> bool:
+    """With a source, the command is another request."""
+    return (
+        isinstance(command, OurCommand)
+        and command.name == RECOVERY.command
+        and "--source" not in command.options
+    )
+
+
+def check_snapshot_directory(settings: Settings) -> list[Check]:
+    """Refuse a restore on a worker that keeps no snapshots."""
+    if settings.snapshot_dir is not None:
+        return []
+    evidence = "REPLACE_ETCD_SNAPSHOT_DIR is not set, so no snapshot of the source can be kept"
+    return [Check.refuse("snapshot directory", evidence, "set it to a directory with room")]
+
+
+def differs_from(target: RecoveryTarget, request: RecoveryRequest) -> bool:
+    """Whether the request asks for something other than the continuation of this unfinished recovery."""
+    source = target.source.name if target.source else None
+    asked = THE_FILE if request.from_snapshot else request.source
+    return request.action is not target.action or asked not in (None, source)
+
+
+def with_learners(unsound: Collection[str], statuses: Mapping[str, MemberStatus]) -> list[str]:
+    """Return the pods that do not count toward a sound majority: a learner's data may be sound, but it has no vote."""
+    return [*unsound, *(pod for pod, status in statuses.items() if status.learner)]
+
+
+def check_need(
+    target: RecoveryTarget,
+    request: RecoveryRequest,
+    unsound: Collection[str],
+    action: NextAction | None = None,
+) -> list[Check]:
+    """Refuse if there is nothing to restore, or if less than a restore helps. `action` is from `action_instead`."""
+    source, found = target.source, ranking.histories(target.candidates)
+    serving = [each.name for each in target.candidates if each.reading is Reading.SERVING]
+    is_named = bool(request.source or request.from_snapshot)
+    sound = (
+        [] if serving or is_named else ranking.sound_majority(target.candidates, unsound, len(target.members))
+    )
+    question = None if is_named else ranking.question_of(target.candidates)
+    seen = [*map(ranking.describe, target.candidates)]
+    differ = len(found) > 1 or (action is not None and action.kind is ActionKind.DECIDE)
+    # A majority that can run needs no answer about data that is only old or damaged, and which stays as it is.
+    if question and (
+        question.kind is ranking.Doubt.HISTORIES or not (sound or serving) or _all_serve(question)
+    ):
+        return [_ask(target, question, action)]
+    if serving and not _replaces_serving(
+        target, is_named=is_named and not request.unless_quorum, differ=differ
+    ):
+        evidence = f"{target.stateful_set} still has a quorum, in {', '.join(serving)}"
+        return [
+            Check.refuse(
+                NEEDED, _with_doubts(evidence, target), action.way_out if action else "restore nothing"
+            )
+        ]
+    if sound:
+        newest = ranking.newest_of([each for each in target.candidates if each.name in sound])
+        evidence = (
+            f"the data of {', '.join(sound)} is sound, and these members are a majority: restore nothing"
+        )
+        cure = _cure_of_sound_members(action, newest.name if newest else sound[0])
+        return [Check.refuse(NEEDED, _with_doubts(evidence, target), cure)]
+    if source is None:
+        way_out = "bring a lost node or volume back, or name a snapshot with --from-snapshot FILE"
+        exclusive = [each.pod for each in target.members if each.is_exclusive]
+        if moving := [pod for pod in exclusive if target.member(pod).lost_node]:
+            way_out = f"once its machine is off, delete pod {moving[0]} by force, so that its volume moves; start again"
+        remedy = way_to_stop_members(target, exclusive) or way_out
+        return [Check.refuse("source", introduced("no data can be restored", seen), remedy)]
+    return [Check.ok(NEEDED, seen), *_warn_of_losses(target, source, serving)]
+
+
+def _cure_of_sound_members(action: NextAction | None, newest: str) -> WayOut:
+    last_resort = f"if the members run and still elect no leader, start again with --source {newest}"
+    if action is None:
+        return WayOut.of(f"restart the members that hang, and repair the network between them; {last_resort}")
+    cure = action.way_out
+    separator = "; " if cure.afterwards and not cure.afterwards.endswith(". ") else ""
+    return cure.with_afterwards([*cure.afterwards_parts, separator, last_resort])
+
+
+def _all_serve(question: ranking.Question) -> bool:
+    return len(question.shown) > 1 and all(each.reading is Reading.SERVING for each in question.shown)
+
+
+def _with_doubts(evidence: str, target: RecoveryTarget) -> list[str]:
+    doubts = {f"{each.name}: {each.difference}" for each in target.candidates if each.difference}
+    return [evidence, *sorted(doubts)]
+
+
+def _replaces_serving(target: RecoveryTarget, *, is_named: bool, differ: bool) -> bool:
+    """Members with a quorum give way to a named source, unless that is their own data; and if they have no data."""
+    if (source := target.source) is None:
+        return is_named
+    if source.reading is Reading.SERVING:
+        return is_named and differ
+    return is_named or target.serving_revision <= EMPTY_REVISION
+
+
+def _ask(target: RecoveryTarget, question: ranking.Question, action: NextAction | None) -> Check:
+    """Show each choice with what it would lose, and give one command for each."""
+    found = ranking.histories(target.candidates)
+    reasons = "; ".join(dict.fromkeys(each.difference for each in target.candidates if each.difference))
+    evidence = {
+        ranking.Doubt.HISTORIES: f"the volumes have {len(found)} histories, and nothing orders them",
+        ranking.Doubt.INCOMPARABLE: "the volumes cannot be compared, so it is not known which has the newest data",
+        ranking.Doubt.DAMAGE: "the newest data is damaged, and the sound data is older",
+        ranking.Doubt.UNOPENED: "the newest data cannot be opened, and the other data is older",
+    }[question.kind]
+    if question.kind is ranking.Doubt.DAMAGE and len(found) > 1:
+        evidence = "a database is damaged, and nothing shows which"
+    sentences = [f"{evidence} ({reasons})" if reasons else evidence]
+    if serving := [each.name for each in target.candidates if each.reading is Reading.SERVING]:
+        sentences[0] += f"; {', '.join(serving)} serve clients now"
+    sentences += [
+        f"{each.name} is newer, but {each.problem}" for each in target.candidates if each.has_unopened_writes
+    ]
+    is_one_history = question.kind in (ranking.Doubt.DAMAGE, ranking.Doubt.UNOPENED)
+    for number, shown in enumerate(question.shown, start=1):
+        history = next(each for each in found if shown in each)
+        is_split = (
+            sum(each in history for each in question.shown) > 1 or question.kind is ranking.Doubt.UNOPENED
+        )
+        loss = f", with which {shown.loss}" if shown.loss and is_one_history else ""
+        sentences.append(f"{number}: {ranking.describe_history(history, shown if is_split else None)}{loss}")
+    name = "which data" if is_one_history else "which history"
+    return Check.refuse(name, ". ".join(sentences), way_to_choose(target, question, action))
+
+
+def way_to_choose(target: RecoveryTarget, question: ranking.Question, action: NextAction | None) -> WayOut:
+    """For the data of a quorum, a replacement of the other member is the least that helps."""
+    if not question.choices:
+        return WayOut.of("name a snapshot with --from-snapshot FILE")
+    can_replace = (
+        action and action.kind in (ActionKind.REPLACE, ActionKind.DECIDE) and not _all_serve(question)
+    )
+    commands = [
+        _command("start" if can_replace and each.reading is Reading.SERVING else "recover", target, each.name)
+        for each in question.choices
+    ]
+    sentence = "decide whose data is right, and run only the command that names it"
+    if question.kind is ranking.Doubt.UNOPENED:
+        sentence = "make the newer data readable, name a snapshot with --from-snapshot FILE, or accept the older data"
+    return WayOut.of(
+        sentence,
+        *commands,
+        afterwards="the other data stays on its volumes",
+    )
+
+
+def _command(verb: str, target: RecoveryTarget, source: str) -> OurCommand:
+    return ours(verb, user_cluster=target.user_cluster, stateful_set=target.stateful_set, source=source)
+
+
+def check_kept_source(target: RecoveryTarget, wanted: str | None, kept: list[str]) -> list[Check]:
+    """For a plan without a source, name the data that runs have kept, which is read only on request."""
+    found = f"runs have kept the data in {', '.join(kept)}" if kept else "no run has kept any data"
+    if ranking.is_kept(wanted or "") and wanted not in kept:
+        return [Check.refuse("source", f"no volume has {wanted}; {found}", way_to_kept_data(target, kept))]
+    if kept and not ranking.question_of(target.candidates):
+        return [Check.warn("kept data", found, way_to_kept_data(target, kept))]
+    return []
+
+
+def way_to_kept_data(target: RecoveryTarget, kept: list[str]) -> WayOut:
+    """Each directory gets a command, because the volumes of one recovery may have had different histories."""
+    if not kept:
+        return WayOut.of("name a pod with --source, or a snapshot with --from-snapshot FILE")
+    return WayOut.of(
+        "to restore kept data, run the command that names it, and read its plan",
+        *[_command("recover", target, name) for name in kept],
+    )
+
+
+def check_v2_keys(places: list[str]) -> list[Check]:
+    """Warn if these places show keys of the v2 API, which live outside the database."""
+    if places:
+        evidence = (
+            f"{', '.join(places)} may have keys of the v2 API; no snapshot carries them, so they are lost"
+        )
+        return [Check.warn("v2 keys", evidence, "write them again afterwards; they stay in the old data")]
+    return []
+
+
+def way_to_stop_members(target: RecoveryTarget, pods: list[str]) -> WayOut | None:
+    """Return how to stop the members, unless their data would end with the pods, or a preStop hook would mark it."""
+    is_unsafe = (
+        target.has_start_scripts or target.keeps_pods or any(each.lost_node for each in target.members)
+    )
+    if not pods or is_unsafe:
+        return None
+    stopped = {"replicas": 0, "persistentVolumeClaimRetentionPolicy": {"whenScaled": "Retain"}}
+    return WayOut.of(
+        "stop the members and keep their claims, so that their data can be read",
+        kubectl_commands.patch(target.user_cluster, "statefulset", target.stateful_set, {"spec": stopped}),
+        kubectl_commands.kubectl(target.user_cluster, "delete", "pod", *pods, "--ignore-not-found"),
+        afterwards="start again; the recovery starts the members",
+    )
+
+
+def _warn_of_losses(target: RecoveryTarget, source: Candidate, serving: list[str]) -> list[Check]:
+    checks = []
+    if loss := target.loss:
+        checks.append((Check.ok if loss == Loss() else Check.warn)("lost writes", loss.statements))
+    checks += _check_values(target, source)
+    for each in ranking.histories(target.candidates):
+        if loss and each[0].name in loss.set_aside:
+            checks.append(
+                Check.warn("data that is given up", ranking.describe_history(each), "--undo returns to it")
+            )
+    if serving:
+        evidence = f"the quorum in {', '.join(serving)} is stopped; a snapshot of its data is saved first"
+        checks.append(Check.warn("running cluster", evidence))
+    if unread := [each.pod for each in target.members if each.lost_node and each.needs_volume]:
+        evidence = f"the data of {', '.join(unread)} is on a lost node, and may be newer"
+        checks.append(Check.warn("data that was not examined", evidence, "bring the node back if you can"))
+    return checks
+
+
+def _check_values(target: RecoveryTarget, source: Candidate) -> list[Check]:
+    """Say what speaks for the source's values, or against them. Known damage is a part of the loss."""
+    disputes = [each.difference for each in target.candidates if each.relation == Relation.SAME]
+    if source.reading is Reading.FILE or source.is_damaged:
+        return []
+    if source.confirmed_by:
+        return [Check.ok("values", f"the data of {source.name} is confirmed by {source.confirmed_by}")]
+    if disputes:
+        return [Check.warn("values", f"{source.name} or another database has a wrong value: {disputes[0]}")]
+    if doubts := [each.difference for each in target.candidates if each.relation == Relation.UNKNOWN]:
+        evidence = (
+            f"no second copy confirms the values of {source.name}, because the volumes cannot be compared"
+        )
+        return [Check.warn("values", f"{evidence}: {'; '.join(dict.fromkeys(doubts))}")]
+    evidence = (
+        f"nothing shows a wrong value in the database of {source.name}, but no second copy confirms its values"
+        " either, and no log can be replayed from the first write"
+    )
+    return [Check.warn("values", evidence)]

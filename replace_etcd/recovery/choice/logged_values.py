@@ -1,0 +1,82 @@
+"""Finds the values of a database that a log proves wrong, where the log does not reach back far enough to be replayed.
+
+A put in a log is only a request. So the only proof is a put that cannot have failed, and that no other put follows.
+"""
+
+from collections.abc import AsyncIterator, Mapping, Sequence
+from typing import NamedTuple
+
+import google_crc32c
+
+from replace_etcd.recovery.etcd_files.database import Database, Row
+from replace_etcd.recovery.etcd_files.requests import changes_admission, deletions_in, puts_in
+from replace_etcd.recovery.etcd_files.ways import Part
+from replace_etcd.recovery.volumes.files import requests_of
+from replace_etcd.recovery.volumes.rows import LocalDatabase
+from replace_etcd.recovery.volumes.volume import MemberVolume
+
+
+class WrongValue(NamedTuple):
+    """A key whose value is not the value that was written."""
+
+    key: bytes
+    right: bytes
+    offset: int
+    """Where the value lies in the file; 0 if the key is missing, or the right value would not fit there."""
+
+
+async def wrong_values(
+    local: LocalDatabase, chain: Sequence[Part], volumes: Mapping[str, MemberVolume]
+) -> list[WrongValue]:
+    """Check the present value of each key. The chain has no gap, and ends with the database's last entry."""
+    if not await _admits_every_put(local.database):
+        return []
+    digests = await _digests_of_certain_values(_requests(chain, volumes))
+    suspects: dict[bytes, Row | None] = dict.fromkeys(digests)
+    async for row in local.rows():
+        if (write := row.write).key in digests:
+            suspects[write.key] = row
+            if not row.is_put or google_crc32c.value(write.value) == digests[write.key]:
+                del suspects[write.key]
+    wrong, missing = dict[bytes, WrongValue](), set[bytes]()
+    async for request in _requests(chain if suspects else (), volumes):
+        for deletion in deletions_in(request):
+            missing -= deletion.among(missing)
+        for put in (put for put in puts_in(request) if put.key in suspects):
+            if put.keeps_value:  # its lease may have deleted the key
+                missing.discard(put.key)
+            elif stored := suspects[put.key]:
+                wrong[put.key] = WrongValue(put.key, put.value, _offset_for(put.value, stored))
+            else:
+                missing.add(put.key)
+    return [*(WrongValue(key, b"", 0) for key in sorted(missing)), *wrong.values()]
+
+
+async def _digests_of_certain_values(requests: AsyncIterator[bytes]) -> dict[bytes, int]:
+    digests = dict[bytes, int]()
+    async for request in requests:
+        if changes_admission(request):
+            digests.clear()
+        for put in puts_in(request):
+            if put.is_unconditional:
+                digests[put.key] = google_crc32c.value(put.value)
+            elif not put.keeps_value:
+                digests.pop(put.key, None)
+    return digests
+
+
+def _offset_for(value: bytes, row: Row) -> int:
+    """Only the lease follows the value in a row."""
+    stored = row.write.value or b""
+    return row.offset + row.value.rfind(stored) if len(stored) == len(value) else 0
+
+
+async def _admits_every_put(database: Database) -> bool:
+    has_authentication = (await database.bucket(b"auth")).get(b"authEnabled") == b"\x01"
+    return not (has_authentication or await database.bucket(b"alarm"))
+
+
+async def _requests(chain: Sequence[Part], volumes: Mapping[str, MemberVolume]) -> AsyncIterator[bytes]:
+    for part in chain:
+        async for request in requests_of(part, volumes[part.entries.source]):
+            yield request

@@ -1,0 +1,96 @@
+"""Reads the member list for the examination, and decides whether a restore has to give the members new peer URLs."""
+
+from collections.abc import Collection, Mapping, Sequence
+from functools import partial
+
+from replace_etcd.etcd.client import EtcdClient
+from replace_etcd.etcd.command_results import answer_of
+from replace_etcd.etcd.etcdctl import MemberStatus
+from replace_etcd.etcd.quorum import quorum
+from replace_etcd.models.recovery import RecoveryTarget, Renaming
+from replace_etcd.recovery.answers import ANSWER_SECONDS, with_quorum
+from replace_etcd.recovery.choice import ranking
+from replace_etcd.recovery.choice.examination import Examination
+from replace_etcd.recovery.etcd_files.ways import Files
+from replace_etcd.recovery.peer_urls import Listed, Names, changes_of
+from replace_etcd.recovery.volumes.files import read_databases, read_identity
+from replace_etcd.recovery.volumes.volume import MemberVolume
+from replace_etcd.runtime.gather import gather
+
+
+async def renaming_of_followers(
+    etcd: EtcdClient,
+    target: RecoveryTarget,
+    names: Names,
+    statuses: Mapping[str, MemberStatus],
+    volumes: Sequence[MemberVolume],
+) -> Renaming | None:
+    """Return the renaming if members follow a leader at stale peer URLs, which may be another cluster's."""
+    following = with_quorum(statuses)
+    if not following:
+        return None
+    first = next(iter(following))
+    answer = await answer_of(partial(etcd.members_by, target, first, seconds=ANSWER_SECONDS))
+    if answer.value is not None:
+        urls = {each.id: ",".join(each.peer_urls) for each in answer.value}
+        ids = {pod: status.member_id for pod, status in statuses.items()}
+        listed = _listed(urls, ids)
+    else:
+        listed = _listed_in(await gather(*(_identity_of(each) for each in volumes if each.has_data)))
+    changes = changes_of(_advertised(target), listed, names)
+    has_own_leader = any(status.leader_id == status.member_id for status in following.values())
+    at_other_pods = [each for each in changes if names.is_of_other_pod(each.old, each.pod)]
+    is_own_quorum = has_own_leader and len(at_other_pods) < quorum(target.voters) <= len(following)
+    return Renaming(changes=changes) if changes and not is_own_quorum else None
+
+
+def renaming_of_volumes(
+    target: RecoveryTarget, names: Names, found: Examination, unsound: Collection[str]
+) -> Renaming | None:
+    """Return the renaming if the volumes list stale peer URLs, and the other members cannot form a quorum.
+
+    A renaming that the running members have shown stays, and gets the changes of the members that do not run.
+    """
+    files = [each for name, each in found.reader.files.items() if name in target.member_pods]
+    changes = changes_of(_advertised(target), _listed_in(files), names)
+    if target.renaming:
+        by_pod = {each.pod: each for each in (*changes, *target.renaming.changes)}
+        return Renaming(changes=[by_pod[pod] for pod in target.member_pods if pod in by_pod])
+    unreachable = [*unsound, *(each.pod for each in changes)]
+    can_run = ranking.sound_majority([*found.candidates.values()], unreachable, len(target.members))
+    return Renaming(changes=changes) if changes and not (can_run or found.reader.serving) else None
+
+
+def _advertised(target: RecoveryTarget) -> dict[str, str]:
+    return {each.pod: each.peer_url for each in target.members}
+
+
+async def _identity_of(volume: MemberVolume) -> Files:
+    files, log_files = await read_databases(volume, leaves=1)
+    await read_identity(volume, files, log_files)
+    return files
+
+
+def _listed_in(found: Sequence[Files]) -> Listed:
+    """The newest files decide, and their log comes last: etcd 3.5.1 to 3.5.19 never update a member in the database."""
+    newest = max(found, key=lambda each: (each.has_data, each.committed), default=None)
+    if newest is None:
+        return {}
+    of_database = {
+        member_id: urls
+        for database in newest.databases[:1]
+        for member_id, urls in zip(database.members, database.peer_urls, strict=True)
+    }
+    of_log = {
+        member_id: urls
+        for member_id, urls in newest.log.peer_urls.items()
+        if member_id not in newest.log.removals.values()
+    }
+    return _listed(of_database | of_log, {each.name: each.log.member_id for each in found})
+
+
+def _listed(urls: Mapping[str, str], ids: Mapping[str, str]) -> Listed:
+    """The only member of a cluster dials nobody, and runs at any URL."""
+    if len(urls) < 2:
+        return {}
+    return {pod: (member_id, urls[member_id]) for pod, member_id in ids.items() if member_id in urls}

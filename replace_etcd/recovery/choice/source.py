@@ -1,0 +1,363 @@
+"""Opens the data of a member, or of a file, as a candidate for the restore. No member's files are changed."""
+
+import asyncio
+import time
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import AsyncExitStack
+from dataclasses import dataclass
+from pathlib import Path
+from typing import NamedTuple
+
+from replace_etcd.errors import CommandFailed, PreconditionFailed, SnapshotDamaged
+from replace_etcd.etcd.client import output_of
+from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, MemberStatus, etcdctl
+from replace_etcd.etcd.histories import EMPTY_REVISION
+from replace_etcd.kubernetes.pods.utility_pod import SCRATCH, access_in_utility_pod
+from replace_etcd.models.failure import as_line
+from replace_etcd.models.recovery import THE_FILE, Candidate, Reading, RecoveryTarget, VolumeFacts
+from replace_etcd.models.way_out import WayOut
+from replace_etcd.recovery.etcd_files.database import Database
+from replace_etcd.recovery.etcd_files.ways import Files, Way, drop_idle_forks, ways_of
+from replace_etcd.recovery.volumes.directory import build, continue_log
+from replace_etcd.recovery.volumes.files import read_databases, read_log
+from replace_etcd.recovery.volumes.opened_copy import (
+    PROBE_SECONDS,
+    OpenedCopy,
+    StartTooSlow,
+    new_directory,
+    opened,
+)
+from replace_etcd.recovery.volumes.pod import SHELL
+from replace_etcd.recovery.volumes.rows import LocalDatabase
+from replace_etcd.recovery.volumes.volume import CHUNK_BYTES, KILLED, WAL_BYTES, MemberVolume
+from replace_etcd.runtime.gather import gather
+from replace_etcd.settings import Settings
+from replace_etcd.snapshot.archive import unpacked
+from replace_etcd.snapshot.file import DIGEST, SECTOR, size_of_database
+from replace_etcd.snapshot.on_worker import host
+from replace_etcd.snapshot.transfer import UNLIMITED_SECONDS
+
+OF_THE_POD = ("no space left on device", "cannot allocate memory", "disk quota exceeded")
+"""Errors that say nothing about the data."""
+NOT_NEEDED = "its files have no write that the source lacks"
+AS_IT_IS_SECONDS, AS_IT_IS_FACTOR = 60, 5
+"""An unchanged copy may take a minute to start, and five times as long as the restored copy took."""
+
+
+@dataclass(frozen=True, eq=False)
+class OpenedWay:
+    """A way, and the copy that etcd has made of it."""
+
+    way: Way
+    copy: OpenedCopy
+    seconds: float = 0.0
+    """How long etcd took to start."""
+
+    @property
+    def revision(self) -> int:
+        """The revision after the way's last entry."""
+        return self.copy.status.revision
+
+    @property
+    def base_revision(self) -> int:
+        """The last revision that the database had. etcd's replay has made all later rows."""
+        return self.way.database.revision if self.way.database else 0
+
+    @property
+    def committed_revision(self) -> int:
+        """A revision that no later leader can have overwritten. An entry raises the revision by at most 1."""
+        return max(self.base_revision, self.revision - (self.way.end[1] - self.way.committed))
+
+
+class Best(NamedTuple):
+    """The newest sound data that some files give, and damaged data only if that is newer."""
+
+    sound: OpenedWay | None
+    damaged: OpenedWay | None
+
+    @property
+    def newest(self) -> OpenedWay | None:
+        """The newest data, whatever its state."""
+        return self.damaged or self.sound
+
+
+class Reader:
+    """Opens candidates, and keeps them open until `stack` is closed."""
+
+    def __init__(self, target: RecoveryTarget, settings: Settings, stack: AsyncExitStack) -> None:
+        self._target = target
+        self.settings = settings
+        self._stack = stack.push_async_exit(AsyncExitStack())
+        self.copies: dict[str, OpenedCopy] = {}
+        """The running copy of each candidate that could be opened."""
+        self.files: dict[str, Files] = {}
+        self.volumes: dict[str, MemberVolume] = {}
+        self.used: dict[str, OpenedWay] = {}
+        """How each candidate's copy was made."""
+        self.snapshots: dict[str, str] = {}
+        """For each member that answers, the file in its Pod with its snapshot."""
+        self.serving: Collection[str] = ()
+        """The members that have a quorum."""
+        self.wanted: str | None = None
+        """The source that the request names. Other data may be too slow to open."""
+        self._opened: dict[tuple[str, Database | None, tuple[int, int]], OpenedWay | None] = {}
+        self._unusable: set[Database] = set()
+        self._rows: dict[OpenedCopy, LocalDatabase] = {}
+
+    async def read_member(self, volume: MemberVolume, status: MemberStatus | None = None) -> Candidate:
+        """Read one member; `status` if the member answers."""
+        (files,) = await self.read_files([volume], {volume.name: status} if status else {})
+        return await self.open_alone(files)
+
+    async def read_files(
+        self, volumes: Sequence[MemberVolume], statuses: Mapping[str, MemberStatus], *, whole: bool = False
+    ) -> list[Files]:
+        """Read what the files of all volumes say, at the same time, and open nothing.
+
+        The logs are read from the oldest index of any database on, unless they are wanted `whole`.
+        """
+        self.volumes |= {each.name: each for each in volumes}
+        answering = [each for each in volumes if each.name in statuses.keys() - self.snapshots.keys()]
+        await gather(*(self._save_snapshot(each, statuses[each.name]) for each in answering))
+        listed = await gather(*(read_databases(each, self.snapshots.get(each.name)) for each in volumes))
+        found = [files for files, _ in listed]
+        since = 0 if whole else min((each.index for files in found for each in files.databases), default=0)
+        await gather(*(read_log(self.volumes[files.name], files, sizes, since) for files, sizes in listed))
+        for files in (each for each in found if each.name in statuses):
+            files.log.cluster_id = statuses[files.name].cluster_id
+            files.log.member_id = statuses[files.name].member_id
+        drop_idle_forks(found)
+        self.files |= {each.name: each for each in found}
+        return found
+
+    async def close_copies(self) -> None:
+        """End every copy and free its room, so that the volumes can be read again. The snapshots stay."""
+        await self._stack.aclose()
+        copies = [each.copy for each in self._opened.values() if each]
+        await gather(
+            *(each.volume.shell("deleting a copy", 'rm -rf "$1"', each.directory) for each in copies)
+        )
+        for known in (self.copies, self.used, self._opened, self._rows):
+            known.clear()
+
+    async def open_alone(self, files: Files) -> Candidate:
+        """Start etcd on a copy of a volume, with that volume's own log and database."""
+        if files.has_data:
+            await self._must_have_room(files)
+            if newest := (await self.open_best(ways_of([files], [files]))).newest:
+                return self.use(newest)
+        usual = "no database fits its log" if files.has_data else "it is an empty cluster's"
+        problem = problems_of(files) if files.size or files.log.files else "it has no data"
+        return _candidate(files, problem=files.problem or problem or usual)
+
+    async def leave_unopened(self, files: Files) -> Candidate:
+        """Return the candidate of a volume whose data is opened only if the choice or its proof needs that."""
+        if not files.has_data:
+            return await self.open_alone(files)
+        await self._must_have_room(files)
+        last = max(files.applied, *(each.last for each in files.logs))
+        return _candidate(files, problem=problems_of(files) or NOT_NEEDED, raft_index=last)
+
+    async def _must_have_room(self, files: Files) -> None:
+        """For a file, its restored directory, and the snapshot of that."""
+        await self.volumes[files.name].must_have_room(SCRATCH, 3 * files.size + WAL_BYTES)
+
+    async def open_best(self, ways: Sequence[Way]) -> Best:
+        """Open the first way that is not known to be damaged; and the first of the others, if that has more data."""
+        sound = None
+        for way in ways:
+            found = None if way.damage else await self.open(way)
+            if found and not way.damage:
+                sound = found
+                break
+        for way in (way for way in ways if way.damage and not (sound and sound.way.end >= way.end)):
+            if damaged := await self.open(way):
+                has_more = damaged.revision > (sound.revision if sound else 0)
+                is_empty = sound is not None and sound.revision <= EMPTY_REVISION
+                return Best(None if is_empty and has_more else sound, damaged if has_more else None)
+        return Best(sound, None)
+
+    async def open(self, way: Way) -> OpenedWay | None:
+        """Start etcd on a way, once; None if it does not start. A database on which it fails is not tried again."""
+        key = way.host, way.database, way.end
+        if key not in self._opened and way.database not in self._unusable:
+            self._opened[key] = await self._start(way)
+        return self._opened.get(key)
+
+    async def _start(self, way: Way) -> OpenedWay | None:
+        files, volume, directory = self.files[way.host], self.volumes[way.host], new_directory()
+        try:
+            has_requests = await build(way, directory, self.volumes)
+            begun = time.monotonic()
+            copy = await self._stack.enter_async_context(opened(volume, directory))
+        except (CommandFailed, SnapshotDamaged, StartTooSlow) as error:
+            if isinstance(error, StartTooSlow) and self.wanted in (None, way.host) and not way.damage:
+                raise
+            if any(words in str(error).lower() for words in OF_THE_POD):
+                raise PreconditionFailed(
+                    error.failure.prefixed(f"the data of {way.host} could not be opened")
+                ) from error
+            self._unusable.update(filter(None, [way.database]))
+            files.database_problem = files.database_problem or str(error)
+            await volume.shell("deleting a copy", 'rm -rf "$1"', directory)
+            return None
+        if way.database and not has_requests and way.database.file.path == self.snapshots.get(way.host):
+            copy.unchanged_snapshot = way.database.file.path
+        return OpenedWay(way, copy, time.monotonic() - begun)
+
+    async def rows_of(self, copy: OpenedCopy) -> LocalDatabase:
+        """Return all rows of a copy, fetched once; `Damaged` if they cannot be read."""
+        if copy not in self._rows:
+            file, directory = f"{new_directory()}.db", self.settings.snapshot_dir
+            await copy.volume.must_have_room(SCRATCH, copy.status.db_size)
+            await copy.save_here(file)
+            self._rows[copy] = await LocalDatabase.fetch(copy.volume, file, directory, self._stack)
+            await copy.volume.shell("deleting a snapshot", 'rm -f "$1"', file)
+        return self._rows[copy]
+
+    def use(self, found: OpenedWay, name: str = "") -> Candidate:
+        """Make this copy the candidate of the volume in whose Pod it runs, or a candidate with a name of its own."""
+        way, files = found.way, self.files[found.way.host]
+        name = name or way.host
+        self.used[name] = found
+        self.copies[name] = found.copy
+        reading = Reading.SNAPSHOT if way.database and way.host in self.snapshots else Reading.COPY
+        if reading is Reading.COPY and not way.parts and files.log_problem:
+            reading = Reading.DATABASE
+        if name in self.serving:
+            reading = Reading.SERVING
+        is_own = all(part.entries.source == way.host for part in way.parts)
+        is_usual = is_own and way.database is not None and not (way.database.is_previous or way.mended)
+        return _candidate(
+            files,
+            name=name,
+            reading=reading,
+            revision=found.revision,
+            term=way.end[0],
+            raft_index=way.end[1],
+            way="" if is_usual else str(way),
+            problem=problems_of(files),
+            is_damaged=bool(way.damage),
+        )
+
+    async def starts_as_it_is(self, name: str) -> bool:
+        """Whether etcd starts on an unchanged copy of a volume, as the member itself would have to."""
+        volume, directory = self.volumes[name], new_directory()
+        try:
+            await volume.copy_to(directory)
+            async with opened(
+                volume, directory, AS_IT_IS_SECONDS + AS_IT_IS_FACTOR * self.used[name].seconds
+            ):
+                return True
+        except (CommandFailed, SnapshotDamaged, StartTooSlow):
+            return False
+
+    async def why_not_restorable(self, name: str) -> str:
+        """Restore a snapshot of a copy on trial. etcd serves some damaged databases on which `etcdutl` panics."""
+        copy, directory = self.copies[name], new_directory()
+        await copy.volume.must_have_room(SCRATCH, 2 * copy.status.db_size + WAL_BYTES)
+        await copy.save_here(f"{directory}.db")
+        # The bump reads every row, which a plain restore does not.
+        _, can_bump = await copy.volume.restore_tool()
+        bump = ["--bump-revision=1", "--mark-compacted"] if can_bump else []
+        try:
+            await copy.volume.restore(f"{directory}.db", directory, *bump)
+        except CommandFailed as error:
+            if error.exit_code == KILLED or any(words in str(error).lower() for words in OF_THE_POD):
+                raise
+            return str(error)
+        finally:
+            await copy.volume.shell("deleting a copy", 'rm -rf "$1" "$1.db"', directory)
+        return ""
+
+    async def read_file(self, volume: MemberVolume, path: Path, size: int) -> Candidate:
+        """Read a snapshot file of the worker, in any member's Pod. A database file without a checksum is accepted."""
+        directory = new_directory()
+        try:
+            async with unpacked(path, self.settings) as file:
+                size, whole = await asyncio.to_thread(_sizes_of, file)
+                # A truncated snapshot has lost its checksum, too. etcd may start on it, and hangs in `snapshot save`.
+                if size < whole:
+                    problem = f"{path} is truncated: it has {size} of at least {whole} bytes"
+                    return Candidate(name=THE_FILE, problem=problem)
+                await volume.must_have_room(SCRATCH, 3 * size + WAL_BYTES)
+                await volume.send(file, f"{directory}.db")
+            has_checksum = size % SECTOR == DIGEST
+            await volume.restore(
+                f"{directory}.db", directory, *([] if has_checksum else ["--skip-hash-check"])
+            )
+            # A restore writes new meta pages, and would hide that the file has lost its last transaction.
+            if damage := await volume.damage_of(f"{directory}.db"):
+                return Candidate(name=THE_FILE, problem=f"{path} is damaged ({damage})")
+            await continue_log(volume, directory, (), {}, is_restored=True)
+            self.copies[THE_FILE] = copy = await self._stack.enter_async_context(opened(volume, directory))
+        except (CommandFailed, SnapshotDamaged) as error:
+            return Candidate(name=THE_FILE, problem=f"{path} cannot be restored: {error}")
+        copy.unchanged_snapshot = f"{directory}.db" if has_checksum else ""
+        return Candidate(name=THE_FILE, reading=Reading.FILE, revision=copy.status.revision)
+
+    async def _save_snapshot(self, volume: MemberVolume, status: MemberStatus) -> None:
+        """`snapshot save` would wait for an unreachable member, and for a login, which needs a quorum."""
+        access, url = access_in_utility_pod(self._target, self.settings), volume.member.client_url
+        file = f"{new_directory()}.db"
+        await volume.must_have_room(SCRATCH, 3 * status.db_size + WAL_BYTES)
+        try:
+            probe = etcdctl(ENDPOINT_STATUS, access, endpoint=url, seconds=PROBE_SECONDS)
+            output_of("etcdctl endpoint status", await volume.run(SHELL, probe))
+            save = etcdctl(["snapshot", "save", file], access, endpoint=url, seconds=UNLIMITED_SECONDS)
+            await volume.save_snapshot(SHELL, save, file, status.db_size)
+        except CommandFailed:
+            return  # the database file on its volume is read instead
+        await volume.shell("chmod", 'chmod a+r "$1"', file)
+        self.snapshots[volume.name] = file
+
+
+def _candidate(files: Files, **fields: object) -> Candidate:
+    log, database = files.log, next(iter(files.databases), None)
+    facts = VolumeFacts(
+        member_id=log.member_id,
+        members=database.names if database else [],
+        first_index=min((each.first for each in files.stretches), default=0),
+        last_index=max((each.last for each in files.logs), default=0),
+        term=max((each.end[0] for each in files.stretches), default=0),
+        commit_index=log.committed,
+        database_index=database.index if database else 0,
+        idle_entries=files.idle_entries,
+        log_damage=log.damage,
+        database_damage=files.database_problem or (database.damage if database else ""),
+    )
+    known = {
+        "name": files.name,
+        "cluster_id": log.cluster_id,
+        "fingerprint": files.fingerprint,
+        "facts": facts,
+    }
+    return Candidate.model_validate(known | fields)
+
+
+def problems_of(files: Files) -> str:
+    """Return why a member could not simply run on these files; empty if nothing says so."""
+    damage = next((each.damage for each in files.databases[:1]), "")
+    of_database = f"its database is damaged: {damage}" if damage else ""
+    if files.database_problem:
+        of_database = f"its database: {files.database_problem}"
+    return as_line(of_database, files.log_problem)
+
+
+def _sizes_of(path: Path) -> tuple[int, int]:
+    with path.open("rb") as file:
+        return path.stat().st_size, size_of_database(file.read(CHUNK_BYTES))
+
+
+def file_of(settings: Settings, name: str) -> tuple[Path, int]:
+    """Return the path and size of a snapshot in the worker's directory; a request must not read any other file."""
+    directory = settings.snapshot_dir
+    path = (directory or Path()) / name
+    if directory is None or ".." in path.parts or not path.is_relative_to(directory):
+        raise PreconditionFailed(
+            f"{name} is not in the snapshot directory, {directory} on {host()}",
+            remedies=[WayOut.of("copy it there")],
+        )
+    if not path.is_file() or not (size := path.stat().st_size):
+        raise PreconditionFailed(f"{path} is empty, or does not exist on {host()}")
+    return path, size

@@ -1,0 +1,133 @@
+"""Saves the chosen copy as the snapshot that every member is restored from, and checks that it has room there."""
+
+from collections.abc import Collection, Sequence
+from contextlib import suppress
+
+from replace_etcd.errors import CommandFailed, PreconditionFailed
+from replace_etcd.kubernetes.pods.utility_pod import CLIENT_DIRECTORY, DATA, SCRATCH
+from replace_etcd.models.failure import Failure
+from replace_etcd.models.plan import Check, Judged
+from replace_etcd.models.recovery import RecoveryTarget
+from replace_etcd.models.way_out import RESOLVE_RETRY, START_AGAIN, WayOut
+from replace_etcd.recovery.choice import ranking
+from replace_etcd.recovery.etcd_files.database import states_of
+from replace_etcd.recovery.volumes.opened_copy import OpenedCopy
+from replace_etcd.recovery.volumes.root_password import doubt_about_password
+from replace_etcd.recovery.volumes.volume import SOURCE, WAL_BYTES, MemberVolume
+from replace_etcd.runtime.gather import gather
+from replace_etcd.snapshot.file import mebibytes
+from replace_etcd.step import reporting
+
+WORTH_DEFRAGMENTING = 2**24
+
+
+async def save_source(
+    target: RecoveryTarget, copy: OpenedCopy, others: Sequence[MemberVolume] = ()
+) -> Judged[RecoveryTarget]:
+    """Repair on the copy what a restore would carry over, save the copy, and add what it shows to the target.
+
+    The Pods of the `others` take the same snapshot at once. A Pod that cannot reach the copy gets the worker's file.
+    """
+
+    async def share(other: MemberVolume) -> None:
+        with suppress(CommandFailed):
+            await copy.save_in(other, SOURCE)
+
+    volume = copy.volume
+    update = dict[str, object]()
+    checks = []
+    if alarms := await copy.disarm_alarms():
+        shrunk = "; the database is compacted and defragmented" if "NOSPACE" in alarms else ""
+        checks.append(
+            Check.warn(
+                "alarms", f"the source has the alarm {', '.join(sorted(alarms))}, which is disarmed{shrunk}"
+            )
+        )
+    elif copy.status.db_size - copy.status.db_size_in_use > max(
+        WORTH_DEFRAGMENTING, copy.status.db_size // 4
+    ):
+        await copy.defragment()
+    is_rejected = await copy.rejects_password()
+    has_authentication = is_rejected or await copy.has_authentication()
+    if is_rejected:
+        checks.append(await _set_password(copy))
+    if has_authentication:  # a simple token names a Raft index, and etcd waits for that index
+        evidence = (
+            "authentication stays on, and a client that has logged in before hangs until it logs in again"
+        )
+        checks.append(Check.warn("logins", evidence, "restart the clients that the recovery does not stop"))
+    has_secret = await volume.shell("test", 'ls "$1" 2>/dev/null || true', CLIENT_DIRECTORY)
+    if not (has_authentication and has_secret):
+        update |= {"client_secret": "", "client_password_key": ""}
+    with reporting("saving a snapshot of the source"):
+        copy.unchanged_snapshot = "" if others else copy.unchanged_snapshot
+        await gather(copy.save(SOURCE), *map(share, others))
+    if (await volume.restore_tool())[1]:
+        file = volume.database_file(SOURCE, await volume.size_of(SOURCE))
+        states, _ = await states_of(volume.member.pod, file)
+        last = states[0].last_change if states else 0
+        update["revision_bump"] = ranking.revision_bump(target.candidates, last)
+    else:
+        evidence = "this release of etcd cannot raise the revision, so watchers may miss changes"
+        way_out = "afterwards restart every client that caches data, also outside this cluster"
+        checks.append(Check.warn("revision", evidence, way_out))
+    update["source_pod"] = volume.member.pod
+    return Judged(target.model_copy(update=update), checks)
+
+
+async def _set_password(copy: OpenedCopy) -> Check:
+    other = "the source has another password for root"
+    if doubt := await doubt_about_password(copy.volume):
+        evidence = f"{other}, which stays, because the pod template {doubt.value}"
+        return Check.warn("authentication", evidence, "correct that, and run recover again afterwards")
+    await copy.set_password()
+    return Check.warn("authentication", f"{other}; it gets the password of etcd's pods")
+
+
+async def with_peer_urls(target: RecoveryTarget, copy: OpenedCopy, listed: Collection[str]) -> RecoveryTarget:
+    """If a launcher hides the flags, a URL that is `listed` in the data is the pattern for all members."""
+    if all(member.peer_url for member in target.members):
+        return target
+    named = ((each.pod, url) for url in listed for each in target.members if f"//{each.pod}." in url)
+    own = next(named, None)
+    if own is None and len(target.members) > 1:
+        raise PreconditionFailed("neither the pod template nor the data shows the members' peer URLs")
+    pod, url = own or ("", next(iter(listed), "") or await copy.peer_url())
+    urls = {each.pod: url.replace(f"//{pod}.", f"//{each.pod}.") for each in target.members}
+    return target.with_members(
+        [each.model_copy(update={"peer_url": urls[each.pod]}) for each in target.members]
+    )
+
+
+def refuse_snapshot_directory(problem: Failure) -> Check:
+    """Refuse because the worker cannot store the snapshot."""
+    last_step = WayOut.of(f"then {START_AGAIN}").with_hold(sentence=f"then {RESOLVE_RETRY}")
+    return Check.refuse("snapshot directory", f"{problem.cause}: {problem.remedies[0]}", last_step)
+
+
+async def check_room(target: RecoveryTarget, volumes: Sequence[MemberVolume], size: int) -> list[Check]:
+    """Refuse unless a snapshot of this size fits into etcd's quota, into each Pod, and beside the old data."""
+
+    async def shortage(volume: MemberVolume) -> str:
+        try:
+            if not await volume.size_of(SOURCE):
+                await volume.must_have_room(SCRATCH, size)
+            await volume.must_have_room(DATA, size + WAL_BYTES)
+        except PreconditionFailed as error:
+            return str(error)
+        return ""
+
+    short = [*dict.fromkeys(filter(None, await gather(*map(shortage, volumes))))]
+    way_out = WayOut.of(
+        "make that room, for example by expanding the claim or moving other files away"
+    ).then_start_again()
+    checks = [
+        Check.require("room", not short, short or f"each volume has room for {mebibytes(size)}", way_out)
+    ]
+    if size > target.quota > 0:
+        evidence = (
+            f"the data has {mebibytes(size)}, but etcd accepts no write above {mebibytes(target.quota)}"
+        )
+        way_out = WayOut.of("raise --quota-backend-bytes in the pod template").then_start_again()
+        checks.append(Check.refuse("quota", evidence, way_out))
+    return checks

@@ -1,0 +1,315 @@
+"""Reads etcd's database file (bbolt): from a few pages how far it has applied the log, and on demand its rows.
+
+The file has two meta pages, each with the root of one state: that of the last transaction, and that of the one before.
+No other page has a checksum, so a wrong value shows only in comparison with other data.
+"""
+
+import asyncio
+import json
+import struct
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import suppress
+from dataclasses import dataclass, field
+from itertools import pairwise
+
+from google.protobuf.message import DecodeError
+
+from replace_etcd.etcd.histories import Write
+from replace_etcd.recovery.etcd_files.messages import KeyValue
+
+Read = Callable[[int, int], Awaitable[bytes]]
+"""Takes an offset and a size."""
+PAGE_SIZES = (4096, 8192, 16384, 32768, 65536)
+BLOCK_BYTES = 2**18
+MOST_LEVELS = 64
+"""No file has room for a deeper tree, so its pages form a cycle."""
+SAMPLE_LEAVES, SAMPLE_BYTES = 32, 2**22
+KEYS = b"key"
+_META = struct.Struct("<16xI4xI4xQ16xQQQ")
+_MAGIC, _BRANCH, _LEAF = 0xED0CDAED, 1, 2
+_REVISION_BYTES = 17
+"""The length of a key in the bucket `key`; that of a deletion is longer."""
+
+
+class Damaged(Exception):
+    """A page is not what its parent says."""
+
+
+@dataclass(frozen=True, order=True)
+class Meta:
+    """A meta page with a valid checksum."""
+
+    transaction: int
+    number: int
+    page_size: int
+    root: int
+    pages: int
+
+
+@dataclass(frozen=True, slots=True)
+class Row:
+    """A key of a bucket, with its value. The bucket `key` has a row for each change of one of etcd's keys."""
+
+    key: bytes
+    value: bytes
+    offset: int = field(default=0, compare=False)
+    """Where the value lies in the file."""
+
+    @property
+    def revision(self) -> int:
+        """The revision of the change."""
+        return revision_of(self.key)
+
+    @property
+    def is_deletion(self) -> bool:
+        """Whether the change deletes its key."""
+        return len(self.key) > _REVISION_BYTES
+
+    @property
+    def is_put(self) -> bool:
+        """Whether the row has a version of a key. A restore that bumps the revision leaves an empty row."""
+        return bool(self.value) and not self.is_deletion
+
+    @property
+    def write(self) -> Write:
+        """The change; `Damaged` if the value cannot be decoded."""
+        if not self.value:
+            return Write(b"", b"", self.revision)
+        with suppress(DecodeError):
+            row = KeyValue.FromString(self.value)
+            if key := row.key:
+                return Write(key, row.value, self.revision, row.created, row.version)
+        raise Damaged(f"the row of revision {self.revision} cannot be decoded")
+
+
+def metas_in(beginning: bytes) -> list[Meta]:
+    """Return the valid meta pages at the beginning of a file, the newer page first."""
+    metas = []
+    for offset in (0, *PAGE_SIZES):
+        page = beginning[offset : offset + _META.size].ljust(_META.size)
+        magic, page_size, root, pages, transaction, checksum = _META.unpack(page)
+        if magic == _MAGIC and offset in (0, page_size) and checksum == _fnv(page[16:-8]):
+            metas.append(Meta(transaction, min(offset, 1), page_size, root, pages))
+    return sorted(metas, reverse=True)
+
+
+def _fnv(data: bytes) -> int:
+    value = 0xCBF29CE484222325
+    for byte in data:
+        value = (value ^ byte) * 0x100000001B3 % 2**64
+    return value
+
+
+class File:
+    """A database file."""
+
+    def __init__(self, path: str, size: int, read: Read) -> None:
+        self.path = path
+        self.size = size
+        self._read = read
+
+    async def at(self, offset: int, size: int) -> bytes:
+        """Return these bytes of the file."""
+        if offset + size > self.size:
+            raise Damaged(f"{size} bytes at {offset} are not in the file, which has {self.size}")
+        return await self._read(offset, size)
+
+
+def in_blocks(read: Read) -> Read:
+    """Return a reader that fetches whole blocks, each once, because every read of a Pod's file is an exec."""
+    blocks = dict[int, bytes]()
+    one_at_a_time = asyncio.Lock()
+
+    async def cached(offset: int, size: int) -> bytes:
+        numbers = range(offset // BLOCK_BYTES, (offset + size - 1) // BLOCK_BYTES + 1)
+        async with one_at_a_time:
+            if missing := [number for number in numbers if number not in blocks]:
+                data = await read(missing[0] * BLOCK_BYTES, (missing[-1] - missing[0] + 1) * BLOCK_BYTES)
+                for place, number in enumerate(range(missing[0], missing[-1] + 1)):
+                    blocks[number] = data[place * BLOCK_BYTES : (place + 1) * BLOCK_BYTES]
+        start = offset % BLOCK_BYTES
+        return b"".join(blocks[number] for number in numbers)[start : start + size]
+
+    return cached
+
+
+@dataclass(eq=False)
+class Database:
+    """One state of a database file."""
+
+    source: str
+    """The name of the data that the file belongs to."""
+    file: File
+    meta: Meta
+    is_previous: bool
+    index: int = 0
+    """etcd's consistent index: the last entry that is applied."""
+    term: int = 0
+    """The term of that entry; 0 in etcd 3.4."""
+    idle_entries: int = 0
+    """How many entries without a write the file has applied beyond `index`, on a log that had lost its end."""
+    compacted: int = 0
+    names: list[str] = field(default_factory=list)
+    members: dict[str, bool | None] = field(default_factory=dict)
+    """By ID, whether each member has ever served; None if the file may not have recorded that."""
+    removed: frozenset[str] = frozenset()
+    peer_urls: list[str] = field(default_factory=list)
+    last_rows: list[Row] = field(default_factory=list)
+    """The last changes, the newest first."""
+    damage: str = ""
+    """The proof that the database has other data than was written, although etcd may start on it."""
+
+    @property
+    def revision(self) -> int:
+        """The revision of the last change; 0 if no key was ever written."""
+        return max(self.compacted, self.last_change)
+
+    @property
+    def last_change(self) -> int:
+        """The revision of the last row, which is below `revision` if the last changes were compacted deletions."""
+        return self.last_rows[0].revision if self.last_rows else 0
+
+    async def read(self, leaves: int) -> None:
+        """Fill in the fields; `Damaged` if a page on the way is not sound."""
+        if (size := self.meta.pages * self.meta.page_size) > self.file.size:
+            raise Damaged(f"it is truncated: it has {self.file.size} of {size} bytes")
+        facts = await self.bucket(b"meta")
+        self.index = int.from_bytes(facts.get(b"consistent_index", b""))
+        self.term = int.from_bytes(facts.get(b"term", b""))
+        self.compacted = revision_of(facts.get(b"scheduledCompactRev", b""))
+        await self._read_members()
+        # A power cut damages the pages that were written last, and those are the last leaves.
+        self.last_rows = await self._rows_of_last(leaves)
+        revisions = [row.write.revision for row in self.last_rows if row.revision > self.compacted]
+        if missing := [later - 1 for later, earlier in pairwise(revisions) if later - earlier > 1]:
+            self.damage = f"it lacks revision {missing[0]}"
+
+    async def _read_members(self) -> None:
+        try:
+            members = [json.loads(value) for value in (await self.bucket(b"members")).values()]
+            self.names = sorted(each.get("name") or f"{each['id']:x}" for each in members)
+            self.members = {f"{each['id']:x}": _has_served(each, members) for each in members}
+            self.peer_urls = [",".join(each["peerURLs"]) for each in members]
+            self.removed = frozenset(key.decode() for key in await self.bucket(b"members_removed"))
+        except (ValueError, KeyError, AttributeError, TypeError) as error:
+            raise Damaged(f"a member cannot be decoded: {error}") from error
+
+    async def bucket(self, name: bytes) -> dict[bytes, bytes]:
+        """Return the whole of a small bucket."""
+        return {row.key: row.value async for leaf in self.leaves(name) for row in leaf}
+
+    async def _rows_of_last(self, leaves: int) -> list[Row]:
+        rows, size = list[Row](), 0
+        async for leaf in self.leaves(KEYS, b"\xff", backwards=True):
+            rows += leaf
+            size += sum(len(row.value) for row in leaf)
+            leaves -= 1
+            if rows and (leaves <= 0 or size > SAMPLE_BYTES):
+                break
+        return rows
+
+    async def rows_back_from(self, revision: int) -> AsyncIterator[Row]:
+        """Yield the changes up to a revision, the newest first; `Damaged` at a gap that no compaction explains."""
+        expected = revision
+        async for leaf in self.leaves(KEYS, key_of(revision + 1), backwards=True):
+            await asyncio.sleep(0)  # the step's heartbeat has to run meanwhile
+            for row in (row for row in leaf if row.revision <= revision):
+                if expected > max(row.revision, self.compacted):
+                    raise Damaged(f"it lacks revision {expected}")
+                expected = row.revision - 1
+                if row.value:
+                    yield row
+
+    async def leaves(
+        self, name: bytes, start: bytes = b"", *, backwards: bool = False
+    ) -> AsyncIterator[list[Row]]:
+        """Yield the leaves of a bucket in order, from the leaf that has this key, or would have it."""
+        buckets = {row.key: row async for leaf in self._below(self.meta.root) for row in leaf}
+        if (bucket := buckets.get(name)) is None:
+            return
+        if not (
+            root := int.from_bytes(bucket.value[:8], "little")
+        ):  # a small bucket lies in its parent's row
+            rows = _rows(bucket.value[16:], bucket.offset + 16)
+            yield rows[::-1] if backwards else rows
+            return
+        edge = list[Row]()
+        async for leaf in self._below(root, start, backwards=backwards):
+            if not all(a.key > b.key if backwards else a.key < b.key for a, b in pairwise([*edge, *leaf])):
+                raise Damaged(f"the rows of the bucket {name.decode()} are out of order")
+            edge = leaf[-1:] or edge
+            yield leaf
+
+    async def _below(
+        self, number: int, start: bytes = b"", *, backwards: bool = False, level: int = 0
+    ) -> AsyncIterator[list[Row]]:
+        size = self.meta.page_size
+        own, kind, count, overflow = struct.unpack("<QHHI", await self.file.at(number * size, 16))
+        is_inside = number + overflow < self.meta.pages
+        if own != number or kind not in (_BRANCH, _LEAF) or level > MOST_LEVELS or not is_inside:
+            raise Damaged(f"page {number} is damaged")
+        length = (overflow + 1) * size
+        if overflow and count:  # the end of the last row bounds the read, too, in case `overflow` is damaged
+            last = struct.unpack("<4I", await self.file.at(number * size + 16 * count, 16))
+            length = min(length, 16 * count + sum(last[1:] if kind == _LEAF else last[:2]))
+        rows = _rows(await self.file.at(number * size, length), number * size)
+        if kind == _LEAF:
+            yield rows[::-1] if backwards else rows
+            return
+        first = max(0, sum(row.key <= start for row in rows) - 1)
+        for row in rows[first::-1] if backwards else rows[first:]:
+            child = int.from_bytes(row.value, "little")
+            async for leaf in self._below(child, start, backwards=backwards, level=level + 1):
+                yield leaf
+
+
+def _rows(page: bytes, offset: int) -> list[Row]:
+    """Return the keys of the page at this offset, each with its value or with the number of its child."""
+    rows = []
+    try:
+        kind, count = struct.unpack_from("<8xHH", page)
+        for element in range(16, 16 + 16 * count, 16):
+            if kind == _BRANCH:
+                start, size, value = struct.unpack_from("<II8s", page, element)
+            else:
+                start, size, length = struct.unpack_from("<4xIII", page, element)
+                value = page[element + start + size : element + start + size + length]
+            key = page[element + start : element + start + size]
+            rows.append(Row(key, value, offset + element + start + size))
+    except struct.error as error:
+        raise Damaged("a page has more rows than room") from error
+    return rows
+
+
+def revision_of(key: bytes) -> int:
+    """Return the revision in a key of the bucket `key`."""
+    return int.from_bytes(key[:8])
+
+
+def key_of(revision: int) -> bytes:
+    """Return a key that precedes every row of this revision."""
+    return revision.to_bytes(8)
+
+
+async def states_of(source: str, file: File, leaves: int = 1) -> tuple[list[Database], str]:
+    """Return the states of a file that can be read, the newer state first; and why the newest cannot be read."""
+    metas = metas_in(await file.at(0, min(file.size, BLOCK_BYTES)))
+    states, problem = [], "" if metas else "both meta pages are damaged"
+    for meta in metas:
+        state = Database(source, file, meta, is_previous=meta is not metas[0])
+        try:
+            await state.read(leaves)
+            states.append(state)
+        except Damaged as error:
+            problem = problem if state.is_previous else str(error)
+    return states, problem
+
+
+def _has_served(member: dict[str, object], members: list[dict[str, object]]) -> bool | None:
+    """A member publishes its client URLs when it serves, but etcd 3.5.1 to 3.5.19 never update a member in this file.
+
+    So missing URLs count only for a member that was named from the beginning, beside a member that has its URLs.
+    """
+    if member.get("clientURLs"):
+        return True
+    return False if member.get("name") and any(each.get("clientURLs") for each in members) else None

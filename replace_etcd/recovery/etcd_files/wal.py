@@ -1,0 +1,306 @@
+"""Reads and writes etcd's write-ahead log (`server/storage/wal`), whose format is the same from 3.4 to 3.7. No I/O.
+
+etcd stops at the first damaged record. But each record has a checksum that continues the checksum of the record before,
+so the records after the damage can be verified, too.
+"""
+
+import json
+import re
+import struct
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
+
+import google_crc32c
+from google.protobuf.message import DecodeError
+
+from replace_etcd.etcd.raft_entries import Entries
+from replace_etcd.recovery.etcd_files import messages, requests
+
+FIRST_FILE = f"{0:016x}-{0:016x}.wal"
+FILE_NAME = re.compile(r"[0-9a-f]{16}-[0-9a-f]{16}\.wal")
+"""A sequence number, and the index of the first entry."""
+ORIGINAL = ".broken"
+"""At its start etcd cuts the last file at a torn record, and keeps the original under this suffix."""
+SEGMENT_BYTES = 64_000_000
+"""etcd allocates this size for the last file, and begins the next file when it has written that much."""
+SECTOR = 512
+LONGEST_HOLE = 2**20
+METADATA, ENTRY, STATE, CHECKSUM, SNAPSHOT = range(1, 6)
+_REMOVE_NODE = 1
+_SECOND_RECORD = (16, 24)
+"""Where the metadata begins, after the checksum of the previous file."""
+_NEXT_RECORD = re.compile(rb"\x08[\x01-\x05]\x10")
+_V2_WRITE = re.compile(rb".{0,24}\x12(?:\x03PUT|\x04POST)\x1a.{1,2}/1/", re.DOTALL)
+_PEER_URLS = re.compile(rb'\x08.{0,40}{"id":\d+,"peerURLs":\[([^]]+)]', re.DOTALL)
+
+
+class Record(NamedTuple):
+    """One frame of a file, whose checksum is not verified yet."""
+
+    kind: int
+    checksum: int
+    data: bytes
+    end: int
+    has_padding: bool
+    """Whether the frame states the padding that follows from its length. Otherwise etcd cannot read on."""
+
+
+@dataclass
+class Log:
+    """What the files of one log hold. `add` takes the files in their order."""
+
+    source: str
+    files: list[str] = field(default_factory=list)
+    stretches: list[Entries] = field(default_factory=list)
+    member_id: str = ""
+    cluster_id: str = ""
+    peer_urls: dict[str, str] = field(default_factory=dict)
+    """By ID, of the members that the entries add or update."""
+    removals: dict[int, str] = field(default_factory=dict)
+    """By index, the members that the entries remove."""
+    committed: int = 0
+    snapshot_index: int = 0
+    damage: str = ""
+    """Where the damage begins."""
+    has_damaged_end: bool = False
+    """Whether there is damage after the last readable entry. Nothing says how many entries it hides."""
+    is_truncated: bool = False
+    """Whether the last file is shorter than etcd made it."""
+    lacks_last_file: bool = False
+    has_writes: bool = False
+    has_v2_keys: bool = False
+    _current: Entries | None = None
+    _checksum: int | None = None
+    _is_restored: bool = False
+
+    @property
+    def last(self) -> int:
+        """The index of the last readable entry."""
+        return self.stretches[-1].last if self.stretches else 0
+
+    @property
+    def end(self) -> tuple[int, int]:
+        """The term and the index of that entry."""
+        return self.stretches[-1].end if self.stretches else (0, 0)
+
+    def add(self, name: str, content: bytes, start: int = 0) -> None:
+        """Read the next file. The first file may be read from a `start` on; its bytes before that are ignored."""
+        used = _used_of(content)
+        offset = _next_record(content, start, used) if start else 0
+        if not self.files:
+            first = record_at(content, offset)
+            self._checksum = first.checksum if first else None
+            offset = first.end if first and start else offset  # nothing verifies that record
+        self.files.append(name)
+        while offset < used:
+            record = record_at(content, offset)
+            is_verified = record is not None and _follows(record, self._checksum)
+            if record and is_verified and not record.has_padding:
+                self._note_damage(name, offset)
+            if not (record and is_verified and self._take(record, offset)):
+                end = _next_record(content, offset + 8, used)
+                if end == used and _is_unused(content, offset, used):
+                    break
+                self._note_damage(name, offset)
+                self._current = None
+                self.has_damaged_end = True
+                if record is None or end < min(record.end, used):  # the length may be the damaged part
+                    self._checksum, offset = None, end
+                    continue
+            self._checksum, offset = record.checksum, record.end
+        self.is_truncated = len(content) < SEGMENT_BYTES or not used
+        self.lacks_last_file = offset >= SEGMENT_BYTES
+
+    def _note_damage(self, name: str, offset: int) -> None:
+        self.damage = self.damage or f"byte {offset} of {name}, after entry {self.last}"
+
+    def _take(self, record: Record, offset: int) -> bool:
+        """Return False if the record cannot be of its type, which no checksum covers."""
+        if (record.kind == CHECKSUM) != (offset == 0) or (record.kind == METADATA) != (
+            offset in _SECOND_RECORD
+        ):
+            return False
+        entries = self._current
+        if record.kind in (ENTRY, STATE):
+            # A state has no request, and has its term, which is never 0, where an entry has its type.
+            entry = messages.Entry.FromString(record.data)
+            if (record.kind == STATE) != bool(entry.changes_members and not entry.request):
+                return False
+        if record.kind == ENTRY:
+            self._append(entry, offset)
+        elif record.kind == STATE:
+            self.committed = max(self.committed, messages.HardState.FromString(record.data).commit)
+            if entries and self.committed <= entries.last:
+                entries.committed = self.committed
+        elif record.kind == METADATA:
+            metadata = messages.Metadata.FromString(record.data)
+            self.member_id = f"{metadata.member_id:x}"
+            self.cluster_id = f"{metadata.cluster_id:x}"
+        elif record.kind == SNAPSHOT:
+            snapshot = messages.Snapshot.FromString(record.data)
+            self.snapshot_index = max(self.snapshot_index, snapshot.index)
+            self._is_restored |= snapshot.term == 1  # the first leader has term 2
+            if (
+                entries
+                and snapshot.index >= entries.first
+                and entries.term_at(snapshot.index) != snapshot.term
+            ):
+                self._current = (
+                    None  # the leader's snapshot takes the place of these entries, and commits none
+                )
+        return True
+
+    def _append(self, entry: Any, offset: int) -> None:
+        index = entry.index
+        term = entry.term
+        request = entry.request
+        entries = self._current
+        if entries is None or index != entries.first + len(entries.terms):
+            entries = self._stretch_for(index)
+        entries.terms.append(term)
+        entries.digests.append(google_crc32c.value(request))
+        entries.places.append((len(self.files) - 1) << 32 | offset)
+        entries.begins_empty = entries.first == 1 and term > 1 and not self._is_restored
+        self.has_damaged_end = False
+        if entry.changes_members:
+            self._change_members(index, request)
+        elif requests.may_put(request):
+            entries.writes.append(index)
+            self.has_writes = True
+        elif requests.is_write(request):
+            entries.writes.append(index)
+        elif _V2_WRITE.match(request):
+            self.has_v2_keys = True
+
+    def _stretch_for(self, index: int) -> Entries:
+        """Return the stretch for an entry that does not simply follow the entry before."""
+        entries = self._current
+        if entries is not None and entries.first <= index <= entries.last:
+            self._forget_after(entries, index - 1)  # a new leader overwrites what was never committed
+            return entries
+        self._current = Entries(self.source, index, self.files)
+        self.stretches.append(self._current)
+        return self._current
+
+    def _change_members(self, index: int, request: bytes) -> None:
+        change = messages.ConfChange.FromString(request)
+        if change.kind == _REMOVE_NODE:
+            self.removals[index] = f"{change.member_id:x}"
+        elif found := _PEER_URLS.match(request):
+            self.peer_urls[f"{change.member_id:x}"] = found[1].decode(errors="replace").replace('"', "")
+
+    def end_at(self, index: int) -> None:
+        """Forget the entries of the last stretch after this index, and that they were committed."""
+        entries = self.stretches[-1]
+        self._forget_after(entries, index)
+        self.committed = min(self.committed, index)
+        if not entries.terms:
+            self.stretches.pop()
+
+    def _forget_after(self, entries: Entries, index: int) -> None:
+        entries.end_at(index)
+        self.removals = {at: member for at, member in self.removals.items() if at <= index}
+
+
+def first_index_of(name: str) -> int:
+    """Return the index with which a file of the log begins, according to its name."""
+    return int(name[17:33], 16)
+
+
+def frame_size(content: bytes) -> int:
+    """Return how many bytes the first frame needs, without its padding."""
+    return 8 + int.from_bytes(content[:7], "little")
+
+
+def record_at(content: bytes, offset: int) -> Record | None:
+    """Return the record whose frame begins at this offset; None if there is no whole frame."""
+    frame = int.from_bytes(content[offset : offset + 8], "little")
+    size = frame & (2**56 - 1)
+    end = offset + 8 + size
+    if end > len(content):
+        return None
+    try:
+        record = messages.Record.FromString(content[offset + 8 : end])
+    except DecodeError:
+        return None
+    if not METADATA <= (kind := record.kind) <= SNAPSHOT:
+        return None
+    return Record(kind, record.checksum, record.data, end + -size % 8, frame == _frame(size))
+
+
+def _used_of(content: bytes) -> int:
+    """Return the length without the preallocated zeros. `rstrip` alone would take a third of a second."""
+    end, zeros = len(content), bytes(2**16)
+    while content.endswith(zeros, 0, end):
+        end -= len(zeros)
+    start = max(0, end - len(zeros))
+    return start + len(content[start:end].rstrip(b"\0"))
+
+
+def _is_unused(content: bytes, offset: int, used: int) -> bool:
+    """Whether the log ends here, although stray bytes follow. etcd stops at a frame of zeros, too.
+
+    Zeros that a disk has written over records end with a sector, and the rest of a record follows them.
+    """
+    rest = content[offset : min(used, offset + LONGEST_HOLE)]
+    zeros = len(rest) - len(rest.lstrip(b"\0"))
+    return zeros == LONGEST_HOLE or (zeros >= 8 and (offset + zeros) % SECTOR >= 8)
+
+
+def _follows(record: Record, previous: int | None) -> bool:
+    return previous is not None and google_crc32c.extend(previous, record.data) == record.checksum
+
+
+def _next_record(content: bytes, start: int, used: int) -> int:
+    for found in _NEXT_RECORD.finditer(content, start + 8, used):
+        record = None if found.start() % 8 else record_at(content, found.start() - 8)
+        if record and record.has_padding:
+            return found.start() - 8
+    return used
+
+
+class Writer:
+    """Continues the log of a cluster of one member with committed entries, all in term 1."""
+
+    def __init__(self, beginning: bytes = b"") -> None:
+        self.size = self._checksum = self._index = 0
+        while record := record_at(beginning, self.size):
+            self.size, self._checksum = record.end, record.checksum
+            self._index += record.kind == ENTRY
+
+    def begin(self, member_id: int, cluster_id: int) -> bytes:
+        """Return the records that etcd itself writes first."""
+        metadata = messages.Metadata(member_id=member_id, cluster_id=cluster_id).SerializeToString()
+        snapshot = messages.Snapshot(index=0, term=0).SerializeToString()
+        records = {CHECKSUM: b"", METADATA: metadata, SNAPSHOT: snapshot}
+        return b"".join(self._record(kind, data) for kind, data in records.items())
+
+    def found_cluster(self) -> bytes:
+        """Return the log of a new cluster."""
+        member = json.dumps({"id": 1, "peerURLs": ["http://localhost:2380"], "name": "default"}).encode()
+        addition = messages.ConfChange(id=0, kind=0, member_id=1, context=member).SerializeToString()
+        return self.begin(1, 1) + self.entry(addition, changes_members=True)
+
+    def entry(self, request: bytes, *, changes_members: bool = False) -> bytes:
+        """Return the next entry."""
+        self._index += 1
+        entry = messages.Entry(
+            changes_members=int(changes_members), term=1, index=self._index, request=request
+        )
+        return self._record(ENTRY, entry.SerializeToString())
+
+    def commit(self) -> bytes:
+        """Return the record that commits every entry so far."""
+        return self._record(STATE, messages.HardState(term=1, vote=0, commit=self._index).SerializeToString())
+
+    def _record(self, kind: int, data: bytes) -> bytes:
+        self._checksum = google_crc32c.extend(self._checksum, data)
+        record: bytes = messages.Record(
+            kind=kind, checksum=self._checksum, data=data or None
+        ).SerializeToString()
+        return struct.pack("<Q", _frame(len(record))) + record + bytes(-len(record) % 8)
+
+
+def _frame(size: int) -> int:
+    padding = -size % 8
+    return size | (padding and 0x80 | padding) << 56

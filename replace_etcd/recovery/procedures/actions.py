@@ -1,0 +1,154 @@
+"""What a recovery will do, as the clauses of its plan; each follows the word "will". No I/O."""
+
+from replace_etcd.models.recovery import Loss, Procedure, RecoveryTarget
+from replace_etcd.recovery.choice.ranking import describe
+
+
+def actions_of(target: RecoveryTarget) -> list[str]:
+    """Return the plan of an examined target."""
+    clauses = {
+        Procedure.RESTORE: _restore,
+        Procedure.UNDO: _undo,
+        Procedure.DELETE_OLD_DATA: _deletion,
+        Procedure.ADD_MEMBERS: _additions,
+        Procedure.START_PODS: _start_of_pods,
+        Procedure.UPDATE_PEER_URLS: _update,
+        Procedure.SET_PASSWORD: _password,
+    }
+    return clauses[target.procedure](target)
+
+
+def _name(target: RecoveryTarget) -> str:
+    return f"{target.user_cluster}/{target.stateful_set}"
+
+
+def _stop(target: RecoveryTarget) -> str:
+    clients = f"the clients {', '.join(map(str, target.clients))}, then " if target.clients else ""
+    return f"stop {clients}every member of {_name(target)}"
+
+
+def _start(target: RecoveryTarget) -> str:
+    return f"start the members{', then the clients' if target.clients else ''}"
+
+
+def _deletion(target: RecoveryTarget) -> list[str]:
+    return [
+        *(f"delete {each}" for each in target.to_delete),
+        f"leave no kept data of {_name(target)} to restore; --undo is impossible afterwards",
+        "lose no write of the present data",
+    ]
+
+
+def _undo(target: RecoveryTarget) -> list[str]:
+    undo = f"return to the data from before the recovery {target.token}, and keep the present data"
+    return [_stop(target), undo, _start(target)]
+
+
+def _restore(target: RecoveryTarget) -> list[str]:
+    source = target.source.name if target.source else None
+    source_first = sorted(target.candidates, key=lambda each: each.name != source)
+    return [
+        *_new_peer_urls(target),
+        *(_separation(target) if target.renaming else []),
+        *(f"{'restore' if each.name == source else 'not use'} {describe(each)}" for each in source_first),
+        *(["lose no write that any volume has"] if target.loss == Loss() else []),  # else a warning
+        _stop(target),
+        *(["read the volumes again, and restore what they have by then"] if target.is_provisional else []),
+        *_new_volumes(target),
+        _switch(target),
+        f"{_start(target)}, and verify the cluster",
+    ]
+
+
+def _additions(target: RecoveryTarget) -> list[str]:
+    addition = target.addition
+    assert addition is not None  # noqa: S101 - the addition selects this procedure
+    scripts = ", without the image's start scripts" if addition.skips_scripts else ""
+    writes = "lose no write of the voters" if target.sets_other_history_aside else "lose no write"
+    return [
+        f"restore nothing, and {writes}: {', '.join(addition.voters)} and the clients keep running",
+        *(f"not use {describe(each)}" for each in target.candidates),
+        f"stop {', '.join(addition.departed)}",
+        *(
+            f"move the old data of {pod} aside, start the pod as a learner{scripts}, and promote it when in sync"
+            for pod in addition.departed
+        ),
+        "verify the cluster, and let the members' own pods take over; the old data stays on each volume",
+    ]
+
+
+def _start_of_pods(target: RecoveryTarget) -> list[str]:
+    held = target.held_back
+    assert held is not None  # noqa: S101 - the held-back pods select this procedure
+    doubtful, service = ", ".join(held.doubtful_voters), target.service_to_widen
+    others = [each for each in target.candidates if each.name not in held.sound and each.problem]
+    return [
+        f"start the pods that OrderedReady holds back until {held.awaited} is Ready: {', '.join(held.pods)}",
+        f"restore nothing, wipe nothing, and lose no write: the data of {', '.join(held.sound)} is sound",
+        *([f"start the newest data first, because {doubtful} may vote without its data"] if doubtful else []),
+        *(f"leave {each.name} as it is: {each.problem}" for each in others),
+        *([f"let Service {service} publish pods that are not Ready, until they are"] if service else []),
+        "wait for the quorum, and say what is left to do",
+    ]
+
+
+def _update(target: RecoveryTarget) -> list[str]:
+    return [*_new_peer_urls(target), "restore nothing, stop no pod, and lose no write: etcd has a quorum"]
+
+
+def _new_peer_urls(target: RecoveryTarget) -> list[str]:
+    changes = target.renaming.changes if target.renaming else []
+    return [f"give the members new peer URLs: {', '.join(map(str, changes))}"] if changes else []
+
+
+def _separation(target: RecoveryTarget) -> list[str]:
+    hooks = ", and end etcd before the preStop hooks run" if target.pods_to_block else ""
+    return [
+        "do that with a restore, because etcd changes a peer URL only with a quorum of these pods",
+        f"change no cluster that still runs at the old peer URLs{hooks}; afterwards the two are separate",
+    ]
+
+
+def _password(target: RecoveryTarget) -> list[str]:
+    change = target.password_change
+    assert change is not None  # noqa: S101 - the change selects this procedure
+    clauses = [
+        f"set root's password from the Secret, to that of {change.source}; authentication stays on",
+        "restore nothing, and lose no write: the cluster's ID, the revisions, and the other users and roles stay",
+    ]
+    if change.through:
+        restarted = ", ".join(change.restarted)
+        restart = f"restart etcd in {restarted}, one pod at a time, so that each reads the Secret again"
+        return [
+            *clauses,
+            f"log in from {change.through}, which is still root",
+            *([restart] if restarted else []),
+        ]
+    is_whole = change.stopped == target.member_pods
+    return [
+        *clauses,
+        _stop(target)
+        if is_whole
+        else f"stop etcd in {', '.join(change.stopped)}; the others keep the quorum",
+        f"run {', '.join(change.maintained)} in a temporary Pod, in which root logs in with a one-time certificate",
+        f"start {'the members' if is_whole else 'that member'} again, and verify the logins",
+    ]
+
+
+def _new_volumes(target: RecoveryTarget) -> list[str]:
+    return [
+        f"give {each.pod} a new volume"
+        + (f" once {each.lost_node.name} is confirmed to be off" if each.lost_node else "")
+        + (
+            f": delete claim {each.volume}, and keep PersistentVolume {each.volume_to_keep}"
+            if each.volume_to_keep
+            else ""
+        )
+        for each in target.members
+        if each.needs_volume
+    ]
+
+
+def _switch(target: RecoveryTarget) -> str:
+    bump = f", with the revision raised by {target.revision_bump:,}" if target.revision_bump else ""
+    return f"switch to a new cluster{bump}; the old data stays on each volume"

@@ -1,0 +1,186 @@
+"""What the steps that add members share: asking the voters, and keeping a departed member's pod stopped."""
+
+from dataclasses import dataclass
+
+from replace_etcd.cluster import CLAIM, POD, STATEFUL_SET, Object, Patch
+from replace_etcd.errors import NotYet, PreconditionFailed
+from replace_etcd.etcd.client import EtcdClient, output_of
+from replace_etcd.etcd.etcdctl import NOBODY, MemberStatus, belongs_to, same_member
+from replace_etcd.kubernetes.edits import held_pod
+from replace_etcd.kubernetes.edits.patches import added, guarded_patch
+from replace_etcd.kubernetes.edits.stateful_set import on_delete_stays, pods_of, revision_of, would_restart
+from replace_etcd.kubernetes.kubectl_commands import set_strategy
+from replace_etcd.kubernetes.pods.new_pod import new_pod
+from replace_etcd.kubernetes.shapes.pod_template import container_in, container_index
+from replace_etcd.kubernetes.waits import until_observed
+from replace_etcd.models.failure import Failure
+from replace_etcd.models.plan import Member
+from replace_etcd.models.recovery import RecoveryTarget
+from replace_etcd.models.variants import ON_DELETE
+from replace_etcd.models.way_out import WayOut
+from replace_etcd.record.fence import Attempt
+from replace_etcd.recovery.answers import ask_running_members, read_stateful_set
+from replace_etcd.recovery.members import new_claim
+from replace_etcd.recovery.procedures.addition import addition_of
+from replace_etcd.toolbox import Toolbox
+
+OBSERVED_SECONDS = 60.0
+Learners = dict[str, str] | None
+"""As in `Record.learners`."""
+
+
+@dataclass(frozen=True)
+class Voters:
+    """The cluster as its leader sees it."""
+
+    target: RecoveryTarget
+    leader: str
+    """The leader's pod. With authentication, only the leader accepts a promotion."""
+    status: MemberStatus
+    members: list[Member]
+
+    def member_of(self, pod: str) -> Member | None:
+        """Return the listed member that belongs to a pod."""
+        own = self.target.member(pod)
+        urls = own.peer_url.split(",")
+        found = (each for each in self.members if belongs_to(each, pod) or same_member(each, own.name, urls))
+        return next(found, None)
+
+    def votes(self, pod: str) -> bool:
+        """Whether the pod's member is a voter that has started, so that nothing may stop it."""
+        member = self.member_of(pod)
+        return member is not None and member.started and not member.learner
+
+    def leftover_of(self, pod: str, learners: Learners = None) -> Member | None:
+        """Return the pod's member unless it votes; with `learners`, only if this recovery has added the member."""
+        member = self.member_of(pod)
+        return member if member and not self.votes(pod) and is_own(member, pod, learners) else None
+
+
+def learners_of(attempt: Attempt) -> Learners:
+    """Return the learners that the record names."""
+    return None if attempt.namespace_is_gone else attempt.record.learners
+
+
+def is_own(member: Member, pod: str, learners: Learners) -> bool:
+    """Whether this recovery has added the pod's member, or may have: the answer to `member add` can be lost."""
+    if learners is None:
+        return True
+    return learners.get(pod) == member.id or (learners.get(pod) == "" and member.learner)
+
+
+async def ask_voters(tools: Toolbox, target: RecoveryTarget) -> Voters:
+    """Ask the leader that the remaining members follow; `NotYet` if there is none."""
+    addition, statuses = addition_of(target), await ask_running_members(tools, target)
+    of_voters = [statuses[pod] for pod in addition.voters if pod in statuses]
+    followed = {(each.cluster_id, each.leader_id) for each in of_voters}
+    leaders = (pod for pod, each in statuses.items() if (each.cluster_id, each.member_id) in followed)
+    leader = next(leaders, None)
+    if (
+        leader is None and followed
+    ):  # the leader may run in a learner Pod, and a follower forwards its changes
+        following = (pod for pod in addition.voters if pod in statuses and statuses[pod].leader_id != NOBODY)
+        leader = next(following, None)
+    if leader is None:
+        raise NotYet(f"no member in {', '.join(addition.voters)} follows a leader that answers")
+    status = statuses[leader]
+    if status.cluster_id != addition.cluster_id or status.revision < target.serving_revision:
+        raise PreconditionFailed(
+            f"{leader} has other data than the plan knew: cluster {status.cluster_id}, revision {status.revision}"
+        )
+    return Voters(target, leader, status, await EtcdClient(tools).members_by(target, leader))
+
+
+async def change_members(tools: Toolbox, attempt: Attempt, voters: Voters, *words: str) -> None:
+    """Run `etcdctl member` at the leader; `CommandFailed` with etcd's words."""
+    await attempt.check_before_change()
+    answer = await EtcdClient(tools).run(voters.target, voters.leader, ["member", *words])
+    attempt.settled()
+    output_of(f"etcdctl member {words[0]}", answer)
+
+
+async def without_leftovers(
+    tools: Toolbox, attempt: Attempt, target: RecoveryTarget, pods: list[str], only: Learners = None
+) -> list[str]:
+    """Remove the learners and the unstarted members of these pods, and return the pods that then have no member.
+
+    A pod may be stopped only after this: had its learner been promoted just now, the stop could end the quorum.
+    With `only`, a member that somebody else has added stays.
+    """
+    voters = await ask_voters(tools, target)
+    for pod in pods:
+        if member := voters.leftover_of(pod, only):
+            await change_members(tools, attempt, voters, "remove", member.id)
+            voters = await ask_voters(tools, target)
+    if listed := [pod for pod in pods if voters.leftover_of(pod, only)]:
+        raise NotYet(f"something adds members for {', '.join(listed)}")
+    return [pod for pod in pods if voters.member_of(pod) is None]
+
+
+async def has_claim(tools: Toolbox, target: RecoveryTarget, pod: str) -> bool:
+    """Whether the pod's claim exists. The StatefulSet creates a missing claim only together with the pod."""
+    return await tools.cluster.get(CLAIM, str(target.member(pod).volume), target.user_cluster) is not None
+
+
+async def keep_stopped(tools: Toolbox, attempt: Attempt, target: RecoveryTarget, name: str) -> None:
+    """Hold a pod that has no member, so that no start script adds a voter or forms a cluster.
+
+    With `OrderedReady` the pod may not exist yet. A pod that no scheduler takes then holds its name and gets its claim.
+    """
+    cluster, namespace = tools.cluster, target.user_cluster
+    if (pod := await cluster.get(POD, name, namespace)) is None:
+        found = await read_stateful_set(tools, target)
+        pod = new_pod(found, name)
+        pod["metadata"]["finalizers"], pod["spec"]["schedulerName"] = [held_pod.FINALIZER], "replace-etcd"
+        await attempt.check_before_change()
+        pod = await cluster.create(POD, pod, namespace)
+        if not await has_claim(tools, target, name):
+            await cluster.create(CLAIM, new_claim(found, target.member(name)), namespace)
+        attempt.settled()
+    await held_pod.hold(tools, attempt, pod)
+
+
+async def undo_edits_of_release_0_3(
+    tools: Toolbox, attempt: Attempt, target: RecoveryTarget
+) -> list[Failure]:
+    """Restore the command and the update strategy, which that release edited; return what has to stay."""
+    addition, place = addition_of(target), (STATEFUL_SET, target.stateful_set, target.user_cluster)
+
+    def is_edited(pod: Object) -> bool:
+        command = container_in(pod["spec"], target.container).get("command") or []
+        return "replace-etcd-learner" in " ".join(command)
+
+    def with_command(found: Object | None) -> Patch:
+        if found is None or not is_edited(template := found["spec"]["template"]):
+            return []
+        path = f"/spec/template/spec/containers/{container_index(template['spec'], target.container)}/command"
+        return [added(path, addition.command) if addition.command else {"op": "remove", "path": path}]
+
+    def with_revision(pod: Object | None) -> Patch:
+        is_due = pod is not None and is_edited(pod) and revision_of(pod) != addition.revision
+        return [added("/metadata/labels/controller-revision-hash", addition.revision)] if is_due else []
+
+    found = await read_stateful_set(tools, target)
+    strategy = addition.update_strategy
+    if found["spec"]["updateStrategy"] != ON_DELETE:
+        return []
+    found = await guarded_patch(tools, attempt, *place, change=with_command, found=found) or found
+    found, outdated = await until_observed(tools, found, OBSERVED_SECONDS) or found, []
+    for pod in await pods_of(tools, found):
+        name = pod["metadata"]["name"]
+        now = await guarded_patch(
+            tools, attempt, POD, name, target.user_cluster, change=with_revision, found=pod
+        )
+        if now and "deletionTimestamp" not in now["metadata"] and would_restart(now, found, strategy):
+            outdated.append(name)
+    if outdated:
+        way_out = WayOut.of(
+            "once every member is healthy, and not before, continue the rollout",
+            set_strategy(target.user_cluster, target.stateful_set, strategy),
+        )
+        return [Failure(cause=on_delete_stays(outdated), remedies=[way_out])]
+    if strategy != ON_DELETE:
+        await guarded_patch(
+            tools, attempt, *place, change=lambda _: [added("/spec/updateStrategy", strategy)]
+        )
+    return []

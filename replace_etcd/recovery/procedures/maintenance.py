@@ -1,0 +1,198 @@
+"""Runs a stopped member on its own volume in a maintenance Pod, where root can log in without a password.
+
+etcd takes the common name of a client certificate for the user, and each member decides alone which authority it
+trusts. In a maintenance Pod the member has its own ID, log and peers, but listens for clients only on loopback, and
+trusts only a certificate for root that ends with the Pod. Its changes reach the other members through Raft.
+"""
+
+import asyncio
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager, suppress
+from urllib.parse import urlsplit
+
+from replace_etcd.cluster import POD, Object
+from replace_etcd.errors import NotYet, PreconditionFailed, ReplacementError
+from replace_etcd.kubernetes.pods.new_pod import new_pod
+from replace_etcd.kubernetes.shapes.config_maps import spec_as_started
+from replace_etcd.kubernetes.shapes.pod_template import (
+    NotFound,
+    arguments,
+    container_in,
+    expand,
+    mount_of_file,
+    option,
+)
+from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
+from replace_etcd.observation.value import Observation
+from replace_etcd.record.fence import Attempt
+from replace_etcd.recovery.volumes.opened_copy import QUOTA, OpenedCopy, new_directory
+from replace_etcd.recovery.volumes.pod import ETCD, recovery_pod
+from replace_etcd.recovery.volumes.pods import until_ready, with_its_pod
+from replace_etcd.recovery.volumes.volume import MemberVolume, error_in
+from replace_etcd.runtime.read_time import seconds_to_read
+from replace_etcd.settings import Settings
+from replace_etcd.step import reporting
+from replace_etcd.toolbox import Toolbox
+
+PEER_PORT = 2380
+PEER_FILES = (
+    *("peer-cert-file", "peer-key-file", "peer-trusted-ca-file", "peer-crl-file"),
+    *("peer-client-cert-file", "peer-client-key-file"),
+)
+KEPT_OPTIONS = (
+    *PEER_FILES,
+    *("peer-cert-allowed-cn", "peer-cert-allowed-hostname"),
+    *("advertise-client-urls", "heartbeat-interval", "election-timeout"),
+)
+KEPT_SWITCHES = (
+    *("peer-auto-tls", "peer-client-cert-auth"),
+    *("peer-skip-client-san-verification", "experimental-peer-skip-client-san-verification"),
+)
+SHARED_SOURCES = ("secret", "configMap", "projected", "hostPath")
+"""The kinds of volume in which another Pod on the same node finds the same files."""
+QUORUM_SECONDS = 120.0
+
+
+def options_of_member(objects: Observation, member: RecoveryMember) -> dict[str, str]:
+    """Return the options with which the member reaches its peers; `NotFound` if the template does not show them."""
+    container = _container_of(objects, member)
+    values = {name: option(container, name) or "" for name in (*KEPT_OPTIONS, "listen-peer-urls")}
+    expanded = {name: expand(text, container, member.pod, objects.namespace) for name, text in values.items()}
+    options = {name: text for name, text in expanded.items() if text and "$" not in text}
+    options |= {name: "true" for name in KEPT_SWITCHES if _is_switched_on(container, name)}
+    listens = expanded["listen-peer-urls"] or member.peer_url
+    if not listens and len(objects.members) > 1:
+        raise NotFound("the pod template does not show the members' peer URLs")
+    url = urlsplit(listens.split(",")[0] or "http://")
+    port = url.netloc.rpartition(":")[2]
+    options["listen-peer-urls"] = f"{url.scheme}://0.0.0.0:{port if port.isdecimal() else PEER_PORT}"
+    is_unknown = any(values[name] and name not in options for name in PEER_FILES)
+    has_certificate = "peer-cert-file" in options or "peer-auto-tls" in options
+    if is_unknown or (url.scheme != "http" and not has_certificate):
+        raise NotFound("the pod template does not show the members' peer certificates")
+    return options
+
+
+def peer_volumes(objects: Observation, member: RecoveryMember) -> list[tuple[Object, Object]]:
+    """Return each volume with a file of the peers' TLS, and its mount; `NotFound` if no other Pod can mount it."""
+    container = _container_of(objects, member)
+    volumes = {each["name"]: each for each in new_pod(objects.stateful_set, member.pod)["spec"]["volumes"]}
+    found = dict[str, tuple[Object, Object]]()
+    for name, file in options_of_member(objects, member).items():
+        mount = mount_of_file(container, file) if name in PEER_FILES else None
+        if mount is None:  # not a file, or a file of the image
+            continue
+        volume = volumes[mount["name"]]
+        if not any(kind in volume for kind in SHARED_SOURCES):
+            raise NotFound(f"{file} is in the volume {volume['name']}, which only the member's own pod has")
+        sub_path = expand(mount.get("subPathExpr", ""), container, member.pod, objects.namespace)
+        place = {"mountPath": mount["mountPath"], "subPath": sub_path or mount.get("subPath", "")}
+        renamed = {"name": f"peer-{volume['name']}"[:63].rstrip("-")}
+        found[mount["mountPath"]] = volume | renamed, place | renamed | {"readOnly": True}
+    return list(found.values())
+
+
+def _is_switched_on(container: Object, name: str) -> bool:
+    """As a flag a switch needs no value, and `option` then returns the next word."""
+    words = [word.strip("\"'") for word in " ".join(arguments(container)).split()]
+    return f"--{name}" in words or (option(container, name) or "").lower() in ("true", "t", "1")
+
+
+def _container_of(objects: Observation, member: RecoveryMember) -> Object:
+    name = objects.container["name"]
+    pod = new_pod(objects.stateful_set, member.pod)
+    return container_in(spec_as_started(pod, name, objects.config_maps, member.pod), name)
+
+
+def maintenance_pod(
+    objects: Observation, target: RecoveryTarget, member: RecoveryMember, settings: Settings, record: Object
+) -> Object:
+    """Return the member's recovery Pod, with the labels, the DNS name and the peer certificates of the member's pod."""
+    own = new_pod(objects.stateful_set, member.pod)
+    pod = recovery_pod(target, member, own["spec"], settings, record)
+    for part in ("labels", "annotations"):
+        pod["metadata"][part] |= own["metadata"][part]
+    spec = pod["spec"]
+    spec |= {name: own["spec"][name] for name in ("hostname", "subdomain")}
+    spec["hostAliases"] = own["spec"].get("hostAliases") or []
+    spec["nodeName"] = member.node  # past the scheduler, because the stopped pod may repel these labels
+    volumes = peer_volumes(objects, member)
+    spec["volumes"] += {volume["name"]: volume for volume, _ in volumes}.values()
+    etcd = container_in(spec, ETCD)
+    etcd["env"] = []  # a copy must not reach its peers, but a member must
+    etcd["volumeMounts"] = [*etcd["volumeMounts"], *(mount for _, mount in volumes)]
+    return pod
+
+
+class MaintainedMember(OpenedCopy):
+    """A member that runs on its own volume in a maintenance Pod."""
+
+    def __init__(self, volume: MemberVolume, options: dict[str, str]) -> None:
+        volume.address = ""  # no other Pod may reach the port at which root needs no password
+        super().__init__(volume, new_directory())
+        self._options = options
+
+    async def serve(self) -> None:
+        """Run etcd until this task is cancelled. If etcd exits, raise with its last error."""
+        volume = self.volume
+        await volume.shell("making a directory", 'mkdir -p -m 777 "${1%/*}"', self.directory)
+        await self._trust(volume)
+        options = {
+            "name": volume.member.name,
+            "data-dir": volume.data,
+            **({"wal-dir": volume.log} if volume.member.log_path else {}),
+            "initial-cluster-state": "existing",  # without data etcd fails, and forms no new cluster
+            "quota-backend-bytes": QUOTA,
+            "advertise-client-urls": volume.member.client_url or self._url,
+            **self._options,
+        }
+        flags = [f"--{name}={value}" for name, value in options.items()]
+        command = ["etcd", *flags, *self._flags_for_root()]
+        ended = await volume.stream(ETCD, command, self._read_log, silence=volume.seconds_for_data)
+        log = f"{self._log.decode(errors='replace')}\n{ended.stderr}"
+        raise NotYet(f"etcd has ended in the maintenance Pod of {volume.member.pod}", said=error_in(log))
+
+
+async def start_maintenance_pod(
+    tools: Toolbox, attempt: Attempt, objects: Observation, target: RecoveryTarget, pod: str
+) -> MaintainedMember:
+    """Create the Pod for a stopped member, in which etcd does not run yet."""
+    member = target.member(pod)
+    if not member.volume.outlives_pod:
+        member = await with_its_pod(tools.cluster, member, target.user_cluster)
+    record, _ = await attempt.read()
+    try:
+        manifest = maintenance_pod(objects, target, member, tools.settings, record)
+    except NotFound as error:
+        raise PreconditionFailed(str(error)) from error
+    await attempt.check_before_change()
+    created = await tools.cluster.create(POD, manifest, target.user_cluster)
+    attempt.settled()
+    volume = MemberVolume(tools, target, member, await until_ready(tools, created, member))
+    size, _, _ = await volume.inspect()
+    tools.note_database(target.user_cluster, size)
+    return MaintainedMember(volume, options_of_member(objects, member))
+
+
+@asynccontextmanager
+async def first_with_quorum(members: Sequence[MaintainedMember]) -> AsyncIterator[MaintainedMember]:
+    """Run the members during the block, and yield the first that serves. `NotYet` if none does in time."""
+    seconds = QUORUM_SECONDS + seconds_to_read(max(each.volume.database_bytes for each in members))
+    serving = [asyncio.create_task(each.serve()) for each in members]
+    ready = {asyncio.create_task(each.until_ready()): each for each in members}
+    try:
+        with reporting("waiting until a member in a maintenance Pod has a quorum"):
+            done, _ = await asyncio.wait(
+                [*serving, *ready], timeout=seconds, return_when=asyncio.FIRST_COMPLETED
+            )
+        if not done:
+            pods = ", ".join(each.volume.name for each in members)
+            raise NotYet(f"{pods} found no quorum in a maintenance Pod within {seconds:.0f} s")
+        for task in done:
+            task.result()
+        yield next(member for task, member in ready.items() if task in done)
+    finally:
+        for task in (*serving, *ready):
+            task.cancel()
+            with suppress(asyncio.CancelledError, ReplacementError):
+                await task

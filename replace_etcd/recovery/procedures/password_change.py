@@ -1,0 +1,218 @@
+"""Decides whether a recovery gives root the password of the Secret, and in which way. No I/O.
+
+There are three ways, and the first that is possible is chosen:
+
+1. A pod can still log in as root, with the old password or with a certificate. No member is stopped for the change.
+2. The quorum can spare a member, which runs in a maintenance Pod for the change.
+3. Every member is stopped, and a majority runs in maintenance Pods for the change.
+"""
+
+import re
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import dataclass, field
+from urllib.parse import urlsplit
+
+from replace_etcd.cluster import Object
+from replace_etcd.etcd.command_results import denial_in
+from replace_etcd.etcd.etcdctl import is_address
+from replace_etcd.etcd.quorum import quorum
+from replace_etcd.kubernetes.kubectl_commands import kubectl
+from replace_etcd.kubernetes.shapes.etcdctl_access import credentials_of
+from replace_etcd.kubernetes.shapes.root_password import may_have_password, password_source
+from replace_etcd.models.commands import ours
+from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis, RootCause
+from replace_etcd.models.plan import Check, Judged
+from replace_etcd.models.recovery import Action, PasswordChange, RecoveryRequest, RecoveryTarget
+from replace_etcd.models.target import EtcdctlAccess
+from replace_etcd.models.way_out import WayOut
+from replace_etcd.observation.access import client_secrets
+from replace_etcd.observation.value import Observation
+from replace_etcd.recovery.volumes.root_password import Doubt, Login
+from replace_etcd.settings import Settings
+
+CHECK = "root's password"
+
+
+@dataclass(frozen=True)
+class RootLogin:
+    """A pod whose own `etcdctl` is root."""
+
+    pod: str
+    access: EtcdctlAccess
+    by_certificate: bool = False
+
+
+@dataclass(frozen=True)
+class Logins:
+    """The answers to each login that the examination has tried, by pod."""
+
+    of_secret: Mapping[str, Login]
+    """Of the running members, to the password that the Secret has now."""
+    of_pods: Mapping[str, Login]
+    """Of the running members, to the password with which their own containers have started."""
+    of_copies: Mapping[str, Login] = field(default_factory=dict)
+    """Of a copy of each other member's data, to the Secret's password."""
+    root: RootLogin | None = None
+
+    @property
+    def rejecting(self) -> list[str]:
+        """The members whose data has another password."""
+        return sorted(
+            {*pods_with(self.of_secret, Login.REJECTED), *pods_with(self.of_copies, Login.REJECTED)}
+        )
+
+
+def pods_with(logins: Mapping[str, Login], wanted: Login) -> list[str]:
+    """Return the pods that have given this answer."""
+    return sorted(pod for pod, login in logins.items() if login is wanted)
+
+
+def change_of(target: RecoveryTarget) -> PasswordChange:
+    """Return the change of a target that has one."""
+    assert target.password_change is not None  # noqa: S101 - the change selects this procedure
+    return target.password_change
+
+
+def plan_password_change(
+    observed: Observation, diagnosis: EtcdDiagnosis, request: RecoveryRequest, settings: Settings
+) -> Judged[PasswordChange | None]:
+    """Return a change if the password has to be tried, which only a Pod with the Secret can do.
+
+    Even a healthy etcd may reject the Secret's password, because its pods have started with an earlier password. If the
+    quorum is lost although every pod exists, a restore follows, which sets the password itself.
+    """
+    is_denied = diagnosis.root_cause is RootCause.WRONG_PASSWORD
+    may_have_quorum = diagnosis.cure is not Cure.RESTORE or any(not each.pod for each in observed.members)
+    asks_for_data = request.action is not Action.RESTORE or request.source or request.from_snapshot
+    has_other_cause = diagnosis.root_cause not in (None, RootCause.WRONG_PASSWORD, RootCause.HELD_BACK)
+    if asks_for_data or has_other_cause or not (is_denied or may_have_quorum):
+        return Judged(None, [])
+    allowed, default = client_secrets(observed, settings)
+    secret = request.client_secret or default
+    has_own = bool(credentials_of(observed.container))
+    if allowed.get(secret) and not has_own:
+        return Judged(PasswordChange(source=f"Secret {secret}", is_denied=is_denied), [])
+    with_password = [name for name, key in allowed.items() if key]
+    if request.client_secret and is_denied and has_own:
+        evidence = f"the pods have a password of their own, which may differ from that of Secret {secret}"
+        return Judged(None, [Check.refuse(CHECK, evidence, "start again without --client-secret")])
+    if may_have_password(observed.container):
+        source = password_source(observed.stateful_set["spec"]["template"]["spec"], observed.container)
+        return Judged(PasswordChange(source=source, is_denied=is_denied), [])
+    # Since etcd 3.5.32 and 3.6.12 a member gives its status to the user of any certificate, and only its hash to root.
+    wants_root = observed.health.denied or denial_in(observed.majority.why_no_hashes)
+    if is_denied or (with_password and wants_root):
+        way_out = "set REPLACE_ETCD_CLIENT_SECRET to that Secret, as NAME/KEY"
+        if with_password:
+            way_out = f"name that Secret with --client-secret: {', '.join(with_password)}"
+        return Judged(
+            None, [Check.refuse(CHECK, "it is not certain which Secret has root's password", way_out)]
+        )
+    return Judged(None, [])
+
+
+def choose_way(
+    target: RecoveryTarget, container: Object, logins: Logins, *, can_stop_in_place: bool
+) -> PasswordChange:
+    """Return the change with the least interruption, for an etcd of which a majority rejects the password."""
+    change = PasswordChange(
+        source=change_of(target).source,
+        rejected_by=logins.rejecting,
+        leaves_marker=target.has_start_scripts and target.has_pre_stop_hook,
+    )
+    serving = pods_with(logins.of_secret, Login.REJECTED)
+    if root := logins.root:
+        # A preStop hook with root's certificate could remove the member, and its marker has to be deleted.
+        is_exclusive = any(each.is_exclusive for each in target.members)
+        is_unsafe = target.has_pre_stop_hook and (root.by_certificate or is_exclusive)
+        with_old_password = pods_with(logins.of_pods, Login.ACCEPTED) if may_have_password(container) else []
+        restarted = with_old_password if can_stop_in_place and not is_unsafe else []
+        return change.model_copy(update={"through": root.pod, "access": root.access, "restarted": restarted})
+    spare = [pod for pod in serving if not target.member(pod).is_exclusive]
+    others_keep_quorum = len(serving) > quorum(target.voters) and not may_be_killed(container)
+    stops_one = bool(spare) and others_keep_quorum and can_stop_in_place
+    return change.model_copy(update={"stopped": spare[-1:] if stops_one else target.member_pods})
+
+
+def may_be_killed(container: Object) -> bool:
+    """Whether a probe that restarts the container runs a command, which may log in."""
+    return any("exec" in (container.get(probe) or {}) for probe in ("livenessProbe", "startupProbe"))
+
+
+def foreign_peers(stateful_set: Object, target: RecoveryTarget, listed: Iterable[str]) -> list[str]:
+    """Return the peer URLs that are not of this StatefulSet, as in the copy of a volume of another etcd."""
+    service = stateful_set["spec"].get("serviceName", "")
+    stated = {url for member in target.members for url in member.peer_url.split(",")}
+
+    def is_own(url: str) -> bool:
+        pod, *domain = (urlsplit(url).hostname or "").split(".")
+        in_service = domain[:1] == [service]
+        if (in_service or "svc" in domain[2:3]) and domain[1:2] not in ([], [target.user_cluster], ["svc"]):
+            return False
+        is_replica = re.fullmatch(rf"{re.escape(target.stateful_set)}-\d+", pod) and (
+            in_service or not domain
+        )
+        return bool(is_replica) or url in stated or is_address(url) or pod == "localhost"
+
+    return sorted({url for url in listed if not is_own(url)})
+
+
+def refuse_doubt(change: PasswordChange, doubt: Doubt) -> Check:
+    """Refuse because it is not certain which password root should get."""
+    way_out = WayOut.of(
+        "give the pods exactly one password for root, without white space, in ETCD_ROOT_PASSWORD, in"
+        " ETCD_ROOT_PASSWORD_FILE, or in ETCDCTL_PASSWORD with ETCDCTL_USER=root"
+    ).then_start_again()
+    return Check.refuse(CHECK, f"etcd rejects the login, but {change.source} {doubt.value}", way_out)
+
+
+def refuse_maintenance(target: RecoveryTarget, pod: str, why: str) -> Check:
+    """Refuse because no member can run in a maintenance Pod, so that only a restore can set the password."""
+    evidence = f"only a restore can set the password, because no member can run in a Pod of ours: {why}"
+    return Check.refuse(CHECK, evidence, way_to_restore_with_password(target, pod))
+
+
+def way_to_restore_with_password(target: RecoveryTarget, pod: str) -> WayOut:
+    """A restore sets the password on its copy of the data."""
+    return WayOut.of(
+        "restore the members' own data, which keeps every key but changes the cluster's ID and the revisions",
+        ours("recover", user_cluster=target.user_cluster, stateful_set=target.stateful_set, source=pod),
+    )
+
+
+def way_to_restart(target: RecoveryTarget, pods: Collection[str]) -> WayOut:
+    """A container reads its Secret when it starts. Each command waits, so that one member at most is down."""
+    sentence = f"restart {', '.join(pods)}, one pod at a time, so that each reads the Secret again"
+    if target.has_pre_stop_hook or not all(each.volume.outlives_pod for each in target.members):
+        why = (
+            "its preStop hook may remove the member" if target.has_pre_stop_hook else "its data ends with it"
+        )
+        return WayOut.of(f"{sentence}; check after each pod that the member is back, because {why}")
+    steps = [
+        (["delete", "pod", pod], ["wait", "--for=condition=Ready", "--timeout=5m", f"pod/{pod}"])
+        for pod in pods
+    ]
+    return WayOut.of(sentence, *(kubectl(target.user_cluster, *words) for pair in steps for words in pair))
+
+
+def check_change(target: RecoveryTarget, logins: Logins) -> list[Check]:
+    """Say what rejects the password, and what the change interrupts."""
+    change = change_of(target)
+    checks = [
+        Check.ok(CHECK, f"the password of {change.source} is rejected by {', '.join(change.rejected_by)}")
+    ]
+    if change.through:
+        evidence = "root can still log in; a client that keeps the old password cannot log in afterwards"
+        checks.append(Check.warn("old password", evidence, "restart such clients with the new password"))
+    stops_quorum = change.stopped == target.member_pods or (change.restarted and target.voters < 3)
+    if stops_quorum and pods_with(logins.of_secret, Login.REJECTED):
+        evidence = "etcd serves no client until its members have started again, and a short lease may expire"
+        checks.append(Check.warn("interruption", evidence))
+    return checks
+
+
+def needs_new_approval(approved: PasswordChange, now: PasswordChange) -> bool:
+    """Whether the change would now stop or restart more than the approved plan has named."""
+    interrupted = {*approved.stopped, *approved.restarted}
+    has_lost_login = bool(approved.through) and not now.through
+    return has_lost_login or not {*now.stopped, *now.restarted} <= interrupted

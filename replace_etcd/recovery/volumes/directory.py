@@ -1,0 +1,126 @@
+"""Builds the data directory of a way in a recovery Pod.
+
+The directory is a restored snapshot whose log continues with the way's entries. So etcd itself applies them, whichever
+volumes they come from, and the copy has no peers. The log ends with requests that keep every lease from expiring:
+the copy becomes a leader, and would otherwise delete the keys of clients that cannot reach it.
+"""
+
+import posixpath
+from collections.abc import Mapping, Sequence
+
+from replace_etcd.errors import CommandFailed, NotYet, SnapshotDamaged
+from replace_etcd.recovery.etcd_files import wal
+from replace_etcd.recovery.etcd_files.database import Damaged, Database, states_of
+from replace_etcd.recovery.etcd_files.requests import granted_leases, suspending_leases
+from replace_etcd.recovery.etcd_files.ways import Part, Way
+from replace_etcd.recovery.volumes.files import BATCH_BYTES, requests_of
+from replace_etcd.recovery.volumes.volume import MemberVolume
+
+# $1 the file, $2 its copy, $3 the size of a page; for the previous state, $4 the number of the newer meta page.
+# Every transaction ends with a meta page, so the copy is whole if both pages have stayed the same.
+COPY_DATABASE = r"""
+metas() { head -c $(($3 * 2)) "$1" | md5sum; }
+for _ in 1 2 3 4 5; do
+  before=$(metas "$@")
+  cp "$1" "$2"
+  [ "$before" = "$(metas "$@")" ] || continue
+  chmod a+r "$2"
+  [ $# = 3 ] || dd if=/dev/zero of="$2" bs="$3" seek="$4" count=1 conv=notrunc 2>/dev/null
+  echo whole
+  break
+done
+"""
+
+
+def database_in(directory: str) -> str:
+    """Return the path of the database in a data directory."""
+    return f"{directory}/member/snap/db"
+
+
+async def restore_database(volume: MemberVolume, state: Database, directory: str) -> int:
+    """Restore a database, and return its index. A member that crashes again and again writes to it at each start."""
+    path, meta, copy = state.file.path, state.meta, f"{directory}.file"
+    metas = await state.file.at(0, 2 * meta.page_size)
+
+    async def is_unchanged() -> bool:
+        return await volume.read(path, 0, len(metas)) == metas
+
+    if not state.is_previous and await is_unchanged():
+        try:
+            await volume.restore(path, directory, "--skip-hash-check")
+            if await is_unchanged():
+                return state.index
+        except CommandFailed as error:
+            # etcd's user may not read data that somebody has restored as root.
+            if "permission denied" not in str(error) and await is_unchanged():
+                raise
+        await volume.shell("deleting a copy", 'rm -rf "$1"', directory)
+    options = [str(meta.page_size), *([str(1 - meta.number)] if state.is_previous else [])]
+    found = list[Database]()
+    if await volume.shell("copying the database", COPY_DATABASE, path, copy, *options):
+        found, _ = await states_of(state.source, volume.database_file(copy, await volume.size_of(copy)))
+    applied_since = found[0].index - state.index - state.idle_entries if found else -1
+    if applied_since < 0 or (applied_since and state.idle_entries):
+        raise NotYet(f"etcd has written to the database of {state.source} while it was copied")
+    await volume.restore(copy, directory, "--skip-hash-check")
+    await volume.shell("deleting a copy", 'rm -f "$1"', copy)
+    return state.index + applied_since
+
+
+async def build(way: Way, directory: str, volumes: Mapping[str, MemberVolume]) -> bool:
+    """Make the data directory of a way in the Pod of its host, and return whether the way has any request.
+
+    A database whose pages `snapshot status` rejects is marked as damaged.
+    """
+    volume = volumes[way.host]
+    if way.database is None:
+        log = f"{directory}/member/wal"
+        await volume.shell("making a directory", 'umask 0; mkdir -p "$1" "$1/../snap"', log)
+        return await continue_log(volume, directory, way.parts, volumes, is_restored=False)
+    applied = await restore_database(volume, way.database, directory)
+    way.database.damage = way.database.damage or await volume.damage_of(database_in(directory))
+    parts = [each._replace(first=max(each.first, applied + 1)) for each in way.parts]
+    return await continue_log(volume, directory, parts, volumes, is_restored=True)
+
+
+async def continue_log(
+    volume: MemberVolume,
+    directory: str,
+    parts: Sequence[Part],
+    volumes: Mapping[str, MemberVolume],
+    *,
+    is_restored: bool,
+) -> bool:
+    """Append the requests of these entries, and suspend the leases. Return whether there was any request."""
+    file = posixpath.join(directory, "member/wal", wal.FIRST_FILE)
+    writer = wal.Writer(await volume.read(file, 0, 4096) if is_restored else b"")
+    offset = writer.size
+    batch = bytearray(b"" if is_restored else writer.found_cluster())
+    leases, version = await _leases_in(volume, directory) if is_restored else (set[int](), b"")
+    has_requests = False
+    for part in parts:
+        async for request in requests_of(part, volumes[part.entries.source]):
+            batch += writer.entry(request)
+            leases.update(granted_leases(request))
+            has_requests = True
+            if len(batch) > BATCH_BYTES:
+                await volume.write(file, offset, bytes(batch))
+                offset += len(batch)
+                batch.clear()
+    batch += b"".join(map(writer.entry, suspending_leases(leases, version)))
+    if has_requests or batch:
+        await volume.write(file, offset, bytes(batch + writer.commit()))
+    return has_requests
+
+
+async def _leases_in(volume: MemberVolume, directory: str) -> tuple[set[int], bytes]:
+    """Return the leases of a restored database, and the version of its cluster."""
+    path = database_in(directory)
+    states, problem = await states_of(volume.name, volume.database_file(path, await volume.size_of(path)))
+    if problem:
+        raise SnapshotDamaged(problem)
+    try:
+        leases = {int.from_bytes(key) for key in await states[0].bucket(b"lease")}
+        return leases, (await states[0].bucket(b"cluster")).get(b"clusterVersion", b"")
+    except Damaged as error:
+        raise SnapshotDamaged(str(error)) from error

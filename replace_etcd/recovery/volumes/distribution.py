@@ -1,0 +1,102 @@
+"""Brings the source's snapshot into each recovery Pod that lacks it: from Pod to Pod, unless a policy forbids that.
+
+Only etcd can send data between Pods whose images may have no other network tool. So the Pod that has the snapshot
+opens it as a copy, and the other Pods take their snapshots of that copy.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import NamedTuple
+
+from replace_etcd.errors import CommandFailed, PreconditionFailed, SnapshotDamaged
+from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
+from replace_etcd.recovery.etcd_files.database import File, Row, states_of
+from replace_etcd.recovery.volumes.directory import continue_log
+from replace_etcd.recovery.volumes.opened_copy import OpenedCopy, delete_copies, new_directory, opened
+from replace_etcd.recovery.volumes.volume import SOURCE, WAL_BYTES, MemberVolume
+from replace_etcd.runtime.gather import gather
+
+
+class State(NamedTuple):
+    """What identifies the data of a snapshot. Two snapshots of one copy have different checksums."""
+
+    entry: tuple[int, int]
+    last_rows: list[Row]
+
+
+async def state_in(volume: MemberVolume) -> State | None:
+    """Return the state of a Pod's snapshot; None if the Pod has none that can be read."""
+    size = await volume.size_of(SOURCE)
+    return await _state_of(volume.database_file(SOURCE, size)) if size else None
+
+
+async def state_on_worker(path: Path) -> State | None:
+    """Return the state of the worker's file; None if there is no such file."""
+
+    async def read(offset: int, size: int) -> bytes:
+        with await asyncio.to_thread(path.open, "rb") as file:
+            file.seek(offset)
+            return await asyncio.to_thread(file.read, size)
+
+    if not await asyncio.to_thread(path.is_file):
+        return None
+    return await _state_of(File(str(path), (await asyncio.to_thread(path.stat)).st_size, read))
+
+
+async def _state_of(file: File) -> State | None:
+    states, _ = await states_of(file.path, file)
+    found = (State((each.term, each.index), each.last_rows[:1]) for each in states if not each.is_previous)
+    return next(found, None)
+
+
+async def distribute(
+    wanted: State,
+    volumes: Sequence[MemberVolume],
+    receivers: Sequence[MemberVolume],
+    on_worker: Callable[[], Awaitable[Path]],
+) -> None:
+    """Give each of the receivers a snapshot with this state. Any of the `volumes` may have one already."""
+    states = await gather(*map(state_in, volumes))
+    having = [volume for volume, state in zip(volumes, states, strict=True) if state == wanted]
+    lacking = [each for each in receivers if each not in having]
+    await gather(*(delete_copies(each, SOURCE) for each in lacking))
+    if lacking and not having:
+        having.append(lacking.pop(0))
+        await _upload(await on_worker(), having[0])
+    if lacking:
+        await _share(having[0], lacking)
+        states = await gather(*map(state_in, lacking))
+        # A copy has its own log, so only the rows can be compared.
+        rows = [state and state.last_rows for state in states]
+        lacking = [each for each, own in zip(lacking, rows, strict=True) if own != wanted.last_rows]
+    if lacking:
+        path = await on_worker()
+        await gather(*(_upload(path, each) for each in lacking))
+
+
+async def _share(giver: MemberVolume, receivers: Sequence[MemberVolume]) -> None:
+    """Whatever fails here only leaves receivers without the snapshot, which then get the worker's file."""
+    size = await giver.size_of(SOURCE)
+    directory = new_directory()
+
+    async def receive(copy: OpenedCopy, volume: MemberVolume) -> None:
+        with suppress(CommandFailed, PreconditionFailed):
+            await volume.must_have_room(SCRATCH, size)
+            await copy.save_in(volume, SOURCE)
+
+    with suppress(CommandFailed, PreconditionFailed, SnapshotDamaged):
+        await delete_copies(giver)
+        await giver.must_have_room(SCRATCH, size + WAL_BYTES)
+        await giver.restore(SOURCE, directory)
+        await continue_log(giver, directory, (), {}, is_restored=True)
+        async with opened(giver, directory) as copy:
+            await gather(*(receive(copy, each) for each in receivers))
+    await delete_copies(giver)
+
+
+async def _upload(path: Path, volume: MemberVolume) -> None:
+    await volume.shell("deleting a snapshot", 'rm -f "$1" "$1.part"', SOURCE)
+    await volume.must_have_room(SCRATCH, (await asyncio.to_thread(path.stat)).st_size)
+    await volume.send(path, SOURCE)

@@ -1,0 +1,217 @@
+"""Fetches from a volume what its database and its log say about themselves, and on demand the requests of that log."""
+
+import asyncio
+import posixpath
+from collections.abc import AsyncIterator, Mapping
+from itertools import pairwise
+
+import google_crc32c
+
+from replace_etcd.errors import CommandFailed, NotYet, PreconditionFailed, SnapshotDamaged
+from replace_etcd.recovery.etcd_files import database, messages, wal
+from replace_etcd.recovery.etcd_files.requests import is_replayed
+from replace_etcd.recovery.etcd_files.ways import Files, Part
+from replace_etcd.recovery.volumes.volume import MemberVolume
+
+LARGEST_LOG_FILE = 2**30
+"""A file is read into memory. etcd begins the next file after 64 MB and one batch of entries."""
+FIRST_WINDOW = 2**20
+"""How much of the end of a file is read first, where only the entries after a database matter."""
+BATCH_BYTES = 2**23
+READINGS, META_BYTES = 3, 2 * 4096
+START_SECONDS = 1.0
+DISK_ERRORS = (
+    "input/output error",
+    "i/o error",
+    "structure needs cleaning",
+    "stale file handle",
+    "bad message",
+)
+LIST = r"""
+for file in "$data"/member/snap/db "$data"/member/snap/*.snap.db "$log"/*.wal "$log"/*.wal.broken; do
+  [ ! -f "$file" ] || echo "$(stat -L -c '%s %Y' "$file") ${file##*/}"
+done
+! grep -qs '"Path":"/1/' "$data"/member/snap/*.snap || echo 0 0 v2
+"""
+# $1 a file of the log. Prints about where its zeros begin, or 0 if it may have a write of the v2 API, which only
+# the log shows until etcd's next snapshot. Alpine's grep would take each zero for a line.
+USED = r"""
+export LC_ALL=C
+low=0 high=$(($(stat -L -c %s "$1") / 4096))
+! tr -d '\0' <"$1" | grep -aF /1/ | grep -aqE '(PUT|POST).{2,3}/1/|^/1/' || high=0
+while [ $low -lt $high ]; do
+  middle=$(((low + high) / 2))
+  bytes=$(dd if="$1" bs=4096 skip=$middle count=1 2>/dev/null | tr -d '\0' | wc -c)
+  if [ "$bytes" -gt 0 ]; then low=$((middle + 1)); else high=$middle; fi
+done
+echo $((low * 4096))
+"""
+# $1 a file of the log, $2 an offset. Prints an offset soon after it from which the file has only zeros, if any.
+ZEROS = r"""
+export LC_ALL=C
+for blocks in 2 8 32; do
+  skip=$(($2 / 65536 + blocks))
+  bytes=$({ dd if="$1" bs=65536 skip=$skip 2>/dev/null || echo unread; } | tr -d '\0' | head -c 1 | wc -c)
+  if [ "$bytes" -eq 0 ]; then echo $((skip * 65536)); break; fi
+done
+"""
+
+
+async def read_databases(
+    volume: MemberVolume, snapshot: str | None = None, leaves: int = database.SAMPLE_LEAVES
+) -> tuple[Files, dict[str, int]]:
+    """Return the files with an empty log, and the sizes of the log's files. A `snapshot` stands for the database."""
+    files, lines = Files(volume.name, wal.Log(volume.name), has_snapshot=bool(snapshot)), []
+    try:
+        lines = [line.split(" ", 2) for line in (await volume.shell("listing the files", LIST)).splitlines()]
+        files.fingerprint = await volume.fingerprint()
+    except CommandFailed as error:
+        files.problem = _of_the_disk(error)
+    files.written_at = max((int(time) for _, time, _ in lines), default=0)
+    files.log.has_v2_keys = any(name == "v2" for *_, name in lines)
+    sizes = {f"{volume.data}/member/snap/{name}": int(size) for size, _, name in lines if name.endswith("db")}
+    if snapshot:
+        sizes = {snapshot: await volume.size_of(snapshot)}
+    files.size, files.database_problem = max(sizes.values(), default=0), "it is missing or empty"
+    for path in filter(sizes.get, sizes):
+        try:
+            states, problem = await _states_at_rest(volume, path, sizes[path], leaves)
+        except CommandFailed as error:
+            states, problem = [], _of_the_disk(error)
+            files.problem = problem
+        # A restore resets the index, so the state from before the restore does not belong to this log.
+        states = [each for each in states if each.index <= states[0].index]
+        # etcd creates an empty database at each start at which it finds none.
+        files.databases += [each for each in states[: 1 if snapshot else 2] if each.index or each.revision]
+        files.database_problem = problem
+    files.databases.sort(key=lambda each: (each.is_previous, -each.index))
+    return files, dict(sorted((name, int(size)) for size, _, name in lines if wal.FILE_NAME.match(name)))
+
+
+async def _states_at_rest(
+    volume: MemberVolume, path: str, size: int, leaves: int
+) -> tuple[list[database.Database], str]:
+    """Read again if etcd has written meanwhile, because a reused page looks like damage."""
+    for _ in range(READINGS):
+        file = volume.database_file(path, size)
+        found = await database.states_of(volume.name, file, leaves)
+        metas = await file.at(0, min(size, META_BYTES))
+        if await volume.read(path, 0, len(metas)) == metas:
+            break
+        size = await volume.size_of(path)
+    return found
+
+
+async def read_log(volume: MemberVolume, files: Files, sizes: Mapping[str, int], since: int) -> None:
+    """Read the part of the log that may have this index or a later one. Each file takes 64 MB of memory meanwhile."""
+    current = [name for name in sizes if wal.FILE_NAME.fullmatch(name)]
+    ends_before = [name for name, following in pairwise(current) if wal.first_index_of(following) <= since]
+    files.skips_entries = bool(ends_before)
+    for name in (name for name in sizes if not ends_before or name[:33] > ends_before[-1][:33]):
+        if (size := sizes[name]) > LARGEST_LOG_FILE:
+            raise PreconditionFailed(
+                f"the log of {files.name} was not read: {name} has {size} bytes, and replace-etcd reads at most"
+                f" {LARGEST_LOG_FILE} bytes of one file"
+            )
+        try:
+            if name.endswith(wal.ORIGINAL):
+                original = wal.Log(files.name)
+                await asyncio.to_thread(original.add, name, await _fetch(volume, name, 0, size))
+                files.originals.append(original)
+            elif files.log.files or not await _read_end(volume, files, name, size, since):
+                await asyncio.to_thread(files.log.add, name, await _fetch(volume, name, 0, size))
+        except CommandFailed as error:
+            files.problem = _of_the_disk(error)
+
+
+async def _read_end(volume: MemberVolume, files: Files, name: str, size: int, since: int) -> bool:
+    """Begin the log with the end of a file, if that end has the entries from this index on, and a write.
+
+    Return False if the whole file is needed, as it is to judge any damage or overwritten entries in that end.
+    """
+    if since <= wal.first_index_of(name):
+        return False
+    used = int(await volume.shell(f"looking for the end of {name}", USED, posixpath.join(volume.log, name)))
+    window = FIRST_WINDOW
+    while 4 * window <= used:
+        start = used - window
+        log = wal.Log(files.name, has_v2_keys=files.log.has_v2_keys)
+        await asyncio.to_thread(log.add, name, await _fetch(volume, name, start, size), start)
+        if log.damage or len(log.stretches) > 1:
+            return False
+        if log.has_writes and log.stretches[0].first <= since:
+            files.log = log
+            files.skips_entries = True
+            await read_identity(volume, files, {name: size})
+            return True
+        window *= 4
+    return False
+
+
+async def _fetch(volume: MemberVolume, name: str, start: int, size: int) -> bytes:
+    """Return a file of the log, with zeros in place of the bytes before `start`.
+
+    A member in a crash loop shortens its last file for a moment at each start (`fileutil.ZeroToEnd`).
+    """
+    path, pieces = posixpath.join(volume.log, name), [bytes(start)]
+    if size >= wal.SEGMENT_BYTES and (content := await _before_zeros(volume, path, start)):
+        return (bytes(start) + content).ljust(size, b"\0")
+
+    async def keep(piece: bytes) -> None:
+        pieces.append(piece)
+
+    for _ in range(READINGS):
+        try:
+            await volume.receive(path, keep, size=size, start=start)
+            return b"".join(pieces)
+        except SnapshotDamaged as error:
+            said = str(error)
+        del pieces[1:]
+        await asyncio.sleep(START_SECONDS)
+    raise NotYet(f"the log of {volume.name} has changed while it was read", said=said)
+
+
+async def _before_zeros(volume: MemberVolume, path: str, start: int) -> bytes:
+    """Return the rest of a file if little precedes its preallocated zeros, whose compression would take seconds."""
+    zeros = await volume.shell(f"looking for the end of {posixpath.basename(path)}", ZEROS, path, str(start))
+    if not zeros.strip():
+        return b""
+    content = await volume.read(path, start, int(zeros) - start + wal.SECTOR)
+    return (
+        content if content[int(zeros) - start :] == bytes(wal.SECTOR) else b""
+    )  # unless etcd has written since
+
+
+async def read_identity(volume: MemberVolume, files: Files, names: Mapping[str, int]) -> None:
+    """Read only the IDs of the member and of its cluster, with which every file of the log begins."""
+    for name in [name for name in names if wal.FILE_NAME.fullmatch(name)][-1:]:
+        beginning = wal.Log(files.name)
+        beginning.add(name, await volume.read(posixpath.join(volume.log, name), 0, wal.SECTOR))
+        files.log.member_id = beginning.member_id
+        files.log.cluster_id = beginning.cluster_id
+
+
+def _of_the_disk(error: CommandFailed) -> str:
+    """Return an error of the disk. Any other error is raised: a volume is never given up on a guess."""
+    if not any(words in str(error).lower() for words in DISK_ERRORS):
+        raise error
+    return str(error)
+
+
+async def requests_of(part: Part, volume: MemberVolume) -> AsyncIterator[bytes]:
+    """Yield the requests of these entries that concern keys, leases, users or alarms."""
+    entries, content, start = part.entries, b"", 0
+    for number in range(part.first - entries.first, part.last - entries.first + 1):
+        place = entries.places[number]
+        if not (record := wal.record_at(content, place - start)):
+            path = posixpath.join(volume.log, entries.files[place >> 32])
+            rest = entries.places[part.last - entries.first] - place + 2**16
+            content, start = await volume.read(path, place % 2**32, min(rest, BATCH_BYTES)), place
+            if len(content) < (size := wal.frame_size(content)) <= LARGEST_LOG_FILE:
+                content = await volume.read(path, place % 2**32, size)
+            record = wal.record_at(content, 0)
+        entry = messages.Entry.FromString(record.data) if record and record.kind == wal.ENTRY else None
+        if entry is None or google_crc32c.value(entry.request) != entries.digests[number]:
+            raise NotYet(f"the log of {entries.source} has changed while it was read")
+        if not entry.changes_members and is_replayed(entry.request):
+            yield entry.request

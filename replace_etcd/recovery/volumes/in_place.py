@@ -1,0 +1,107 @@
+"""Stops and starts members inside their pods: for data in an `emptyDir`, and under a controller that reverts scaling.
+
+The image is the only field of a container that may change. With an invalid name for the image, the kubelet stops the
+container, contacts no registry, and keeps the pod's volumes.
+"""
+
+import copy
+from contextlib import suppress
+from functools import partial
+
+from replace_etcd.cluster import POD, Object, Patch
+from replace_etcd.errors import Conflict, NotYet
+from replace_etcd.kubernetes.edits.patches import guarded_patch, replaced
+from replace_etcd.kubernetes.edits.stateful_set import pods_of
+from replace_etcd.kubernetes.pods.new_pod import new_pod
+from replace_etcd.kubernetes.pods.trial_pod import NOT_PULLED
+from replace_etcd.kubernetes.pods.utility_pod import why_not_ready
+from replace_etcd.kubernetes.shapes.pod_template import container_index
+from replace_etcd.kubernetes.waits import wait_for
+from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
+from replace_etcd.record.fence import Attempt
+from replace_etcd.recovery.answers import read_stateful_set
+from replace_etcd.recovery.volumes.pod import is_over
+from replace_etcd.recovery.volumes.pods import GONE_SECONDS, delete_pod
+from replace_etcd.runtime.gather import gather
+from replace_etcd.toolbox import Toolbox
+
+STOPPED = "@stopped-by-replace-etcd"
+"""Follows the name of the image, so that a policy for registries still admits the pod."""
+UNKNOWN_DIGEST = f"@sha256:{0:064}"
+"""For a policy that denies a name which does not parse. The kubelet asks the registry for this image in vain."""
+WAITING = ("InvalidImageName", "CrashLoopBackOff", *NOT_PULLED)
+
+
+async def stop(
+    tools: Toolbox, attempt: Attempt, target: RecoveryTarget, members: list[RecoveryMember]
+) -> None:
+    """Stop etcd in the members' pods. A member without a usable pod gets a new pod, in which etcd is stopped."""
+    stateful_set, namespace = await read_stateful_set(tools, target), target.user_cluster
+
+    async def stop_one(member: RecoveryMember) -> None:
+        pod = await tools.cluster.get(POD, member.pod, namespace)
+        is_on_lost_node = pod and member.lost_node and pod["spec"].get("nodeName") == member.lost_node.name
+        if pod and member.needs_volume and (is_on_lost_node or is_over(pod)):
+            await delete_pod(tools, attempt, pod, grace=0)
+            pod = None
+        if pod is None:
+            await attempt.check_before_change()
+            with suppress(Conflict):  # the controller was faster
+                await tools.cluster.create(POD, stopped_pod(stateful_set, target, member), namespace)
+            attempt.settled()
+        change = partial(_image_patch, target.container, target.stop_suffix or STOPPED)
+        await guarded_patch(tools, attempt, POD, member.pod, namespace, change=change)
+        has_stopped = partial(_has_stopped, target.container)
+        with suppress(NotYet):
+            until = f"etcd has stopped in pod {member.pod}"
+            await wait_for(tools, (POD, member.pod, namespace), has_stopped, until, GONE_SECONDS)
+        if not has_stopped(pod := await tools.cluster.get(POD, member.pod, namespace)):
+            raise NotYet(
+                f"etcd is not stopped in pod {member.pod}", said=why_not_ready(pod) or "it still runs"
+            )
+
+    await gather(*map(stop_one, members))
+
+
+async def start(tools: Toolbox, attempt: Attempt, target: RecoveryTarget) -> None:
+    """Give each stopped container its image back."""
+    change = partial(_image_patch, target.container, "")
+    for member in target.members:
+        await guarded_patch(tools, attempt, POD, member.pod, target.user_cluster, change=change)
+
+
+async def is_stopped(tools: Toolbox, target: RecoveryTarget, pod: str) -> bool:
+    """Whether a pod has the image that stops etcd."""
+    return bool(_image_patch(target.container, "", await tools.cluster.get(POD, pod, target.user_cluster)))
+
+
+async def not_stopped(tools: Toolbox, target: RecoveryTarget) -> list[str]:
+    """Return the pods in which etcd runs, or could start."""
+    pods = await pods_of(tools, await read_stateful_set(tools, target))
+    return [pod["metadata"]["name"] for pod in pods if not _has_stopped(target.container, pod)]
+
+
+def stopped_pod(stateful_set: Object, target: RecoveryTarget, member: RecoveryMember) -> Object:
+    """Return the member's pod as its controller would create it, but with etcd stopped."""
+    pod = copy.deepcopy(new_pod(stateful_set, member.pod))
+    pod["spec"]["containers"][container_index(pod["spec"], target.container)]["image"] += (
+        target.stop_suffix or STOPPED
+    )
+    return pod
+
+
+def _image_patch(container: str, suffix: str, pod: Object | None) -> Patch:
+    if pod is None:
+        return []
+    index = container_index(pod["spec"], container)
+    image = pod["spec"]["containers"][index]["image"]
+    wanted = image.removesuffix(STOPPED).removesuffix(UNKNOWN_DIGEST) + suffix
+    return [] if image == wanted else [replaced(f"/spec/containers/{index}/image", wanted)]
+
+
+def _has_stopped(container: str, pod: Object | None) -> bool:
+    """The kubelet alternates between its complaint about the name and its back-off."""
+    statuses = ((pod or {}).get("status") or {}).get("containerStatuses") or []
+    states = [each["state"] for each in statuses if each["name"] == container]
+    reasons = [(state.get("waiting") or {}).get("reason") for state in states]
+    return bool(reasons and reasons[0] in WAITING and _image_patch(container, "", pod))

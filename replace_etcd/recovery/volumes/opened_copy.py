@@ -1,0 +1,275 @@
+"""Starts etcd on a copy of a member's data, as a cluster of one member, inside a recovery Pod.
+
+Only etcd itself can apply the write-ahead log, where the newest writes are. The copy trusts only a certificate that is
+made for this purpose and names root, so it can be administered even if nobody has root's password.
+"""
+
+import asyncio
+import json
+import secrets
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+from datetime import UTC, datetime, timedelta
+from ipaddress import ip_address
+
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec
+
+from replace_etcd.diagnosis.etcd_log import read_log
+from replace_etcd.diagnosis.etcd_messages import CURED_BY_REPLACEMENT
+from replace_etcd.errors import CommandFailed, NotYet, PreconditionFailed, ReplacementError, SnapshotDamaged
+from replace_etcd.etcd.client import output_of
+from replace_etcd.etcd.etcdctl import (
+    ALARM_LIST,
+    ENDPOINT_STATUS,
+    MEMBER_LIST,
+    USER_LIST,
+    HashKv,
+    MemberStatus,
+    etcdctl,
+    parse_alarms,
+    parse_hash,
+    parse_members,
+    parse_status,
+)
+from replace_etcd.etcd.key_counts import LIST_KEYS, KeyCounts
+from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
+from replace_etcd.models.target import EtcdctlAccess
+from replace_etcd.models.way_out import WayOut
+from replace_etcd.recovery.volumes.pod import ETCD, SHELL
+from replace_etcd.recovery.volumes.root_password import PASSWD, Login, log_in, set_password, with_login
+from replace_etcd.recovery.volumes.volume import KILLED, MemberVolume, error_in
+from replace_etcd.runtime.gather import gather
+from replace_etcd.snapshot.transfer import UNLIMITED_SECONDS
+from replace_etcd.step import reporting
+
+COPIES = f"{SCRATCH}/copies"
+READY = b"ready to serve client requests"
+LOG_BYTES = 2**16
+QUOTA = 2**36
+"""The copy must not raise NOSPACE itself."""
+PROBE_SECONDS = 5
+WITHOUT_LOGIN = 'unset ETCDCTL_USER ETCDCTL_PASSWORD; exec "$@"'
+
+
+class StartTooSlow(PreconditionFailed):
+    """etcd has neither started nor failed in time, which says nothing about the data."""
+
+
+class OpenedCopy:
+    """A running copy."""
+
+    status: MemberStatus
+
+    def __init__(self, volume: MemberVolume, directory: str) -> None:
+        self.volume, self.directory = volume, directory
+        self._port = 10000 + 2 * secrets.randbelow(5000)  # the copy of an earlier attempt may still listen
+        self._url = f"https://127.0.0.1:{self._port}"
+        self._certificate, self._key = f"{directory}.crt", f"{directory}.key"
+        self._identity = _identity_of_root(volume.address)
+        host = f"[{volume.address}]" if ":" in volume.address else volume.address
+        self._url_for_pods = f"https://{host}:{self._port}" if host not in ("", "127.0.0.1") else ""
+        self._log, self._is_ready = b"", asyncio.Event()
+        self.unchanged_snapshot = ""
+        """The snapshot from which the copy was restored, until the copy is changed."""
+
+    async def etcdctl(self, *words: str) -> str:
+        """Run a command against the copy as root, and return its output."""
+        return output_of(f"etcdctl {' '.join(words[:2])}", await self.volume.run(ETCD, self._command(*words)))
+
+    async def hash_at(self, revision: int) -> HashKv | None:
+        """Return the hash at a revision; None if that revision is compacted, or not reached."""
+        with suppress(CommandFailed):
+            found = parse_hash(await self.etcdctl("endpoint", "hashkv", f"--rev={revision}", "-w", "json"))
+            return found if found.compact_revision < revision else None
+        return None
+
+    async def peer_url(self) -> str:
+        """Return the peer URLs that the member had in its cluster."""
+        return ",".join(parse_members(await self.etcdctl(*MEMBER_LIST))[0].peer_urls)
+
+    async def disarm_alarms(self) -> set[str]:
+        """Disarm the alarms, which would survive the restore; return their names. A full database is shrunk first."""
+        alarms = {each.alarm for each in parse_alarms(await self.etcdctl(*ALARM_LIST))}
+        if alarms:
+            self.unchanged_snapshot = ""
+            await self.etcdctl("alarm", "disarm")
+        if "NOSPACE" in alarms:
+            with suppress(CommandFailed):  # the newest revision may be compacted already
+                await self.etcdctl("compact", "--physical", str(self.status.revision))
+            await self.defragment()
+        return alarms
+
+    async def defragment(self) -> None:
+        """Release the free pages, which a snapshot would carry to every volume."""
+        self.unchanged_snapshot = ""
+        await self.etcdctl("defrag")
+
+    async def has_authentication(self) -> bool:
+        """Whether authentication is on. etcd 3.4 cannot say, and counts as off."""
+        with suppress(CommandFailed, ValueError):
+            return bool(json.loads(await self.etcdctl("auth", "status", "-w", "json")).get("enabled"))
+        return False
+
+    async def try_password(self) -> Login:
+        """Log in as root with the password that etcd's pods have."""
+        return await log_in(self.volume, self._command(*with_login(USER_LIST)))
+
+    async def rejects_password(self) -> bool:
+        """Whether the data has another password for root than etcd's pods have."""
+        return await self.try_password() is Login.REJECTED
+
+    async def set_password(self) -> None:
+        """Give root the password that etcd's pods have. The password never leaves the Pod."""
+        self.unchanged_snapshot = ""
+        await set_password(self.volume, self._command(*PASSWD))
+
+    async def save(self, file: str) -> None:
+        """Leave a snapshot of the copy in this file."""
+        if self.unchanged_snapshot:
+            await self.volume.shell("keeping the snapshot", 'mv "$1" "$2"', self.unchanged_snapshot, file)
+        else:
+            await self.save_here(file)
+
+    async def save_here(self, file: str) -> None:
+        """Take a new snapshot of the copy, in its own Pod."""
+        command = self._command("snapshot", "save", file, seconds=UNLIMITED_SECONDS)
+        await self.volume.save_snapshot(ETCD, command, file, self.status.db_size)
+
+    async def save_in(self, other: MemberVolume, file: str) -> None:
+        """Let another Pod take its own snapshot over the Pods' network. `CommandFailed` if a policy forbids that."""
+        await self._trust(other)
+        probe = self._command(*ENDPOINT_STATUS, url=self._url_for_pods, seconds=PROBE_SECONDS)
+        await other.shell("reaching the copy", WITHOUT_LOGIN, *probe)
+        save = self._command("snapshot", "save", file, url=self._url_for_pods, seconds=UNLIMITED_SECONDS)
+        await other.save_snapshot(
+            SHELL, ["/bin/sh", "-c", WITHOUT_LOGIN, "sh", *save], file, self.status.db_size
+        )
+        await other.shell("chmod", 'chmod a+r "$1"', file)
+
+    async def describe_keys(self) -> str:
+        """Return how many keys the data has, and which prefixes have the most."""
+        counts = KeyCounts()
+        command = self._command(*LIST_KEYS)
+        output_of(
+            "etcdctl get",
+            await self.volume.stream(ETCD, command, counts.read, silence=self.volume.seconds_for_data),
+        )
+        return str(counts)
+
+    def _command(self, *words: str, url: str = "", seconds: float | None = None) -> list[str]:
+        seconds = seconds or self.volume.seconds_for_data
+        access = EtcdctlAccess(
+            endpoint=self._url, cacert=self._certificate, cert=self._certificate, key=self._key
+        )
+        return etcdctl(list(words), access, endpoint=url or self._url, seconds=seconds)
+
+    async def serve(self) -> None:
+        """Run etcd until this task is cancelled. If etcd exits, raise with its last error."""
+        await self._trust(self.volume)
+        command = [
+            "etcd",
+            f"--data-dir={self.directory}",
+            "--force-new-cluster",
+            f"--quota-backend-bytes={QUOTA}",
+            f"--listen-peer-urls=http://127.0.0.1:{self._port + 1}",
+            f"--advertise-client-urls={self._url}",
+            *self._flags_for_root(),
+        ]
+        ended = await self.volume.stream(ETCD, command, self._read_log, silence=UNLIMITED_SECONDS)
+        log = f"{self._log.decode(errors='replace')}\n{ended.stderr}"
+        if "address already in use" in log:
+            raise NotYet("the port for the copy is taken")
+        if ended.exit_code == KILLED:
+            raise PreconditionFailed(
+                f"etcd was killed while it opened the data of {self.volume.member.pod}",
+                remedies=[WayOut.of("raise its memory limit")],
+            )
+        finding = read_log(log)
+        if finding and finding.trouble not in CURED_BY_REPLACEMENT:  # no verdict on the data
+            raise PreconditionFailed(
+                f"etcd does not start in the Pod for {self.volume.member.pod}", said=error_in(log)
+            )
+        raise SnapshotDamaged(f"etcd does not start on it ({error_in(log)})")
+
+    def _flags_for_root(self) -> list[str]:
+        return [
+            f"--listen-client-urls={','.join(filter(None, [self._url, self._url_for_pods]))}",
+            "--client-cert-auth",
+            f"--cert-file={self._certificate}",
+            f"--key-file={self._key}",
+            f"--trusted-ca-file={self._certificate}",
+            "--enable-grpc-gateway=false",
+            "--log-outputs=stdout",
+        ]
+
+    async def _trust(self, volume: MemberVolume) -> None:
+        files = zip((self._certificate, self._key), self._identity, strict=True)
+        await gather(*(volume.write(path, 0, pem) for path, pem in files))
+
+    async def until_ready(self) -> None:
+        """Wait until the copy serves, and read its status."""
+        await self._is_ready.wait()
+        self.status = parse_status(await self.etcdctl(*ENDPOINT_STATUS))
+
+    async def _read_log(self, chunk: bytes) -> None:
+        self._log += chunk
+        if READY in self._log:
+            self._is_ready.set()
+        self._log = self._log[-LOG_BYTES:]
+
+
+def new_directory() -> str:
+    """Return a path for one copy."""
+    return f"{COPIES}/{secrets.token_hex(4)}"
+
+
+async def delete_copies(volume: MemberVolume, *files: str) -> None:
+    """Delete these files, and all copies. An etcd that still runs on a copy exits when it next looks for its log."""
+    await volume.shell("deleting the copies", 'rm -rf "$@"; mkdir -m 777 "$1"', COPIES, *files)
+
+
+@asynccontextmanager
+async def opened(
+    volume: MemberVolume, directory: str, seconds: float | None = None
+) -> AsyncIterator[OpenedCopy]:
+    """Run etcd on a copy during the block; `SnapshotDamaged` if etcd does not start on that data."""
+    seconds = volume.seconds_for_data if seconds is None else seconds
+    copy = OpenedCopy(volume, directory)
+    tasks = [asyncio.create_task(copy.serve()), asyncio.create_task(copy.until_ready())]
+    try:
+        with reporting(f"waiting until etcd has started on a copy of the data of {volume.member.pod}"):
+            done, _ = await asyncio.wait(tasks, timeout=seconds, return_when=asyncio.FIRST_COMPLETED)
+        if not done:
+            raise StartTooSlow(
+                f"etcd has not started on a copy of the data of {volume.name} within {seconds:.0f} s, and has not"
+                " called that data damaged",
+                remedies=[WayOut.of("give etcd's pods more CPU, or name other data with --source")],
+            )
+        for task in done:
+            task.result()
+        yield copy
+    finally:
+        for task in tasks:
+            task.cancel()
+            with suppress(asyncio.CancelledError, ReplacementError):
+                await task
+
+
+def _identity_of_root(address: str) -> tuple[bytes, bytes]:
+    """Return a certificate that is the authority's, the server's and root's, and its key."""
+    key, now = ec.generate_private_key(ec.SECP256R1()), datetime.now(UTC)
+    name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "root")])
+    addresses = [x509.IPAddress(ip_address(each)) for each in ("127.0.0.1", address) if each]
+    certificate = (
+        x509.CertificateBuilder(name, name, key.public_key(), x509.random_serial_number())
+        .not_valid_before(now - timedelta(days=1))
+        .not_valid_after(now + timedelta(days=1))
+        .add_extension(x509.SubjectAlternativeName(addresses), critical=False)
+        .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
+        .sign(key, hashes.SHA256())
+    )
+    pem = serialization.Encoding.PEM
+    private = key.private_bytes(pem, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
+    return certificate.public_bytes(pem), private

@@ -1,0 +1,90 @@
+"""Tries and sets root's password from inside a recovery Pod, which has the variables and files of etcd's pods.
+
+The password is in no command line, and no script prints it, except `read_password`.
+"""
+
+from enum import Enum, auto
+
+from replace_etcd.cluster import CommandResult
+from replace_etcd.etcd.client import output_of
+from replace_etcd.etcd.command_results import PASSWORD_REJECTED, denial_in
+from replace_etcd.models.target import EtcdctlAccess
+from replace_etcd.recovery.volumes.pod import SHELL
+from replace_etcd.recovery.volumes.volume import SHORT_SECONDS, MemberVolume
+
+PASSWD = ["user", "passwd", "root", "--interactive=false"]
+LOGIN_SECONDS = 20
+LONGEST_BYTES = 4096
+# `etcdctl user passwd` reads only the first word of its input.
+FIND = r"""
+found='' doubt=''
+offer() {
+  [ -n "$1" ] || return 0
+  [ -z "$found" ] || [ "$found" = "$1" ] || doubt=SEVERAL
+  found=${found:-$1}
+}
+offer "${ETCD_ROOT_PASSWORD:-}"
+[ ! -r "${ETCD_ROOT_PASSWORD_FILE:-}" ] || offer "$(cat "$ETCD_ROOT_PASSWORD_FILE")"
+case ${ETCDCTL_USER:-} in root) offer "${ETCDCTL_PASSWORD:-}" ;; root:*) offer "${ETCDCTL_USER#root:}" ;; esac
+unset ETCDCTL_USER ETCDCTL_PASSWORD
+case $found in "") doubt=NONE ;; *[[:space:]]*) doubt=WHITE_SPACE ;; esac
+"""
+LOG_IN = FIND + '[ -n "$found" ] && ETCDCTL_USER=root ETCDCTL_PASSWORD=$found exec "$@"'
+PRINT = FIND + r"""[ -z "$doubt" ] && printf '%s\n' "$found" """
+
+
+class Doubt(Enum):
+    """Why the password that a Pod has must not become root's password."""
+
+    NONE = "has no password for root"
+    SEVERAL = "gives root several different passwords"
+    WHITE_SPACE = "has a password with a space or a line break, which `etcdctl user passwd` would cut off"
+
+
+class Login(Enum):
+    """A member's answer to `user list`, which needs root and a quorum."""
+
+    ACCEPTED = auto()
+    """Also without authentication."""
+    REJECTED = auto()
+    """The password is wrong."""
+    DENIED = auto()
+    """No password was given, or its user is not root."""
+    UNANSWERED = auto()
+
+    @classmethod
+    def of(cls, answer: CommandResult) -> "Login":
+        """Classify the result of `etcdctl`."""
+        if answer.exit_code == 0:
+            return cls.ACCEPTED
+        if PASSWORD_REJECTED in answer.stderr:
+            return cls.REJECTED
+        return cls.DENIED if denial_in(answer.stderr) else cls.UNANSWERED
+
+
+def with_login(words: list[str], access: EtcdctlAccess | None = None) -> list[str]:
+    """A login counts toward the timeout for dialling, which bcrypt exceeds on a busy member."""
+    is_fixed = access is not None and "dial-timeout" in access.already_set
+    return words if is_fixed else [*words, f"--dial-timeout={LOGIN_SECONDS}s"]
+
+
+async def doubt_about_password(pod: MemberVolume) -> Doubt | None:
+    """Return why the Pod's password must not be set; None if it has exactly one usable password."""
+    printed = await pod.shell("finding root's password", FIND + 'echo "$doubt"', seconds=SHORT_SECONDS)
+    return Doubt[printed.strip()] if printed.strip() else None
+
+
+async def log_in(pod: MemberVolume, user_list: list[str]) -> Login:
+    """Run this `etcdctl user list` with the Pod's password."""
+    return Login.of(await pod.run(SHELL, ["/bin/sh", "-c", LOG_IN, "sh", *user_list]))
+
+
+async def set_password(pod: MemberVolume, passwd: list[str]) -> None:
+    """Pass the Pod's password to this `etcdctl user passwd`, which has root's certificate."""
+    answer = await pod.run(SHELL, ["/bin/sh", "-c", PRINT + '| "$@"', "sh", *passwd])
+    output_of("etcdctl user passwd", answer)
+
+
+async def read_password(pod: MemberVolume) -> bytes:
+    """Return the password as a line of input for another pod. The caller keeps it only in memory."""
+    return await pod.fetch("reading root's password", PRINT, limit=LONGEST_BYTES)

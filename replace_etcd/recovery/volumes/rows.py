@@ -1,0 +1,140 @@
+"""Compares two databases row by row, where their hashes differ or cannot be compared."""
+
+import asyncio
+import os
+from collections.abc import AsyncIterator, Mapping
+from contextlib import AsyncExitStack
+from dataclasses import dataclass
+from pathlib import Path
+from tempfile import TemporaryFile
+from typing import IO, NamedTuple, Self
+
+from replace_etcd.errors import PreconditionFailed
+from replace_etcd.etcd.histories import shown_key
+from replace_etcd.recovery.etcd_files.database import KEYS, Damaged, Database, File, Row, states_of
+from replace_etcd.recovery.volumes.volume import CHUNK_BYTES, MemberVolume
+
+
+@dataclass
+class LocalDatabase:
+    """A database file of a Pod in a nameless file of the worker, since its pages are read in no order."""
+
+    database: Database
+    file: IO[bytes]
+    _is_checked: bool = False
+
+    @classmethod
+    async def fetch(
+        cls, volume: MemberVolume, path: str, directory: Path | None, stack: AsyncExitStack
+    ) -> Self:
+        """Copy the file; `Damaged` if its newest state cannot be read. The copy lasts until `stack` is closed."""
+
+        async def keep(chunk: bytes) -> None:
+            await asyncio.to_thread(file.write, chunk)
+
+        async def read(offset: int, size: int) -> bytes:
+            file.seek(offset)
+            return file.read(size)
+
+        try:
+            file = stack.enter_context(TemporaryFile(dir=directory))  # noqa: SIM115 - the stack closes it
+            await volume.receive(path, keep)
+        except OSError as error:
+            why = f"the database of {volume.name} could not be copied to {directory or 'a temporary file'}"
+            raise PreconditionFailed(f"{why}: {error.strerror}") from error
+        states, problem = await states_of(volume.name, File(path, file.seek(0, os.SEEK_END), read))
+        if problem:
+            raise Damaged(problem)
+        return cls(states[0], file)
+
+    async def rows(self) -> AsyncIterator[Row]:
+        """Yield every change in the order of the revisions; `Damaged` if one that is not compacted is missing."""
+        previous = max(self.database.compacted, 1)
+        async for leaf in self.database.leaves(KEYS):
+            await asyncio.sleep(0)  # the step's heartbeat has to run meanwhile
+            for row in leaf:
+                if row.revision > previous + 1:
+                    raise Damaged(f"it lacks revision {previous + 1}")
+                previous = max(previous, row.revision)
+                yield row
+
+    async def check(self) -> None:
+        """Raise `Damaged` unless every row is in its place, and can be decoded."""
+        if not self._is_checked:
+            async for row in self.rows():
+                is_bump = not row.value and row.revision <= self.database.compacted
+                if not (is_bump or row.is_deletion or 0 < row.write.created <= row.revision):
+                    raise Damaged(f"the row of revision {row.revision} is damaged")
+        self._is_checked = True
+
+    async def live_keys(self) -> set[bytes]:
+        """Return the keys that exist."""
+        keys = set[bytes]()
+        async for row in self.rows():
+            (keys.add if row.is_put else keys.discard)(row.write.key)
+        return keys
+
+    async def chunks(self, values: Mapping[int, bytes]) -> AsyncIterator[bytes]:
+        """Write these values at their offsets, and yield the whole file."""
+        for offset, value in values.items():
+            self.file.seek(offset)
+            self.file.write(value)
+        for offset in range(0, self.database.file.size, CHUNK_BYTES):
+            yield await self.database.file.at(offset, min(CHUNK_BYTES, self.database.file.size - offset))
+
+
+class Difference(NamedTuple):
+    """The first row in which two databases differ, as each has it; None on the side that lacks the row."""
+
+    own: Row | None
+    theirs: Row | None
+
+    @property
+    def row(self) -> Row:
+        """The row on either side."""
+        return next(row for row in self if row)
+
+    def reversed(self) -> "Difference":
+        """Return the difference as the other side sees it."""
+        return Difference(self.theirs, self.own)
+
+    def __str__(self) -> str:
+        return f"the key {shown_key((self.theirs or self.row).write.key)} at revision {self.row.revision}"
+
+
+async def first_difference(one: LocalDatabase, other: LocalDatabase, revision: int) -> Difference | None:
+    """Compare two databases up to a revision. A compaction explains a missing row only if that row is superseded."""
+    compacted = one.database.compacted, other.database.compacted
+    unmatched = dict[bytes, Difference]()
+    async for found in _side_by_side(one, other, revision):
+        own, theirs = found
+        if own and theirs and own != theirs:
+            return found
+        if not (own and theirs) and found.row.revision > compacted[0 if theirs else 1]:
+            return found
+        is_unmatched = not (own and theirs) and revision >= max(compacted)
+        if is_unmatched and found.row.is_put:
+            unmatched[found.row.write.key] = found
+        elif unmatched:
+            unmatched.pop(found.row.write.key, None)
+    return next(iter(unmatched.values()), None)
+
+
+async def agree_after(one: LocalDatabase, other: LocalDatabase, row: Row) -> bool:
+    """Whether the last put that both databases have after this row is the same. An earlier put may agree by chance."""
+    agree = False
+    async for own, theirs in _side_by_side(one, other, one.database.revision):
+        if own and theirs and own.is_put and own.key > row.key:
+            agree = own == theirs
+    return agree
+
+
+async def _side_by_side(one: LocalDatabase, other: LocalDatabase, revision: int) -> AsyncIterator[Difference]:
+    own_rows, their_rows = one.rows(), other.rows()
+    own, theirs = await anext(own_rows, None), await anext(their_rows, None)
+    while rows := [row for row in (own, theirs) if row and row.revision <= revision]:
+        key = min(row.key for row in rows)
+        pair = Difference(*(row if row and row.key == key else None for row in (own, theirs)))
+        yield pair
+        own = await anext(own_rows, None) if pair.own else own
+        theirs = await anext(their_rows, None) if pair.theirs else theirs
