@@ -233,8 +233,8 @@ class OldDataActivities(Activities):
                 "the claim is ReadWriteOncePod, so no second Pod can mount it, and the etcd container cannot delete it"
             )
         beside = target.model_copy(update={"utility_node": pod["spec"]["nodeName"]})
-        await trial_pod.delete_left_over(cluster, trial_pod.trial_pod_name(settings), target.user_cluster)
-        async with trial_pod.started(cluster, trial_pod.trial_pod(beside, settings)) as second:
+        await trial_pod.delete_left_over(self._tools, trial_pod.trial_pod_name(settings), target.user_cluster)
+        async with trial_pod.started(self._tools, trial_pod.trial_pod(beside, settings)) as second:
             trial_pod.must_run(second)
             return await self._execute(second, CONTAINER, old_data_directory(target))
 

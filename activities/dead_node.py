@@ -172,7 +172,7 @@ class DeadNodeActivities(Activities):
         if pod["spec"].get("nodeName") in (None, target.node):
             await guarded_delete(self._tools, attempt, POD, pod, grace=0)
             if target.procedure.holds_pod:  # the node has failed while the pod was held
-                await Learner(self._tools, attempt, target, target.replica).hand_over(grace=0)
+                await Learner(self._tools, attempt, target, target.replica).delete_and_release(grace=0)
 
     async def _must_still_be_down(self, target: ReplacementTarget) -> None:
         node = await self._tools.cluster.get(NODE, target.node)
@@ -271,7 +271,7 @@ class VolumeClaimActivities(Activities):
             self._tools, attempt, POD, pod, grace=self._tools.settings.eviction_grace_seconds
         )
         if has_finalizer(pod):  # an earlier run has begun to replace the member on its old volume
-            await Learner(self._tools, attempt, target, target.replica).hand_over()
+            await Learner(self._tools, attempt, target, target.replica).delete_and_release()
         place = (target.replica, target.user_cluster, pod["metadata"]["uid"])
         try:
             await until_gone(self._tools, POD, *place, seconds=TERMINATED_SECONDS)

@@ -28,10 +28,9 @@ from replace_etcd.etcd.command_results import CommandOutcome, answer_of
 from replace_etcd.etcd.etcdctl import CORRUPT
 from replace_etcd.etcd.idle import with_raft_entries
 from replace_etcd.etcd.joining import (
-    add_until_listed,
-    promote,
-    promote_when_it_answers,
+    NewMember,
     serving_members,
+    successor_of,
     wait_for_image,
     watch_new_pod,
 )
@@ -45,10 +44,11 @@ from replace_etcd.etcd.survivors import (
     container_runs,
     pods_of_survivors,
 )
-from replace_etcd.kubernetes.edits.cordon import release_node
+from replace_etcd.kubernetes.edits.cordon import keep_cordoned, release_node
 from replace_etcd.kubernetes.edits.flag_copy import ensure_flag_copy
 from replace_etcd.kubernetes.edits.stateful_set import flag_in_pod
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
+from replace_etcd.membership.stop_guard import Stop, until_safe_to_stop
 from replace_etcd.models.phase import BEFORE_THE_REMOVAL, PAST_THE_REMOVAL, Phase
 from replace_etcd.models.plan import Member
 from replace_etcd.models.record import Record
@@ -64,6 +64,7 @@ from replace_etcd.models.steps import (
 )
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.preflight.recheck import Moment, recheck_before_change
+from replace_etcd.preflight.trials.volume import must_be_unlocked
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.record.template_guard import delete_pod_without_existing, guarded_edit
 from replace_etcd.record.traces import traces_of
@@ -191,15 +192,16 @@ class EtcdMemberActivities(Activities):
         """
         await ensure_flag_copy(self._tools, attempt, target)
         if target.moves_on_request:  # the member may answer
-            return bool(
-                await recheck_before_change(self._tools, self._survivors, target, moment=Moment.REMOVAL)
-            )
+            alarms = await recheck_before_change(self._tools, self._survivors, target, moment=Moment.REMOVAL)
+            await until_safe_to_stop(self._tools, target, target.replica, Stop.REMOVAL)
+            return bool(alarms)
         # The pod has been evicted, so a short probe is enough to detect a member that has recovered anyway.
         # A pod without a claim still runs, and its member answers if it is replaced for wrong data.
         is_evicted = target.is_stopped_before_removal
         probe = self._survivors.must_be_silent if is_evicted else self._survivors.must_not_have_recovered
-        alarms, _ = await gather(
+        alarms, _, _ = await gather(
             recheck_before_change(self._tools, self._survivors, target, moment=Moment.REMOVAL),
+            must_be_unlocked(self._tools, target),
             probe(target, seconds=GONE_PROBE_SECONDS if is_evicted else LAST_PROBE_SECONDS),
         )
         return bool(alarms)
@@ -330,9 +332,17 @@ class EtcdMemberActivities(Activities):
             guarded_edit(self._tools, attempt, target),
             unless_quorum_is_lost(self._tools, target),
         ):
-            added = await add_until_listed(self._tools, self._survivors, attempt, target)
+            added = await NewMember.of(self._survivors, attempt, target).add(
+                partial(self._find_successor, target),
+                partial(keep_cordoned, self._tools, attempt, target),
+                as_learner=target.join_as_learner,
+            )
             await attempt.write_down(new_member_id=added.member_id)
         return added
+
+    async def _find_successor(self, target: ReplacementTarget) -> tuple[Member | None, list[Member]]:
+        members = await self._survivors.members(target)
+        return successor_of(members, target), members
 
     async def _wait_for_image(self, input: StepInput) -> MemberAdded:
         """Uncordon the node so that the pod starts on its empty directory, and wait until its image adds the member."""
@@ -340,7 +350,7 @@ class EtcdMemberActivities(Activities):
         async with fenced(self._tools, input) as attempt, guarded_edit(self._tools, attempt, target):
             await delete_pod_without_existing(self._tools, attempt, target)
             await release_node(self._tools, attempt, target, keep_exclusive=True)
-            explained = partial(with_diagnosis, tools=self._tools, target=target)
+            explained = partial(with_diagnosis, tools=self._tools, target=target, pod=target.replica)
             added = await wait_for_image(self._tools, self._survivors, target, explained)
             await attempt.write_down(new_member_id=added.member_id)
         return added
@@ -356,15 +366,15 @@ class EtcdMemberActivities(Activities):
         new_id = input.new_member_id
         done = StepResult(note=f"{new_id} is a voter")
         async with fenced(self._tools, input) as attempt, guarded_edit(self._tools, attempt, target):
+            new = NewMember.of(self._survivors, attempt, target, new_id)
             runs = partial(container_runs, container=target.container)
             pod = await watch_new_pod(self._tools, target, runs, seconds=input.patience_seconds)
             if pod and target.join_as_learner:
                 async with self._tools.questions:
-                    if await promote_when_it_answers(self._survivors, attempt, target, new_id):
+                    if await new.promote_when_it_answers():
                         return done
-            try_to_promote = partial(promote, self._survivors, attempt, target, new_id)
-            reached = with_raft_entries(try_to_promote, partial(self._survivors.alarms, target))
-            reached = with_diagnosis(reached, self._tools, target)
+            reached = with_raft_entries(new.promote, new.list_alarms)
+            reached = with_diagnosis(reached, self._tools, target, target.replica)
             reached = while_quorum_may_return(reached, self._tools, target)
             await wait_until(
                 reached,
@@ -406,7 +416,7 @@ class EtcdMemberActivities(Activities):
                 return flag == target.flag.existing or not target.procedure.uses_template
 
             reached = with_raft_entries(is_healthy, partial(self._survivors.alarms, target))
-            reached = with_diagnosis(reached, self._tools, target)
+            reached = with_diagnosis(reached, self._tools, target, target.replica)
             await wait_until(
                 reached,
                 f"voter {new_id}",

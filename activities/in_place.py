@@ -1,19 +1,12 @@
 """The steps of the procedure in place, which change only the failed member's pod and Pods of our own."""
 
 import time
-from datetime import UTC, datetime, timedelta
-from functools import partial
-
-from temporalio import activity
 
 from activities import Activities
 from replace_etcd.cluster import POD, STATEFUL_SET
 from replace_etcd.diagnosis.lost_quorum import while_quorum_may_return
 from replace_etcd.diagnosis.safe_start import way_to_turn_off
-from replace_etcd.diagnosis.waiting import with_diagnosis
 from replace_etcd.errors import (
-    CannotStart,
-    NoProgress,
     NotYet,
     PreconditionFailed,
     ReplacementError,
@@ -21,31 +14,26 @@ from replace_etcd.errors import (
 )
 from replace_etcd.etcd import removal
 from replace_etcd.etcd.failure_watch import seconds_to_watch
-from replace_etcd.etcd.idle import with_raft_entries
-from replace_etcd.etcd.joining import promote
+from replace_etcd.etcd.joining import NewMember
 from replace_etcd.etcd.learner import Learner
-from replace_etcd.etcd.progress import Progress, wait_until
+from replace_etcd.etcd.progress import wait_until
 from replace_etcd.etcd.survivors import GONE_PROBE_SECONDS, LAST_PROBE_SECONDS
 from replace_etcd.kubernetes.edits import held_pod
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods, restore_headless_service
 from replace_etcd.kubernetes.edits.stateful_set import read_stateful_set
-from replace_etcd.kubernetes.held_back_pods import Creation, create_held_back_pods
-from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
+from replace_etcd.kubernetes.held_back_pods import create_held_back_pods, without_owner
 from replace_etcd.kubernetes.shapes.disaster_recovery import DELETES, may_be_on
+from replace_etcd.membership.learner_pod import becomes_voter, hand_over
 from replace_etcd.models.commands import ours
 from replace_etcd.models.steps import HandOverInput, NewMemberInput, StepInput, StepResult, WatchInput
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.preflight.recheck import Moment, recheck_before_change
-from replace_etcd.preflight.stages.hand_over import why_own_pod_cannot_start
 from replace_etcd.record.events import send_hold_event
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.record.unfinished_replacement import bring_back_survivors
 from replace_etcd.runs.situations import way_to_let_go
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import FIRST, MONTH, step
-
-OBSTACLE_MAY_PASS = timedelta(seconds=10)
-"""For this long a hand-over waits for an obstacle to go away, such as a webhook that restarts. Then the run holds."""
 
 
 class InPlaceActivities(Activities):
@@ -115,21 +103,10 @@ class InPlaceActivities(Activities):
             learner = self._learner(attempt, target)
             own = await learner.own_pod(await read_stateful_set(self._tools, target))
 
-            async def votes(progress: Progress) -> bool:
-                members, _ = await gather(
-                    self._survivors.members_by_any(target),
-                    publish_all_pods(self._tools, attempt, target),
-                )
-                if (new := next((each for each in members if each.id == new_id), None)) is None:
-                    raise NoProgress(f"somebody has removed the new member {new_id}")
-                pod = await learner.start(own, new, members, has_scripts=target.has_start_scripts)
-                progress.see(new.started)
-                if not await learner.serves(pod):
-                    raise NotYet(f"{pod} does not answer yet: its etcd starts, or receives the snapshot")
-                return await promote(self._survivors, attempt, target, new_id, progress)
+            async def find() -> NewMember:
+                return NewMember.of(self._survivors, attempt, target, new_id)
 
-            reached = with_raft_entries(votes, partial(self._survivors.alarms, target))
-            reached = with_diagnosis(reached, self._tools, target, learner.name)
+            reached = becomes_voter(learner, own, find, has_scripts=target.has_start_scripts)
             reached = while_quorum_may_return(reached, self._tools, target)
             await wait_until(
                 reached,
@@ -141,22 +118,13 @@ class InPlaceActivities(Activities):
 
     @step("hand over to the StatefulSet's pod {target.replica}", attempt=120, total=900, waits=True)
     async def hand_over_member(self, input: HandOverInput) -> StepResult:
-        """Delete the learner Pod, and release the member's own pod. Done if neither exists.
-
-        That stops a voter for some seconds, so every survivor has to be healthy, and the own pod able to start.
-        """
+        """Delete the learner Pod, and release the member's own pod. Done if neither exists."""
         target = input.target
         async with fenced(self._tools, input, defer=True) as attempt:
             learner = self._learner(attempt, target)
-            runs = (found := await learner.find()) and "deletionTimestamp" not in found["metadata"]
-            if input.only_if_begun and (runs or not await self._has_new_voter(target)):
+            if input.only_if_begun and (await learner.runs() or not await self._has_new_voter(target)):
                 return StepResult(note="no hand-over has begun, so nothing changes")
-            if runs:
-                await self._own_pod_must_be_able_to_start(target)
-                await self._survivors.must_be_healthy(target)
-            orphans = await self._orphans(target)
-            await learner.hand_over()
-            creation = await self._create_held_back(attempt, target, [target.replica], orphans)
+            creation = await hand_over(learner)
         return StepResult(note=str(creation))
 
     @step("restore Service {target.service_to_widen}", attempt=90, total=900, gives_back=True)
@@ -173,11 +141,19 @@ class InPlaceActivities(Activities):
         async with fenced(self._tools, input, defer=True) as attempt:
             if target.has_start_scripts:
                 await self._start_must_keep_data(target)
-            orphans = await self._orphans(target)
+            orphans = await without_owner(self._tools, target.user_cluster, target.replicas)
             for replica in target.replicas:
                 await held_pod.release(self._tools, attempt, replica, target.user_cluster)
             await restore_headless_service(self._tools, attempt, target)
-            creation = await self._create_held_back(attempt, target, target.member_pods, orphans)
+            creation = await create_held_back_pods(
+                self._tools,
+                attempt,
+                target.user_cluster,
+                target.stateful_set,
+                among=target.member_pods,
+                revisions=target.revisions,
+                overlooked=orphans,
+            )
         return StepResult(note=str(creation))
 
     async def _start_must_keep_data(self, target: ReplacementTarget) -> None:
@@ -191,35 +167,6 @@ class InPlaceActivities(Activities):
         except ReplacementError as error:
             failure = error.failure.prefixed(f"{target.replica} is not started, because {DELETES}")
             raise NotYet(failure.with_remedies(way_to_turn_off(found, target.container))) from error
-
-    async def _create_held_back(
-        self, attempt: Attempt, target: ReplacementTarget, pods: list[str], orphans: list[str]
-    ) -> Creation:
-        namespace = target.user_cluster
-        return await create_held_back_pods(
-            self._tools,
-            attempt,
-            namespace,
-            target.stateful_set,
-            among=pods,
-            revisions=target.revisions,
-            overlooked=orphans,
-        )
-
-    async def _orphans(self, target: ReplacementTarget) -> list[str]:
-        """Return the replicas whose pod has no owner: a StatefulSet that was created again adopts no held pod."""
-        pods = await gather(
-            *(self._tools.cluster.get(POD, name, target.user_cluster) for name in target.replicas)
-        )
-        return [pod["metadata"]["name"] for pod in pods if pod and not pod["metadata"].get("ownerReferences")]
-
-    async def _own_pod_must_be_able_to_start(self, target: ReplacementTarget) -> None:
-        """Raise `NotYet` while a working member would be left without a pod, and `CannotStart` if that lasts."""
-        if failure := await why_own_pod_cannot_start(self._tools, target):
-            stays = f"the new member stays a voter in Pod {learner_pod_name(target.replica)}"
-            is_lasting = datetime.now(UTC) - activity.info().scheduled_time > OBSTACLE_MAY_PASS
-            error = CannotStart if is_lasting else NotYet
-            raise error(failure.prefixed(f"{stays}, because pod {target.replica} could not start"))
 
     def _learner(self, attempt: Attempt, target: ReplacementTarget) -> Learner:
         return Learner(self._tools, attempt, target, target.replica, target.member_name)

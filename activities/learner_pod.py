@@ -5,10 +5,8 @@ wipes the volume, and keeps the member's room on its node until the hand-over.
 """
 
 from activities import Activities
-from replace_etcd.cluster import POD, Object, gone
+from replace_etcd.cluster import POD, Object
 from replace_etcd.errors import (
-    Forbidden,
-    Invalid,
     NotYet,
     PreconditionFailed,
     ReplacementError,
@@ -18,13 +16,11 @@ from replace_etcd.etcd.learner import Learner
 from replace_etcd.etcd.removal import volume_must_have_no_member
 from replace_etcd.kubernetes.edits.held_pod import is_held
 from replace_etcd.kubernetes.edits.stateful_set import read_stateful_set
-from replace_etcd.kubernetes.placement.resources import fits_quota_without, has_ended
-from replace_etcd.kubernetes.pods import gate, gated_pod
+from replace_etcd.kubernetes.placement.resources import has_ended
+from replace_etcd.kubernetes.pods import gate, gated_pod, lifecycle
 from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
 from replace_etcd.kubernetes.pods.new_pod import as_admitted
-from replace_etcd.kubernetes.pods.trial_pod import why_failed
-from replace_etcd.kubernetes.pods.utility_pod import obstacle_of, utility_pod_name
-from replace_etcd.kubernetes.waits import wait_for
+from replace_etcd.kubernetes.pods.utility_pod import utility_pod_name
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.steps import LeftInPlace, StepInput, UtilityPodReady
 from replace_etcd.models.target import ReplacementTarget
@@ -36,7 +32,7 @@ from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import FIRST, MONTH, step
 from replace_etcd.utility.examination import Examination, final_error
-from replace_etcd.utility.pod_of_run import delete_pod, delete_pod_of_run, is_left_over, is_ours, note_history
+from replace_etcd.utility.pod_of_run import delete_pod_of_run, is_left_over, is_ours, note_history
 
 SCHEDULED_SECONDS = 20.0
 STARTED_SECONDS = 90.0
@@ -104,7 +100,7 @@ class LearnerPodActivities(Activities):
             name = utility_pod_name(target, self._tools.settings)
             stray = await self._tools.cluster.get(POD, name, target.user_cluster)
             if stray and is_left_over(stray, input):
-                await delete_pod(self._tools, attempt, stray)
+                await lifecycle.delete(self._tools, attempt, stray, grace=1)
         learner = Learner(self._tools, attempt, target, target.replica)
         pod = await learner.find()
         if pod is None or (is_ours(pod, input) and not is_left_over(pod, input) and gate.is_unused(pod)):
@@ -122,57 +118,40 @@ class LearnerPodActivities(Activities):
         wanted = gated_pod.GatedPod(
             own, held, target, self._tools.settings, fence.first_run_id, fence.generation, credentials
         )
-        refusals = []
-        for manifest in wanted.manifests():
-            await attempt.check_before_change()
-            try:
-                pod = await self._tools.cluster.create(POD, manifest, target.user_cluster)
-            except (Forbidden, Invalid) as error:
-                attempt.settled()
-                refusals.append(error)
-            else:
-                attempt.settled()  # no change is in flight during the Pod's start, which may take long
-                return pod
-        if fits_quota_without(refusals[-1].message, [held | {"status": {}}]):
-            raise NotYet(f"the quota still counts the held pod {target.replica}", said=refusals[-1].message)
-        raise refusals[-1]
+        return await lifecycle.create(self._tools, attempt, *wanted.manifests())
 
     async def _wait_at_gate(self, target: ReplacementTarget, pod: Object, own: Object) -> Object:
         """Return the Pod once each container has got as far as it can; raise with Kubernetes' reason otherwise."""
         name = pod["metadata"]["name"]
-        place = (POD, name, target.user_cluster)
-        is_gone = gone(pod["metadata"]["uid"])
 
         def has_node(found: Object | None) -> bool:
-            if found is None or is_gone(found):
-                return True
-            return bool(found["spec"].get("nodeName") or found["status"].get("nominatedNodeName"))
+            return bool(found and (found["spec"].get("nodeName") or found["status"].get("nominatedNodeName")))
 
         def is_decided(found: Object | None) -> bool:
-            if found is None or is_gone(found) or has_ended(found):
+            if found is None or has_ended(found):
                 return True
             is_wrong = gate.failed_containers(found) or gate.containers_past_the_gate(found)
             has_failed = is_wrong or gate.end_of_utility_container(found)
             return bool(has_failed) or not gate.awaited_containers(found, own)
 
         try:
-            await wait_for(self._tools, place, has_node, f"{name} is scheduled", SCHEDULED_SECONDS, after=pod)
+            await lifecycle.until(self._tools, pod, has_node, "is scheduled", SCHEDULED_SECONDS)
         except NotYet as error:
+            if await self._tools.cluster.get(POD, name, target.user_cluster) is None:
+                raise
             raise final_error(target, error.failure.prefixed("the new member could not start")) from error
-        found = await wait_for(
-            self._tools, place, is_decided, f"{name} has started", STARTED_SECONDS, after=pod
-        )
-        if found is None or is_gone(found) or has_ended(found):  # the retry creates the Pod again
-            raise NotYet(Failure.of(f"pod {name} has ended", obstacle_of(found)))
+        found = await lifecycle.until(self._tools, pod, is_decided, "has started", STARTED_SECONDS)
+        if has_ended(found):  # the retry creates the Pod again
+            raise NotYet(Failure.of(f"pod {name} has ended", lifecycle.obstacle_of(found)))
         if started := gate.containers_past_the_gate(found):
             raise final_error(
                 target, Failure(cause=f"nothing keeps container {started[0]} of {name} from starting")
             )
         if ended := gate.end_of_utility_container(found):
-            raise _unusable_image(target, Failure(cause="it does not run", said=why_failed(ended)))
+            raise _unusable_image(target, lifecycle.reason_of_end(ended).prefixed("it does not run"))
         if failed := gate.failed_containers(found):
             cannot_start = f"container {failed[0]} of {name} cannot start"
-            raise final_error(target, obstacle_of(found, failed[0]).prefixed(cannot_start))
+            raise final_error(target, lifecycle.obstacle_of(found, failed[0]).prefixed(cannot_start))
         return found
 
 

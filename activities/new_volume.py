@@ -10,11 +10,11 @@ from replace_etcd.etcd.client import output_of
 from replace_etcd.kubernetes.edits.stateful_set import read_stateful_set
 from replace_etcd.kubernetes.placement.resources import has_ended
 from replace_etcd.kubernetes.placement.scheduling import volume_fits
-from replace_etcd.kubernetes.pods import trial_pod
+from replace_etcd.kubernetes.pods import lifecycle, trial_pod
 from replace_etcd.kubernetes.pods.new_pod import as_admitted, new_pod
 from replace_etcd.kubernetes.pods.next_volume import NextVolume
 from replace_etcd.kubernetes.pods.places import places_for
-from replace_etcd.kubernetes.pods.utility_pod import has_started, obstacle_of
+from replace_etcd.kubernetes.pods.utility_pod import has_started
 from replace_etcd.kubernetes.pods.volume_trial import (
     claim_from_template,
     on_trial_claim,
@@ -32,7 +32,7 @@ from replace_etcd.preflight.trials.volume import try_volume
 from replace_etcd.record.fence import fenced
 from replace_etcd.runs.situations import failure_of_checks
 from replace_etcd.runtime.gather import gather
-from replace_etcd.step import FIRST, report_progress, step
+from replace_etcd.step import FIRST, step
 from replace_etcd.utility.examination import final_error
 
 MOUNTED_SECONDS = 90.0
@@ -153,26 +153,13 @@ class NewVolumeActivities(Activities):
         return pod
 
     async def _until_started(self, pod: Object, *, unless_no_room: bool) -> Object:
-        cluster = self._tools.cluster
-        name = pod["metadata"]["name"]
-        namespace = pod["metadata"]["namespace"]
-
         def is_decided(found: Object | None) -> bool:
-            obstacle = obstacle_of(found)
-            report_progress(Failure.of(f"waiting until pod {name} has mounted the new volume", obstacle))
-            has_no_room = any(words in obstacle.said for words in NO_ROOM)
-            return found is None or has_started(found) or (unless_no_room and has_no_room)
+            has_no_room = any(words in lifecycle.obstacle_of(found).said for words in NO_ROOM)
+            return has_started(found) or (unless_no_room and has_no_room)
 
-        try:
-            found = await cluster.wait_for(
-                POD, name, namespace, is_decided, seconds=MOUNTED_SECONDS, after=pod
-            )
-        except NotYet as error:
-            obstacle = obstacle_of(await cluster.get(POD, name, namespace))
-            raise NotYet(Failure.of(f"pod {name} has not mounted a new volume", obstacle)) from error
-        if found is None:
-            raise NotYet(f"somebody has deleted pod {name}")
-        return found
+        return await lifecycle.until(
+            self._tools, pod, is_decided, "has mounted a new volume", MOUNTED_SECONDS
+        )
 
     async def _must_take_member(self, target: ReplacementTarget, pod: Object, volume: Object) -> None:
         """Fail unless the volume is writable, has room for the database, and has no data on which etcd would start."""

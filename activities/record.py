@@ -98,7 +98,7 @@ class RecoveryRecordActivities(RecoveryActivities):
     @step("delete the record of the recovery", attempt=90, total=900, gives_back=True, priority=FIRST)
     async def delete_recovery_record(self, input: RecoveryInput) -> StepResult:
         """Delete the record, once no earlier attempt can change anything. A missing record counts as deleted."""
-        is_verified = input.fence.phase is not Phase.ROLLING_BACK and input.target.action is Action.RESTORE
+        is_verified = input.fence.phase is Phase.RESTORING and input.target.action is Action.RESTORE
         etcd = None if is_verified else await self._survivors.health_now(input.target)
         if await _get(self._tools, input) is None:
             return StepResult(note="there was no record", etcd=etcd)

@@ -37,7 +37,16 @@ from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis, Problem, Roo
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import counted
 from replace_etcd.models.phase import IRREVERSIBLE, Phase
-from replace_etcd.models.plan import Check, Judged, Plan, Resume, any_refusal, summary_of
+from replace_etcd.models.plan import (
+    Check,
+    Impact,
+    Judged,
+    Plan,
+    Resume,
+    any_refusal,
+    of_every_procedure,
+    summary_of,
+)
 from replace_etcd.models.record import Record
 from replace_etcd.models.recovery import (
     Action,
@@ -108,7 +117,9 @@ class RecoveryPlanActivities:
             plan, of_plan = await self._plan(request)
             checks = [*checks, *of_plan]
         plan = (plan or _plan()).model_copy(update={"checks": checks})
-        return PreflightResult(plan=await as_made_by(self._tools, plan), note=summary_of(checks))
+        return PreflightResult(
+            plan=await as_made_by(self._tools, plan), note=summary_of(of_every_procedure(checks))
+        )
 
     async def _plan(self, request: RecoveryRequest) -> Judged[Plan | None]:
         tools, namespace = self._tools, request.user_cluster
@@ -124,27 +135,27 @@ class RecoveryPlanActivities:
         is_replacing, checks = await self.check_replacement(namespace)
         at_full_size = found.stateful_set | {"spec": found.stateful_set["spec"] | {"replicas": size}}
         observed = await observe(tools, await read_objects(tools, at_full_size), LIMITS)
-        diagnosis = assess(await with_unfinished_replacement(tools, observed))
-        with_learner_pods = observed
+        with_learner_pods = observed = await with_unfinished_replacement(tools, observed)
+        diagnosis = assess(observed)
         observed = observed.without_learner_pods()  # a recovery works on the members' own pods
         # An unfinished replacement adds its own member, unless too few voters are left for it.
         may_add = not is_replacing or diagnosis.problem is Problem.MEMBERS_LEFT
         # `member add` would go to the cluster of a leader outside this StatefulSet.
         may_add &= not observed.is_led_from_outside and diagnosis.root_cause is not RootCause.RENAMED
-        addition = await plan_addition(tools, observed, request) if may_add else None
+        addition = await plan_addition(tools, with_learner_pods, request) if may_add else None
         renaming = _renaming(observed, request)
-        of_action = [] if renaming else check_next_action(request, with_learner_pods, diagnosis)
+        needs_no_cause = renaming or (addition and addition.joined)
+        of_action = [] if needs_no_cause else check_next_action(request, with_learner_pods, diagnosis)
         password, of_password = plan_password_change(observed, diagnosis, request, tools.settings)
         password = None if addition or renaming or observed.is_led_from_outside else password
         checks += of_password or ([] if password else of_action)  # its examination makes them if need be
-        restores = request.action is Action.RESTORE and not (addition or renaming or password)
-        checks += await self._check_settings(restores=restores)
+        checks += await self._check_settings()
         run_id = activity.info().workflow_run_id or ""
-        if any_refusal(checks):
+        if _is_refused(checks):
             return Judged(_plan(diagnosis=diagnosis), checks)
         target, of_target = await plan_target(tools, observed, request, run_id)
         checks += of_target
-        if password and any_refusal(checks) and not password.is_denied:
+        if password and _is_refused(checks) and not password.is_denied:
             checks += of_action
         target = target and target.model_copy(update={"password_change": password})
         if target and renaming:
@@ -156,7 +167,7 @@ class RecoveryPlanActivities:
         if target and request.source and request.source_pod not in [member.pod for member in target.members]:
             evidence = f"{target.stateful_set} has no pod {request.source_pod}"
             checks.append(Check.refuse("source", evidence, "name one of its pods"))
-        return Judged(_plan(diagnosis=diagnosis, recovery=None if any_refusal(checks) else target), checks)
+        return Judged(_plan(diagnosis=diagnosis, recovery=None if _is_refused(checks) else target), checks)
 
     async def _size_of(self, stateful_set: Object) -> int:
         """The number of members. If somebody has scaled the StatefulSet to 0, its claims show that number."""
@@ -230,13 +241,18 @@ class RecoveryPlanActivities:
             return []
         evidence = f"a restore deletes pod {name}, which may have the only snapshot from before the removal"
         way_out = way_to_fetch_snapshot(namespace, name, containers, f"{SCRATCH}/*.db")
-        return [Check.warn("snapshot of the replacement", evidence, way_out)]
+        return Impact.STOPS_ALL.concerns(Check.warn("snapshot of the replacement", evidence, way_out))
 
-    async def _check_settings(self, *, restores: bool) -> list[Check]:
+    async def _check_settings(self) -> list[Check]:
         checks = []
         if stopped := await stop_reason(self._tools):
             checks.append(Check.warn("fleet-wide stop", f"{stopped}; it does not apply to a recovery"))
-        return [*checks, *(check_snapshot_directory(self._tools.settings) if restores else [])]
+        return [*checks, *check_snapshot_directory(self._tools.settings)]
+
+
+def _is_refused(checks: list[Check]) -> bool:
+    """The workflow applies the other checks, because an examination may still select another procedure."""
+    return any_refusal(of_every_procedure(checks))
 
 
 def _renaming(observed: Observation, request: RecoveryRequest) -> Renaming | None:

@@ -4,7 +4,6 @@ A learner does not count for the quorum, so the voters keep theirs whatever happ
 the leader's member list, never on the answer to a change.
 """
 
-import time
 from contextlib import AsyncExitStack, suppress
 from functools import partial
 
@@ -12,34 +11,34 @@ from temporalio import activity
 
 from activities import RecoveryActivities
 from replace_etcd.cluster import POD
-from replace_etcd.diagnosis.judge import diagnose_member
-from replace_etcd.diagnosis.pod import why_not_started
-from replace_etcd.diagnosis.process import why_silent
 from replace_etcd.diagnosis.remedies import ASK_FOR_SECRET
-from replace_etcd.diagnosis.waiting import failure_of_member, needs_a_person
+from replace_etcd.diagnosis.unfinished import way_to_hand_over
 from replace_etcd.errors import (
-    CannotStart,
     CommandFailed,
     NoProgress,
     NotStarted,
     NotYet,
+    OutcomeUnknown,
     PreconditionFailed,
     RecordGone,
 )
 from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.command_results import denial_in, error_message
-from replace_etcd.etcd.etcdctl import USER_LIST
+from replace_etcd.etcd.etcdctl import USER_LIST, belongs_to
 from replace_etcd.etcd.health import read_health
 from replace_etcd.etcd.histories import compare
-from replace_etcd.etcd.idle import with_raft_entries
+from replace_etcd.etcd.joining import find_member
 from replace_etcd.etcd.learner import Learner
 from replace_etcd.etcd.progress import Progress, wait_until
 from replace_etcd.etcd.running_member import RunningMember
+from replace_etcd.etcd.serving import read_serving
 from replace_etcd.kubernetes.edits import held_pod
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods, restore_headless_service
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
+from replace_etcd.kubernetes.pods import lifecycle
 from replace_etcd.kubernetes.pods.utility_pod import DATA
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
+from replace_etcd.membership.learner_pod import becomes_voter, hand_over
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import counted
 from replace_etcd.models.plan import Check, Judged, Member
@@ -54,10 +53,8 @@ from replace_etcd.models.recovery_steps import (
 )
 from replace_etcd.models.steps import LeftInPlace, StepResult
 from replace_etcd.observation.observe import read_objects
-from replace_etcd.observation.replica import collect_member, now_of
-from replace_etcd.observation.value import MemberEvidence
 from replace_etcd.record.fence import Attempt, fenced
-from replace_etcd.recovery.answers import read_stateful_set
+from replace_etcd.recovery.answers import ANSWER_SECONDS, read_stateful_set
 from replace_etcd.recovery.choice.ranking import can_be_source
 from replace_etcd.recovery.choice.source import Reader
 from replace_etcd.recovery.choice.witness import VolumeWitness
@@ -68,24 +65,23 @@ from replace_etcd.recovery.procedures.addition import (
     with_comparison,
 )
 from replace_etcd.recovery.procedures.departed import (
-    Voters,
     ask_voters,
     change_members,
     has_claim,
     is_own,
     keep_stopped,
     learners_of,
+    new_member,
     undo_edits_of_release_0_3,
     without_leftovers,
 )
 from replace_etcd.recovery.volumes.opened_copy import delete_copies
 from replace_etcd.recovery.volumes.pod import recovery_pod_name
-from replace_etcd.recovery.volumes.pods import ATTEMPTS, delete_pod, mount, with_few_attempts
+from replace_etcd.recovery.volumes.pods import ATTEMPTS, mount, with_few_attempts
 from replace_etcd.recovery.volumes.volume import WAL_BYTES, MemberVolume, kept_by
 from replace_etcd.runtime.gather import gather
-from replace_etcd.step import FIRST, HOUR, MONTH, report_progress, step
+from replace_etcd.step import FIRST, HOUR, MONTH, step
 
-ADD_SECONDS = 60.0
 READY_SECONDS = 300.0
 
 
@@ -112,7 +108,7 @@ class RecoveryDepartedActivities(RecoveryActivities):
             target, refusals = await self._with_access(input.target)
             if refusals:
                 return TargetUpdated(target=target, checks=refusals)
-            members = [*map(target.member, addition.departed)]
+            members = [*map(target.member, addition.to_add)]
             pods = [each.pod for each in members if not (each.needs_volume or each.is_exclusive)]
             volumes = await gather(*(mount(tools, attempt, target, pod) for pod in pods))
             read = await gather(*(self._read(target, volume) for volume in volumes))
@@ -189,23 +185,29 @@ class RecoveryDepartedActivities(RecoveryActivities):
     async def release_departed_pods(self, input: RecoveryInput) -> LeftInPlace:
         """Hand over every member that has joined, release the other pods, and restore the Service.
 
+        A voter that the guard does not let stop stays in its learner Pod, which needs the Service as it is.
         Idempotent: only what still has our finalizer or our edit is changed.
         """
         tools = self._tools
         target = input.target
-        left = list[Failure]()
+        left, staying = list[Failure](), list[Failure]()
         async with fenced(tools, input) as attempt:
             with suppress(PreconditionFailed):  # the StatefulSet was deleted, and only its pods have our edit
                 left = await undo_edits_of_release_0_3(tools, attempt, target)
+            voters = (await read_serving(tools, target, seconds=ANSWER_SECONDS)).listed
             for pod in addition_of(target).departed:
-                learner = Learner(tools, attempt, target, pod)
-                with suppress(
-                    NoProgress
-                ):  # a rollback must end, because a restore may be the next thing to do
-                    await _wait_for_other_voters(learner, target)
-                await learner.hand_over()
-            await restore_headless_service(tools, attempt, target)
-        return LeftInPlace.of(*left, note=left)
+                try:  # a pod without a member is not hurried, because its start script may form a cluster
+                    votes = any(belongs_to(each, pod) for each in voters)
+                    await _hand_over(Learner(tools, attempt, target, pod), creates_pod=votes)
+                except NoProgress as error:
+                    staying.append(
+                        error.failure.with_remedies(
+                            way_to_hand_over(target.user_cluster, target.stateful_set)
+                        )
+                    )
+            if not staying:
+                await restore_headless_service(tools, attempt, target)
+        return LeftInPlace.of(*left, *staying, note=[*left, *staying], is_incomplete=bool(staying))
 
     async def _with_access(self, target: RecoveryTarget) -> Judged[RecoveryTarget]:
         """Return the target with root's Secret only if the etcd pods may not administer etcd themselves."""
@@ -264,7 +266,7 @@ class RecoveryLearnerActivities(RecoveryActivities):
             kept = await volume.kept_in("old")
             mounting = recovery_pod_name(target.member(name), tools.settings)
             if found := await tools.cluster.get(POD, mounting, target.user_cluster):
-                await delete_pod(
+                await lifecycle.delete(
                     tools, attempt, found, grace=0
                 )  # a ReadWriteOncePod claim has room for one Pod
         return LeftInPlace(note=f"learner {learner.id}", kept=kept)
@@ -273,9 +275,14 @@ class RecoveryLearnerActivities(RecoveryActivities):
     async def start_learner(self, input: LearnerInput) -> StepResult:
         """Create the learner Pod. Idempotent: the Pod has a fixed name."""
         async with with_few_attempts(), fenced(self._tools, input) as attempt:
-            return StepResult(
-                note=await self._start(attempt, await ask_voters(self._tools, input.target), input.pod)
-            )
+            tools, target, pod = self._tools, input.target, input.pod
+            voters = await ask_voters(tools, target)
+            if (new := voters.member_of(pod)) is None:
+                raise NoProgress(f"the learner of {pod} was removed")
+            learner = Learner(tools, attempt, target, pod, target.member(pod).name)
+            own = await learner.own_pod(await read_stateful_set(tools, target))
+            has_scripts = addition_of(target).skips_scripts
+            return StepResult(note=await learner.start(own, new, voters.members, has_scripts=has_scripts))
 
     @step(
         "promote the learner of {pod} when in sync",
@@ -286,25 +293,12 @@ class RecoveryLearnerActivities(RecoveryActivities):
     )
     async def promote_learner(self, input: PromotionInput) -> StepResult:
         """Wait until the learner serves clients, and promote it. Done if the pod's member is a voter."""
-        tools, target, name, began = self._tools, input.target, input.pod, time.monotonic()
-
-        async def votes(progress: Progress) -> bool:
-            voters = await ask_voters(tools, target)
-            if voters.votes(name):
-                return True
-            pod, learner = await self._start(attempt, voters, name), voters.member_of(name)
-            progress.see(learner and learner.started)
-            with suppress(NotYet):
-                if learner and await Learner(tools, attempt, target, name).serves(pod):
-                    await change_members(tools, attempt, voters, "promote", learner.id)
-                    return (await ask_voters(tools, target)).votes(name)
-            raise await self._why_silent(target, pod, time.monotonic() - began)
-
-        async def list_alarms() -> None:
-            await self._survivors.alarms_by(target, (await ask_voters(tools, target)).leader)
-
+        tools, target, name = self._tools, input.target, input.pod
         async with fenced(tools, input) as attempt:
-            reached = with_raft_entries(votes, list_alarms)
+            learner = Learner(tools, attempt, target, name, target.member(name).name)
+            own = await learner.own_pod(await read_stateful_set(tools, target))
+            find = partial(new_member, tools, attempt, target, name)
+            reached = becomes_voter(learner, own, find, has_scripts=addition_of(target).skips_scripts)
             await wait_until(
                 reached,
                 f"the learner of {name}",
@@ -323,9 +317,7 @@ class RecoveryLearnerActivities(RecoveryActivities):
     async def hand_over_added_member(self, input: LearnerInput) -> StepResult:
         """Move the new voter from the learner Pod into its own pod. Done if that pod runs the voter."""
         async with fenced(self._tools, input) as attempt:
-            learner = Learner(self._tools, attempt, input.target, input.pod)
-            await _wait_for_other_voters(learner, input.target)
-            await learner.hand_over()
+            await _hand_over(Learner(self._tools, attempt, input.target, input.pod))
         return StepResult()
 
     @step(
@@ -400,15 +392,6 @@ class RecoveryLearnerActivities(RecoveryActivities):
         put_back = [kept_by(target, pod, "old") for pod in pods]
         return LeftInPlace.of(*left, note=", ".join(pods), no_longer_kept=put_back)
 
-    async def _start(self, attempt: Attempt, voters: Voters, pod: str) -> str:
-        """Return the name of the pod that runs the new member."""
-        tools, target = self._tools, voters.target
-        if (new := voters.member_of(pod)) is None:
-            raise NoProgress(f"the learner of {pod} was removed")
-        learner = Learner(tools, attempt, target, pod, target.member(pod).name)
-        own = await learner.own_pod(await read_stateful_set(tools, target))
-        return await learner.start(own, new, voters.members, has_scripts=addition_of(target).skips_scripts)
-
     async def _remove_second_voter(self, attempt: Attempt, target: RecoveryTarget) -> None:
         voters = await ask_voters(self._tools, target)
         voting = [pod for pod in addition_of(target).departed if voters.votes(pod)]
@@ -422,42 +405,29 @@ class RecoveryLearnerActivities(RecoveryActivities):
             await change_members(self._tools, attempt, voters, "remove", second.id)
 
     async def _add(self, attempt: Attempt, target: RecoveryTarget, pod: str) -> Member:
-        """etcd refuses a member until the voters have been connected for 5 s, which is not so after a promotion."""
-        tools, own, found = self._tools, target.member(pod), list[Member]()
+        """Add a learner, and note it in the record, because a rollback removes only the learners of this recovery."""
 
-        async def note(member_id: str) -> None:
+        async def note(member_id: str = "") -> None:
             learners = learners_of(attempt) or {}
             if learners.get(pod) != member_id:
                 await attempt.write_down(learners=learners | {pod: member_id})
 
-        async def is_listed(_: Progress) -> bool:
-            report_progress(f"adding {own.name}")
-            voters = await ask_voters(tools, target)
-            if member := voters.member_of(pod):
-                found.append(member)
-            else:
-                await note("")  # first, because the answer may be lost
-                await change_members(
-                    tools, attempt, voters, "add", own.name, "--learner", f"--peer-urls={own.peer_url}"
-                )
-            return bool(found)
+        async def read() -> tuple[Member | None, list[Member]]:
+            voters = await ask_voters(self._tools, target)
+            return voters.member_of(pod), voters.members
 
-        await wait_until(is_listed, f"adding {own.name}", tools=tools, seconds=ADD_SECONDS)
-        if not found[0].learner or found[0].started or not is_own(found[0], pod, learners_of(attempt)):
-            raise PreconditionFailed(f"somebody else has added member {found[0].id} for {pod}")
-        await note(found[0].id)
-        return found[0]
-
-    async def _why_silent(self, target: RecoveryTarget, name: str, seconds: float) -> NotYet | CannotStart:
-        cluster, namespace = self._tools.cluster, target.user_cluster
-        pod = await cluster.get(POD, name, namespace)
-        member = await collect_member(cluster, namespace, MemberEvidence(name, target.container, pod))
-        if member.is_running and not member.container_status.get("restartCount"):
-            return NotYet(f"{name} does not answer yet: its etcd starts, or receives the snapshot")
-        finding = why_not_started(member) or why_silent(member, now_of(cluster))
-        found = diagnose_member(finding, member, await read_stateful_set(self._tools, target))
-        error = CannotStart if needs_a_person(finding, member, seconds) else NotYet
-        return error(failure_of_member(finding, found))
+        new = await new_member(self._tools, attempt, target, pod)
+        try:
+            added = await new.add(read, note, as_learner=True)  # noted first, because the answer may be lost
+        except OutcomeUnknown as error:
+            if activity.info().attempt < ATTEMPTS:
+                raise
+            raise NoProgress(error.failure) from error
+        found = find_member(added.members, added.member_id)
+        if not found.learner or found.started or not is_own(found, pod, learners_of(attempt)):
+            raise PreconditionFailed(f"somebody else has added member {found.id} for {pod}")
+        await note(found.id)
+        return found
 
     async def _put_old_data_back(self, attempt: Attempt, target: RecoveryTarget, pod: str) -> None:
         if not await has_claim(self._tools, target, pod):
@@ -473,27 +443,12 @@ class RecoveryLearnerActivities(RecoveryActivities):
             attempt.settled()
 
 
-async def _wait_for_other_voters(learner: Learner, target: RecoveryTarget) -> None:
-    """A hand-over stops the voter in the learner Pod, so every other voter has to serve."""
-    tools, replica = learner.tools, learner.replica
-
-    async def others_serve(_: Progress) -> bool:
-        voters = await ask_voters(tools, target)
-        for pod in (each.pod for each in target.members if each.pod != replica and voters.votes(each.pod)):
-            other = Learner(tools, learner.permit, target, pod)
-            runs_in = other.name if await other.find() else pod
-            # A start script may run etcd once and stop it again, before the pod is Ready.
-            is_starting = runs_in in addition_of(target).departed and not is_ready(
-                await tools.cluster.get(POD, pod, target.user_cluster)
-            )
-            if is_starting or not await other.serves(runs_in):
-                raise NotYet(f"{pod} does not answer, so {replica} cannot be stopped")
-        return True
-
-    if await learner.find():
-        await wait_until(
-            others_serve,
-            "the other voters",
-            tools=tools,
-            seconds=READY_SECONDS + tools.seconds_to_read(target.user_cluster),
-        )
+async def _hand_over(learner: Learner, *, creates_pod: bool = True) -> None:
+    """`NoProgress` if the guard refuses, because a recovery must end: a restore may be the next thing to do."""
+    seconds = READY_SECONDS + learner.tools.seconds_to_read(learner.target.user_cluster)
+    try:
+        await hand_over(learner, seconds=seconds, creates_pod=creates_pod)
+    except NotYet as error:
+        if await learner.runs():
+            raise NoProgress(error.failure) from error
+        raise

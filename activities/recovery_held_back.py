@@ -19,7 +19,7 @@ from replace_etcd.observation.observe import BRIEFLY, observe, read_objects
 from replace_etcd.observation.value import MemberEvidence, Observation
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.recovery.answers import read_stateful_set
-from replace_etcd.recovery.choice.findings import least_cure
+from replace_etcd.recovery.choice.findings import action_instead
 from replace_etcd.step import FIRST, MONTH, report_progress, step
 
 AT_ONCE = replace(BRIEFLY, slow_answer=0.0, election=0.0)
@@ -59,7 +59,7 @@ class RecoveryHeldBackActivities(RecoveryActivities):
             observed = await self._until_settled(attempt, target)
         diagnosis = assess(observed)
         if not _has_quorum(observed):
-            remedies = [*filter(None, [least_cure(diagnosis)])]
+            remedies = [action.way_out] if (action := action_instead(diagnosis)) else []
             cause = f"{', '.join(planned.pods)} were created, but etcd has no quorum"
             raise NoProgress(Failure(cause=cause, findings=[diagnosis.summary], remedies=remedies))
         return QuorumReached(

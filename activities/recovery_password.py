@@ -8,13 +8,16 @@ from dataclasses import replace
 from activities import RecoveryActivities
 from replace_etcd.cluster import POD
 from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.diagnosis.safe_start import pods_with_option
 from replace_etcd.errors import CommandFailed, NoProgress, NotYet, PreconditionFailed, RecordGone
 from replace_etcd.etcd.client import EtcdClient, output_of
 from replace_etcd.etcd.etcdctl import MEMBER_LIST, etcdctl, parse_members
 from replace_etcd.etcd.health import read_statuses
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods
+from replace_etcd.kubernetes.pods import lifecycle
 from replace_etcd.kubernetes.shapes.pod_template import NotFound
+from replace_etcd.membership.restart import stop_in_pod
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.plan import Check, Judged, Member, any_refusal
 from replace_etcd.models.recovery import RecoveryRequest, RecoveryTarget
@@ -26,7 +29,7 @@ from replace_etcd.observation.value import Observation
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.record.unfinished_replacement import with_unfinished_replacement
 from replace_etcd.recovery.answers import ANSWER_SECONDS, read_stateful_set
-from replace_etcd.recovery.choice.findings import check_next_action, check_snapshot_directory
+from replace_etcd.recovery.choice.findings import check_next_action
 from replace_etcd.recovery.procedures.logins import RunningMembers, try_on_copy
 from replace_etcd.recovery.procedures.maintenance import (
     first_with_quorum,
@@ -49,7 +52,7 @@ from replace_etcd.recovery.target import with_admitted_stop
 from replace_etcd.recovery.volumes import in_place
 from replace_etcd.recovery.volumes.files import read_databases
 from replace_etcd.recovery.volumes.pod import LABEL
-from replace_etcd.recovery.volumes.pods import CannotMount, delete_pod, mount, with_few_attempts
+from replace_etcd.recovery.volumes.pods import CannotMount, mount, with_few_attempts
 from replace_etcd.recovery.volumes.root_password import (
     LOGIN_SECONDS,
     PASSWD,
@@ -168,7 +171,8 @@ class RecoveryPasswordPlanActivities(_PasswordActivities):
     ) -> Judged[RecoveryTarget]:
         staying = target.model_copy(update={"keeps_pods": True})
         staying, of_stop = await with_admitted_stop(self._tools, objects, staying)
-        change = choose_way(target, objects.container, logins, can_stop_in_place=not any_refusal(of_stop))
+        can_stop_in_place = not (any_refusal(of_stop) or pods_with_option(objects))
+        change = choose_way(target, objects.container, logins, can_stop_in_place=can_stop_in_place)
         try:
             for pod in change.maintained:
                 peer_volumes(objects, target.member(pod))
@@ -186,8 +190,6 @@ class RecoveryPasswordPlanActivities(_PasswordActivities):
         diagnosis = assess(await with_unfinished_replacement(self._tools, observed))
         without = target.model_copy(update={"password_change": None})
         checks = [*found, *check_next_action(request, observed, diagnosis)]
-        if without.procedure.switches_data:
-            checks += check_snapshot_directory(self._tools.settings)
         return Judged(target if any_refusal(checks) else without, checks)
 
 
@@ -233,12 +235,15 @@ class RecoveryPasswordActivities(_PasswordActivities):
         async with fenced(self._tools, input) as attempt:
             for pod in change_of(target).restarted:
                 is_stopped = await in_place.is_stopped(self._tools, target, pod)
-                logins = await members.try_own(target.member_pods)
-                others = [each for each in logins if each != pod and logins[each] is not Login.UNANSWERED]
-                keeps_quorum = len(others) >= min(quorum(target.voters), target.voters - 1)
-                if is_stopped or (logins[pod] is Login.REJECTED and keeps_quorum):
-                    left.append(await self._restart(attempt, target, pod))
-                    restarted.append(pod)
+                if not is_stopped and (await members.try_own([pod]))[pod] is not Login.REJECTED:
+                    continue
+                try:
+                    await stop_in_pod(self._tools, attempt, target, target.member(pod))
+                except NoProgress as error:  # the guard refuses, and would do so for the next pod
+                    left.append(error.failure.prefixed(f"{pod} still has the old password"))
+                    break
+                left.append(await self._start_again(attempt, target, pod))
+                restarted.append(pod)
         return LeftInPlace.of(*filter(None, left), note=", ".join(restarted) or "there is none")
 
     @step(
@@ -316,10 +321,9 @@ class RecoveryPasswordActivities(_PasswordActivities):
         """Wait for the kubelet, so that no etcd of ours has a volume open afterwards."""
         labels = f"{LABEL}={target.stateful_set}"
         pods = await self._tools.cluster.find(POD, target.user_cluster, labels=labels)
-        await gather(*(delete_pod(self._tools, attempt, pod) for pod in pods))
+        await gather(*(lifecycle.delete(self._tools, attempt, pod) for pod in pods))
 
-    async def _restart(self, attempt: Attempt, target: RecoveryTarget, pod: str) -> Failure | None:
-        await in_place.stop(self._tools, attempt, target, [target.member(pod)])
+    async def _start_again(self, attempt: Attempt, target: RecoveryTarget, pod: str) -> Failure | None:
         left = await self._delete_marker(attempt, target, pod)
         await in_place.start(self._tools, attempt, target)
         await self._until_answered(target, [pod])

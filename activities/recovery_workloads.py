@@ -8,7 +8,7 @@ from functools import partial
 
 from activities import RecoveryActivities
 from replace_etcd.cluster import CLAIM, LEASE, NODE, POD, STATEFUL_SET, Object, Patch
-from replace_etcd.errors import Conflict, Forbidden, Invalid, NotYet, PreconditionFailed
+from replace_etcd.errors import Conflict, Forbidden, NotYet, PreconditionFailed
 from replace_etcd.etcd.learner import Learner
 from replace_etcd.kubernetes.edits import held_pod
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods, restore_headless_service
@@ -18,8 +18,11 @@ from replace_etcd.kubernetes.edits.scale import is_stopped_by_recovery, scaled_b
 from replace_etcd.kubernetes.edits.stateful_set import owned_pods, pods_of
 from replace_etcd.kubernetes.placement.nodes import NODE_LEASES, lease_renewed_at, node_is_ready
 from replace_etcd.kubernetes.placement.scheduling import labels_of, matches_labels
+from replace_etcd.kubernetes.pods import lifecycle
 from replace_etcd.kubernetes.pods.client_pod import is_owned_by_record
+from replace_etcd.kubernetes.pods.lifecycle import GONE_SECONDS
 from replace_etcd.kubernetes.waits import until_gone, until_observed
+from replace_etcd.membership.restart import stop_in_pod
 from replace_etcd.models.data_volume import Claim
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.phase import Phase
@@ -33,7 +36,6 @@ from replace_etcd.recovery.clients import SCALABLE
 from replace_etcd.recovery.members import new_claim
 from replace_etcd.recovery.volumes import in_place
 from replace_etcd.recovery.volumes.pod import LABEL, member_pod, owner_of, recovery_pod_name
-from replace_etcd.recovery.volumes.pods import GONE_SECONDS, delete_pod
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import FIRST, report_progress, step
 
@@ -88,7 +90,10 @@ class RecoveryWorkloadActivities(RecoveryActivities):
             if target.keeps_pods:  # no pod is created or deleted while the run can roll back
                 is_switching = input.fence.phase is Phase.SWITCHING
                 members = [each for each in target.members_to_stop if is_switching or not each.needs_volume]
-                await in_place.stop(tools, attempt, target, members)
+                if target.members_to_stop != target.members:
+                    await stop_in_pod(tools, attempt, target, *members)
+                else:
+                    await in_place.stop(tools, attempt, target, members)
                 return StepResult(note=f"{', '.join(each.pod for each in members)}; the pods stay")
             found = await read_stateful_set(tools, target)
             await guarded_patch(
@@ -104,8 +109,8 @@ class RecoveryWorkloadActivities(RecoveryActivities):
             async def stop(pod: Object) -> None:
                 grace = 0 if pod["spec"].get("nodeName") in lost else MEMBER_GRACE_SECONDS
                 if held_pod.has_finalizer(pod):  # by a replacement that cannot continue without a quorum
-                    await Learner(tools, attempt, target, pod["metadata"]["name"]).hand_over(grace)
-                await delete_pod(tools, attempt, pod, grace=grace)
+                    await Learner(tools, attempt, target, pod["metadata"]["name"]).delete_and_release(grace)
+                await lifecycle.delete(tools, attempt, pod, grace=grace)
 
             await gather(*map(stop, pods))
             found = await read_stateful_set(tools, target)
@@ -189,7 +194,7 @@ class RecoveryWorkloadActivities(RecoveryActivities):
         async with fenced(self._tools, input) as attempt:
             pods = await cluster.find(POD, target.user_cluster, labels=f"{LABEL}={target.stateful_set}")
             pods = [pod for pod in pods if pod["metadata"]["name"] != input.spared]
-            await gather(*(delete_pod(self._tools, attempt, pod, grace=0) for pod in pods))
+            await gather(*(lifecycle.delete(self._tools, attempt, pod, grace=0) for pod in pods))
         return StepResult(note=", ".join(pod["metadata"]["name"] for pod in pods) or "there was none")
 
     async def _stop_client(self, attempt: Attempt, client: Client, off: set[str]) -> list[str]:
@@ -204,7 +209,7 @@ class RecoveryWorkloadActivities(RecoveryActivities):
 
         async def stop(pod: Object) -> None:
             try:
-                await delete_pod(self._tools, attempt, pod)
+                await lifecycle.delete(self._tools, attempt, pod)
             except (NotYet, Forbidden):
                 staying.append(pod["metadata"]["name"])
 
@@ -245,20 +250,17 @@ class RecoveryWorkloadActivities(RecoveryActivities):
                         cause=f"the former pod {member.pod} cannot terminate, because {node} is not Ready"
                     )
             try:
-                await delete_pod(self._tools, attempt, pod, grace=MEMBER_GRACE_SECONDS)
+                await lifecycle.delete(self._tools, attempt, pod, grace=MEMBER_GRACE_SECONDS)
             except NotYet:
                 return Failure(cause=f"the former pod {member.pod} does not terminate")
         elif pod is not None:
             return None
         record, _ = await attempt.read()
-        await attempt.check_before_change()
         try:
             with suppress(Conflict):
-                await cluster.create(POD, member_pod(stateful_set, member, record), namespace)
-        except (Forbidden, Invalid) as error:
+                await lifecycle.create(self._tools, attempt, member_pod(stateful_set, member, record))
+        except Forbidden as error:
             return error.failure.prefixed(f"pod {member.pod} could not be created")
-        finally:
-            attempt.settled()
         return None
 
     def _handed_to(self, stateful_set: Object, pod: Object | None) -> Patch:
@@ -275,7 +277,7 @@ class RecoveryWorkloadActivities(RecoveryActivities):
             await keep_volume(tools, attempt, member.volume_to_keep, f"{namespace}/{name}", lost)
         pod = await tools.cluster.get(POD, recovery_pod_name(member, tools.settings), namespace)
         if pod is not None and LABEL in labels_of(pod):
-            await delete_pod(tools, attempt, pod, grace=0)
+            await lifecycle.delete(tools, attempt, pod, grace=0)
         if claim is not None and is_old:
             await guarded_delete(tools, attempt, CLAIM, claim)
             await until_gone(tools, CLAIM, name, namespace, member.claim_uid, seconds=GONE_SECONDS)

@@ -12,9 +12,9 @@ import time
 from collections.abc import Sequence
 
 from activities import Activities
-from replace_etcd.cluster import CLAIM, NODE, POD, Object
+from replace_etcd.cluster import CLAIM, POD, Object
 from replace_etcd.diagnosis.waiting import PodWatch, explaining_timeout
-from replace_etcd.errors import NotYet, PreconditionFailed
+from replace_etcd.errors import CannotStart, NotYet, PreconditionFailed
 from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, MemberStatus
 from replace_etcd.etcd.health import read_statuses
 from replace_etcd.etcd.survivors import output_of
@@ -29,9 +29,9 @@ from replace_etcd.kubernetes.edits.stateful_set import (
     read_stateful_set,
 )
 from replace_etcd.kubernetes.ordinals import first_ordinal
-from replace_etcd.kubernetes.placement.scheduling import obstacles
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.kubernetes.waits import wait_for
+from replace_etcd.membership.stop_guard import Stop, until_safe_to_stop
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import in_words
 from replace_etcd.models.steps import LeftInPlace, NewMemberInput, StepInput, StepResult
@@ -44,7 +44,6 @@ from replace_etcd.step import FIRST, MONTH, report_progress, step
 
 RECREATED_SECONDS = 120.0
 REPLACED_SECONDS = 60.0
-SCHEDULABLE_SECONDS = 120.0
 SAFE_TO_RESTART_SECONDS = 45.0
 ALL_VOTERS_SECONDS = 240.0
 """Less than an attempt may take, so that the error has the diagnosis as a value; a timeout has only a text."""
@@ -74,15 +73,13 @@ class RestartActivities(Activities):
             # Until the controller has observed the restored flag, a new pod would get `existing` again.
             stateful_set = await self._template.wait_until_observed(stateful_set, target)
             pods = await pods_of(self._tools, stateful_set)
-            nodes: dict[str, Object | None] = {}
             for pod in pods:
                 if flag_in_pod(pod, target) == target.flag.existing and _keeps_data_in_restart(pod, target):
-                    nodes[pod["spec"].get("nodeName")] = await self._wait_for_node(pod)
-                    voters = await self._wait_for_all_voters(target, stateful_set, pods)
-                    await self._restart(attempt, target, pod, voters)
+                    seconds = ALL_VOTERS_SECONDS + self._survivors.seconds_to_read(target)
+                    await self._restart(attempt, target, pod, await self._once_safe(target, pod, seconds))
                     restarted.append(pod["metadata"]["name"])
             await self._wait_for_all_voters(target, stateful_set, pods)
-            await release_node(self._tools, attempt, target, found=nodes.get(target.node))
+            await release_node(self._tools, attempt, target)
         return StepResult(note=f"restarted: {', '.join(restarted) or 'none'}")
 
     @step(
@@ -127,7 +124,7 @@ class RestartActivities(Activities):
             why = f"{target.replica} is not replaced: the new pod would have {flag}, which somebody else has set"
             return LeftInPlace.of(why, note=why)
         if pod is not None and await self._survivors.may_serve(target, pod):
-            return await self._restart_if_safe(attempt, target, pod, stateful_set)
+            return await self._restart_if_safe(attempt, target, pod)
         if pod is not None:
             grace = self._tools.settings.eviction_grace_seconds
             await guarded_delete(self._tools, attempt, POD, pod, grace=grace)
@@ -156,20 +153,16 @@ class RestartActivities(Activities):
             return LeftInPlace(note="the pod is not re-created yet; it will have the original flag")
         return LeftInPlace(note="re-created with the original flag")
 
-    async def _restart_if_safe(
-        self, attempt: Attempt, target: ReplacementTarget, pod: Object, stateful_set: Object
-    ) -> LeftInPlace:
-        """Release our cordon, then restart the pod if all voters are healthy and the pod can be rescheduled."""
+    async def _restart_if_safe(self, attempt: Attempt, target: ReplacementTarget, pod: Object) -> LeftInPlace:
+        """Release our cordon, then restart the pod if the guard allows that."""
         await release_node(self._tools, attempt, target)
         try:
-            async with asyncio.timeout(SAFE_TO_RESTART_SECONDS):
-                await self._wait_for_node(pod)
-                voters = await self._wait_for_all_voters(target, stateful_set)
-        except (TimeoutError, NotYet):
+            voters = await self._once_safe(target, pod, SAFE_TO_RESTART_SECONDS)
+        except (CannotStart, NotYet, PreconditionFailed) as error:
             strategy = in_words(target.update_strategy)
             left = Failure(
-                cause=f"{target.replica} runs with {target.flag.existing} and is not restarted:"
-                " not every voter is healthy, or its node is cordoned",
+                cause=f"{target.replica} runs with {target.flag.existing} and is not restarted",
+                findings=error.failure.statements,
                 remedies=[
                     WayOut.of(
                         f"delete the pod once all voters are healthy, and check that updateStrategy is {strategy}"
@@ -179,6 +172,12 @@ class RestartActivities(Activities):
             return LeftInPlace.of(left, note=left)
         await self._restart(attempt, target, pod, voters)
         return LeftInPlace(note=f"{target.replica} served again: restarted with the original flag")
+
+    async def _once_safe(
+        self, target: ReplacementTarget, pod: Object, seconds: float
+    ) -> dict[str, MemberStatus]:
+        name = pod["metadata"]["name"]
+        return (await until_safe_to_stop(self._tools, target, name, Stop.NEW_POD, seconds=seconds)).statuses
 
     async def _claim_is_being_deleted(self, target: ReplacementTarget) -> bool:
         """Whether the claim is being deleted. No pod can then be created until the utility Pod is deleted, later."""
@@ -202,35 +201,14 @@ class RestartActivities(Activities):
         async with explaining_timeout(self._tools, target, name):
             await wait_for(self._tools, place, is_back, until, RECREATED_SECONDS, after=pod)
 
-    async def _wait_for_node(self, pod: Object) -> Object | None:
-        """Wait until the pod could be rescheduled: on a cordoned or tainted node, a re-created pod stays Pending."""
-        name, own = pod["spec"].get("nodeName"), pod["metadata"]["name"]
-        if name is None:
-            raise NotYet(f"pod {own} has no node yet")
-        until = f"{name} is schedulable, because pod {own} is restarted there"
-        found: list[str] = []
-
-        def accepts_pod(node: Object | None) -> bool:
-            found[:] = obstacles(pod, node, None, set()) if node else []
-            return not found
-
-        try:
-            return await wait_for(self._tools, (NODE, name, None), accepts_pod, until, SCHEDULABLE_SECONDS)
-        except NotYet as error:
-            raise NotYet(
-                f"pod {own} is not restarted, because {', '.join(found)} would keep it off {name}"
-            ) from error
-
     async def _move_leadership_away(
         self, target: ReplacementTarget, attempt: Attempt, name: str, voters: dict[str, MemberStatus]
     ) -> None:
         """Transfer leadership if the pod's member is the leader: stopping a leader stalls writes for an election."""
         mine = voters.get(name)
-        if mine is None:
-            raise NotYet(f"{name} is not among the {len(voters)} healthy voters")
-        if mine.leader_id != mine.member_id:
+        follower = next((status for other, status in voters.items() if other != name), None)
+        if mine is None or follower is None or mine.leader_id != mine.member_id:
             return
-        follower = next(status for other, status in voters.items() if other != name)
         await attempt.check_before_change()
         answer = await self._survivors.run(target, name, ["move-leader", follower.member_id])
         output_of("etcdctl move-leader", answer)
@@ -238,8 +216,8 @@ class RestartActivities(Activities):
 
     async def _wait_for_all_voters(
         self, target: ReplacementTarget, stateful_set: Object, pods: Sequence[Object] = ()
-    ) -> dict[str, MemberStatus]:
-        """Wait until every voter reports itself healthy and a leader exists, which is the precondition of a restart.
+    ) -> None:
+        """Wait until every voter reports itself healthy, and a leader exists.
 
         The given `pods` are queried first, without listing the pods again: a re-created pod has the same name.
         """
@@ -251,7 +229,7 @@ class RestartActivities(Activities):
             health = await read_statuses(etcd, target, names)
             voters = health.healthy_voters
             if len(voters) == target.voters and health.leader is not None:
-                return voters
+                return
             pods = ()
             others = "".join(f", not {pod}" for pod in names if pod not in voters)
             found = await watch.failure(next(iter(health.not_healthy), target.replica))

@@ -9,23 +9,21 @@ unlike the Pod in the vendor's runbook, which ignores SIGTERM and takes 32 s.
 
 from activities import Activities
 from replace_etcd.cluster import POD, Object
-from replace_etcd.errors import NotYet, PreconditionFailed
+from replace_etcd.errors import PreconditionFailed
+from replace_etcd.kubernetes.pods import lifecycle
 from replace_etcd.kubernetes.pods.utility_pod import (
     has_source,
-    has_started,
     mounts_data,
-    obstacle_of,
     utility_pod,
     utility_pod_name,
 )
-from replace_etcd.models.failure import Failure
 from replace_etcd.models.steps import LeftInPlace, StepInput, UtilityPodReady
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.record.fence import fenced
-from replace_etcd.step import FIRST, MONTH, report_progress, step
+from replace_etcd.step import FIRST, MONTH, step
 from replace_etcd.utility.examination import Examination
-from replace_etcd.utility.pod_of_run import delete_pod, delete_pod_of_run, is_left_over, is_ours, note_history
+from replace_etcd.utility.pod_of_run import delete_pod_of_run, is_left_over, is_ours, note_history
 
 READY_SECONDS = 90.0
 
@@ -57,7 +55,7 @@ class UtilityPodActivities(Activities):
             pod = None if expects_none else await self._tools.cluster.get(POD, name, target.user_cluster)
             if pod is not None and is_left_over(pod, input):
                 # A volume is left behind only on a node that is confirmed off, where a graceful deletion never ends.
-                await delete_pod(self._tools, attempt, pod, grace=0 if target.volume_to_leave else 1)
+                await lifecycle.delete(self._tools, attempt, pod, grace=0 if target.volume_to_leave else 1)
                 pod = None
             if pod is not None:
                 self._must_be_ours(pod, input)
@@ -65,11 +63,8 @@ class UtilityPodActivities(Activities):
                 run, generation = input.fence.first_run_id, input.fence.generation
                 credentials = await Examination(self._tools).credentials(target)
                 manifest = utility_pod(target, self._tools.settings, run, generation, credentials)
-                await attempt.check_before_change()
-                pod = await self._tools.cluster.create(POD, manifest, target.user_cluster)
-                attempt.settled()  # no change is in flight during the Pod's start, which may take long
-            report_progress(f"waiting until pod {name} has started")
-            await self._wait_until_ready(pod)
+                pod = await lifecycle.create(self._tools, attempt, manifest)
+            await lifecycle.until_started(self._tools, pod, READY_SECONDS)
             ready = await Examination(self._tools).of(target, pod, input.fence.first_run_id)
             await note_history(attempt, input, ready)
         return ready
@@ -84,17 +79,6 @@ class UtilityPodActivities(Activities):
         the node returns.
         """
         return await delete_pod_of_run(self._tools, input, self.name(input.target))
-
-    async def _wait_until_ready(self, pod: Object) -> None:
-        """Wait until the Pod is Ready; `NotYet` names the obstacle, such as an image that cannot be pulled."""
-        name, namespace = pod["metadata"]["name"], pod["metadata"]["namespace"]
-        try:
-            await self._tools.cluster.wait_for(
-                POD, name, namespace, has_started, seconds=READY_SECONDS, after=pod
-            )
-        except NotYet as error:
-            why = obstacle_of(await self._tools.cluster.get(POD, name, namespace))
-            raise NotYet(Failure.of(error.failure, why)) from error
 
     def name(self, target: ReplacementTarget) -> str:
         """Return the Pod's name as in the vendor's runbook: a prefix and the replica's ordinal."""

@@ -139,6 +139,10 @@ class CannotStart(NoProgress, released_as="NoProgress"):
     """The diagnosis shows that the new member cannot start, so an operator is asked without further waiting."""
 
 
+class PodRefused(Forbidden, NoProgress):
+    """Admission or a quota refuses a pod, which no retry changes."""
+
+
 class NewMemberDiffers(ReplacementError):
     """The new member serves different data than the survivors; only an operator may remove a serving voter."""
 
@@ -183,7 +187,7 @@ FINAL = [
     error.type_name
     for error in (
         *(Forbidden, Invalid, PreconditionFailed, RecordGone, Recovered, LockLost, RemovalForgotten),
-        *(DrainBlocked, SnapshotRefused, RemovalDidNotStart, Defect),
+        *(DrainBlocked, SnapshotRefused, RemovalDidNotStart, Defect, PodRefused),
     )
 ]
 # These errors are not retried even in compensations and in steps after the member's removal.
@@ -191,7 +195,7 @@ ALWAYS_FINAL = [
     error.type_name
     for error in (
         *(LockLost, RemovalForgotten),  # another run holds the record, so this run may not act
-        *(NoProgress, NewMemberDiffers, Defect),  # an operator has to decide
+        *(NoProgress, PodRefused, NewMemberDiffers, Defect),  # an operator has to decide
         *(UtilityPodGone, VolumeTaken),  # the volume has to be freed again
         EarlierChangesUnknown,  # the record has to be read first
     )

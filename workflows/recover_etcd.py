@@ -1,10 +1,10 @@
 """`RecoverEtcd`: examine the data, wait for approval, restore, and roll back or hold when a step fails.
 
-The steps of its procedures are in `recovery/`.
+Its procedures are in `recovery/procedures.py`.
 """
 
 from types import MappingProxyType
-from typing import Any, Protocol
+from typing import Any
 
 from temporalio import workflow
 from temporalio.exceptions import ApplicationError
@@ -12,9 +12,9 @@ from temporalio.exceptions import ApplicationError
 from workflows.engine.answers import accept
 from workflows.engine.errors import StepFailed, Stopped
 from workflows.engine.run import RunWorkflow
-from workflows.recovery import add_members, delete, restore, set_password, start_pods, undo, update_peer_urls
-from workflows.recovery.rollback import UNCHANGED, roll_back, roll_back_and_end
-from workflows.recovery.run import Ended, Run
+from workflows.recovery.procedures import Definition, procedure_of
+from workflows.recovery.rollback import roll_back, roll_back_and_end
+from workflows.recovery.run import UNCHANGED, Ended, Run
 
 with workflow.unsafe.imports_passed_through():
     from activities.record import RecoveryRecordActivities as Record
@@ -22,27 +22,9 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models import Input, kinds
     from replace_etcd.models.audit import EventKind
     from replace_etcd.models.ending import Refusal
-    from replace_etcd.models.failure import Failure
     from replace_etcd.models.phase import IRREVERSIBLE, Phase
-    from replace_etcd.models.recovery import Procedure, RecoveryApproval, RecoveryRequest
+    from replace_etcd.models.recovery import RecoveryApproval, RecoveryRequest
     from replace_etcd.models.result import Outcome, ReplacementResult
-    from replace_etcd.recovery.procedures.actions import actions_of
-
-
-class _Procedure(Protocol):
-    async def examine(self, run: Run) -> None: ...
-    async def carry_out(self, run: Run) -> Failure | str: ...
-
-
-_PROCEDURES: dict[Procedure, _Procedure] = {
-    Procedure.RESTORE: restore,
-    Procedure.UNDO: undo,
-    Procedure.DELETE_OLD_DATA: delete,
-    Procedure.ADD_MEMBERS: add_members,
-    Procedure.START_PODS: start_pods,
-    Procedure.UPDATE_PEER_URLS: update_peer_urls,
-    Procedure.SET_PASSWORD: set_password,
-}
 
 
 @workflow.defn(name=kinds.RECOVERY.workflow_type)
@@ -74,8 +56,8 @@ class RecoverEtcd(RunWorkflow):
             return await roll_back_and_end(run, error)
 
     @property
-    def _procedure(self) -> _Procedure:
-        return _PROCEDURES[self._run.target.procedure]
+    def _procedure(self) -> Definition:
+        return procedure_of(self._run.target)
 
     async def _plan(self) -> None:
         """Make the plan. An earlier run is rolled back first; past its switch, the plan is to finish that run."""
@@ -93,8 +75,12 @@ class RecoverEtcd(RunWorkflow):
             examined = self._procedure
             run.steps.enter(Phase.EXAMINING)
             await run.step(Record.claim_recovery_record)
-            await examined.examine(run)
-        actions = [] if run.plan.refusals else actions_of(run.target)
+            if examined.examine:
+                await examined.examine(run)
+            run.apply_checks(self._procedure.impacts(run.target))
+            if any(check.typed_impact for check in run.plan.refusals):
+                break
+        actions = [] if run.plan.refusals else self._procedure.plan(run.target)
         run.report.plan = run.plan.model_copy(update={"recovery": run.target, "actions": actions})
         run.audit.note(EventKind.PLANNED, plan=run.plan.model_dump(mode="json"))
         self._must_not_be_refused()
@@ -105,9 +91,14 @@ class RecoverEtcd(RunWorkflow):
         run = self._run
         summary = f"plan the recovery of {run.request.user_cluster}"
         run.report.plan = (await run.steps.run_read_only(Planning.plan_recovery, run.request, summary)).plan
+        target = run.plan.recovery
+        run.withheld_checks = []
+        run.apply_checks(procedure_of(target).impacts(target) if target else [])
+        if run.plan.refusals:
+            run.report.plan = run.plan.model_copy(update={"recovery": None})
         self._must_not_be_refused()
-        assert run.plan.recovery is not None  # noqa: S101 - only a refused plan has no target
-        run.target = run.plan.recovery
+        assert target is not None  # noqa: S101 - only a refused plan has no target
+        run.target = target
 
     def _must_not_be_refused(self) -> None:
         if self._run.plan.refusals:

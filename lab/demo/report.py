@@ -92,11 +92,14 @@ def build(
 
 def failures(outcome: Outcome | None, lab: LabReport) -> list[str]:
     """A message for each failed check; the demo succeeds only if the list is empty."""
-    unread = ", ".join(lab.judgement.unread_members)
+    is_read = lab.failed not in lab.judgement.unread_members
     checks = (
         (outcome is Outcome.REPLACED, f"the outcome is {outcome or 'unknown'}, not replaced"),
-        (not unread, f"the writes could not be read back from {unread}"),
-        (has_all_voters(lab), f"there are not {VOTERS} started, healthy voters"),
+        (is_read, f"the writes could not be read back from {lab.failed}"),
+        (
+            has_all_voters(lab) or len(lab.members) != VOTERS,
+            f"there are not {VOTERS} started, healthy voters",
+        ),
     )
     return [sentence for passed, sentence in checks if not passed] + harm(lab)
 
@@ -112,9 +115,9 @@ def harm(lab: LabReport) -> list[str]:
     checks = (
         (lab.traffic.acknowledged > 0, "no write was acknowledged, so lost writes cannot be counted"),
         (judgement.lost_writes == 0, f"{judgement.lost_writes} acknowledged writes are lost"),
-        (not unread, f"the healthy members {unread} do not answer"),
+        (not unread, f"the writes could not be read back from {unread}"),
         (judgement.survivor_restarts == 0, f"healthy members were restarted: {restarted}"),
-        (len(lab.members) == VOTERS, f"etcd does not have {VOTERS} members"),
+        (len(lab.members) == VOTERS, f"there are not {VOTERS} members"),
         (lab.pdb_restored, "the PodDisruptionBudget is not as it was"),
         (after.initial_cluster_state == before.initial_cluster_state, flag),
         (after.template_hash == before.template_hash, "the pod template of the StatefulSet is not as it was"),

@@ -79,11 +79,12 @@ NAMES = OldNames(
         **refiled(
             "replace_etcd.recovery",
             {
-                "recovery.volumes": "opened_copy volume",
-                "recovery.choice": "source",
+                "recovery.choice": "examination findings only_copy source source_snapshot witness",
                 "recovery.procedures": "departed",
+                "recovery.volumes": "files opened_copy volume",
             },
         ),
+        "replace_etcd.recovery.choice": "replace_etcd.recovery.choice.ranking",
         "activities.announcing": "replace_etcd.record.events",
         "activities.asking_again": "replace_etcd.runtime.backoff",
         "activities.drain": "replace_etcd.kubernetes.edits.drain",

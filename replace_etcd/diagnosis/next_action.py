@@ -22,7 +22,7 @@ from replace_etcd.diagnosis.pod import Finding, last_termination
 from replace_etcd.diagnosis.remedies import NEEDS_ROOT, way_to_ask, way_to_create
 from replace_etcd.diagnosis.repairs import templates_of, way_to_repair, way_to_roll
 from replace_etcd.diagnosis.safe_start import first_step
-from replace_etcd.diagnosis.unfinished import continuation, held_back_by_replacement
+from replace_etcd.diagnosis.unfinished import continuation, held_back_by_replacement, voters_to_hand_over
 from replace_etcd.etcd.etcdctl import belongs_to
 from replace_etcd.etcd.health import CLOSE_RAFT_INDEXES, ClusterHealth
 from replace_etcd.kubernetes.kubectl_commands import kubectl
@@ -116,7 +116,8 @@ def next_action(  # noqa: PLR0911
         is_decision = diagnosis.root_cause is RootCause.OTHER_LEADER and not way_out.commands
         return ActionKind.DECIDE if is_decision else ActionKind.REPAIR, way_out
     go_on = continuation(observed)
-    if go_on and held_back_by_replacement(observed):  # these pods may be all that the quorum lacks
+    # The held-back pods may be all that the quorum lacks.
+    if go_on and (held_back_by_replacement(observed) or voters_to_hand_over(observed)):
         return ActionKind.REPAIR, go_on
     if diagnosis.cure is Cure.RESTORE and way_out:  # no replacement can continue
         return _after_lost_quorum(observed, diagnosis, way_out)

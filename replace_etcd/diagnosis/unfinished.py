@@ -36,9 +36,26 @@ def way_to_continue(
 
 def continuation(observed: Observation) -> WayOut | None:
     """Return how the replacement of this etcd is finished; None if neither a record nor a held pod shows one."""
+    if voters_to_hand_over(observed):
+        return way_to_hand_over(observed.namespace, observed.name)
     record = observed.unfinished_replacement
     replica = record.replica if record else next(iter(observed.held), "")
     return way_to_continue(observed.namespace, replica, record) if replica else None
+
+
+def voters_to_hand_over(observed: Observation) -> list[str]:
+    """Return the held pods if no replacement has a record, and each of their members votes in its learner Pod."""
+    voting = {pod for pod, status in observed.following.items() if not status.learner}
+    is_left = observed.has_majority and not observed.unfinished_replacement and set(observed.held) < voting
+    return [*observed.held] if is_left else []
+
+
+def way_to_hand_over(namespace: str, stateful_set: str) -> WayOut:
+    """Return the remedy for voters that a run has left in learner Pods."""
+    return WayOut.of(
+        "keep the learner Pods; a recovery moves their voters into the members' own pods, and restores nothing",
+        ours("recover", user_cluster=namespace, stateful_set=stateful_set),
+    )
 
 
 def held_back_by_replacement(observed: Observation) -> dict[str, str]:

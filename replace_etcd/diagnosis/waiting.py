@@ -7,17 +7,18 @@ import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
-from replace_etcd.cluster import NODE, POD, Object
+from replace_etcd.cluster import NODE, POD, STATEFUL_SET, Object
 from replace_etcd.diagnosis.judge import diagnose_member
 from replace_etcd.diagnosis.pod import Finding, why_not_started
 from replace_etcd.diagnosis.process import why_silent
 from replace_etcd.diagnosis.unfinished import way_past_stale_dns
-from replace_etcd.errors import CannotStart, NotYet, RecordGone
+from replace_etcd.errors import CannotStart, NotYet, PodRefused, PreconditionFailed, RecordGone
 from replace_etcd.etcd.progress import TRANSIENT_ERRORS, Progress, Reached
-from replace_etcd.kubernetes.edits.stateful_set import read_stateful_set
 from replace_etcd.models.etcd_diagnosis import Cause, MemberDiagnosis
 from replace_etcd.models.failure import Failure
+from replace_etcd.models.recovery import Target
 from replace_etcd.models.target import UNSEEN, ReplacementTarget
+from replace_etcd.observation.reading import if_permitted
 from replace_etcd.observation.replica import collect_member, now_of, with_node
 from replace_etcd.observation.value import MemberEvidence
 from replace_etcd.step import report_progress
@@ -47,7 +48,7 @@ CORDONED = "were unschedulable"
 class PodWatch:
     """Diagnoses a pod at intervals while a step polls."""
 
-    def __init__(self, tools: Toolbox, target: ReplacementTarget) -> None:
+    def __init__(self, tools: Toolbox, target: Target) -> None:
         self._tools = tools
         self._target = target
         self._due = time.monotonic() + DIAGNOSIS_SECONDS
@@ -75,9 +76,7 @@ class PodWatch:
         cluster, target = self._tools.cluster, self._target
         member = MemberEvidence(name, target.container, await cluster.get(POD, name, target.user_cluster))
         member = await collect_member(cluster, target.user_cluster, member)
-        is_unseen = target.node_uid == UNSEEN
-        node = None if is_unseen else await cluster.get(NODE, _node_of(member.pod) or target.node)
-        if node is not None and (member.pod is None or _node_of(member.pod) or not target.volume_can_move):
+        if node := await self._node_of(member.pod):
             member = await with_node(cluster, member, [node])
         finding = why_not_started(member) or why_silent(member, now_of(cluster))
         if finding.cause is Cause.HANGS or (finding.cause is Cause.STARTING and member.is_running):
@@ -87,13 +86,26 @@ class PodWatch:
             return
         if self._found is None or self._found.cause is not finding.cause:
             self._since = time.monotonic()
-        found = diagnose_member(finding, member, await read_stateful_set(self._tools, target))
+        if (
+            stateful_set := await cluster.get(STATEFUL_SET, target.stateful_set, target.user_cluster)
+        ) is None:
+            raise PreconditionFailed(f"somebody has deleted StatefulSet {target.stateful_set}")
+        found = diagnose_member(finding, member, stateful_set)
         has_started = member.is_running or member.container_status.get("restartCount")
         if has_started and (way_out := way_past_stale_dns(finding.cause)):
             found = found.model_copy(update={"way_out": way_out})
         self._found = found
         self._failure = failure_of_member(finding, self._found)
         self.waiting_cannot_help = needs_a_person(finding, member, time.monotonic() - self._since)
+
+    async def _node_of(self, pod: Object | None) -> Object | None:
+        """Return the pod's node, or the only node that a replacement's new pod can use."""
+        target, name = self._target, pod and pod["spec"].get("nodeName")
+        if isinstance(target, ReplacementTarget):
+            if target.node_uid == UNSEEN:
+                return None
+            name = name or (None if pod and target.volume_can_move else target.node)
+        return await if_permitted(self._tools.cluster.get(NODE, name)) if name else None
 
 
 def needs_a_person(finding: Finding, member: MemberEvidence, seconds: float) -> bool:
@@ -115,7 +127,7 @@ def failure_of_member(finding: Finding, found: MemberDiagnosis) -> Failure:
     return parts.model_copy(update={"cause": f"{found.pod} {parts.cause}", "remedies": remedies})
 
 
-def with_diagnosis(reached: Reached, tools: Toolbox, target: ReplacementTarget, pod: str = "") -> Reached:
+def with_diagnosis(reached: Reached, tools: Toolbox, target: Target, pod: str) -> Reached:
     """Wrap a polled condition so that each unsuccessful poll reports the diagnosis of the new member.
 
     The wrapper raises `CannotStart` if waiting cannot help.
@@ -127,11 +139,11 @@ def with_diagnosis(reached: Reached, tools: Toolbox, target: ReplacementTarget, 
             if await reached(progress):
                 return True
             seen = progress.last_report
-        except RecordGone:
+        except (RecordGone, PodRefused):
             raise
         except TRANSIENT_ERRORS as error:
             seen = error.failure
-        failure = await watch.failure(pod or target.replica)
+        failure = await watch.failure(pod)
         if failure and watch.waiting_cannot_help:
             raise CannotStart(failure.prefixed("the new member cannot join, and waiting does not help"))
         raise NotYet(failure or seen)
@@ -147,7 +159,3 @@ async def explaining_timeout(tools: Toolbox, target: ReplacementTarget, pod: str
     except NotYet as error:
         diagnosed = await PodWatch(tools, target).failure(pod, at_once=True)
         raise NotYet(Failure.of(error.failure, diagnosed or "")) from error
-
-
-def _node_of(pod: Object | None) -> str:
-    return str(pod["spec"].get("nodeName") or "") if pod else ""

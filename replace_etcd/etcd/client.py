@@ -5,6 +5,7 @@ import re
 import shlex
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
+from functools import partial
 from typing import Protocol, runtime_checkable
 from weakref import WeakValueDictionary
 
@@ -19,7 +20,7 @@ from replace_etcd.errors import (
     ReplacementError,
 )
 from replace_etcd.etcd.client_pod import ClientPod, TrialClient, needs_client_pod
-from replace_etcd.etcd.command_results import denial_in, error_message
+from replace_etcd.etcd.command_results import answer_of, denial_in, error_message
 from replace_etcd.etcd.etcdctl import (
     ALARM_LIST,
     ENDPOINT_STATUS,
@@ -201,18 +202,24 @@ class EtcdClient:
     async def run_in_any(
         self, target: ReplacementTarget, arguments: list[str], *, turn: int = 0
     ) -> CommandResult:
-        """Run `etcdctl` in one survivor. The next survivor is tried only if the command certainly never started.
+        """Run `etcdctl` in one of the target's survivors; see `run_in_first`."""
+        return await self.run_in_first(target, [each.pod for each in target.survivors], arguments, turn=turn)
 
-        `turn` selects the first survivor, round robin. If the command starts nowhere, `NotSent` is preferred to other
-        errors, because a retry may reach the survivor that was not tried.
+    async def run_in_first(
+        self, target: Target, pods: Sequence[str], arguments: list[str], *, turn: int = 0
+    ) -> CommandResult:
+        """Run `etcdctl` in one of these pods. The next pod is tried only if the command certainly never started.
+
+        `turn` selects the first pod, round robin. If the command starts nowhere, `NotSent` is preferred to other
+        errors, because a retry may reach the pod that was not tried.
         """
         refused: list[NotStarted] = []
-        first = turn % len(target.survivors)
-        for survivor in target.survivors[first:] + target.survivors[:first]:
+        first = turn % len(pods)
+        for pod in (*pods[first:], *pods[:first]):
             try:
-                return await self.run(target, survivor.pod, arguments)
+                return await self.run(target, pod, arguments)
             except NotStarted as error:
-                if needs_client_pod(target, arguments):  # the same Pod would run it for every survivor
+                if needs_client_pod(target, arguments):  # the same Pod would run it for every member
                     raise
                 refused.append(error)
         raise next((error for error in refused if isinstance(error, NotSent)), refused[-1])
@@ -352,6 +359,13 @@ class EtcdClient:
         status = parse_status(output_of("etcdctl endpoint status", answer))
         self.tools.note_database(place.user_cluster, status.db_size)
         return status
+
+    async def status_by_first(self, place: Place, pods: Sequence[str]) -> MemberStatus:
+        """Return the status of the first of these pods that gives one; if none does, raise the last pod's error."""
+        for pod in pods[:-1]:
+            if status := (await answer_of(partial(self.status, place, pod))).value:
+                return status
+        return await self.status(place, pods[-1])
 
     async def probe(self, place: Place, pod: str, url: str, *, seconds: float | None = None) -> CommandResult:
         """Run `endpoint status` in a pod against another member. That may be slow, so it stays out of the queue."""

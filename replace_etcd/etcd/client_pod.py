@@ -8,12 +8,13 @@ change is sent after such a wait: the next attempt checks the record again.
 """
 
 import time
-from contextlib import suppress
 from dataclasses import dataclass, field
 
-from replace_etcd.cluster import CONFIG_MAP, NODE, POD, CommandResult, Object, gone
+from replace_etcd.cluster import CONFIG_MAP, NODE, POD, CommandResult, Object
 from replace_etcd.errors import Conflict, Forbidden, Invalid, NotSent, NotStarted, NotYet, ReplacementError
+from replace_etcd.kubernetes.edits.patches import UNFENCED
 from replace_etcd.kubernetes.placement.nodes import node_is_ready
+from replace_etcd.kubernetes.pods import lifecycle
 from replace_etcd.kubernetes.pods.client_pod import (
     CONTAINER,
     can_be_used,
@@ -21,8 +22,7 @@ from replace_etcd.kubernetes.pods.client_pod import (
     client_pod_name,
     is_owned_by_record,
 )
-from replace_etcd.kubernetes.pods.utility_pod import has_started, obstacle_of
-from replace_etcd.models.failure import Failure
+from replace_etcd.kubernetes.pods.utility_pod import has_started
 from replace_etcd.models.recovery import Target
 from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.models.way_out import WayOut
@@ -86,21 +86,13 @@ class ClientPod:
         )
 
     async def _must_be_ready(self, target: Target) -> None:
-        cluster, namespace = self._tools.cluster, target.user_cluster
-        pod = await self._find(namespace)
-        usable = pod is not None and can_be_used(pod, target)
-        if pod is not None and not (usable and await self._has_usable_node(pod)):
-            await self._delete(pod)
+        pod = await self._find(target.user_cluster)
+        if pod is not None and not (can_be_used(pod, target) and await self._has_usable_node(pod)):
+            # The node may be dead. A deletion by force is safe, because no command in the Pod runs for long.
+            await lifecycle.delete(self._tools, UNFENCED, pod, grace=0, seconds=GONE_SECONDS)
             pod = None
-        if has_started(pod):
-            return
-        if pod is None:
-            await self._create(target)
-        try:
-            await cluster.wait_for(POD, self._name, namespace, has_started, seconds=READY_SECONDS)
-        except NotYet as error:
-            why = obstacle_of(await cluster.get(POD, self._name, namespace))
-            raise NotYet(Failure.of(error.failure, why)) from error
+        if not has_started(pod):
+            await lifecycle.until_started(self._tools, pod or await self._create(target), READY_SECONDS)
 
     async def _has_usable_node(self, pod: Object) -> bool:
         """Whether the Pod is unscheduled, or its node is not known to have failed."""
@@ -120,16 +112,15 @@ class ClientPod:
             )
         return pod
 
-    async def _create(self, target: Target) -> None:
+    async def _create(self, target: Target) -> Object:
         settings, cluster = self._tools.settings, self._tools.cluster
         record = await cluster.get(CONFIG_MAP, settings.record, target.user_cluster)
         if record is None:
             raise NotYet(f"there is no record (ConfigMap {settings.record}) that could own it")
-        with suppress(Conflict):  # another command has created it at the same time
-            await cluster.create(POD, client_pod(target, settings, record), target.user_cluster)
-
-    async def _delete(self, pod: Object) -> None:
-        """Force-delete the Pod, whose node may be dead. That is safe because no command in the Pod runs for long."""
-        uid, namespace = pod["metadata"]["uid"], pod["metadata"]["namespace"]
-        await self._tools.cluster.delete(POD, self._name, namespace, uid=uid, grace=0)
-        await self._tools.cluster.wait_for(POD, self._name, namespace, gone(uid), seconds=GONE_SECONDS)
+        try:
+            manifest = client_pod(target, settings, record)
+            return await lifecycle.create(self._tools, UNFENCED, manifest, waits_for_quota=False)
+        except Conflict:  # another command has created it at the same time
+            if pod := await self._find(target.user_cluster):
+                return pod
+            raise

@@ -1,10 +1,13 @@
 """Takes the new member through the stages of joining: added, started, in sync, promoted to voter, serving."""
 
 import asyncio
-from collections.abc import Callable
+import re
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass
 from functools import partial
+from typing import Self
 
-from replace_etcd.cluster import POD, Object
+from replace_etcd.cluster import POD, CommandResult, Object
 from replace_etcd.errors import (
     CannotStart,
     NoProgress,
@@ -13,14 +16,22 @@ from replace_etcd.errors import (
     PreconditionFailed,
     RecordGone,
 )
+from replace_etcd.etcd.client import EtcdClient, output_of
 from replace_etcd.etcd.command_results import answer_of, error_message
-from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, MEMBER_LIST, MemberStatus, same_member
+from replace_etcd.etcd.etcdctl import (
+    ALARM_LIST,
+    ENDPOINT_STATUS,
+    MEMBER_LIST,
+    MemberStatus,
+    parse_members,
+    same_member,
+)
 from replace_etcd.etcd.idle import with_raft_entries
 from replace_etcd.etcd.progress import TRANSIENT_ERRORS, Progress, Reached, wait_until
 from replace_etcd.etcd.survivors import Survivors, pods_of_survivors
-from replace_etcd.kubernetes.edits.cordon import keep_cordoned
 from replace_etcd.kubernetes.edits.patches import ChangePermit
 from replace_etcd.models.plan import Member
+from replace_etcd.models.recovery import Target
 from replace_etcd.models.steps import MemberAdded
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.models.way_out import WayOut
@@ -31,6 +42,7 @@ POLL_SECONDS = 0.2
 WATCH_SECONDS = 5.0
 ADD_SECONDS = 60.0
 IMAGE_SECONDS = 90.0
+_CERTAIN_REFUSAL = re.compile("unhealthy cluster|can only promote")
 
 
 def successor_of(members: list[Member], target: ReplacementTarget) -> Member | None:
@@ -43,41 +55,130 @@ def successor_of(members: list[Member], target: ReplacementTarget) -> Member | N
     return None
 
 
-async def add_until_listed(
-    tools: Toolbox, survivors: Survivors, permit: ChangePermit, target: ReplacementTarget
-) -> MemberAdded:
-    """Retry `member add` until every survivor lists the new member; `OutcomeUnknown` after `ADD_SECONDS`.
+@dataclass(frozen=True)
+class NewMember:
+    """A member that joins, and the voters that are asked to take it. Every decision rests on a member list."""
 
-    Idempotent: the member list is read before each command, and a member that is listed already is returned.
+    etcd: EtcdClient
+    permit: ChangePermit
+    target: Target
+    voters: Mapping[str, str]
+    """The member IDs, by pod."""
+    replica: str
+    name: str
+    peer_urls: list[str]
+    id: str = ""
+    """Empty until the member is added."""
 
-    A member rejects the command unless it has been connected to all other members for 5 s, which is not so right after
-    a removal. Each member decides that from its own connections, so the survivors are tried in turn.
-    """
-    learner = ["--learner"] if target.join_as_learner else []
-    command = ["member", "add", target.member_name, f"--peer-urls={','.join(target.peer_urls)}", *learner]
-    refusals = 0
-    last_error = "the survivors do not list it"
-    try:
-        async with asyncio.timeout(ADD_SECONDS):
-            while True:
-                members = await survivors.members(target)
-                if added := successor_of(members, target):
-                    kind = "learner" if added.learner else "voter"
-                    return MemberAdded(member_id=added.id, members=members, note=f"{added.id}, {kind}")
-                await keep_cordoned(tools, permit, target)
-                await permit.check_before_change()
-                answer = await survivors.run_in_any(target, command, turn=refusals)
-                if answer.exit_code != 0:
-                    refusals = refusals + 1
-                    last_error = error_message(answer.stderr)
-                    report_progress(f"etcd does not accept the new member yet: {last_error}")
-                    await asyncio.sleep(POLL_SECONDS)
-    except TimeoutError:
-        raise OutcomeUnknown(
-            f"etcd has not added {target.member_name} within {ADD_SECONDS:.0f} s",
-            said=last_error,
-            remedies=[WayOut.of("check that all other members run and reach each other")],
-        ) from None
+    @classmethod
+    def of(
+        cls, etcd: EtcdClient, permit: ChangePermit, target: ReplacementTarget, member_id: str = ""
+    ) -> Self:
+        """Return the new member of a replacement."""
+        voters = {each.pod: each.member_id for each in target.survivors}
+        return cls(
+            etcd, permit, target, voters, target.replica, target.member_name, target.peer_urls, member_id
+        )
+
+    async def add(
+        self,
+        read: Callable[[], Awaitable[tuple[Member | None, list[Member]]]],
+        before_each_try: Callable[[], Awaitable[object]],
+        *,
+        as_learner: bool,
+    ) -> MemberAdded:
+        """Retry `member add` until `read` finds the member among the list; `OutcomeUnknown` after `ADD_SECONDS`.
+
+        Idempotent: the list is read before each command. A voter rejects the command unless it has been connected to
+        all other members for 5 s, which is not so right after a removal or a promotion. Each voter decides that from
+        its own connections, so the voters are tried in turn.
+        """
+        words = ["add", self.name, f"--peer-urls={','.join(self.peer_urls)}", *(["--learner"] * as_learner)]
+        refusals, said = 0, "the voters do not list it"
+        try:
+            async with asyncio.timeout(ADD_SECONDS):
+                while True:
+                    added, members = await read()
+                    if added:
+                        note = f"{added.id}, {'learner' if added.learner else 'voter'}"
+                        return MemberAdded(member_id=added.id, members=members, note=note)
+                    await before_each_try()
+                    if refusal := await self._change(words, turn=refusals):
+                        refusals, said = refusals + 1, refusal
+                        report_progress(f"etcd does not accept the new member yet: {said}")
+                        await asyncio.sleep(POLL_SECONDS)
+        except TimeoutError:
+            raise OutcomeUnknown(
+                f"etcd has not added {self.name} within {ADD_SECONDS:.0f} s",
+                said=said,
+                remedies=[WayOut.of("check that all other members run and reach each other")],
+            ) from None
+
+    async def members_by_any(self) -> list[Member]:
+        """Return one voter's member list. Use it only where an outdated list does no harm."""
+        return parse_members(output_of("etcdctl member list", await self._run(MEMBER_LIST)))
+
+    async def list_alarms(self) -> None:
+        """Make the voters append an entry to their log."""
+        output_of("etcdctl alarm list", await self._run(ALARM_LIST))
+
+    async def promote(self, progress: Progress) -> bool:
+        """Promote the learner if etcd considers it in sync. Return whether the member is a voter now.
+
+        One voter's member list is enough here, since a repeated promotion is harmless. Each call asks anew who leads.
+        """
+        member = find_member(await self.members_by_any(), self.id)
+        if not member.learner:
+            return True
+        progress.see("started" if member.started else "listed")
+        if not member.started:
+            progress.report(f"learner {self.id} is added; it has not started yet")
+            return False
+        voter = await self.etcd.status_by_first(self.target, [*self.voters])
+        if not (refusal := await self._send_promotion(voter.leader_id)):
+            return True
+        progress.last_refusal = f"etcd refuses the promotion: {refusal}"
+        learner = await answer_of(partial(self.etcd.status, self.target, self.replica))
+        distance = f"learner {self.name} does not answer yet: it starts, or receives the snapshot"
+        if learner.value is not None:
+            distance = describe_lag(learner.value, voter)
+            progress.see_lag(_lag(learner.value, voter))
+        progress.report(distance)
+        return False
+
+    async def promote_when_it_answers(self) -> bool:
+        """Wait briefly for the learner's first answer, and then promote it. Return whether it was promoted.
+
+        etcd accepts connections as soon as it runs, but answers only once it has caught up, so one request replaces
+        polling.
+        """
+        report_progress(f"waiting until learner {self.id} answers")
+        try:
+            status = await self.etcd.status(self.target, self.replica, seconds=WATCH_SECONDS)
+            is_the_learner = status.member_id == self.id and status.learner
+            return is_the_learner and not await self._send_promotion(status.leader_id)
+        except RecordGone:
+            raise
+        except TRANSIENT_ERRORS as error:  # the caller's polls will find the cause
+            report_progress(error.failure.prefixed(f"waiting for learner {self.id}"))
+            return False
+
+    async def _send_promotion(self, leader_id: str) -> str:
+        """A follower would forward the promotion without the client's identity, which authentication rejects."""
+        turn = next((number for number, each in enumerate(self.voters.values()) if each == leader_id), 0)
+        return await self._change(["promote", self.id], turn=turn)
+
+    async def _change(self, words: list[str], *, turn: int) -> str:
+        """Run `etcdctl member`, and return etcd's refusal, if any. A change that has timed out may still be applied."""
+        await self.permit.check_before_change()
+        answer = await self._run(["member", *words], turn=turn)
+        said = (error_message(answer.stderr) or f"exit code {answer.exit_code}") if answer.exit_code else ""
+        if not said or _CERTAIN_REFUSAL.search(said):
+            self.permit.settled()
+        return said
+
+    async def _run(self, arguments: list[str], *, turn: int = 0) -> CommandResult:
+        return await self.etcd.run_in_first(self.target, [*self.voters], arguments, turn=turn)
 
 
 async def wait_for_image(
@@ -139,70 +240,6 @@ def find_member(members: list[Member], member_id: str) -> Member:
         if member.id == member_id:
             return member
     raise PreconditionFailed(f"the new member {member_id} is not listed any more")
-
-
-async def promote_when_it_answers(
-    survivors: Survivors, permit: ChangePermit, target: ReplacementTarget, member_id: str
-) -> bool:
-    """Wait briefly for the learner's first answer, and then promote it. Return whether it was promoted.
-
-    etcd accepts connections as soon as it runs, but answers only once it has caught up, so one request replaces
-    polling.
-    """
-    report_progress(f"waiting until learner {member_id} answers")
-    try:
-        status = await survivors.status(target, target.replica, seconds=WATCH_SECONDS)
-        is_the_learner = status.member_id == member_id and status.learner
-        return is_the_learner and not await _send_promotion(
-            survivors, permit, target, member_id, status.leader_id
-        )
-    except RecordGone:
-        raise
-    except TRANSIENT_ERRORS as error:  # the caller's polls will find the cause
-        report_progress(error.failure.prefixed(f"waiting for learner {member_id}"))
-        return False
-
-
-async def promote(
-    survivors: Survivors, permit: ChangePermit, target: ReplacementTarget, member_id: str, progress: Progress
-) -> bool:
-    """Promote the learner if etcd considers it in sync. Return whether the member is a voter now.
-
-    One survivor's member list is enough here, since a repeated promotion is harmless. Each call asks anew who leads.
-    """
-    member = find_member(await survivors.members_by_any(target), member_id)
-    if not member.learner:
-        return True
-    progress.see("started" if member.started else "listed")
-    if not member.started:
-        progress.report(f"learner {member_id} is added; it has not started yet")
-        return False
-    survivor = await survivors.status_by_any(target)
-    refusal = await _send_promotion(survivors, permit, target, member_id, survivor.leader_id)
-    if not refusal:
-        return True
-    progress.last_refusal = f"etcd refuses the promotion: {refusal}"
-    learner = await answer_of(partial(survivors.status, target, target.replica))
-    distance = f"learner {target.member_name} does not answer yet: it starts, or receives the snapshot"
-    if learner.value is not None:
-        distance = describe_lag(learner.value, survivor)
-        progress.see_lag(_lag(learner.value, survivor))
-    progress.report(distance)
-    return False
-
-
-async def _send_promotion(
-    survivors: Survivors, permit: ChangePermit, target: ReplacementTarget, member_id: str, leader_id: str
-) -> str:
-    """Send the promotion to the leader. Return etcd's error message, or an empty string on success.
-
-    A follower would forward the promotion without the client certificate's identity, and a leader with authentication
-    would reject it.
-    """
-    turn = next((number for number, each in enumerate(target.survivors) if each.member_id == leader_id), 0)
-    await permit.check_before_change()
-    answer = await survivors.run_in_any(target, ["member", "promote", member_id], turn=turn)
-    return "" if answer.exit_code == 0 else error_message(answer.stderr) or f"exit code {answer.exit_code}"
 
 
 async def serving_members(

@@ -1,25 +1,25 @@
-"""Runs a new member in the learner Pod while the member's own pod is held, and hands over to the StatefulSet."""
+"""Runs a new member in the learner Pod while the member's own pod is held."""
 
 from contextlib import suppress
 from dataclasses import dataclass
 
 from replace_etcd.cluster import POD, CommandResult, Object, Patch, gone
-from replace_etcd.errors import Conflict, NotYet, OutcomeUnknown, VolumeTaken
+from replace_etcd.errors import NotYet, OutcomeUnknown, VolumeTaken
 from replace_etcd.etcd.client import EtcdClient, output_of
 from replace_etcd.etcd.command_results import denial_in
 from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS
 from replace_etcd.etcd.survivors import container_runs
 from replace_etcd.kubernetes.edits import held_pod
-from replace_etcd.kubernetes.edits.patches import ChangePermit, guarded_delete, guarded_patch
+from replace_etcd.kubernetes.edits.patches import ChangePermit, guarded_patch
 from replace_etcd.kubernetes.placement.resources import has_ended
-from replace_etcd.kubernetes.pods import gate, gated_pod
+from replace_etcd.kubernetes.pods import gate, gated_pod, lifecycle
 from replace_etcd.kubernetes.pods.joining_config_file import has_fixed_members
 from replace_etcd.kubernetes.pods.learner_pod import learner_pod, learner_pod_name
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.pods.utility_pod import CONTAINER, statuses_of
 from replace_etcd.kubernetes.shapes.config_maps import read_config_maps, with_visible_config_file
 from replace_etcd.kubernetes.shapes.etcdctl_access import documented_access
-from replace_etcd.kubernetes.waits import until_gone, wait_for
+from replace_etcd.kubernetes.waits import wait_for
 from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import Target
 from replace_etcd.toolbox import Toolbox
@@ -50,6 +50,10 @@ class Learner:
     async def find(self) -> Object | None:
         """Read the learner Pod."""
         return await self.tools.cluster.get(POD, self.name, self.target.user_cluster)
+
+    async def runs(self) -> bool:
+        """Whether the learner Pod exists, and is not being deleted."""
+        return (found := await self.find()) is not None and "deletionTimestamp" not in found["metadata"]
 
     async def own_pod(self, stateful_set: Object) -> Object:
         """Return the replica's next pod, from which the learner Pod is made."""
@@ -90,9 +94,7 @@ class Learner:
                 members=named,
                 script_id=new.id if has_scripts else "",
             )
-            await self.permit.check_before_change()
-            await cluster.create(POD, manifest, namespace)
-            self.permit.settled()
+            await lifecycle.create(self.tools, self.permit, manifest)
         elif gate.is_closed(found):
             await self._end_utility_container(found)
             await self._open_gate(found, new, named)
@@ -152,12 +154,9 @@ class Learner:
     async def delete(self, grace: int = GRACE_SECONDS) -> None:
         """Delete the learner Pod if it exists, and wait until the volume is free."""
         if found := await self.find():
-            with suppress(Conflict):  # the name belongs to another pod by now
-                await guarded_delete(self.tools, self.permit, POD, found, grace=grace)
-            place = (self.name, self.target.user_cluster, found["metadata"]["uid"])
-            await until_gone(self.tools, POD, *place, seconds=GONE_SECONDS)
+            await lifecycle.delete(self.tools, self.permit, found, grace=grace, seconds=GONE_SECONDS)
 
-    async def hand_over(self, grace: int = GRACE_SECONDS) -> None:
-        """Delete the learner Pod, and release the member's own pod, whose successor starts on the same data."""
+    async def delete_and_release(self, grace: int = GRACE_SECONDS) -> None:
+        """Let the member's own pod take over. For a member that serves, `membership` has the guarded way."""
         await self.delete(grace)
         await held_pod.release(self.tools, self.permit, self.replica, self.target.user_cluster)

@@ -12,6 +12,7 @@ from replace_etcd.errors import (
     NotStarted,
     NotYet,
     OutcomeUnknown,
+    PodRefused,
     PreconditionFailed,
     RecordGone,
     Unreachable,
@@ -84,7 +85,7 @@ async def wait_until(reached: Reached, what: str, *, tools: Toolbox, seconds: fl
                 if await reached(progress):
                     return
             why = progress.last_report
-        except RecordGone:  # this attempt may no longer act; the next attempt re-creates the record
+        except (RecordGone, PodRefused):  # without its record, this attempt may no longer act
             raise
         except TRANSIENT_ERRORS as error:
             why = error.failure

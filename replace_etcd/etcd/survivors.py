@@ -9,7 +9,6 @@ import math
 import re
 import time
 from datetime import datetime
-from functools import partial
 
 from replace_etcd.cluster import POD, Object
 from replace_etcd.errors import (
@@ -21,7 +20,7 @@ from replace_etcd.errors import (
     ReplacementError,
 )
 from replace_etcd.etcd.client import EtcdClient, Place, output_of
-from replace_etcd.etcd.command_results import OutcomeKind, answer_of, denial_in
+from replace_etcd.etcd.command_results import OutcomeKind, denial_in
 from replace_etcd.etcd.etcdctl import (
     ALARM_LIST,
     ENDPOINT_STATUS,
@@ -32,8 +31,8 @@ from replace_etcd.etcd.etcdctl import (
     parse_alarms,
     parse_members,
 )
-from replace_etcd.etcd.health import largest_group_with_leader, read_statuses, unplanned_members
-from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
+from replace_etcd.etcd.health import read_statuses, unplanned_members
+from replace_etcd.etcd.serving import container_runs, read_serving
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import Target
@@ -41,9 +40,8 @@ from replace_etcd.models.result import EtcdNow
 from replace_etcd.models.target import ReplacementTarget, Survivor
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import report_progress
-from replace_etcd.toolbox import Toolbox
 
-__all__ = ["Place", "Survivors", "output_of"]
+__all__ = ["Place", "Survivors", "container_runs", "output_of"]
 
 PROBE_PAUSE_SECONDS = 0.5
 PROBE_SECONDS = 2
@@ -71,12 +69,8 @@ class Survivors(EtcdClient):
         return parse_members(output_of("etcdctl member list", await self.run_in_any(target, MEMBER_LIST)))
 
     async def status_by_any(self, target: ReplacementTarget) -> MemberStatus:
-        """Return the status of the first survivor that gives one; if none does, raise the last survivor's error."""
-        *others, last = pods_of_survivors(target)
-        for pod in others:
-            if status := (await answer_of(partial(self.status, target, pod))).value:
-                return status
-        return await self.status(target, last)
+        """Return the status of the first survivor that gives one."""
+        return await self.status_by_first(target, pods_of_survivors(target))
 
     async def alarms(self, target: ReplacementTarget) -> list[Alarm]:
         """Return the alarms of the whole cluster, according to one survivor."""
@@ -96,42 +90,18 @@ class Survivors(EtcdClient):
 
     async def health_now(self, target: Target) -> EtcdNow:
         """Ask every member once, so that a run can say how etcd is when it holds or ends. No answer is an error."""
-        pods = target.member_pods
-        size = target.voters
-        down = target.pods_known_down
-        etcd = EtcdClient(self.tools, learner_pods=await self._learner_pods_of(target))
-        health = await read_statuses(etcd, target, pods, seconds=PROBE_SECONDS)
-        following = {pod: each for pod, each in health.statuses.items() if each.leader_id != NOBODY}
-        majority = largest_group_with_leader(following)
-        asked = max((pod for pod, each in majority.items() if not each.learner), default=None)
-        listed = await answer_of(partial(etcd.members_by, target, asked)) if asked else None
-        members = listed.value if listed else None
-        voters = {each.id for each in members or [] if not each.learner}
-        failed = dict.fromkeys(pods, "does not answer") | dict.fromkeys(health.statuses, "has no leader")
-        for pod, status in following.items():
-            failed[pod] = "is not a voter"
-            if pod not in majority and not status.learner:  # its member ID may be listed all the same
-                failed[pod] = "follows another leader"
-            elif status.member_id in voters if voters else not status.learner:
-                del failed[pod]
+        serving = await read_serving(self.tools, target, seconds=PROBE_SECONDS)
+        failed = {pod: serving.why_not(pod) for pod in target.member_pods if pod not in serving.pods}
         unasked = [
             pod
-            for pod, answer in health.silent.items()
-            if pod not in down
+            for pod, answer in serving.health.silent.items()
+            if pod in failed
+            and pod not in target.pods_known_down
             and answer.kind is not OutcomeKind.NOT_REACHABLE
             and not _NO_POD.search(answer.words)
         ]
-        return EtcdNow(
-            voters=len(voters) or size, healthy=len(pods) - len(failed), unasked=unasked, failed=failed
-        )
-
-    async def _learner_pods_of(self, target: Target) -> dict[str, str]:
-        """Return the learner Pods in which new members run. A Pod that cannot be read counts as not running."""
-        if not isinstance(target, ReplacementTarget) or not target.procedure.runs_learner_pod:
-            return {}
-        read = partial(learner_pod_of, self.tools, target.user_cluster, target.replica, target.container)
-        found = (await answer_of(read)).value
-        return {target.replica: found["metadata"]["name"]} if found else {}
+        voters = len(serving.listed) or target.voters
+        return EtcdNow(voters=voters, healthy=len(serving.pods), unasked=unasked, failed=failed)
 
     async def may_serve(self, place: Place, pod: Object) -> bool:
         """Whether the pod's member may be serving: it answers or denies, or it runs and cannot be queried.
@@ -226,23 +196,9 @@ class Survivors(EtcdClient):
                 raise NotYet(f"survivor {pod} has no leader right now")
 
 
-async def learner_pod_of(tools: Toolbox, namespace: str, replica: str, container: str) -> Object | None:
-    """Return the replica's learner Pod, if etcd runs in that Pod."""
-    found = await tools.cluster.get(POD, learner_pod_name(replica), namespace)
-    return found if found and container_runs(found, container) else None
-
-
 def pods_of_survivors(target: ReplacementTarget) -> list[str]:
     """Return the names of the survivors' pods."""
     return [survivor.pod for survivor in target.survivors]
-
-
-def container_runs(pod: Object, container: str) -> bool:
-    """Whether the container is running now. The pod's phase is no evidence: it is `Running` in a crash loop too."""
-    statuses = (pod.get("status") or {}).get("containerStatuses") or []
-    return any(
-        status["name"] == container and "running" in (status.get("state") or {}) for status in statuses
-    )
 
 
 def next_probe(left: float) -> float:

@@ -16,6 +16,7 @@ from replace_etcd.kubernetes.edits.patches import ChangePermit, annotations_of, 
 from replace_etcd.kubernetes.ordinals import first_ordinal, is_below_partition, ordinal_of
 from replace_etcd.kubernetes.placement.resources import has_ended
 from replace_etcd.kubernetes.placement.storage import claims_of
+from replace_etcd.kubernetes.pods import lifecycle
 from replace_etcd.kubernetes.pods.member_pods import pod_names
 from replace_etcd.kubernetes.pods.new_pod import ADMITTED_SCC, REQUIRED_SCC, new_pod
 from replace_etcd.kubernetes.shapes.disaster_recovery import turned_off
@@ -99,6 +100,12 @@ async def create_held_back_pods(
     return creation
 
 
+async def without_owner(tools: Toolbox, namespace: str, names: Collection[str]) -> list[str]:
+    """Return those of the pods that have no owner: a StatefulSet that was created again adopts no held pod."""
+    pods = [await tools.cluster.get(POD, name, namespace) for name in names]
+    return [pod["metadata"]["name"] for pod in pods if pod and not pod["metadata"].get("ownerReferences")]
+
+
 async def next_pod(tools: Toolbox, stateful_set: Object, name: str, revision: str = "") -> Object:
     """Return a replica's next pod: from `revision` if that can be read, and otherwise as the controller would."""
     if revision:
@@ -162,14 +169,8 @@ async def _create(tools: Toolbox, permit: ChangePermit, pod: Object, *, ended: O
     if ended:
         with suppress(Conflict):  # the name belongs to another pod by now
             await guarded_delete(tools, permit, POD, ended)
-    await permit.check_before_change()
     try:
-        await tools.cluster.create(POD, pod, pod["metadata"]["namespace"])
+        await lifecycle.create(tools, permit, pod, waits_for_quota=False)
     except Conflict:
-        permit.settled()
         return False
-    except (Forbidden, Invalid):
-        permit.settled()
-        raise
-    permit.settled()
     return True

@@ -26,6 +26,7 @@ NAMES = frozenset(
         "typed_good_news",
         "typed_news",
         "typed_hold",
+        "typed_impact",
         "typed_is_worker",
         "typed_left",
         "typed_remedy",

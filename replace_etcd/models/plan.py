@@ -39,6 +39,20 @@ class Verdict(StrEnum):
     REFUSE = "refuse"
 
 
+class Impact(StrEnum):
+    """What a procedure of a recovery does to etcd. A check about an impact applies only to procedures that have it."""
+
+    CHANGES_ETCD = "changes etcd"
+    STARTS_PODS = "starts pods"
+    STOPS_ALL = "stops all members"
+    SWITCHES_DATA = "switches data"
+    RESTORES = "restores"
+
+    def concerns(self, *checks: "Check") -> list["Check"]:
+        """Return the checks, each as one about this impact."""
+        return [each.model_copy(update={"typed_impact": self.value}) for each in checks]
+
+
 class Check(Message):
     """The result of one preflight check: its verdict, its evidence and, if it refuses or warns, the remedy."""
 
@@ -59,6 +73,8 @@ class Check(Message):
     """Whether the check refuses only because the member answers."""
     typed_user_cluster: Internal[str] = ""
     """The first user cluster, if the check is a finding of many replicas and is named after their user clusters."""
+    typed_impact: Internal[str] = ""
+    """The `Impact` that the check is about; empty if the check applies to every procedure."""
 
     @property
     def statements(self) -> list[str]:
@@ -127,6 +143,11 @@ def introduced(words: str, statements: Iterable[str]) -> list[str]:
 def any_refusal(checks: Iterable[Check]) -> bool:
     """Whether any of the checks refuses."""
     return any(check.verdict is Verdict.REFUSE for check in checks)
+
+
+def of_every_procedure(checks: Iterable[Check]) -> list[Check]:
+    """Return the checks that apply whichever procedure a recovery selects."""
+    return [each for each in checks if not each.typed_impact]
 
 
 def summary_of(checks: list[Check]) -> str:

@@ -64,8 +64,15 @@ class Addition(Message):
     """The `command` of etcd's container in the unedited template."""
     skips_scripts: bool = False
     """Whether the image has start scripts that change members, and that a learner must therefore not run."""
+    joined: IfSet[list[str]] = []
+    """Those of `departed` whose voters an earlier run has left in learner Pods. They are only handed over."""
     trusts_voters: bool = False
     """Whether the request names a remaining member as the source, whatever the other volumes hold."""
+
+    @property
+    def to_add(self) -> list[str]:
+        """The pods that get a new member."""
+        return [pod for pod in self.departed if pod not in self.joined]
 
 
 class HeldBack(Message):
@@ -110,6 +117,8 @@ class PasswordChange(Message):
     """Before the examination, whether etcd is known to reject the password of a pod."""
     rejected_by: list[str] = []
     """The pods whose data has another password."""
+    silent: IfSet[list[str]] = []
+    """The pods that did not answer the examination."""
     through: str = ""
     """The pod whose `etcdctl` is still root, with `access`."""
     access: EtcdctlAccess | None = None
@@ -138,8 +147,7 @@ class Action(StrEnum):
 class Procedure(Enum):
     """How a recovery carries out its action. The value is derived from the target, and is never stored.
 
-    A new procedure needs a field of the target, and a row in the tables of `recover_etcd.py`, `rollback.py` and
-    `actions.py`.
+    `workflows/recovery/procedures.py` defines each.
     """
 
     RESTORE = auto()
@@ -534,7 +542,18 @@ class RecoveryTarget(UtilityPodPart, CredentialsPart):
     @property
     def pods_known_down(self) -> list[str]:
         """The pods in which no member is expected to answer."""
-        return [member.pod for member in self.members if member.lost_node]
+        silent = self.password_change.silent if self.password_change else []
+        return [member.pod for member in self.members if member.lost_node or member.pod in silent]
+
+    @property
+    def replicas_with_learner_pod(self) -> list[str]:
+        """The replicas whose members may run in learner Pods."""
+        return self.addition.departed if self.addition else []
+
+    @property
+    def may_have_wrong_password(self) -> bool:
+        """Whether etcd may reject the password of its own pods."""
+        return self.password_change is not None
 
     @property
     def record_fields(self) -> dict[str, Any]:

@@ -296,6 +296,8 @@ class LeftInPlace(StepResult):
     """The data that the step has set aside, which is no leftover."""
     no_longer_kept: IfSet[list[KeptDirectory]] = []
     """What an earlier step has set aside, and this step has deleted or put back."""
+    is_incomplete: IfSet[bool] = False
+    """Whether another run has to finish what is left."""
 
     def kept_after(self, earlier: Sequence[KeptDirectory]) -> list[KeptDirectory]:
         """Return what the run keeps after this step."""

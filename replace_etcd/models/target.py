@@ -369,6 +369,16 @@ class ReplacementTarget(
         return self.replicas
 
     @property
+    def replicas_with_learner_pod(self) -> list[str]:
+        """The replicas whose members may run in learner Pods."""
+        return [self.replica] if self.procedure.runs_learner_pod else []
+
+    @property
+    def may_have_wrong_password(self) -> bool:
+        """Never: a replacement needs members that it can administer."""
+        return False
+
+    @property
     def record_fields(self) -> dict[str, Any]:
         """The record's fields that come from the target."""
         return {"replica": self.replica, "node": self.node, "member_id": self.member_id, "target": self}

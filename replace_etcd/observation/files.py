@@ -111,7 +111,21 @@ async def observe_scripts(tools: Toolbox, observed: Observation, pods: Collectio
     async def text(read: Awaitable[str]) -> Text:
         return await or_unread("the scripts", read, NotRead, ReplacementError)
 
-    async def hook_of(container: Object) -> str:
+    is_expected = expects_entrypoint(observed.stateful_set, etcd)
+    entrypoint = await text(read_entrypoint(cluster, observed, pods)) if is_expected else None
+    may_restore = entrypoint and may_be_on(etcd)
+    marker = await text(read_files(cluster, observed, etcd, [RECOVERY_MARKER], pods)) if may_restore else ""
+    hooked = containers_with_hook(observed.stateful_set)
+    hooks = {path: await read_hook(cluster, observed, each, pods) for path, each in hooked}
+    return Scripts(entrypoint, marker, hooks)
+
+
+async def read_hook(
+    cluster: AdminCluster, observed: Observation, container: Object, pods: Collection[str]
+) -> Text:
+    """Return what the container's preStop hook runs, with each script's text in place of its path."""
+
+    async def read() -> str:
         runs = _without_shell(container["lifecycle"]["preStop"].get("exec", {}).get("command") or [])
         for path in dict.fromkeys(_SCRIPT.findall(runs)):
             try:
@@ -121,12 +135,7 @@ async def observe_scripts(tools: Toolbox, observed: Observation, pods: Collectio
             runs = runs.replace(path, f"\n{without_comments(script)}\n") if script else runs
         return runs
 
-    is_expected = expects_entrypoint(observed.stateful_set, etcd)
-    entrypoint = await text(read_entrypoint(cluster, observed, pods)) if is_expected else None
-    may_restore = entrypoint and may_be_on(etcd)
-    marker = await text(read_files(cluster, observed, etcd, [RECOVERY_MARKER], pods)) if may_restore else ""
-    hooks = {path: await text(hook_of(each)) for path, each in containers_with_hook(observed.stateful_set)}
-    return Scripts(entrypoint, marker, hooks)
+    return await or_unread("the scripts", read(), NotRead, ReplacementError)
 
 
 async def has_known_scripts(tools: Toolbox, observed: Observation, pods: Iterable[str]) -> bool:
@@ -169,13 +178,16 @@ async def read_pod_needs(tools: Toolbox, observed: Observation) -> tuple[list[Ob
             policies = await cluster.find(NETWORK_POLICY, observed.namespace)
     pod = next((pod for pod in running if _runs_image(observed.pods[pod], container)), None)
     if pod and not cleared and "utility_image" not in tools.settings.model_fields_set:
-        with suppress(NotStarted, OutcomeUnknown):
-            command = ["/bin/sh", "-c", _HAS_TOOLS, "sh", *TOOLS, *_FURTHER_TOOLS]
-            answer = await cluster.execute(
-                observed.namespace, pod, container["name"], command, seconds=READ_SECONDS
-            )
-            has_tools = not answer.exit_code
+        has_tools = await has_utility_tools(cluster, observed.namespace, pod, container["name"])
     return policies, has_tools
+
+
+async def has_utility_tools(cluster: AdminCluster, namespace: str, pod: str, container: str) -> bool:
+    """Whether a running container is known to have every program that our commands need."""
+    with suppress(NotStarted, OutcomeUnknown):
+        command = ["/bin/sh", "-c", _HAS_TOOLS, "sh", *TOOLS, *_FURTHER_TOOLS]
+        return not (await cluster.execute(namespace, pod, container, command, seconds=READ_SECONDS)).exit_code
+    return False
 
 
 def _runs_image(pod: Object, container: Object) -> bool:

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from replace_etcd.cluster import CONFIG_MAP
-from replace_etcd.etcd.survivors import learner_pod_of
+from replace_etcd.etcd.serving import learner_pod_of
 from replace_etcd.kubernetes.edits.held_pod import is_held
 from replace_etcd.models.recovery import RECORD_SUFFIX
 from replace_etcd.observation.reading import if_permitted

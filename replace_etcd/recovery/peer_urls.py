@@ -12,7 +12,7 @@ from typing import Self
 from urllib.parse import urlsplit
 
 from replace_etcd.cluster import Object
-from replace_etcd.etcd.etcdctl import is_address
+from replace_etcd.etcd.etcdctl import is_address, version_tuple
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.edits.stateful_set import has_other_revision
 from replace_etcd.models.plan import Check
@@ -97,8 +97,15 @@ def update_with_quorum(observed: Observation, advertised: Mapping[str, str]) -> 
         each
         for each in changes_of(advertised, listed, names)
         if _runs_at_new_url(each, observed) and (is_alone or _has_left_old_url(each, observed, names))
+        if not (members[each.member_id].learner and any(map(update_promotes, observed.health.versions)))
     ]
     return Renaming(changes=changes, quorum_of=cluster_id) if changes else None
+
+
+def update_promotes(version: str) -> bool:
+    """Whether `member update` makes a learner a voter in this release (etcd 21736 and 21737)."""
+    release = version_tuple(version)
+    return release < (3, 5, 31) or (3, 6) <= release < (3, 6, 12)
 
 
 def has_stale_followers(observed: Observation, advertised: Mapping[str, str]) -> bool:

@@ -11,7 +11,7 @@ from replace_etcd.diagnosis.safe_start import before_a_start, has_option, pods_w
 from replace_etcd.errors import Conflict, Forbidden, Invalid
 from replace_etcd.etcd.etcdctl import CLIENT_PORT
 from replace_etcd.kubernetes.edits.field_owners import appliers
-from replace_etcd.kubernetes.edits.headless_service import publishes_all_pods
+from replace_etcd.kubernetes.edits.headless_service import is_ours_to_restore, publishes_all_pods
 from replace_etcd.kubernetes.edits.stateful_set import revision_of
 from replace_etcd.kubernetes.kubectl_commands import stop_rollouts
 from replace_etcd.kubernetes.ordinals import partition_of
@@ -28,7 +28,7 @@ from replace_etcd.kubernetes.shapes.disaster_recovery import DELETES
 from replace_etcd.kubernetes.shapes.etcdctl_access import credentials_of, password_file
 from replace_etcd.kubernetes.shapes.known_shapes import has_start_scripts, is_on, recognise
 from replace_etcd.kubernetes.shapes.pod_template import NotFound, option
-from replace_etcd.models.plan import Check, Judged, any_refusal
+from replace_etcd.models.plan import Check, Impact, Judged, any_refusal
 from replace_etcd.models.recovery import Action, RecoveryMember, RecoveryRequest, RecoveryTarget
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.access import client_secrets
@@ -102,11 +102,12 @@ async def plan_target(
         evidence = "nodes and PersistentVolumes; the recovery Pods show whether each volume can be mounted"
         checks.append(Check.warn("not visible", evidence))
     if request.action is not Action.DELETE_OLD_DATA:
-        checks += _check_start(observed, target)
+        checks += [*_check_controllers(observed, target), *_check_start(observed, target)]
         target, of_stop = await with_admitted_stop(tools, observed, target)
         target, of_clients = await _with_clients(tools, observed, target)
         target, of_service = await _with_service(tools, observed, target)
-        checks += [*of_stop, *of_clients, *of_service]
+        checks += Impact.STARTS_PODS.concerns(*of_stop) + Impact.SWITCHES_DATA.concerns(*of_clients)
+        checks += Impact.STARTS_PODS.concerns(*of_service)
     target, of_pods = await _admitted(tools, observed, target)
     return Judged(target, [*checks, *of_pods])
 
@@ -159,25 +160,37 @@ async def check_rights(tools: Toolbox, target: RecoveryTarget) -> Check:
     return Check.require("permissions", not missing, evidence, way_out)
 
 
-def _check_start(observed: Observation, target: RecoveryTarget) -> list[Check]:
-    """Check that the members would stay stopped, and would then start on the restored data."""
-    found, container = observed.stateful_set, observed.container
-    shape, _ = recognise(found, container)
+def _check_controllers(observed: Observation, target: RecoveryTarget) -> list[Check]:
+    """Check that nothing else changes the members, or starts them while they have to stay stopped."""
+    shape, _ = recognise(observed.stateful_set, observed.container)
     owners = observed.managers
     checks = []
     if shape.own_way:
         evidence = f"{shape.name} manages this etcd, and would change its members meanwhile"
-        checks.append(Check.refuse("controller", evidence, "use the restore of that product"))
+        checks += Impact.CHANGES_ETCD.concerns(
+            Check.refuse("controller", evidence, "use the restore of that product")
+        )
     elif (owners or shape.is_reconciled) and not target.keeps_pods:
         evidence = (
             f"{', '.join(owners) or shape.name} may scale the StatefulSet up again; the run then rolls back"
         )
-        checks.append(Check.warn("controller", evidence, "pause that controller before you approve"))
-    for tool, sign, pause in [] if target.keeps_pods else appliers(found):
+        checks += Impact.STOPS_ALL.concerns(
+            Check.warn("controller", evidence, "pause that controller before you approve")
+        )
+    for tool, sign, pause in [] if target.keeps_pods else appliers(observed.stateful_set):
         evidence = f"{tool} ({sign}) may scale the StatefulSet up again; the run then rolls back"
-        checks.append(Check.warn(tool, evidence, f"pause it before you approve: {pause}"))
+        checks += Impact.STOPS_ALL.concerns(
+            Check.warn(tool, evidence, f"pause it before you approve: {pause}")
+        )
+    return checks
+
+
+def _check_start(observed: Observation, target: RecoveryTarget) -> list[Check]:
+    """Check that a member's pod would start on the data that it finds."""
+    found, starts = observed.stateful_set, Impact.STARTS_PODS
+    checks = []
     if precaution := before_a_start(observed):
-        checks.append(Check.refuse("start scripts", DELETES, precaution))
+        checks += starts.concerns(Check.refuse("start scripts", DELETES, precaution))
     elif target.keeps_pods and has_option(observed):
         pods = ", ".join(each.name for each in pods_with_option(observed))
         evidence = (
@@ -186,20 +199,19 @@ def _check_start(observed: Observation, target: RecoveryTarget) -> list[Check]:
         way_out = (
             "copy the newest member/snap/db out of those pods, delete them, and recover with --from-snapshot"
         )
-        checks.append(Check.refuse("start scripts", evidence, way_out))
+        checks += Impact.STOPS_ALL.concerns(Check.refuse("start scripts", evidence, way_out))
     status = found.get("status") or {}
     is_rolled_out = status.get("currentRevision") == status.get("updateRevision")
     if partition_of(found["spec"]["updateStrategy"]) and not is_rolled_out:
         evidence = "a rollout stands at a partition, but every member would start with the new template"
-        checks.append(
-            Check.refuse("rollout", evidence, "set the partition to 0, or put the old template back")
-        )
+        way_out = "set the partition to 0, or put the old template back"
+        checks += starts.concerns(Check.refuse("rollout", evidence, way_out))
     if not target.members[0].volume.outlives_pod:
         checks += check_empty_dirs(observed, target)
     if target.action is Action.RESTORE:
-        checks.append(check_force_new_cluster(observed))
-        checks += check_advertised(target, found)
-        checks += check_v2_keys(["with --enable-v2, etcd"] if is_on(container, "enable-v2") else [])
+        with_v2 = ["with --enable-v2, etcd"] if is_on(observed.container, "enable-v2") else []
+        checks += starts.concerns(check_force_new_cluster(observed))
+        checks += Impact.RESTORES.concerns(*check_advertised(target, found), *check_v2_keys(with_v2))
     return checks
 
 
@@ -230,13 +242,14 @@ def check_empty_dirs(observed: Observation, target: RecoveryTarget) -> list[Chec
     found = observed.stateful_set
     volume = target.members[0].volume
     evidence = f"the data is in {volume}: the pods stay, and the old data is kept only as long as its pod"
-    checks = [Check.warn("volumes", evidence, "delete no pod of etcd during the recovery")]
+    advice = "delete no pod of etcd during the recovery"
+    checks = Impact.STOPS_ALL.concerns(Check.warn("volumes", evidence, advice))
     revision = (found.get("status") or {}).get("updateRevision")
     outdated = [name for name, pod in observed.pods.items() if revision_of(pod) != revision]
     if outdated and found["spec"]["updateStrategy"]["type"] != "OnDelete":
         evidence = f"a rollout would delete {', '.join(outdated)} with the data, once the members are Ready"
         way_out = WayOut.of("stop the rollout", stop_rollouts(found))
-        checks.append(Check.refuse("rollout", evidence, way_out))
+        checks += Impact.STARTS_PODS.concerns(Check.refuse("rollout", evidence, way_out))
     return checks
 
 
@@ -256,11 +269,16 @@ async def _with_service(
 ) -> Judged[RecoveryTarget]:
     """The members find each other by name, and may not be Ready before they have."""
     cluster, name = tools.cluster, observed.stateful_set["spec"].get("serviceName", "")
+
+    def is_left_by_run(service: Object) -> bool:
+        return is_ours_to_restore(service) and not observed.unfinished_replacement
+
     try:
         service = await cluster.get(SERVICE, name, observed.namespace) if name else None
     except Forbidden:
         return Judged(target, [])
-    if service is None or publishes_all_pods(service) or len(target.members) == 1:
+    is_open = service is None or (publishes_all_pods(service) and not is_left_by_run(service))
+    if is_open or len(target.members) == 1:
         return Judged(target, [])
     if await cluster.permitted("patch", "", "services", observed.namespace, name=name):
         return Judged(target.model_copy(update={"service_to_widen": name}), [])

@@ -99,12 +99,12 @@ class Examination:
 
         If no trial Pod starts, that turn still keeps data that the survivors lack.
         """
-        cluster, settings = self._tools.cluster, self._tools.settings
+        settings = self._tools.settings
         report_progress(f"comparing the data of {other.replica} with the survivors' data")
-        await trial_pod.delete_left_over(cluster, trial_pod.trial_pod_name(settings), other.user_cluster)
+        await trial_pod.delete_left_over(self._tools, trial_pod.trial_pod_name(settings), other.user_cluster)
         try:
             other = await with_own_volume(self._tools, other)
-            async with trial_pod.started(cluster, trial_pod.trial_pod(other, settings)) as pod:
+            async with trial_pod.started(self._tools, trial_pod.trial_pod(other, settings)) as pod:
                 trial_pod.must_run(pod)
                 trial = await self._try_volume(other, pod, trial_pod.RUN)
                 _, checks = await self._keeps_history(other, pod, trial)

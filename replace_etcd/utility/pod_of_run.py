@@ -1,9 +1,10 @@
 """Recognises and deletes the Pod with a run's utility container, which has a fixed name and the run's label."""
 
-from replace_etcd.cluster import NODE, POD, Object, gone
+from replace_etcd.cluster import NODE, POD, Object
 from replace_etcd.errors import NotYet
 from replace_etcd.kubernetes.placement.nodes import node_is_ready
 from replace_etcd.kubernetes.placement.scheduling import labels_of
+from replace_etcd.kubernetes.pods import lifecycle
 from replace_etcd.kubernetes.pods.utility_pod import RUN_LABEL
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.steps import LeftInPlace, StepInput, UtilityPodReady
@@ -26,14 +27,6 @@ def is_left_over(pod: Object, input: StepInput) -> bool:
     return left_by_run or pod["metadata"]["uid"] == input.target.stray_utility_uid
 
 
-async def delete_pod(tools: Toolbox, attempt: Attempt, pod: Object, *, grace: int = 1) -> None:
-    """Delete this Pod, and wait until it is gone."""
-    name, namespace, uid = (pod["metadata"][key] for key in ("name", "namespace", "uid"))
-    await attempt.check_before_change()
-    await tools.cluster.delete(POD, name, namespace, uid=uid, grace=grace)
-    await tools.cluster.wait_for(POD, name, namespace, gone(uid), seconds=GONE_SECONDS, after=pod)
-
-
 async def delete_pod_of_run(tools: Toolbox, input: StepInput, name: str) -> LeftInPlace:
     """Delete the Pod of this name unless it is somebody else's. A rollback does not wait for a Pod on a dead node."""
     target = input.target
@@ -44,7 +37,7 @@ async def delete_pod_of_run(tools: Toolbox, input: StepInput, name: str) -> Left
         if not is_ours(pod, input) and not is_left_over(pod, input):
             return LeftInPlace(note=f"nothing to do: pod {name} belongs to somebody else")
         try:
-            await delete_pod(tools, attempt, pod)
+            await lifecycle.delete(tools, attempt, pod, grace=1, seconds=GONE_SECONDS)
         except NotYet:
             if input.fence.phase is not Phase.ROLLING_BACK or await _node_answers(tools, target):
                 raise

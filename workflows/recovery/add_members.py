@@ -1,6 +1,7 @@
 """Adds the members that have left, while the others have a quorum; nothing is restored.
 
-There is no point of no return: a failed step rolls back, and a promoted member stays.
+There is no point of no return: a failed step rolls back, and a promoted member stays. A voter that the
+guard does not let stop stays in its learner Pod, and the next recovery hands it over.
 """
 
 from temporalio import workflow
@@ -14,7 +15,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.recovery_departed import RecoveryLearnerActivities as Learners
     from activities.recovery_workloads import RecoveryWorkloadActivities as Workloads
     from replace_etcd.models.phase import Phase
-    from replace_etcd.recovery.procedures.addition import ONLY_FOR_A_RESTORE, addition_of
+    from replace_etcd.recovery.procedures.addition import addition_of
 
 SET_ASIDE = "the writes that the voters lacked are set aside"
 
@@ -22,19 +23,17 @@ SET_ASIDE = "the writes that the voters lacked are set aside"
 async def examine(run: Run) -> None:
     """Read the data of the departed members. If it is newer, the target loses its `addition`, and a restore follows."""
     await run.step(Departed.examine_departed_data)
-    if run.target.addition:
-        checks = [each for each in run.plan.checks if each.name not in ONLY_FOR_A_RESTORE]
-        run.report.plan = run.plan.model_copy(update={"checks": checks})
 
 
 # fmt: off
 async def carry_out(run: Run) -> str:
     """Add each departed member, and return the result in words."""
-    departed, patience = addition_of(run.target).departed, run.request.limits.rejoin.total_seconds()
+    addition, patience = addition_of(run.target), run.request.limits.rejoin.total_seconds()
+    departed = addition.departed
     run.steps.enter(Phase.ADDING_MEMBERS)
     await run.step(Departed.stop_departed_pods, pods=departed)
     await run.step(Departed.confirm_departed_data)
-    for pod in departed:
+    for pod in addition.to_add:
         await run.step(Learners.add_learner, pod=pod)             # and moves the old data aside
         await run.step(Learners.start_learner, pod=pod)
         await run.step(Learners.promote_learner, pod=pod, patience_seconds=patience)
@@ -44,7 +43,8 @@ async def carry_out(run: Run) -> str:
     await run.step(Workloads.delete_recovery_pods)
     await run.step(Departed.release_departed_pods)                # the Service
     await run.step(Record.delete_recovery_record)
-    run.note_verified()
+    if run.steps.etcd is None:                                    # up to 0.5.0, the last step did not ask
+        run.note_verified()
     writes = SET_ASIDE if run.target.sets_other_history_aside else "no write was lost"
     return f"every member is a voter again, with {', '.join(departed)}; nothing was restored, and {writes}"
 # fmt: on

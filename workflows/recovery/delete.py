@@ -7,14 +7,8 @@ from workflows.recovery.run import Run
 with workflow.unsafe.imports_passed_through():
     from activities.record import RecoveryRecordActivities as Record
     from activities.recovery_data import RecoveryDataActivities as Data
-    from activities.recovery_data import RecoverySourceActivities as Source
     from activities.recovery_workloads import RecoveryWorkloadActivities as Workloads
     from replace_etcd.models.phase import Phase
-
-
-async def examine(run: Run) -> None:
-    """Find the old data on each volume."""
-    await run.step(Source.find_kept_data)
 
 
 async def carry_out(run: Run) -> str:

@@ -1,6 +1,6 @@
 """One run of `RecoverEtcd`: its plan, its target so far, and the engine that runs the steps."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from typing import Any
 
 from temporalio import workflow
@@ -15,16 +15,15 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.ending import reason_from
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.phase import Phase
-    from replace_etcd.models.plan import Verdict
+    from replace_etcd.models.plan import Check, Impact
     from replace_etcd.models.recovery import RecoveryRequest, RecoveryTarget
     from replace_etcd.models.recovery_steps import MembersObserved, TargetUpdated
     from replace_etcd.models.result import EtcdNow, Outcome
     from replace_etcd.models.situation import Situation
-    from replace_etcd.models.steps import StepResult
+    from replace_etcd.models.steps import LeftInPlace, StepResult
     from replace_etcd.runs.situations import after_recovery
 
-OF_EVERY_PROCEDURE = ("no running replacement", "fleet-wide stop", "not visible", "headless Service")
-"""The warnings of a plan that also apply if no pod is stopped."""
+UNCHANGED = "etcd and its data were not changed"
 
 
 class Ended(Exception):
@@ -58,6 +57,10 @@ class Run(BaseRun[RecoveryRequest, Steps, Report]):
         """What was found after the last hold or interruption."""
         self.examined: TargetUpdated | None = None
         """The last examination of this run, which says where the source's snapshot is."""
+        self.withheld_checks: list[Check] = []
+        """The checks that apply only if an examination selects another procedure."""
+        self.is_incomplete = False
+        """Whether a compensation has left something for another run."""
         self.snapshot_copy = SnapshotCopy(self.steps, self.report)
 
     @property
@@ -82,7 +85,8 @@ class Run(BaseRun[RecoveryRequest, Steps, Report]):
 
     async def compensate(self, activity: Activity[InputT, ResultT], /, **fields: Any) -> None:
         """Run a step that is retried until it succeeds."""
-        await self.steps.run_compensation(activity, **self._fields(activity) | fields)
+        result = await self.steps.run_compensation(activity, **self._fields(activity) | fields)
+        self.is_incomplete |= isinstance(result, LeftInPlace) and result.is_incomplete
 
     def pass_point_of_no_return(self) -> None:
         """From here on no stop interrupts the run, and a failed step leads to a hold."""
@@ -100,13 +104,11 @@ class Run(BaseRun[RecoveryRequest, Steps, Report]):
         states = dict.fromkeys(failed, "does not serve")
         self.steps.etcd = EtcdNow(voters=voters, healthy=voters - len(failed), failed=states)
 
-    def forget_warnings_about_a_restore(self) -> None:
-        """Leave the warnings about stopped pods and lost writes out of a plan that has neither."""
-        checks = [
-            each
-            for each in self.plan.checks
-            if each.verdict is not Verdict.WARN or each.name in OF_EVERY_PROCEDURE
-        ]
+    def apply_checks(self, impacts: Collection[Impact]) -> None:
+        """Give the plan the checks that apply to a procedure with these impacts, and withhold the others."""
+        known = [*self.plan.checks, *self.withheld_checks]
+        self.withheld_checks = [each for each in known if each.typed_impact not in ("", *impacts)]
+        checks = [each for each in known if each not in self.withheld_checks]
         self.report.plan = self.plan.model_copy(update={"checks": checks})
 
     def forget_lost_nodes(self) -> None:

@@ -6,8 +6,7 @@ There is no point of no return. A rollback starts the members again, but cannot 
 from temporalio import workflow
 
 from workflows.recovery.holds import wait_until_nodes_are_off
-from workflows.recovery.rollback import UNCHANGED
-from workflows.recovery.run import Ended, Run
+from workflows.recovery.run import UNCHANGED, Ended, Run
 
 with workflow.unsafe.imports_passed_through():
     from activities.record import RecoveryRecordActivities as Record
@@ -16,17 +15,26 @@ with workflow.unsafe.imports_passed_through():
     from activities.recovery_workloads import RecoveryWorkloadActivities as Workloads
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.phase import Phase
+    from replace_etcd.models.plan import Impact
+    from replace_etcd.models.recovery import RecoveryTarget
     from replace_etcd.models.result import Outcome
-    from replace_etcd.recovery.procedures.addition import ONLY_FOR_A_RESTORE
     from replace_etcd.recovery.procedures.password_change import change_of, needs_new_approval
+
+
+def impacts(target: RecoveryTarget) -> list[Impact]:
+    """Only the examination shows which members have to stop."""
+    change = change_of(target)
+    starts = [Impact.STARTS_PODS] if change.stopped or change.restarted else []
+    return [
+        Impact.CHANGES_ETCD,
+        *starts,
+        *([Impact.STOPS_ALL] if change.stopped == target.member_pods else []),
+    ]
 
 
 async def examine(run: Run) -> None:
     """Try the password. If it is not what is wrong, the target loses its `password_change`."""
     await run.step(Planning.examine_password, pods=run.with_volume)
-    if run.target.password_change:
-        checks = [each for each in run.plan.checks if each.name not in ONLY_FOR_A_RESTORE]
-        run.report.plan = run.plan.model_copy(update={"checks": checks})
 
 
 # fmt: off

@@ -5,8 +5,7 @@ There is no point of no return. A rollback leaves the created pods, because the 
 
 from temporalio import workflow
 
-from workflows.recovery.rollback import UNCHANGED
-from workflows.recovery.run import Ended, Run
+from workflows.recovery.run import UNCHANGED, Ended, Run
 
 with workflow.unsafe.imports_passed_through():
     from activities.record import RecoveryRecordActivities as Record
@@ -16,11 +15,6 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.result import Outcome
-
-
-async def examine(run: Run) -> None:
-    """The examination for a restore has read the volumes already, and has chosen this procedure."""
-    run.forget_warnings_about_a_restore()
 
 
 # fmt: off

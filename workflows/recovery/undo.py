@@ -4,8 +4,7 @@ from temporalio import workflow
 
 from workflows.engine import versions
 from workflows.recovery.holds import with_holds
-from workflows.recovery.rollback import UNCHANGED
-from workflows.recovery.run import Ended, Run
+from workflows.recovery.run import UNCHANGED, Ended, Run
 
 with workflow.unsafe.imports_passed_through():
     from activities.record import RecoveryRecordActivities as Record

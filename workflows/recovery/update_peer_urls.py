@@ -13,11 +13,6 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.phase import Phase
 
 
-async def examine(run: Run) -> None:
-    """No volume is read: the member list of the quorum shows all that is needed."""
-    run.forget_warnings_about_a_restore()
-
-
 async def carry_out(run: Run) -> str:
     """Update the members, and return the result in words."""
     run.steps.enter(Phase.PREPARING)

@@ -44,6 +44,8 @@ def _on_workloads(step: StepView, target: RecoveryTarget) -> Effects:
         case "stop_departed_pods":
             yield from (Effect(f"pod {pod}", "without a member", "kept stopped") for pod in departed)
             yield from widening_of_service(target)
+        case "release_departed_pods" if step.evidence.get("is_incomplete"):
+            yield Effect(f"pods {', '.join(departed)}", "without a member", "at least one is kept stopped")
         case "release_departed_pods":
             yield from (Restoration(f"pod {pod}", "created again") for pod in departed)
             yield from restoration_of_service(target)
@@ -78,8 +80,8 @@ def _on_data(step: StepView, target: RecoveryTarget) -> Effects:
                 yield Effect(f"volume {each.volume} of {each.pod}", before, f"a new volume{kept}")
         case "delete_kept_data":
             names = [f"the kept data in {each}" for each in target.to_delete]
-            for each in names or ["the data that earlier recoveries had kept"]:
-                yield Effect(each, "kept", "deleted", lost=each)
+            for name in names or ["the data that earlier recoveries had kept"]:
+                yield Effect(name, "kept", "deleted", lost=name)
         case "set_root_password" if target.password_change:
             yield Effect("root's password", "the former password", f"that of {target.password_change.source}")
 
@@ -117,7 +119,7 @@ def _on_members(step: StepView, target: RecoveryTarget, earlier: Sequence[StepVi
     def done(name: str) -> int:
         return sum(each.name == name and not each.error for each in earlier)
 
-    departed = target.addition.departed if target.addition else []
+    departed = target.addition.to_add if target.addition else []
     match step.name:
         case "add_learner":
             for pod in departed[done(step.name) :][:1]:

@@ -9,7 +9,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from textwrap import shorten
 from typing import Self
 
@@ -46,6 +46,7 @@ from replace_etcd.temporal.replacements import AttemptStatus
 
 OVERDUE_HEARTBEAT_SECONDS = 6.0
 """A heartbeat older than this is shown as overdue; three times the heartbeat interval."""
+REPEAT_AFTER = timedelta(seconds=30)
 LONGEST_ERROR = 100
 """The error of a finished step is shortened to this many characters."""
 NO_PROGRESS = "waiting for the run to report its progress"
@@ -119,7 +120,7 @@ class ProgressView:
         self._printed_advice: set[tuple[str, ...]] = set()
         self._replicas: dict[str, ReplicaProgress] = {}
         self._replica_steps: dict[str, object] = {}
-        self._notes: dict[str, object] = {}
+        self._step_lines: dict[str, tuple[object, datetime]] = {}
         self._entered = ExitStack()
         self._spinner = Spinner("line")
         self._live = self._new_live() if narrator.console.is_terminal else None
@@ -234,13 +235,18 @@ class ProgressView:
             self._print_step(*replica, f"{_user_cluster(workflow_id)}: ")
 
     def _print_step(self, progress: Progress, attempt: AttemptStatus | None, about: str = "") -> None:
-        if not progress.waiting_for:
+        """Print the running step if its line has changed, or was last printed long ago."""
+        if progress.waiting_for:
+            return
+        unnumbered = attempt and replace(attempt, number=0)
+        content, now = (progress.current_since, attempt_note(unnumbered)), self._now()
+        printed, at = self._step_lines.get(about, (None, now))
+        if content != printed or now - at >= REPEAT_AFTER:
+            self._step_lines[about] = content, now
             seconds = self._seconds_in_step(progress)
             so_far = "" if seconds is None else f" ({seconds:.0f} s so far)"
-            note = attempt_note(attempt, self._now())
-            news = "" if self._notes.get(about) == (progress.current_since, note) else note
-            self._notes[about] = (progress.current_since, note)
-            self._narrator.markup(f"{about}… {_activity(progress, verbose=self._verbose)}{so_far}{news}")
+            doing = _activity(progress, verbose=self._verbose)
+            self._narrator.markup(f"{about}… {doing}{so_far}{attempt_note(attempt, now)}")
 
     def _close_question(self, workflow_id: str, progress: Progress, about: str = "") -> None:
         """Say when a printed question is no longer open, so that nobody answers it again."""

@@ -4,6 +4,7 @@ The status code alone is ambiguous: 429 means either that a PDB refuses an evict
 """
 
 import json
+import re
 from collections.abc import Mapping
 
 from replace_etcd.cluster import CommandResult
@@ -78,6 +79,14 @@ def refusal_text(error: ClusterError) -> str:
     return " ".join(part for part in (error.message, causes) if part)
 
 
+def _is_missing(command: str, errors: str) -> bool:
+    """CRI-O returns the exit code of a runtime that has not found the program; containerd returns no exit code."""
+    name = re.escape(command)
+    by_crun = rf"executable file [`']{name}[`'] not found"
+    by_runc = rf'exec: \\?"{name}\\?": (executable file not found|stat {name}: no such file)'
+    return bool(re.search(f"{by_crun}|{by_runc}", errors))
+
+
 def command_result(command: str, stderr: bytearray, status: bytearray) -> CommandResult:
     """Parse the Status that ends an exec. Without a Status, the command may still be running."""
     if not status:
@@ -86,6 +95,8 @@ def command_result(command: str, stderr: bytearray, status: bytearray) -> Comman
     if ended.get("status") == "Success":
         return CommandResult("", errors, 0)
     for cause in (ended.get("details") or {}).get("causes") or []:
+        if cause.get("reason") == "ExitCode" and _is_missing(command, errors):
+            raise OutcomeUnknown(f'"{command}": executable file not found', said=errors.strip()[-300:])
         if cause.get("reason") == "ExitCode":
             return CommandResult("", errors, int(cause["message"]))
     # A kubelet answers the same for a missing binary and for a runtime that failed in the middle of the command.

@@ -49,15 +49,18 @@ def total(parts: Iterable[Amounts]) -> Amounts:
     return dict(sums)
 
 
-def fits_quota_without(refusal: str, leaving: Iterable[Object]) -> bool:
-    """Whether the error is an exceeded ResourceQuota that will have enough room once the `leaving` pods are gone."""
+def fits_quota_without(refusal: str, leaving: Iterable[Object], *, only_stop: bool = False) -> bool:
+    """Whether the error is an exceeded ResourceQuota that will have enough room once the `leaving` pods are gone.
+
+    If the pods `only_stop`, as a held pod does, their objects stay, and `count/pods` still counts them.
+    """
     match = _EXCEEDED.search(refusal)
     if match is None:
         return False
     requested, used, limited = (
         _amounts(dict(entry.split("=") for entry in listed.split(","))) for listed in match.groups()
     )
-    freed = total(_charged(pod) for pod in leaving)
+    freed = total(_charged(pod) for pod in leaving) | ({"count/pods": Decimal(0)} if only_stop else {})
     return all(used[name] - freed.get(name, 0) + requested[name] <= limited[name] for name in requested)
 
 

@@ -19,6 +19,7 @@ from replace_etcd.kubernetes.edits.patches import (
     guarded_patch,
     replaced,
 )
+from replace_etcd.kubernetes.pods import lifecycle
 from replace_etcd.kubernetes.pods.volume_trial import is_of_volume_trial, volume_trial_name
 from replace_etcd.kubernetes.waits import until_gone
 from replace_etcd.models.target import ReplacementTarget
@@ -52,6 +53,8 @@ class NextVolume:
         found = await self.tools.cluster.get(kind, name, self.target.user_cluster)
         if found is not None and not is_of_volume_trial(found):
             raise PreconditionFailed(f"there is a {kind.kind} {name} that this replacement did not create")
+        if found is None and kind is POD:
+            return await lifecycle.create(self.tools, self.permit, manifest, waits_for_quota=False)
         if found is None:
             await self.permit.check_before_change()
             found = await self.tools.cluster.create(kind, manifest, self.target.user_cluster)

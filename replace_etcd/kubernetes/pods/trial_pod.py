@@ -12,28 +12,27 @@ import posixpath
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
 
-from replace_etcd.cluster import CLAIM, NODE, POD, AdminCluster, Condition, Object
-from replace_etcd.errors import NotStarted, NotYet
+from replace_etcd.cluster import CLAIM, NODE, POD, Condition, Object
+from replace_etcd.errors import NotStarted
+from replace_etcd.kubernetes.pods import lifecycle
+from replace_etcd.kubernetes.pods.lifecycle import NOT_CREATED, NOT_PULLED
 from replace_etcd.kubernetes.pods.new_pod import all_containers
 from replace_etcd.kubernetes.pods.utility_pod import (
-    CONTAINER,
-    has_started,
     mounts_data,
-    obstacle_of,
     pod_manifest,
     statuses_of,
     unused_probes,
     utility_pod,
 )
 from replace_etcd.kubernetes.shapes.pod_template import owner_reference
+from replace_etcd.models.recovery import Target
 from replace_etcd.models.target import UNSEEN, ReplacementTarget
 from replace_etcd.runtime.read_time import seconds_to_read
 from replace_etcd.settings import Settings
+from replace_etcd.toolbox import Toolbox
 
 LABEL = "replace-etcd/trial"
 RUN = "trial"
-NOT_PULLED = ("ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName")
-NOT_CREATED = ("CreateContainerConfigError", "CreateContainerError")
 LIFE_SECONDS = 600
 START_SECONDS = 40.0
 """A container runtime waits 30 s for a registry that does not answer."""
@@ -110,57 +109,38 @@ def is_trial(pod: Object) -> bool:
     return LABEL in (pod["metadata"].get("labels") or {})
 
 
-def failure_of(pod: Object | None) -> Object:
-    """Return the state of a container that exited or cannot start, or the status of a failed Pod; otherwise `{}`."""
-    status: Object = (pod or {}).get("status") or {}
-    statuses = status.get("containerStatuses") or []
-    state = next((each.get("state") for each in statuses if each["name"] == CONTAINER), None) or {}
-    waiting: Object = state.get("waiting") or {}
-    if waiting.get("reason") in (*NOT_PULLED, *NOT_CREATED):
-        return waiting
-    return state.get("terminated") or (status if status.get("phase") == "Failed" else {})
-
-
-def why_failed(failure: Object) -> str:
-    """Format a result of `failure_of` as Kubernetes' reason and message."""
-    message = failure.get("message") or f"exit code {failure.get('exitCode')}"
-    return f"{failure.get('reason', 'Error')}: {message}"
-
-
 def must_run(pod: Object) -> None:
     """Raise `NotStarted` if the trial Pod has failed."""
-    if failure := failure_of(pod):
-        raise NotStarted(f"pod {pod['metadata']['name']} does not run", said=why_failed(failure))
+    if failure := lifecycle.failure_of(pod):
+        raise NotStarted(failure.prefixed(f"pod {pod['metadata']['name']} does not run"))
 
 
-async def delete_left_over(cluster: AdminCluster, name: str, namespace: str) -> None:
+async def delete_left_over(tools: Toolbox, name: str, namespace: str) -> None:
     """Delete the trial Pod of this name if a killed worker has left it behind."""
-    left = await cluster.get(POD, name, namespace)
+    left = await tools.cluster.get(POD, name, namespace)
     if left is not None and is_trial(left):
-        await cluster.delete(POD, name, namespace, uid=left["metadata"]["uid"], grace=0)
+        await lifecycle.discard(tools, left)
 
 
 @asynccontextmanager
 async def started(
-    cluster: AdminCluster, manifest: Object, ends: Condition = lambda _: False
+    tools: Toolbox, manifest: Object, ends: Condition = lambda _: False
 ) -> AsyncIterator[Object]:
     """Create the Pod, yield it once it runs, has failed or `ends` the wait, and delete it; `NotYet` on a timeout."""
-    name, namespace = manifest["metadata"]["name"], manifest["metadata"]["namespace"]
-    pod = await cluster.create(POD, manifest, namespace)
 
     def is_decided(found: Object | None) -> bool:
-        return has_started(found) or bool(failure_of(found)) or ends(found)
+        return lifecycle.has_started_or_failed(found) or ends(found)
 
-    try:
-        try:
-            found = await cluster.wait_for(POD, name, namespace, is_decided, seconds=START_SECONDS, after=pod)
-        except NotYet as error:
-            obstacle = obstacle_of(await cluster.get(POD, name, namespace))
-            why = obstacle if obstacle.cause else error.failure
-            raise NotYet(why.prefixed(f"pod {name} has not started within {START_SECONDS:g} s")) from error
-        yield found or pod
-    finally:
-        await cluster.delete(POD, name, namespace, uid=pod["metadata"]["uid"], grace=0)
+    async with lifecycle.temporary(tools, manifest) as pod:
+        yield await lifecycle.until(tools, pod, is_decided, "has started", START_SECONDS)
+
+
+async def outcome_of(tools: Toolbox, *manifests: Object, condition: Condition) -> Object:
+    """Run the first of these trial Pods that is admitted, and return the Pod as it was when the condition held."""
+    metadata = manifests[0]["metadata"]
+    await delete_left_over(tools, metadata["name"], metadata["namespace"])
+    async with lifecycle.temporary(tools, *manifests) as pod:
+        return await lifecycle.until(tools, pod, condition, "has a result", START_SECONDS)
 
 
 def unproved_images(pod: Object, old: Object, node: str) -> dict[str, str]:
@@ -184,9 +164,7 @@ def _has_run(status: Object | None) -> bool:
     return "running" in state or (ended is not None and ended.get("reason") not in NOT_RUN)
 
 
-def image_trial(
-    pod: Object, target: ReplacementTarget, settings: Settings, *, node: str, owner: Object
-) -> Object:
+def image_trial(pod: Object, target: Target, settings: Settings, *, node: str, owner: Object) -> Object:
     """Return the manifest of the image trial Pod for the new `pod`; init containers become regular containers."""
     spec, etcd = pod["spec"], target.container
     volumes = [volume for volume in spec["volumes"] if not _WITHOUT_DATA.isdisjoint(volume)]

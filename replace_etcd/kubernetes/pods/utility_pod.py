@@ -11,10 +11,8 @@ from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.placement.scheduling import HOSTNAME
 from replace_etcd.kubernetes.shapes.data_directory import reaches_data
 from replace_etcd.kubernetes.shapes.etcdctl_access import PASSWORD_FILE, documented_access
-from replace_etcd.models.failure import Failure
 from replace_etcd.models.recovery import Target
 from replace_etcd.models.target import EtcdctlAccess, ReplacementTarget
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.settings import Settings
 
 CONTAINER = "etcd-utility"
@@ -214,38 +212,6 @@ def common_container_fields(target: Target, settings: Settings) -> Object:
         **({"securityContext": context} if context else {}),
         **({"resources": target.resources} if target.resources else {}),
     }
-
-
-def why_not_ready(pod: Object | None) -> str:
-    """Return `obstacle_of` as the evidence of a check."""
-    return str(obstacle_of(pod))
-
-
-def obstacle_of(pod: Object | None, container: str = "") -> Failure:
-    """Return Kubernetes' reason why this or the first container has not started, with a remedy if one is known."""
-    status = (pod or {}).get("status") or {}
-    statuses = status.get("containerStatuses") or []
-    if pod and container:
-        statuses = [statuses_of(pod)[container]]
-    waiting = (statuses[0].get("state") or {}).get("waiting") if statuses else None
-    if not waiting:  # the scheduler or the kubelet may have refused the Pod
-        scheduled = [each for each in status.get("conditions") or [] if each["type"] == "PodScheduled"]
-        refusal: Object = next((each for each in (status, *scheduled) if each.get("message")), {})
-        return _reason_of(refusal)
-    if waiting.get("reason") == "ContainerCreating" and not waiting.get("message"):
-        volumes = (pod or {})["spec"].get("volumes") or []
-        secrets = [volume["secret"]["secretName"] for volume in volumes if "secret" in volume]
-        among = f", among them Secret {', '.join(secrets)}" if secrets else ""
-        return Failure(cause=f"ContainerCreating: the Pod may be waiting for its volumes{among}")
-    if "Pull" in waiting.get("reason", "") and container in ("", CONTAINER):
-        return _reason_of(waiting).with_remedies(WayOut.of(where_to_copy(statuses[0]["image"])))
-    return _reason_of(waiting)
-
-
-def _reason_of(state: Object) -> Failure:
-    reason = state.get("reason") or ""
-    message = state.get("message") or ""
-    return Failure(cause=reason, said=message) if reason else Failure(cause=message)
 
 
 def where_to_copy(image: str) -> str:

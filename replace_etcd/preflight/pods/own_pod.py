@@ -1,4 +1,4 @@
-"""Checks that the member's own pod can start, before the hand-over stops the voter in the learner Pod."""
+"""Checks that the member's own pod can start, before a hand-over or a restart stops the voter."""
 
 from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.kubectl_commands import kubectl
@@ -8,7 +8,7 @@ from replace_etcd.kubernetes.placement.scheduling import CORDON, untolerated_tai
 from replace_etcd.kubernetes.pods.member_pods import pod_names
 from replace_etcd.kubernetes.pods.new_pod import all_containers, required_keys
 from replace_etcd.kubernetes.pods.trial_pod import unproved_images
-from replace_etcd.kubernetes.shapes.pod_template import container_in, is_ready, template_digest
+from replace_etcd.kubernetes.shapes.pod_template import container_in, is_ready
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.own_pod import HandOver
@@ -27,7 +27,7 @@ UNTRIED = WayOut.of(
 
 def why_not_created(seen: HandOver, refusal: str) -> Failure | None:
     """Return why the StatefulSet would not create the pod; `refusal` is the answer to a dry run."""
-    if seen.target.replica not in pod_names(seen.stateful_set):
+    if seen.replica not in pod_names(seen.stateful_set):
         back = WayOut.of("scale the StatefulSet back")
         return Failure(cause=f"StatefulSet {seen.target.stateful_set} is scaled down", remedies=[back])
     for name, claim in seen.claims.items():
@@ -41,7 +41,7 @@ def why_not_created(seen: HandOver, refusal: str) -> Failure | None:
 
 
 def why_not_scheduled(seen: HandOver, admitted: Object, nodes: list[Object]) -> Failure | None:
-    """Return the obstacles on the learner's node, unless another node can take the pod and its volume."""
+    """Return the obstacles on the member's node, unless another node can take the pod and its volume."""
     failures = {node["metadata"]["name"]: _why_not_on(node, seen, admitted, nodes) for node in nodes}
     if None in failures.values():
         return None
@@ -66,10 +66,10 @@ def why_references_fail(seen: HandOver) -> Failure | None:
 
 
 def is_start_proved(seen: HandOver, admitted: Object) -> bool:
-    """Whether the learner Pod runs the pod's images, with all the keys of its Secrets and ConfigMaps."""
-    proved = required_keys(seen.learner)
+    """Whether the running pod has the own pod's images, with all the keys of its Secrets and ConfigMaps."""
+    proved = required_keys(seen.running)
     has_keys = all(name in proved and keys <= proved[name] for name, keys in required_keys(seen.own).items())
-    unproved = unproved_images(admitted, seen.learner, seen.node)
+    unproved = unproved_images(admitted, seen.running, seen.node)
     return has_keys and not any(each["name"] in unproved for each in all_containers(seen.own["spec"]))
 
 
@@ -81,7 +81,7 @@ def why_not_started(problems: list[str]) -> Failure | None:
 def why_untried(seen: HandOver) -> Failure | None:
     """Only a member can try etcd's options. So a person confirms new options, unless a survivor runs with them."""
     target = seen.target
-    if template_digest(seen.stateful_set, target.flag) == target.template_digest:
+    if seen.has_planned_template:
         return None
     wanted = container_in(seen.own["spec"], target.container)
     members = [pod for pod in seen.others if pod["metadata"]["name"] in target.member_pods and is_ready(pod)]
@@ -107,7 +107,7 @@ def _has_options(container: Object, wanted: Object) -> bool:
 
 def _why_not_on(node: Object, seen: HandOver, pod: Object, nodes: list[Object]) -> Failure | None:
     name = node["metadata"]["name"]
-    if name != seen.node and not (seen.volume and volume_fits(seen.volume, node)):
+    if name != seen.node and not (seen.volumes and all(volume_fits(each, node) for each in seen.volumes)):
         return Failure(cause=f"{name} cannot use the member's volume")
     obstacles = node_fit.obstacles_on(node, pod, others=seen.others, nodes=nodes)
     obstacles += node_fit.obstacles_in_cluster(node, pod, others=seen.others, nodes=nodes)

@@ -154,7 +154,8 @@ class PlannedInPlace(PlannedProcedure):
         return new_pod(manifest.stateful_set, replica)
 
     def excuses_refusal(self, refusal: str, failed_pod: Object) -> bool:
-        return fits_quota_without(refusal, [failed_pod])  # our Pods run only while the failed pod is stopped
+        """Our Pods run only while the failed pod is stopped."""
+        return fits_quota_without(refusal, [failed_pod], only_stop=True)
 
     def conditions_of_budget(self) -> list[str]:
         return []

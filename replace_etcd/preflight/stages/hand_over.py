@@ -1,11 +1,11 @@
-"""The stage right before a hand-over, which stops a working voter: whether the member's own pod can start now.
+"""The stage right before a working voter stops: whether the member's own pod can start now.
 
 What the identity may read is read, and the rest is tried. `OrderedReady` is no obstacle: the step creates the pod then.
 """
 
 from replace_etcd.errors import PreconditionFailed
 from replace_etcd.models.failure import Failure
-from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.models.recovery import Target
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.own_pod import observe_hand_over
 from replace_etcd.preflight.pods import own_pod
@@ -13,10 +13,10 @@ from replace_etcd.preflight.trials.own_pod import try_containers, try_own_pod, t
 from replace_etcd.toolbox import Toolbox
 
 
-async def why_own_pod_cannot_start(tools: Toolbox, target: ReplacementTarget) -> Failure | None:
-    """Return the first obstacle; None if there is none, or if no member runs in the learner Pod."""
+async def why_own_pod_cannot_start(tools: Toolbox, target: Target, replica: str) -> Failure | None:
+    """Return the first obstacle; None if there is none, or if the replica's member does not run."""
     try:
-        seen = await observe_hand_over(tools, target)
+        seen = await observe_hand_over(tools, target, replica)
     except PreconditionFailed as error:
         return error.failure.with_remedies(WayOut.of("create the StatefulSet again"))
     if seen is None:

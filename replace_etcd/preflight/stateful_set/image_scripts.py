@@ -236,6 +236,11 @@ def _runs_with_hook(manifest: Manifest, replica: str, hook: _Hook, flag: FlagPla
     return has_hook and flag_text_in(pod, manifest.container) == flag.existing
 
 
+def why_hook_may_remove(container: Object, runs: Text) -> str:
+    """Return what the container's preStop hook does that may remove the member; empty if the hook is harmless."""
+    return hook.does if (hook := _dangerous_hook("", container, runs)) else ""
+
+
 def _dangerous_hook(pointer: str, container: Object, runs: Text) -> _Hook | None:
     """Return the container's preStop hook, with why it may remove the member; None if the hook is harmless."""
     action = container["lifecycle"]["preStop"]

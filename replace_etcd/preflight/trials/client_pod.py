@@ -17,10 +17,10 @@ from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.client_pod import TrialClient
 from replace_etcd.etcd.command_results import answer_of
 from replace_etcd.etcd.etcdctl import CLIENT_PORT
-from replace_etcd.kubernetes.pods import trial_pod
+from replace_etcd.kubernetes.pods import lifecycle, trial_pod
 from replace_etcd.kubernetes.pods.client_pod import access_in_client_pod, client_pod, client_pod_name
 from replace_etcd.kubernetes.pods.utility_image import NOT_ADMITTED
-from replace_etcd.kubernetes.pods.utility_pod import has_started, why_not_ready
+from replace_etcd.kubernetes.pods.utility_pod import has_started
 from replace_etcd.kubernetes.shapes.etcdctl_access import POD as POD_NAME
 from replace_etcd.kubernetes.shapes.etcdctl_access import documented_access
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
@@ -98,11 +98,11 @@ async def start_client_pod(
     endpoints = _endpoints(observed, tools.settings)
     manifest["spec"]["hostAliases"] = _host_aliases(observed, endpoints)
     name = manifest["metadata"]["name"]
-    await trial_pod.delete_left_over(tools.cluster, name, observed.namespace)
+    await trial_pod.delete_left_over(tools, name, observed.namespace)
     report_progress(f"starting pod {name}, to ask etcd as root")
-    pod = await until_the_end.enter_async_context(trial_pod.started(tools.cluster, manifest))
+    pod = await until_the_end.enter_async_context(trial_pod.started(tools, manifest))
     if not has_started(pod):
-        raise NotStarted(f"pod {name} does not run: {why_not_ready(pod) or pod['status'].get('phase')}")
+        raise NotStarted(f"pod {name} does not run: {lifecycle.failure_of(pod)}")
     failures = []
     for endpoint in endpoints:
         access = access_in_client_pod(target, tools.settings).model_copy(update={"endpoint": endpoint})

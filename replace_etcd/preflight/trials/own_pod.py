@@ -11,13 +11,10 @@ from replace_etcd.kubernetes.shapes.pod_template import owner_reference
 from replace_etcd.observation.own_pod import HandOver
 from replace_etcd.toolbox import Toolbox
 
-TRIAL_SECONDS = 35.0
-"""A container runtime waits 30 s for a registry that does not answer."""
-
 
 async def try_own_pod(tools: Toolbox, seen: HandOver) -> tuple[Object, str]:
     """Return the pod as admission changes it, and the refusal of a dry run, if there is one."""
-    answer = await try_admission(tools.cluster, seen.own, [seen.learner, seen.held])
+    answer = await try_admission(tools.cluster, seen.own, seen.leaving)
     return await as_admitted(tools.cluster, seen.own), answer.refused
 
 
@@ -29,7 +26,7 @@ async def try_scheduler(tools: Toolbox, seen: HandOver, admitted: Object) -> Obj
     del trial["nodeName"]
     trial |= {field: spec[field] for field in ("nodeSelector", "schedulerName") if field in spec}
     terms = (required(spec, "nodeAffinity") or {}).get("nodeSelectorTerms") or []
-    if seen.target.claim and not seen.target.claim_is_exclusive:  # no container mounts the claims
+    if seen.shares_claims:  # no container mounts the claims
         trial["volumes"] += [each for each in spec["volumes"] if "persistentVolumeClaim" in each]
     else:
         on_node = {"key": "metadata.name", "operator": "In", "values": [seen.node]}
@@ -41,41 +38,28 @@ async def try_scheduler(tools: Toolbox, seen: HandOver, admitted: Object) -> Obj
         return _verdict_of_scheduler(
             await _run(tools, manifest, lambda pod: bool(_verdict_of_scheduler(pod)))
         )
-    except NotYet:
-        return {
-            "status": "False",
-            "message": f"no scheduler has handled the Pod within {TRIAL_SECONDS:.0f} s",
-        }
+    except NotYet as error:
+        return {"status": "False", "message": f"no scheduler has handled the Pod: {error}"}
 
 
 async def try_containers(tools: Toolbox, seen: HandOver) -> list[str]:
-    """Start the pod's containers on the learner's node; return the reasons if that fails."""
+    """Start the pod's containers on the member's node; return the reasons if that fails."""
     try:
         trial = await _run(tools, _trial(tools, seen, seen.own), trial_pod.has_result)
-    except NotYet:
-        return [f"a trial Pod with the template's containers has not started within {TRIAL_SECONDS:.0f} s"]
+    except NotYet as error:
+        return [f"a trial Pod with the template's containers has not started: {error}"]
     return [*trial_pod.failures(trial)] if trial else []
 
 
 def _trial(tools: Toolbox, seen: HandOver, pod: Object) -> Object:
-    owner = owner_reference(POD, seen.target.replica, seen.held["metadata"]["uid"])
+    owner = owner_reference(POD, seen.replica, seen.held["metadata"]["uid"])
     manifest = trial_pod.image_trial(pod, seen.target, tools.settings, node=seen.node, owner=owner)
     return trial_pod.without_requests(manifest)
 
 
 async def _run(tools: Toolbox, manifest: Object, has_result: Condition) -> Object | None:
-    cluster = tools.cluster
-    name = manifest["metadata"]["name"]
-    namespace = manifest["metadata"]["namespace"]
-    await trial_pod.delete_left_over(cluster, name, namespace)
     with suppress(Forbidden, Invalid):
-        trial = await cluster.create(POD, manifest, namespace)
-        try:
-            return await cluster.wait_for(
-                POD, name, namespace, has_result, seconds=TRIAL_SECONDS, after=trial
-            )
-        finally:
-            await cluster.delete(POD, name, namespace, uid=trial["metadata"]["uid"], grace=0)
+        return await trial_pod.outcome_of(tools, manifest, condition=has_result)
     return None
 
 

@@ -7,19 +7,19 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
-from replace_etcd.cluster import EVENT, POD, Object
-from replace_etcd.errors import Forbidden, Invalid, NotYet
+from replace_etcd.cluster import POD, Object
+from replace_etcd.errors import NotYet
 from replace_etcd.kubernetes.pods.new_pod import Admission, as_admitted, try_admission
 from replace_etcd.kubernetes.pods.trial_pod import (
-    delete_left_over,
     failures,
     has_result,
     image_trial,
+    outcome_of,
     without_requests,
 )
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.target import ReplacementTarget
-from replace_etcd.observation.reading import if_permitted, or_unread
+from replace_etcd.observation.reading import or_unread
 from replace_etcd.observation.value import Unread
 from replace_etcd.preflight.facts import Manifest
 from replace_etcd.preflight.pods.new_pod import pods_to_await
@@ -31,8 +31,6 @@ CREATED_SECONDS = 10.0
 """How long to wait for a missing pod. It may just have been deleted, or its creation may just have been unblocked."""
 READY_SECONDS = 15.0
 """How long to wait for a survivor whose readiness probe failed during the election that the member's failure caused."""
-TRIAL_SECONDS = 35.0
-"""A container runtime waits 30 s for a registry that does not answer."""
 
 
 async def await_missing_pods(tools: Toolbox, manifest: Manifest) -> dict[str, Object]:
@@ -71,35 +69,11 @@ async def try_images(
 
     `fields` are those of the target that describe our Pods. Any leftover trial Pod is deleted first.
     """
-    cluster = tools.cluster
-    namespace = planned["metadata"]["namespace"]
-    target = ReplacementTarget.model_construct(user_cluster=namespace, **fields)
+    target = ReplacementTarget.model_construct(user_cluster=planned["metadata"]["namespace"], **fields)
     manifest = image_trial(planned, target, tools.settings, node=node, owner=owner)
-    name = manifest["metadata"]["name"]
-    await delete_left_over(cluster, name, namespace)
-    try:
-        trial = await cluster.create(POD, without_requests(manifest), namespace)
-    except (Forbidden, Invalid):  # a LimitRange or a policy may demand the template's own requests
-        trial = await cluster.create(POD, manifest, namespace)
-    try:
-        report_progress(f"trying the images of the pod template in pod {name}")
-        ended = await cluster.wait_for(POD, name, namespace, has_result, seconds=TRIAL_SECONDS, after=trial)
-    except NotYet:
+    try:  # a LimitRange or a policy may demand the template's own requests
         return [
-            f"the trial Pod has not started within {TRIAL_SECONDS:.0f} s{await _last_event(tools, trial)}"
+            *failures(await outcome_of(tools, without_requests(manifest), manifest, condition=has_result))
         ]
-    finally:
-        await cluster.delete(POD, name, namespace, uid=trial["metadata"]["uid"], grace=0)
-    return [*failures(ended)] if ended else ["somebody has deleted the trial Pod"]
-
-
-async def _last_event(tools: Toolbox, trial: Object) -> str:
-    """Quote the trial Pod's last Event, because a failed mount or an unfinished image pull shows only in Events."""
-    fields = f"involvedObject.uid={trial['metadata']['uid']}"
-    events = await if_permitted(tools.cluster.find(EVENT, trial["metadata"]["namespace"], fields=fields))
-    if events is None:
-        return ", and the Events that say why may not be listed"
-    last = max(
-        events, key=lambda each: (each.get("type") == "Warning", each["metadata"]["name"]), default=None
-    )
-    return f": {last['reason']}: {last['message']}" if last else ""
+    except NotYet as error:
+        return [str(error)]

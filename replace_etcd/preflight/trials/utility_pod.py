@@ -3,14 +3,13 @@
 from replace_etcd.cluster import CommandResult, Object
 from replace_etcd.errors import ReplacementError
 from replace_etcd.etcd.survivors import container_runs
-from replace_etcd.kubernetes.pods import trial_pod
+from replace_etcd.kubernetes.pods import lifecycle, trial_pod
 from replace_etcd.kubernetes.pods.utility_pod import (
     CONTAINER,
     DATA,
     data_directory,
     log_directory,
     where_to_copy,
-    why_not_ready,
 )
 from replace_etcd.kubernetes.pods.volume_contents import VolumeContents, contents_command
 from replace_etcd.kubernetes.pods.wipe import TOOLS
@@ -31,7 +30,7 @@ FIND_TOOLS = 'for tool; do command -v "$tool" >/dev/null || echo "$tool"; done'
 
 async def delete_left_over_trial(tools: Toolbox, namespace: str) -> None:
     """Delete an earlier attempt's trial Pod, which later checks would report as a foreign user of the volume."""
-    await trial_pod.delete_left_over(tools.cluster, trial_pod.trial_pod_name(tools.settings), namespace)
+    await trial_pod.delete_left_over(tools, trial_pod.trial_pod_name(tools.settings), namespace)
 
 
 async def try_utility_pod(tools: Toolbox, target: ReplacementTarget, *, sees_nodes: bool) -> list[Check]:
@@ -40,22 +39,20 @@ async def try_utility_pod(tools: Toolbox, target: ReplacementTarget, *, sees_nod
     tried = f"{image} on {target.utility_node or target.node}"
 
     def is_unschedulable(pod: Object | None) -> bool:
-        return not sees_nodes and why_not_ready(pod).startswith("Unschedulable")
+        return not sees_nodes and lifecycle.obstacle_of(pod).cause == "Unschedulable"
 
     report_progress(f"trying the image and the wipe in pod {trial_pod.trial_pod_name(tools.settings)}")
     manifest = trial_pod.trial_pod(target, tools.settings)
     checks = []
     try:
-        async with trial_pod.started(tools.cluster, manifest, is_unschedulable) as pod:
+        async with trial_pod.started(tools, manifest, is_unschedulable) as pod:
             if is_unschedulable(pod):
-                evidence = (
-                    f"no pod can start on {target.node}, which may be cordoned or off: {why_not_ready(pod)}"
-                )
+                why = lifecycle.obstacle_of(pod)
+                evidence = f"no pod can start on {target.node}, which may be cordoned or off: {why}"
                 checks.append(Check.refuse("node", evidence, "ask the owner of the cluster about that node"))
-            elif failure := trial_pod.failure_of(pod):
-                is_not_pulled = failure.get("reason") in trial_pod.NOT_PULLED
-                way_out = where_to_copy(image) if is_not_pulled else ANOTHER_IMAGE
-                checks.append(Check.refuse(IMAGE, f"{tried}: {trial_pod.why_failed(failure)}", way_out))
+            elif failure := lifecycle.failure_of(pod):
+                way_out = where_to_copy(image) if failure.cause in lifecycle.NOT_PULLED else ANOTHER_IMAGE
+                checks.append(Check.refuse(IMAGE, f"{tried}: {failure.description}", way_out))
             elif missing := await missing_tools(tools, pod):
                 checks.append(Check.refuse(IMAGE, f"{tried}: it has no {', '.join(missing)}", ANOTHER_IMAGE))
             else:
@@ -92,7 +89,7 @@ async def list_in_failed_container(tools: Toolbox, manifest: Manifest, replica: 
 
 async def list_in_trial_pod(tools: Toolbox, target: ReplacementTarget) -> VolumeContents:
     """List the volume in a trial Pod that mounts it."""
-    async with trial_pod.started(tools.cluster, trial_pod.trial_pod(target, tools.settings)) as pod:
+    async with trial_pod.started(tools, trial_pod.trial_pod(target, tools.settings)) as pod:
         trial_pod.must_run(pod)
         command = contents_command(DATA, data_directory(target), log_directory(target))
         answer = await _execute(tools, pod, CONTAINER, command)

@@ -3,15 +3,26 @@
 import uuid
 
 from replace_etcd.cluster import AdminCluster, CommandResult, Object
-from replace_etcd.errors import CommandFailed
-from replace_etcd.kubernetes.pods.utility_pod import CONTAINER, DATA, data_directory, log_directory
+from replace_etcd.errors import CommandFailed, NotSent, NotStarted, PreconditionFailed
+from replace_etcd.kubernetes.pods.gated_pod import pod_with_utility_container
+from replace_etcd.kubernetes.pods.utility_pod import (
+    CONTAINER,
+    DATA,
+    data_directory,
+    log_directory,
+    mounts_data,
+)
 from replace_etcd.kubernetes.pods.volume_contents import VolumeContents, contents_command, parse_contents
 from replace_etcd.kubernetes.pods.wipe import NOT_DELETABLE, REFUSALS, TOOL_IS_MISSING, Mode, wipe_command
 from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.storage.volume import VolumeTrial, check_trial
 from replace_etcd.runtime.gather import gather
+from replace_etcd.toolbox import Toolbox
 
 EXEC_SECONDS = 30.0
+LOCKED = 22
+TRY_LOCK = f'! command -v flock >/dev/null || [ ! -f "$1" ] || flock -n 9 9<"$1" || exit {LOCKED}'
 
 
 async def try_volume(cluster: AdminCluster, target: ReplacementTarget, pod: Object, run: str) -> VolumeTrial:
@@ -31,6 +42,37 @@ async def try_volume(cluster: AdminCluster, target: ReplacementTarget, pod: Obje
         raise CommandFailed("the trial of the wipe", trial.exit_code, trial.stderr)
     has_no_listing = trial.exit_code != 0 and listing.exit_code != 0
     return check_trial(target, trial, None if has_no_listing else read_contents(listing, DATA))
+
+
+async def must_be_unlocked(tools: Toolbox, target: ReplacementTarget) -> None:
+    """Try the lock of the stopped member's database, which on NFS can outlive its container.
+
+    That is the one refusal of the wipe which `try_volume` cannot foresee, because the failed etcd may still run then.
+    """
+    if not (target.is_stopped_before_removal and mounts_data(target)) or target.volume_to_leave:
+        return
+    pod, database = (
+        pod_with_utility_container(target, tools.settings),
+        f"{data_directory(target)}/member/snap/db",
+    )
+    command = ["/bin/sh", "-c", TRY_LOCK, "sh", database]
+    try:
+        answer = await tools.cluster.execute(
+            target.user_cluster, pod, CONTAINER, command, seconds=EXEC_SECONDS
+        )
+    except NotSent:
+        raise
+    except NotStarted:  # the recheck says what has become of the Pod
+        return
+    if answer.exit_code == LOCKED:
+        remedy = WayOut.of(
+            "end the process that has the file open, or release the lock on the NFS server; or use --new-volume"
+        )
+        raise PreconditionFailed(
+            f"member/snap/db on {target.data_volume} is still locked although {target.replica} is stopped,"
+            " so the wipe would refuse",
+            remedies=[remedy.then_start_again()],
+        )
 
 
 def read_contents(answer: CommandResult, root: str) -> VolumeContents:

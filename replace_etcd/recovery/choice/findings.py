@@ -11,7 +11,7 @@ from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.models.commands import Command, OurCommand, ours
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cure, EtcdDiagnosis, NextAction, Problem, RootCause
 from replace_etcd.models.kinds import RECOVERY
-from replace_etcd.models.plan import Check, introduced
+from replace_etcd.models.plan import Check, Impact, introduced
 from replace_etcd.models.recovery import (
     THE_FILE,
     Action,
@@ -49,7 +49,7 @@ def check_next_action(
 def _check_before_restore(
     request: RecoveryRequest, observed: Observation, diagnosis: EtcdDiagnosis
 ) -> list[Check]:
-    advice = least_cure(diagnosis) or ""
+    advice = action.way_out if (action := action_instead(diagnosis)) else ""
     lasting = [member for member in diagnosis.failed if member.cause in OUTLAST_A_RESTORE]
     names_other_data = bool(request.from_snapshot) or ranking.is_kept(request.source or "")
     is_decision = diagnosis.next is not None and diagnosis.next.kind is ActionKind.DECIDE
@@ -70,32 +70,22 @@ def _check_before_restore(
         return []
     if len(observed.members) - len(lasting) < observed.quorum:
         return [Check.refuse("start of the members", [*map(str, lasting)], advice)]
-    return [Check.warn("start of the members", [*map(str, lasting)], lasting[0].way_out or "")]
-
-
-def least_cure(diagnosis: EtcdDiagnosis) -> WayOut | None:
-    """Return the diagnosis's remedy, without the recovery that refuses with it; None if there is no other."""
-    if diagnosis.next is None:
-        return None
-    advised = diagnosis.next.way_out
-    if not _leads_to_recovery(advised):
-        quoted = next((at for at, part in enumerate(advised.afterwards_parts) if _runs_recover(part)), 0)
-        # The part before a quoted command introduces that command.
-        return advised.with_afterwards(advised.afterwards_parts[: quoted - 1]) if quoted else advised
-    repairs = [
-        each.way_out for each in diagnosis.failed if each.way_out and not _leads_to_recovery(each.way_out)
-    ]
-    return joined(repairs) if repairs else None
+    warning = Check.warn("start of the members", [*map(str, lasting)], lasting[0].way_out or "")
+    return Impact.STARTS_PODS.concerns(warning)
 
 
 def action_instead(diagnosis: EtcdDiagnosis) -> NextAction | None:
-    """Return the diagnosis's next action with the `least_cure`."""
-    cure = least_cure(diagnosis)
-    return NextAction(kind=diagnosis.next.kind, way_out=cure) if diagnosis.next and cure else None
-
-
-def _leads_to_recovery(way_out: WayOut) -> bool:
-    return any(map(_runs_recover, way_out.typed_commands))
+    """Return what a recovery that refuses advises: the diagnosis's next action, without that very recovery."""
+    if (action := diagnosis.next) is None:
+        return None
+    advised = action.way_out
+    if any(map(_runs_recover, advised.typed_commands)):
+        remedies = [each.way_out for each in diagnosis.failed if each.way_out]
+        repairs = [each for each in remedies if not any(map(_runs_recover, each.typed_commands))]
+        return NextAction(kind=action.kind, way_out=joined(repairs)) if repairs else None
+    if quoted := next((at for at, part in enumerate(advised.afterwards_parts) if _runs_recover(part)), 0):
+        advised = advised.with_afterwards(advised.afterwards_parts[: quoted - 1])  # and its introduction
+    return NextAction(kind=action.kind, way_out=advised)
 
 
 def _runs_recover(command: Command | str) -> bool:
@@ -112,7 +102,9 @@ def check_snapshot_directory(settings: Settings) -> list[Check]:
     if settings.snapshot_dir is not None:
         return []
     evidence = "REPLACE_ETCD_SNAPSHOT_DIR is not set, so no snapshot of the source can be kept"
-    return [Check.refuse("snapshot directory", evidence, "set it to a directory with room")]
+    return Impact.RESTORES.concerns(
+        Check.refuse("snapshot directory", evidence, "set it to a directory with room")
+    )
 
 
 def differs_from(target: RecoveryTarget, request: RecoveryRequest) -> bool:

@@ -1,21 +1,7 @@
 """What a recovery will do, as the clauses of its plan; each follows the word "will". No I/O."""
 
-from replace_etcd.models.recovery import Loss, Procedure, RecoveryTarget
+from replace_etcd.models.recovery import Loss, RecoveryTarget
 from replace_etcd.recovery.choice.ranking import describe
-
-
-def actions_of(target: RecoveryTarget) -> list[str]:
-    """Return the plan of an examined target."""
-    clauses = {
-        Procedure.RESTORE: _restore,
-        Procedure.UNDO: _undo,
-        Procedure.DELETE_OLD_DATA: _deletion,
-        Procedure.ADD_MEMBERS: _additions,
-        Procedure.START_PODS: _start_of_pods,
-        Procedure.UPDATE_PEER_URLS: _update,
-        Procedure.SET_PASSWORD: _password,
-    }
-    return clauses[target.procedure](target)
 
 
 def _name(target: RecoveryTarget) -> str:
@@ -31,7 +17,8 @@ def _start(target: RecoveryTarget) -> str:
     return f"start the members{', then the clients' if target.clients else ''}"
 
 
-def _deletion(target: RecoveryTarget) -> list[str]:
+def of_deletion(target: RecoveryTarget) -> list[str]:
+    """Return the plan of the deletion of kept data."""
     return [
         *(f"delete {each}" for each in target.to_delete),
         f"leave no kept data of {_name(target)} to restore; --undo is impossible afterwards",
@@ -39,12 +26,14 @@ def _deletion(target: RecoveryTarget) -> list[str]:
     ]
 
 
-def _undo(target: RecoveryTarget) -> list[str]:
+def of_undo(target: RecoveryTarget) -> list[str]:
+    """Return the plan of the return to the old data."""
     undo = f"return to the data from before the recovery {target.token}, and keep the present data"
     return [_stop(target), undo, _start(target)]
 
 
-def _restore(target: RecoveryTarget) -> list[str]:
+def of_restore(target: RecoveryTarget) -> list[str]:
+    """Return the plan of a restore."""
     source = target.source.name if target.source else None
     source_first = sorted(target.candidates, key=lambda each: each.name != source)
     return [
@@ -60,7 +49,8 @@ def _restore(target: RecoveryTarget) -> list[str]:
     ]
 
 
-def _additions(target: RecoveryTarget) -> list[str]:
+def of_additions(target: RecoveryTarget) -> list[str]:
+    """Return the plan of the addition of members."""
     addition = target.addition
     assert addition is not None  # noqa: S101 - the addition selects this procedure
     scripts = ", without the image's start scripts" if addition.skips_scripts else ""
@@ -68,16 +58,19 @@ def _additions(target: RecoveryTarget) -> list[str]:
     return [
         f"restore nothing, and {writes}: {', '.join(addition.voters)} and the clients keep running",
         *(f"not use {describe(each)}" for each in target.candidates),
-        f"stop {', '.join(addition.departed)}",
+        *([f"stop {', '.join(addition.to_add)}"] if addition.to_add else []),
         *(
             f"move the old data of {pod} aside, start the pod as a learner{scripts}, and promote it when in sync"
-            for pod in addition.departed
+            for pod in addition.to_add
         ),
+        *(f"keep the voter of {pod}, which runs in its learner Pod" for pod in addition.joined),
+        *(["pause etcd while the second voter moves into its own pod"] if target.voters == 2 else []),
         "verify the cluster, and let the members' own pods take over; the old data stays on each volume",
     ]
 
 
-def _start_of_pods(target: RecoveryTarget) -> list[str]:
+def of_start(target: RecoveryTarget) -> list[str]:
+    """Return the plan of the start of held-back pods."""
     held = target.held_back
     assert held is not None  # noqa: S101 - the held-back pods select this procedure
     doubtful, service = ", ".join(held.doubtful_voters), target.service_to_widen
@@ -92,7 +85,8 @@ def _start_of_pods(target: RecoveryTarget) -> list[str]:
     ]
 
 
-def _update(target: RecoveryTarget) -> list[str]:
+def of_update(target: RecoveryTarget) -> list[str]:
+    """Return the plan of new peer URLs for members that have a quorum."""
     return [*_new_peer_urls(target), "restore nothing, stop no pod, and lose no write: etcd has a quorum"]
 
 
@@ -109,7 +103,8 @@ def _separation(target: RecoveryTarget) -> list[str]:
     ]
 
 
-def _password(target: RecoveryTarget) -> list[str]:
+def of_password(target: RecoveryTarget) -> list[str]:
+    """Return the plan of a change of root's password."""
     change = target.password_change
     assert change is not None  # noqa: S101 - the change selects this procedure
     clauses = [

@@ -6,6 +6,7 @@ from replace_etcd.cluster import NODE, Object
 from replace_etcd.diagnosis import membership
 from replace_etcd.diagnosis.etcd_start import check_etcd_start
 from replace_etcd.diagnosis.scaled_up import scale_up_of
+from replace_etcd.diagnosis.unfinished import voters_to_hand_over
 from replace_etcd.errors import Forbidden, PreconditionFailed
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.etcdctl import LEARNERS_SINCE, belongs_to, is_address, joins_as_learner, version_tuple
@@ -28,9 +29,6 @@ from replace_etcd.observation.value import Observation
 from replace_etcd.runs.situations import way_to_diagnose
 from replace_etcd.toolbox import Toolbox
 
-ONLY_FOR_A_RESTORE = ("clients that are not stopped",)
-"""The warnings of the plan that do not apply if members are added."""
-
 
 def addition_of(target: RecoveryTarget) -> Addition:
     """Return the addition of a target that has one."""
@@ -40,17 +38,18 @@ def addition_of(target: RecoveryTarget) -> Addition:
 
 
 async def plan_addition(tools: Toolbox, observed: Observation, request: RecoveryRequest) -> Addition | None:
-    """Return the members to add, if the others have a quorum and the request asks for no other data."""
-    observed = _without_new_clusters(observed, request.source)
+    """Return the members to add or to hand over, if the others have a quorum and the request asks for no other data."""
+    joined = voters_to_hand_over(observed)
+    observed = _without_new_clusters(observed if joined else observed.without_learner_pods(), request.source)
     following = observed.following
-    voters = [pod for pod, status in following.items() if not status.learner]
+    voters = [pod for pod, status in following.items() if not status.learner and pod not in joined]
     asks_for_other_data = request.from_snapshot or request.source not in (None, *voters)
     if not voters or request.action is not Action.RESTORE or asks_for_other_data:
         return None
     if not membership.recovery_adds_members(observed.stateful_set, observed.container):
         return None
     listed = await EtcdClient(tools).members_by(ReachedBy.of(observed), voters[0])
-    if not (departed := membership.pods_without_vote(observed, following, listed)):
+    if not (departed := [*joined, *membership.pods_without_vote(observed, following, listed)]):
         return None
     return Addition(
         cluster_id=following[voters[0]].cluster_id,
@@ -59,6 +58,7 @@ async def plan_addition(tools: Toolbox, observed: Observation, request: Recovery
         update_strategy=observed.stateful_set["spec"]["updateStrategy"],
         revision=observed.stateful_set["status"]["updateRevision"],
         command=observed.container.get("command") or [],
+        joined=joined,
         trusts_voters=request.source is not None,
     )
 
@@ -147,10 +147,12 @@ async def check_learners(
             evidence = f"{member.pod} cannot start, because {member.lost_node.name} is not Ready"
             way_out = "bring the node back; or, once the machine is off, delete the pod's claim and the pod"
             checks.append(Check.refuse("nodes", evidence, way_out))
-        elif member.node:
+        elif (
+            member.node and member.pod not in addition.joined
+        ):  # the guard of the hand-over judges the others
             pod = objects.pods.get(member.pod) or new_pod(objects.stateful_set, member.pod)
             checks += await check_taints(tools, pod, member.node)
-    # A preStop hook does no harm here: a recovery stops only pods that have no member.
+    # A preStop hook does no harm here: a learner Pod has none, and the pods that stop have no member.
     by_us = joining_for(joins_by_itself=False, flag=FlagPlace(pointer="", original="", existing=""))
     checks += check_etcd_start(observed, by_us, allows_pre_stop=True)
     has_scripts, of_scripts = await _has_scripts(tools, observed)

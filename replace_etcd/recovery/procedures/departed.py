@@ -6,10 +6,13 @@ from replace_etcd.cluster import CLAIM, POD, STATEFUL_SET, Object, Patch
 from replace_etcd.errors import NotYet, PreconditionFailed
 from replace_etcd.etcd.client import EtcdClient, output_of
 from replace_etcd.etcd.etcdctl import NOBODY, MemberStatus, belongs_to, same_member
+from replace_etcd.etcd.joining import NewMember
+from replace_etcd.etcd.serving import learner_pods_of
 from replace_etcd.kubernetes.edits import held_pod
 from replace_etcd.kubernetes.edits.patches import added, guarded_patch
 from replace_etcd.kubernetes.edits.stateful_set import on_delete_stays, pods_of, revision_of, would_restart
 from replace_etcd.kubernetes.kubectl_commands import set_strategy
+from replace_etcd.kubernetes.pods import lifecycle
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.shapes.pod_template import container_in, container_index
 from replace_etcd.kubernetes.waits import until_observed
@@ -91,6 +94,19 @@ async def ask_voters(tools: Toolbox, target: RecoveryTarget) -> Voters:
     return Voters(target, leader, status, await EtcdClient(tools).members_by(target, leader))
 
 
+async def new_member(tools: Toolbox, attempt: Attempt, target: RecoveryTarget, pod: str) -> NewMember:
+    """Return the pod's new member, with the voters of this moment. The leader that answers is asked first."""
+    voters, own = await ask_voters(tools, target), target.member(pod)
+    voting = sorted(filter(voters.votes, target.member_pods), key=lambda each: each != voters.leader)
+    ids = {each: member.id for each in voting if each != pod and (member := voters.member_of(each))}
+    etcd = EtcdClient(tools, learner_pods=await learner_pods_of(tools, target))
+    listed = voters.member_of(pod)
+    urls = own.peer_url.split(",")
+    return NewMember(
+        etcd, attempt, target, ids or {voters.leader: ""}, pod, own.name, urls, listed.id if listed else ""
+    )
+
+
 async def change_members(tools: Toolbox, attempt: Attempt, voters: Voters, *words: str) -> None:
     """Run `etcdctl member` at the leader; `CommandFailed` with etcd's words."""
     await attempt.check_before_change()
@@ -132,11 +148,11 @@ async def keep_stopped(tools: Toolbox, attempt: Attempt, target: RecoveryTarget,
         found = await read_stateful_set(tools, target)
         pod = new_pod(found, name)
         pod["metadata"]["finalizers"], pod["spec"]["schedulerName"] = [held_pod.FINALIZER], "replace-etcd"
-        await attempt.check_before_change()
-        pod = await cluster.create(POD, pod, namespace)
+        pod = await lifecycle.create(tools, attempt, pod)
         if not await has_claim(tools, target, name):
+            await attempt.check_before_change()
             await cluster.create(CLAIM, new_claim(found, target.member(name)), namespace)
-        attempt.settled()
+            attempt.settled()
     await held_pod.hold(tools, attempt, pod)
 
 

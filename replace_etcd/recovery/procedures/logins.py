@@ -10,7 +10,7 @@ from replace_etcd.etcd.command_results import answer_of
 from replace_etcd.etcd.etcdctl import USER_LIST, etcdctl
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH, access_in_utility_pod
 from replace_etcd.kubernetes.shapes.etcdctl_access import CREDENTIALS, documented_access
-from replace_etcd.models.recovery import RecoveryTarget
+from replace_etcd.models.recovery import RecoveryTarget, Target
 from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.observation.access import ReachedBy
 from replace_etcd.recovery.procedures.password_change import Logins, RootLogin, pods_with
@@ -21,14 +21,42 @@ from replace_etcd.runtime.gather import gather
 from replace_etcd.toolbox import Toolbox
 
 
-class RunningMembers:
-    """Tries logins at the members that run in their own pods."""
+class OwnLogins:
+    """Tries the credentials that the members' own pods have."""
 
-    def __init__(self, tools: Toolbox, target: RecoveryTarget) -> None:
+    def __init__(self, tools: Toolbox, target: Target) -> None:
         self._tools = tools
         self._target = target
         self._access = target.etcdctl or documented_access(tools.settings)
         self._with_password = self._access.model_copy(update={"logs_in_as_root": True})
+
+    async def try_own(self, pods: Collection[str]) -> dict[str, Login]:
+        """Log in to each member from its own pod, with the password that its container has."""
+        answers = await gather(*map(self._try_own, pods))
+        return {pod: login for pod, (login, _) in zip(pods, answers, strict=True)}
+
+    async def _try_own(self, pod: str) -> tuple[Login, EtcdctlAccess]:
+        """A password from `envFrom` shows in no manifest, and only a shell can read it."""
+        login = await self._in_pod(pod, self._with_password)
+        if login is Login.UNANSWERED and self._access != self._with_password:
+            return await self._in_pod(pod, self._access), self._access
+        return login, self._with_password
+
+    async def _in_pod(self, pod: str, access: EtcdctlAccess) -> Login:
+        place = ReachedBy(self._target.user_cluster, self._target.container, access)
+        run = partial(
+            EtcdClient(self._tools).run, place, pod, with_login(USER_LIST, access), seconds=LOGIN_SECONDS
+        )
+        answer = await answer_of(run, tries=2)
+        if isinstance(answer.error, NotSent):
+            raise answer.error
+        return Login.of(answer.value) if answer.value else Login.UNANSWERED
+
+
+class RunningMembers(OwnLogins):
+    """Also tries the password of the Secret, at the members that run in their own pods."""
+
+    _target: RecoveryTarget
 
     async def try_all(self, recovery_pod: MemberVolume, pods: Sequence[str]) -> Logins:
         """Try the Secret's password, which `recovery_pod` has, and the pods' own credentials."""
@@ -56,33 +84,11 @@ class RunningMembers:
             recovery_pod, etcdctl(with_login(USER_LIST), access, endpoint=endpoint, seconds=LOGIN_SECONDS)
         )
 
-    async def try_own(self, pods: Collection[str]) -> dict[str, Login]:
-        """Log in to each member from its own pod, with the password that its container has."""
-        answers = await gather(*map(self._try_own, pods))
-        return {pod: login for pod, (login, _) in zip(pods, answers, strict=True)}
-
-    async def _try_own(self, pod: str) -> tuple[Login, EtcdctlAccess]:
-        """A password from `envFrom` shows in no manifest, and only a shell can read it."""
-        login = await self._in_pod(pod, self._with_password)
-        if login is Login.UNANSWERED and self._access != self._with_password:
-            return await self._in_pod(pod, self._access), self._access
-        return login, self._with_password
-
     async def _by_certificate(self, pod: str) -> RootLogin | None:
         without_password = {"logs_in_as_root": False, "clear": [*self._access.clear, *CREDENTIALS]}
         access = self._access.model_copy(update=without_password)
         is_root = await self._in_pod(pod, access) is Login.ACCEPTED
         return RootLogin(pod, access, by_certificate=True) if is_root else None
-
-    async def _in_pod(self, pod: str, access: EtcdctlAccess) -> Login:
-        place = ReachedBy(self._target.user_cluster, self._target.container, access)
-        run = partial(
-            EtcdClient(self._tools).run, place, pod, with_login(USER_LIST, access), seconds=LOGIN_SECONDS
-        )
-        answer = await answer_of(run, tries=2)
-        if isinstance(answer.error, NotSent):
-            raise answer.error
-        return Login.of(answer.value) if answer.value else Login.UNANSWERED
 
 
 async def try_on_copy(volume: MemberVolume) -> Login:

@@ -6,13 +6,17 @@ trusts only a certificate for root that ends with the Pod. Its changes reach the
 """
 
 import asyncio
+import posixpath
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress
 from urllib.parse import urlsplit
 
-from replace_etcd.cluster import POD, Object
+from replace_etcd.cluster import Object
+from replace_etcd.diagnosis.service import PEER_PORT
 from replace_etcd.errors import NotYet, PreconditionFailed, ReplacementError
+from replace_etcd.kubernetes.pods import lifecycle
 from replace_etcd.kubernetes.pods.new_pod import new_pod
+from replace_etcd.kubernetes.pods.utility_pod import DATA
 from replace_etcd.kubernetes.shapes.config_maps import spec_as_started
 from replace_etcd.kubernetes.shapes.pod_template import (
     NotFound,
@@ -34,7 +38,6 @@ from replace_etcd.settings import Settings
 from replace_etcd.step import reporting
 from replace_etcd.toolbox import Toolbox
 
-PEER_PORT = 2380
 PEER_FILES = (
     *("peer-cert-file", "peer-key-file", "peer-trusted-ca-file", "peer-crl-file"),
     *("peer-client-cert-file", "peer-client-key-file"),
@@ -119,7 +122,8 @@ def maintenance_pod(
     volumes = peer_volumes(objects, member)
     spec["volumes"] += {volume["name"]: volume for volume, _ in volumes}.values()
     etcd = container_in(spec, ETCD)
-    etcd["env"] = []  # a copy must not reach its peers, but a member must
+    # A copy must not reach its peers, but a member must. A flag would conflict with an image that sets this variable.
+    etcd["env"] = [{"name": "ETCD_DATA_DIR", "value": posixpath.normpath(f"{DATA}/{member.data_path}")}]
     etcd["volumeMounts"] = [*etcd["volumeMounts"], *(mount for _, mount in volumes)]
     return pod
 
@@ -139,15 +143,17 @@ class MaintainedMember(OpenedCopy):
         await self._trust(volume)
         options = {
             "name": volume.member.name,
-            "data-dir": volume.data,
             **({"wal-dir": volume.log} if volume.member.log_path else {}),
             "initial-cluster-state": "existing",  # without data etcd fails, and forms no new cluster
             "quota-backend-bytes": QUOTA,
             "advertise-client-urls": volume.member.client_url or self._url,
             **self._options,
+            **self._only_root,
+            "listen-client-urls": self._url,
+            "enable-grpc-gateway": False,
+            "log-outputs": "stdout",
         }
-        flags = [f"--{name}={value}" for name, value in options.items()]
-        command = ["etcd", *flags, *self._flags_for_root()]
+        command = ["etcd", *(f"--{name}={value}" for name, value in options.items())]
         ended = await volume.stream(ETCD, command, self._read_log, silence=volume.seconds_for_data)
         log = f"{self._log.decode(errors='replace')}\n{ended.stderr}"
         raise NotYet(f"etcd has ended in the maintenance Pod of {volume.member.pod}", said=error_in(log))
@@ -165,9 +171,7 @@ async def start_maintenance_pod(
         manifest = maintenance_pod(objects, target, member, tools.settings, record)
     except NotFound as error:
         raise PreconditionFailed(str(error)) from error
-    await attempt.check_before_change()
-    created = await tools.cluster.create(POD, manifest, target.user_cluster)
-    attempt.settled()
+    created = await lifecycle.create(tools, attempt, manifest)
     volume = MemberVolume(tools, target, member, await until_ready(tools, created, member))
     size, _, _ = await volume.inspect()
     tools.note_database(target.user_cluster, size)

@@ -118,6 +118,7 @@ def choose_way(
     change = PasswordChange(
         source=change_of(target).source,
         rejected_by=logins.rejecting,
+        silent=[pod for pod in target.member_pods if logins.of_secret.get(pod) in (None, Login.UNANSWERED)],
         leaves_marker=target.has_start_scripts and target.has_pre_stop_hook,
     )
     serving = pods_with(logins.of_secret, Login.REJECTED)

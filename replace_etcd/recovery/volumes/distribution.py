@@ -9,8 +9,10 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
+from urllib.parse import urlsplit
 
-from replace_etcd.errors import CommandFailed, PreconditionFailed, SnapshotDamaged
+from replace_etcd.diagnosis.service import PEER_PORT
+from replace_etcd.errors import CommandFailed, NotYet, PreconditionFailed, SnapshotDamaged
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
 from replace_etcd.recovery.etcd_files.database import File, Row, states_of
 from replace_etcd.recovery.volumes.directory import continue_log
@@ -86,14 +88,20 @@ async def _share(giver: MemberVolume, receivers: Sequence[MemberVolume]) -> None
             await volume.must_have_room(SCRATCH, size)
             await copy.save_in(volume, SOURCE)
 
-    with suppress(CommandFailed, PreconditionFailed, SnapshotDamaged):
+    with suppress(CommandFailed, NotYet, PreconditionFailed, SnapshotDamaged):
         await delete_copies(giver)
         await giver.must_have_room(SCRATCH, size + WAL_BYTES)
         await giver.restore(SOURCE, directory)
         await continue_log(giver, directory, (), {}, is_restored=True)
-        async with opened(giver, directory) as copy:
+        async with opened(giver, directory, port_for_pods=_open_port(giver)) as copy:
             await gather(*(receive(copy, each) for each in receivers))
     await delete_copies(giver)
+
+
+def _open_port(volume: MemberVolume) -> int:
+    """Return the peer port, which a NetworkPolicy for etcd allows; 0 if the member itself may listen there."""
+    port = urlsplit(volume.member.peer_url.partition(",")[0]).port or PEER_PORT
+    return 0 if volume.has_host_network else port
 
 
 async def _upload(path: Path, volume: MemberVolume) -> None:

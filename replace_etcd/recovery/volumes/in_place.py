@@ -12,16 +12,15 @@ from replace_etcd.cluster import POD, Object, Patch
 from replace_etcd.errors import Conflict, NotYet
 from replace_etcd.kubernetes.edits.patches import guarded_patch, replaced
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
+from replace_etcd.kubernetes.pods import lifecycle
+from replace_etcd.kubernetes.pods.lifecycle import GONE_SECONDS, NOT_PULLED
 from replace_etcd.kubernetes.pods.new_pod import new_pod
-from replace_etcd.kubernetes.pods.trial_pod import NOT_PULLED
-from replace_etcd.kubernetes.pods.utility_pod import why_not_ready
 from replace_etcd.kubernetes.shapes.pod_template import container_index
 from replace_etcd.kubernetes.waits import wait_for
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
 from replace_etcd.record.fence import Attempt
 from replace_etcd.recovery.answers import read_stateful_set
 from replace_etcd.recovery.volumes.pod import is_over
-from replace_etcd.recovery.volumes.pods import GONE_SECONDS, delete_pod
 from replace_etcd.runtime.gather import gather
 from replace_etcd.toolbox import Toolbox
 
@@ -42,13 +41,11 @@ async def stop(
         pod = await tools.cluster.get(POD, member.pod, namespace)
         is_on_lost_node = pod and member.lost_node and pod["spec"].get("nodeName") == member.lost_node.name
         if pod and member.needs_volume and (is_on_lost_node or is_over(pod)):
-            await delete_pod(tools, attempt, pod, grace=0)
+            await lifecycle.delete(tools, attempt, pod, grace=0)
             pod = None
         if pod is None:
-            await attempt.check_before_change()
             with suppress(Conflict):  # the controller was faster
-                await tools.cluster.create(POD, stopped_pod(stateful_set, target, member), namespace)
-            attempt.settled()
+                await lifecycle.create(tools, attempt, stopped_pod(stateful_set, target, member))
         change = partial(_image_patch, target.container, target.stop_suffix or STOPPED)
         await guarded_patch(tools, attempt, POD, member.pod, namespace, change=change)
         has_stopped = partial(_has_stopped, target.container)
@@ -57,7 +54,8 @@ async def stop(
             await wait_for(tools, (POD, member.pod, namespace), has_stopped, until, GONE_SECONDS)
         if not has_stopped(pod := await tools.cluster.get(POD, member.pod, namespace)):
             raise NotYet(
-                f"etcd is not stopped in pod {member.pod}", said=why_not_ready(pod) or "it still runs"
+                f"etcd is not stopped in pod {member.pod}",
+                said=str(lifecycle.obstacle_of(pod)) or "it still runs",
             )
 
     await gather(*map(stop_one, members))

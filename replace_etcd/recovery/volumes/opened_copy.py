@@ -62,14 +62,16 @@ class OpenedCopy:
 
     status: MemberStatus
 
-    def __init__(self, volume: MemberVolume, directory: str) -> None:
+    def __init__(self, volume: MemberVolume, directory: str, port_for_pods: int = 0) -> None:
         self.volume, self.directory = volume, directory
         self._port = 10000 + 2 * secrets.randbelow(5000)  # the copy of an earlier attempt may still listen
         self._url = f"https://127.0.0.1:{self._port}"
         self._certificate, self._key = f"{directory}.crt", f"{directory}.key"
         self._identity = _identity_of_root(volume.address)
         host = f"[{volume.address}]" if ":" in volume.address else volume.address
-        self._url_for_pods = f"https://{host}:{self._port}" if host not in ("", "127.0.0.1") else ""
+        self._url_for_pods = (
+            f"https://{host}:{port_for_pods or self._port}" if host not in ("", "127.0.0.1") else ""
+        )
         self._log, self._is_ready = b"", asyncio.Event()
         self.unchanged_snapshot = ""
         """The snapshot from which the copy was restored, until the copy is changed."""
@@ -167,16 +169,21 @@ class OpenedCopy:
 
     async def serve(self) -> None:
         """Run etcd until this task is cancelled. If etcd exits, raise with its last error."""
-        await self._trust(self.volume)
-        command = [
-            "etcd",
-            f"--data-dir={self.directory}",
-            "--force-new-cluster",
-            f"--quota-backend-bytes={QUOTA}",
-            f"--listen-peer-urls=http://127.0.0.1:{self._port + 1}",
-            f"--advertise-client-urls={self._url}",
-            *self._flags_for_root(),
-        ]
+        configuration = {  # only with a file does etcd ignore the variables that its image sets
+            "data-dir": self.directory,
+            "force-new-cluster": True,
+            "quota-backend-bytes": QUOTA,
+            "listen-client-urls": ",".join(filter(None, [self._url, self._url_for_pods])),
+            "advertise-client-urls": self._url,
+            "client-transport-security": self._only_root,
+            "listen-peer-urls": f"https://127.0.0.1:{self._port + 1}",
+            "peer-transport-security": self._only_root,  # 3.4 and 3.5 serve the client API on that port, too
+            "enable-grpc-gateway": False,
+            "log-outputs": ["stdout"],
+        }
+        file = f"{self.directory}.json"
+        await gather(self._trust(self.volume), self.volume.write(file, 0, json.dumps(configuration).encode()))
+        command = ["etcd", f"--config-file={file}"]
         ended = await self.volume.stream(ETCD, command, self._read_log, silence=UNLIMITED_SECONDS)
         log = f"{self._log.decode(errors='replace')}\n{ended.stderr}"
         if "address already in use" in log:
@@ -193,16 +200,10 @@ class OpenedCopy:
             )
         raise SnapshotDamaged(f"etcd does not start on it ({error_in(log)})")
 
-    def _flags_for_root(self) -> list[str]:
-        return [
-            f"--listen-client-urls={','.join(filter(None, [self._url, self._url_for_pods]))}",
-            "--client-cert-auth",
-            f"--cert-file={self._certificate}",
-            f"--key-file={self._key}",
-            f"--trusted-ca-file={self._certificate}",
-            "--enable-grpc-gateway=false",
-            "--log-outputs=stdout",
-        ]
+    @property
+    def _only_root(self) -> dict[str, object]:
+        files = {"cert-file": self._certificate, "key-file": self._key, "trusted-ca-file": self._certificate}
+        return {**files, "client-cert-auth": True}
 
     async def _trust(self, volume: MemberVolume) -> None:
         files = zip((self._certificate, self._key), self._identity, strict=True)
@@ -232,11 +233,11 @@ async def delete_copies(volume: MemberVolume, *files: str) -> None:
 
 @asynccontextmanager
 async def opened(
-    volume: MemberVolume, directory: str, seconds: float | None = None
+    volume: MemberVolume, directory: str, seconds: float | None = None, *, port_for_pods: int = 0
 ) -> AsyncIterator[OpenedCopy]:
     """Run etcd on a copy during the block; `SnapshotDamaged` if etcd does not start on that data."""
     seconds = volume.seconds_for_data if seconds is None else seconds
-    copy = OpenedCopy(volume, directory)
+    copy = OpenedCopy(volume, directory, port_for_pods)
     tasks = [asyncio.create_task(copy.serve()), asyncio.create_task(copy.until_ready())]
     try:
         with reporting(f"waiting until etcd has started on a copy of the data of {volume.member.pod}"):

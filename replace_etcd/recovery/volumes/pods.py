@@ -1,43 +1,56 @@
-"""Starts and deletes the recovery Pods, limits the attempts at their commands, and waits for other pods to go."""
+"""Starts the recovery Pods, and limits the attempts at their commands."""
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 
 from temporalio import activity
 
-from replace_etcd.cluster import CLAIM, EVENT, POD, AdminCluster, Object
+from replace_etcd.cluster import CLAIM, POD, AdminCluster, Object
 from replace_etcd.diagnosis.quoting import quoted
 from replace_etcd.errors import (
     CommandFailed,
-    Conflict,
-    Forbidden,
     NoProgress,
     NotStarted,
     NotYet,
     SnapshotDamaged,
 )
-from replace_etcd.kubernetes.edits.patches import guarded_delete
 from replace_etcd.kubernetes.placement.scheduling import labels_of
-from replace_etcd.kubernetes.pods.trial_pod import NOT_CREATED, NOT_PULLED
-from replace_etcd.kubernetes.pods.utility_pod import has_started, where_to_copy, why_not_ready
-from replace_etcd.kubernetes.waits import until_gone, wait_for
+from replace_etcd.kubernetes.pods import lifecycle
+from replace_etcd.kubernetes.pods.utility_pod import has_started
+from replace_etcd.kubernetes.shapes.pod_template import container_in
 from replace_etcd.models.data_volume import Claim
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
 from replace_etcd.models.way_out import WayOut
+from replace_etcd.observation.files import has_utility_tools
 from replace_etcd.record.fence import Attempt
 from replace_etcd.recovery.answers import read_stateful_set
-from replace_etcd.recovery.volumes.pod import LABEL, is_over, recovery_pod, recovery_pod_name, volume_source
+from replace_etcd.recovery.volumes.pod import (
+    ETCD,
+    LABEL,
+    SHELL,
+    is_over,
+    recovery_pod,
+    recovery_pod_name,
+    volume_source,
+)
 from replace_etcd.recovery.volumes.volume import MemberVolume
+from replace_etcd.settings import PUBLIC_UTILITY_IMAGE
 from replace_etcd.toolbox import Toolbox
 
 MOUNT_SECONDS, READY_SECONDS, DETACH_SECONDS = 30.0, 90.0, 450.0
-GONE_SECONDS = 120.0
 NO_EMPTY_DIR = WayOut.of("if the kubelet has another --root-dir, set REPLACE_ETCD_KUBELET_DIRECTORY to it")
 ATTEMPTS = 4
 
 
 class CannotMount(NoProgress, released_as="NoProgress"):
     """The kubelet cannot mount a member's claim."""
+
+
+class _NotPulled(NoProgress, released_as="NoProgress"):
+    def __init__(self, failure: Failure, pod: Object) -> None:
+        super().__init__(failure)
+        self.pod = pod
 
 
 async def mount(
@@ -61,27 +74,48 @@ async def mount(
             raise NoProgress(
                 f"there is a pod {name} that replace-etcd did not create", remedies=[WayOut.of("delete it")]
             )
-        await delete_pod(tools, attempt, found, grace=0 if is_stranded else None)
+        await lifecycle.delete(tools, attempt, found, grace=0 if is_stranded else None)
         found = None
-    if found is None:
+
+    async def create(image: str = target.utility_image) -> Object:
         template = (await read_stateful_set(tools, target))["spec"]["template"]["spec"]
         record, _ = await attempt.read()
-        await attempt.check_before_change()
-        manifest = recovery_pod(target, member, template, tools.settings, record, source=source)
-        found = await cluster.create(POD, manifest, namespace)
-        attempt.settled()
+        wanted = target.model_copy(update={"utility_image": image})
+        manifest = recovery_pod(wanted, member, template, tools.settings, record, source=source)
+        return await lifecycle.create(tools, attempt, manifest)
+
+    found = found or await create()
     if not has_started(found):
-        found = await until_ready(tools, found, member)
+        try:
+            found = await until_ready(tools, found, member)
+        except _NotPulled as error:
+            found = await _with_image_of_etcd(tools, attempt, member, error.pod, create)
+            if found is None:
+                raise
     member = member.model_copy(update={"node": found["spec"]["nodeName"]})
     return MemberVolume(tools, target, member, found, has_data="emptyDir" not in source)
 
 
-async def delete_pod(tools: Toolbox, attempt: Attempt, pod: Object, *, grace: int | None = None) -> None:
-    """Delete a pod, and wait until that pod is gone."""
-    name, namespace, uid = (pod["metadata"][key] for key in ("name", "namespace", "uid"))
-    with suppress(Conflict):  # the name belongs to another pod by now
-        await guarded_delete(tools, attempt, POD, pod, grace=grace)
-    await until_gone(tools, POD, name, namespace, uid, seconds=GONE_SECONDS)
+async def _with_image_of_etcd(
+    tools: Toolbox,
+    attempt: Attempt,
+    member: RecoveryMember,
+    failed: Object,
+    create: Callable[[str], Awaitable[Object]],
+) -> Object | None:
+    """While no member runs, the plan cannot know whether etcd's image has the tools. None if that image lacks any."""
+    if container_in(failed["spec"], SHELL)["image"] != PUBLIC_UTILITY_IMAGE:
+        return None
+    await lifecycle.delete(tools, attempt, failed, grace=0)
+    pod = await create(container_in(failed["spec"], ETCD)["image"])
+    with suppress(NoProgress):
+        pod = await until_ready(tools, pod, member)
+        if await has_utility_tools(
+            tools.cluster, pod["metadata"]["namespace"], pod["metadata"]["name"], SHELL
+        ):
+            return pod
+    await lifecycle.delete(tools, attempt, pod, grace=0)
+    return None
 
 
 async def with_its_pod(cluster: AdminCluster, member: RecoveryMember, namespace: str) -> RecoveryMember:
@@ -103,40 +137,38 @@ def _can_be_used(pod: Object, volume: Object) -> bool:
 
 async def until_ready(tools: Toolbox, pod: Object, member: RecoveryMember) -> Object:
     """Return a Pod of ours once it has mounted the member's volume and runs; otherwise raise with the reason."""
-    name, namespace = pod["metadata"]["name"], pod["metadata"]["namespace"]
-
-    def is_decided(now: Object | None) -> bool:
-        return has_started(now) or bool(_failure(now))
-
+    name, goal, why = pod["metadata"]["name"], f"has mounted {member.volume}", Failure(cause="")
     # Kubernetes detaches a volume from a lost node after six minutes.
     for seconds, reasons in (
         (MOUNT_SECONDS, ("FailedMount",)),
         (DETACH_SECONDS if member.lost_node else READY_SECONDS, ("FailedMount", "FailedAttachVolume")),
     ):
-        with suppress(NotYet):
-            until = f"pod {name} has mounted {member.volume}"
-            await wait_for(tools, (POD, name, namespace), is_decided, until, seconds, after=pod)
-        if (found := await tools.cluster.get(POD, name, namespace)) is None:
-            raise NotYet(f"somebody has deleted pod {name}")
-        if is_decided(pod := found):
-            break
-        if said := await _why_not_mounted(tools.cluster, pod, member, reasons):
-            raise CannotMount(f"pod {name} cannot mount it ({quoted(said)})")
-    if not has_started(pod):
-        failure = _failure(pod)
-        remedies = [] if failure or member.volume.outlives_pod else [NO_EMPTY_DIR]
-        raise NoProgress(f"pod {name} does not start", said=failure or why_not_ready(pod), remedies=remedies)
-    return pod
+        try:
+            pod = await lifecycle.until(tools, pod, lifecycle.has_started_or_failed, goal, seconds)
+        except NotYet as error:
+            if await tools.cluster.get(POD, name, pod["metadata"]["namespace"]) is None:
+                raise
+            if said := await _why_not_mounted(tools, pod, member, reasons):
+                raise CannotMount(f"pod {name} cannot mount it ({quoted(said)})") from error
+            why = error.failure.with_remedies(*([] if member.volume.outlives_pod else [NO_EMPTY_DIR]))
+            continue
+        if (failure := lifecycle.failure_of(pod)) is None:
+            return pod
+        if failure.cause in lifecycle.NOT_PULLED:
+            raise _NotPulled(failure.prefixed(f"pod {name} does not start"), pod)
+        why = failure
+        break
+    raise NoProgress(why.prefixed(f"pod {name} does not start"))
 
 
 async def _why_not_mounted(
-    cluster: AdminCluster, pod: Object, member: RecoveryMember, reasons: tuple[str, ...]
+    tools: Toolbox, pod: Object, member: RecoveryMember, reasons: tuple[str, ...]
 ) -> str:
     """Return the kubelet's words about the member's claim. A missing Secret has the same reason, but not that name.
 
     The kubelet tries a volume for one pod at a time, so the member's pod may have the only event.
     """
-    namespace, events = pod["metadata"]["namespace"], list[Object]()
+    cluster, namespace = tools.cluster, pod["metadata"]["namespace"]
     claim = (
         await cluster.get(CLAIM, member.volume.name, namespace) if isinstance(member.volume, Claim) else None
     )
@@ -144,22 +176,10 @@ async def _why_not_mounted(
         return ""
     own = await cluster.get(POD, member.pod, namespace)
     is_waiting = own is not None and own["status"]["phase"] == "Pending" and not own["status"].get("podIP")
-    with suppress(Forbidden):  # the caller then reports that the Pod does not start
-        for each in filter(None, [own if is_waiting else None, pod]):
-            events += await cluster.find(
-                EVENT, namespace, fields=f"involvedObject.uid={each['metadata']['uid']}"
-            )
+    events = await lifecycle.events_of(tools, own) if own and is_waiting else []
+    events += await lifecycle.events_of(tools, pod)
     said = [each["message"] for each in events if each.get("reason") in reasons]
     return next((each for each in reversed(said) if f'"{volume}"' in each), "")
-
-
-def _failure(pod: Object | None) -> str:
-    for container in (pod or {}).get("status", {}).get("containerStatuses") or []:
-        waiting = (container.get("state") or {}).get("waiting") or {}
-        if waiting.get("reason") in (*NOT_PULLED, *NOT_CREATED, "CrashLoopBackOff"):
-            remedy = f"; {where_to_copy(container['image'])}" if waiting["reason"] in NOT_PULLED else ""
-            return f"container {container['name']}: {waiting['reason']}: {waiting.get('message', '')}{remedy}"
-    return ""
 
 
 @asynccontextmanager

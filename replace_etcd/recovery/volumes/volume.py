@@ -193,6 +193,7 @@ class MemberVolume:
         has_data: bool = True,
     ) -> None:
         self.address: str = pod["status"].get("podIP", "") if pod else ""
+        self.has_host_network = bool(pod and pod["spec"].get("hostNetwork"))
         self.has_data = has_data
         """False while the recovery Pod has an empty directory in place of a volume that is in use."""
         self._scratch_limit = int(demands(pod, "limits").get("ephemeral-storage", 0)) if pod else 0

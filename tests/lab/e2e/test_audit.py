@@ -12,7 +12,8 @@ from replace_etcd.audit.store import AuditStore
 from replace_etcd.audit.views import ReplacementDetails, ReplacementView
 from replace_etcd.cluster import EVENT, PDB
 from replace_etcd.models.result import Outcome
-from tests.support.product import NAMESPACE, WITHIN, product_in_lab, replaced, run_cli
+from tests.support.audit.own_audit import kept_audit, newest_summary
+from tests.support.product import NAMESPACE, WITHIN, as_before, product_in_lab, replaced, run_cli
 from tests.support.replacements.afterwards import BLOCKING
 
 pytestmark = [pytest.mark.needs("namespaces"), pytest.mark.timeout(600)]
@@ -105,3 +106,24 @@ async def test_unreachable_store_blocks_no_run_and_is_updated_when_it_returns(tm
         assert story.events[0].kind.value == "started"
         assert store.verify().problems == []
         store.close()
+
+
+@pytest.mark.tier("all")
+async def test_audit_of_a_rollback_has_each_object_as_the_cluster_has_it(tmp_path):
+    (tmp_path / NAMESPACE).touch()  # the preflight does not notice that no snapshot can be kept
+    settings = {"REPLACE_ETCD_SNAPSHOT_DIR": str(tmp_path), **kept_audit(tmp_path)}
+    async with product_in_lab(LabOptions(), tmp_path, **settings) as product:
+        await product.destroy()
+        result = await product.result(await product.start(procedure="runbook", requested_by="ann"))
+        assert result.outcome == "rolled_back", result.reason
+        report = await product.judgement()
+        as_before(report)
+        audit = await newest_summary(product, NAMESPACE)
+        states = {line.split(": ", 1)[0]: line.split(": ", 1)[1].split(" → ") for line in audit["changed"]}
+        before, after = report.before.initial_cluster_state, report.after.initial_cluster_state
+        flags = [each.partition(",")[0].partition("=")[2] for each in states["StatefulSet kube-etcd"]]
+        assert flags == [before, "existing", after]
+        budgets = ["minAvailable: 2", "maxUnavailable: 0", "minAvailable: 2"]
+        assert states["PodDisruptionBudget kube-etcd-pdb"] == budgets
+        assert states["node node-2"] == ["schedulable", "cordoned", "schedulable"]
+        assert not [name for name in states if name.startswith(("member", "data"))]

@@ -24,7 +24,8 @@ from tests.support.recoveries.root_password import (
     WITHOUT_LIVENESS,
     ChartWithPassword,
 )
-from tests.support.remedies.way_out import carries_out, carry_out, check_of
+from tests.support.remedies.diagnosing import advises, diagnosed_when
+from tests.support.remedies.way_out import carries_out, carry_out, check_of, paste
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.needs("namespaces"), pytest.mark.timeout(900)]
@@ -264,3 +265,20 @@ async def test_if_no_other_pod_can_have_the_peer_certificates_the_plan_offers_a_
             True,
             content["keys"],
         )
+
+
+@pytest.mark.tier("ci")
+@pytest.mark.needs("kubernetes")
+async def test_with_disaster_recovery_each_advice_is_accepted_and_nothing_is_about_a_restore(tmp_path):
+    async with lab(tmp_path, kubernetes="real") as product:
+        chart, content = await filled(product)
+        await chart.edit(added(f"{ETCD}/env/-", {"name": "ETCD_DISASTER_RECOVERY", "value": "yes"}))
+        await chart.lose_password()
+        kubeconfig = product.lab.kubeconfig
+        etcd = await diagnosed_when(kubeconfig, NAMESPACE, advises("start and delete no pod yet"))
+        await paste(etcd["next"]["commands"], kubeconfig, tmp_path)
+        etcd = await diagnosed_when(kubeconfig, NAMESPACE, lambda etcd: not advises("delete no pod")(etcd))
+        (command,) = etcd["next"]["commands"]
+        printed = await run_printed(product, command)
+        assert ("nothing was restored" in printed, "restored data" in printed) == (True, False)
+        assert (await chart.accepts(chart.password), await chart.content()) == (True, content)

@@ -5,6 +5,7 @@ import os
 import shutil
 import signal
 from contextlib import suppress
+from pathlib import Path
 from types import SimpleNamespace
 
 from replace_etcd.cluster import CommandResult
@@ -19,8 +20,9 @@ from replace_etcd.settings import Settings
 class Directories:
     """Runs the commands for the recovery Pod of `etcd-N` on the directories `etcd-N/volume` and `etcd-N/scratch`."""
 
-    def __init__(self, release, directory):
-        self._environment, self._directory = {"PATH": f"{release}:{os.environ['PATH']}"}, directory
+    def __init__(self, release, directory, **variables_of_image):
+        self._environment = {"PATH": f"{release}:{os.environ['PATH']}", **variables_of_image}
+        self._directory = directory
 
     async def execute(self, namespace, pod, container, command, *, seconds):
         return await self.feed(namespace, pod, container, command, None, seconds=seconds)
@@ -37,7 +39,13 @@ class Directories:
     async def stream(self, _namespace, pod, _container, command, sink, *, seconds, silence=0, source=None):
         root = self._directory / f"etcd-{pod.rpartition('-')[2]}"
         (root / "scratch").mkdir(exist_ok=True)
-        words = [word.replace(SCRATCH, f"{root}/scratch").replace(DATA, f"{root}/volume") for word in command]
+
+        def here(text):
+            return text.replace(SCRATCH, f"{root}/scratch").replace(DATA, f"{root}/volume")
+
+        words = [*map(here, command)]
+        if (file := words[-1].removeprefix("--config-file=")) != words[-1]:
+            await asyncio.to_thread(lambda: Path(file).write_text(here(Path(file).read_text())))
         # A Pod has its own share of the processor. Here, the lowest priority would wait for every other test.
         words = [word.replace("nice -n 19 ", "") for word in words]
         if not shutil.which(words[0], path=self._environment["PATH"]):  # etcd 3.4 has no etcdutl

@@ -69,12 +69,17 @@ def _above(name):
     return name.rpartition(BELOW)[0]
 
 
+CORRECTED = ("changed", "lost", "approved")
+"""The lines of an audit's summary that 0.5.0 made from the steps' texts. They stay lists of text."""
+
+
 def changes(released, now, place, *, values=False):
     """Which fields of a JSON value are missing now, and with `values`, which have another value."""
     if isinstance(released, dict) and isinstance(now, dict):
         for name, value in released.items():
             if name in now:
-                yield from changes(value, now[name], f"{place}.{name}", values=values)
+                is_corrected = name in CORRECTED and (place == "csv" or place.endswith(".summary"))
+                yield from changes(value, now[name], f"{place}.{name}", values=values and not is_corrected)
             else:
                 yield f"{place}.{name} is missing"
     elif isinstance(released, list) and isinstance(now, list) and (len(released) == len(now) or not values):

@@ -4,14 +4,17 @@ import pytest
 
 from replace_etcd.models.janitor import JanitorAction, RecoveryTakenOver
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.recovery import Action
+from replace_etcd.models.recovery import Action, Procedure
 from replace_etcd.models.result import Outcome
 from tests.support.scripted.interrupted import FIND, ONE, TAKE, found, records, restored
 from tests.support.scripted.scripted_recovery import in_time, recovery_record
-from workflows.recovery.rollback import OF_A_SWITCH
+from workflows.recovery.procedures import PROCEDURES
 
 RECOVERY = {"action": Action.RESTORE, "replica": "kube-etcd", "workflow_id": "recover-etcd.user-cluster-1"}
-ROLLBACK = ["take_over_recovery", *(each.__name__ for each in OF_A_SWITCH[1:])]
+ROLLBACK = [
+    "take_over_recovery",
+    *(each.__name__ for each in PROCEDURES[Procedure.RESTORE].compensations[1:]),
+]
 """Without a rename, nothing has blocked etcd."""
 
 

@@ -6,12 +6,20 @@ from temporalio.exceptions import ApplicationError
 
 from replace_etcd.models.commands import ours
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis, NextAction
+from replace_etcd.models.plan import Impact
 from replace_etcd.models.recovery import HeldBack, PeerUrlChange, Renaming
 from replace_etcd.models.recovery_steps import QuorumReached, SourceConfirmed, Verified
 from replace_etcd.models.result import ReplacementResult
 from replace_etcd.models.way_out import WayOut
 from tests.support.scripted.script import VOTERS
-from tests.support.scripted.scripted_recovery import PODS, asked, in_time, script_recovery, start_recovery
+from tests.support.scripted.scripted_recovery import (
+    LOST_WRITES,
+    PODS,
+    asked,
+    in_time,
+    script_recovery,
+    start_recovery,
+)
 
 HELD_BACK = HeldBack(pods=PODS[1:], awaited=PODS[0], sound=PODS[1:])
 CHANGES = [PeerUrlChange(pod=PODS[0], member_id="a", old="http://old:2380", new="http://new:2380")]
@@ -34,6 +42,9 @@ def examined(script, **fields):
 @pytest.fixture
 def _held_back(script):
     examined(script, held_back=HELD_BACK, source=None, restart_obstacles=["of OrderedReady"])
+    script.answers["examine_data"] = script.answers["examine_data"].model_copy(
+        update={"checks": Impact.SWITCHES_DATA.concerns(LOST_WRITES)}
+    )
     script.answers["start_held_back_pods"] = QuorumReached(diagnosis=BROKEN_FIRST, members=VOTERS)
 
 

@@ -59,7 +59,7 @@ async def error_of_the_wait(cluster):
     async def is_silent(_):
         raise NotYet("the new member does not answer")
 
-    reached = waiting.with_diagnosis(is_silent, cluster.tools(), TARGET)
+    reached = waiting.with_diagnosis(is_silent, cluster.tools(), TARGET, TARGET.replica)
     return await error_of(lambda: wait_until(reached, "the new member", tools=cluster.tools(), seconds=60))
 
 

@@ -55,6 +55,9 @@ async def test_deletion_ends_a_rollback_that_cannot_finish(deleted):
 async def test_deletion_ends_a_hold_and_names_take_over_if_the_pod_cannot_be_released(deleted):
     deleted.script.fail("run_learner")
     deleted.script.fail(LET_GO)
+    deleted.script.block(
+        "stand_guard"
+    )  # the test server rejects the cancel of an activity that has just ended
     handle = await deleted.start()
     await asked(handle)
     deleted.script.release(BESIDE_THE_STEPS)

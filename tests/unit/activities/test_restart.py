@@ -14,6 +14,8 @@ from replace_etcd.etcd import survivors
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.etcd.template import StatefulSetTemplate
 from replace_etcd.kubernetes.edits.cordon import HOLDER_PREFIX
+from replace_etcd.membership import stop_guard
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.steps import LeftInPlace
 from replace_etcd.step import step
 from tests.support.doubles.recheck import TARGET
@@ -30,6 +32,7 @@ class FakeAdminCluster(ScriptedEtcd):
         super().__init__()
         self.deleted: list[str] = []
         self.error: ReplacementError | None = None
+        self.objects[STATEFUL_SETS.plural, "kube-etcd"] = STATEFUL_SET
         for name in NAMES:
             self.objects[POD.plural, name] = pod(name)
             self.objects[NODE.plural, f"node-of-{name}"] = {"metadata": {"uid": TARGET.node_uid}, "spec": {}}
@@ -93,7 +96,7 @@ def pod(name: str, flag: str = "existing", state: str = "running") -> Object:
 
 STATEFUL_SET: Object = {
     "metadata": {"uid": TARGET.stateful_set_uid, "namespace": TARGET.user_cluster},
-    "spec": {"selector": {}},
+    "spec": {"selector": {}, "template": pod(FAILED)},
 }
 FLAG = TARGET.flag.model_copy(
     update={"original": "--initial-cluster-state=new", "existing": "--initial-cluster-state=existing"}
@@ -104,6 +107,14 @@ FLAG = TARGET.flag.model_copy(
 def short_waits(monkeypatch: pytest.MonkeyPatch) -> None:
     """Shorten the waits for conditions that never become true in these tests."""
     monkeypatch.setattr(restart, "SAFE_TO_RESTART_SECONDS", 0.3)
+    monkeypatch.setattr(stop_guard, "OBSTACLE_SECONDS", 0.0)
+
+    async def why_cannot_start(tools, _target, replica):
+        """The lab's tests have the trials of the next pod."""
+        node = await tools.cluster.get(NODE, f"node-of-{replica}")
+        return Failure(cause="its node is cordoned") if node["spec"].get("unschedulable") else None
+
+    monkeypatch.setattr(stop_guard, "why_own_pod_cannot_start", why_cannot_start)
     monkeypatch.setattr(survivors, "PROBE_PAUSE_SECONDS", 0.0)
 
 
@@ -114,7 +125,7 @@ async def restarted(cluster: FakeAdminCluster) -> LeftInPlace:
 
     @step(attempt=60)
     async def restarting() -> LeftInPlace:
-        return await activities._restart_if_safe(attempt, target, running, STATEFUL_SET)  # type: ignore[arg-type]
+        return await activities._restart_if_safe(attempt, target, running)  # type: ignore[arg-type]
 
     return await ActivityEnvironment().run(restarting)
 

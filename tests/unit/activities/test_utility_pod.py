@@ -15,8 +15,9 @@ from temporalio.testing import ActivityEnvironment
 
 from activities import utility_pod as steps
 from replace_etcd.errors import NotYet
+from replace_etcd.kubernetes.pods.lifecycle import obstacle_of
 from replace_etcd.kubernetes.pods.utility_image import security_contexts
-from replace_etcd.kubernetes.pods.utility_pod import SLEEP_UNTIL_TERM, utility_pod, why_not_ready
+from replace_etcd.kubernetes.pods.utility_pod import SLEEP_UNTIL_TERM, utility_pod
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Verdict
 from replace_etcd.models.steps import Fence, StepInput
@@ -29,6 +30,10 @@ from tests.support.scripted.script import TARGET
 from workflows.engine.errors import failure_of
 
 DEDICATED = {"key": "dedicated", "operator": "Equal", "value": "etcd", "effect": "NoSchedule"}
+
+
+def why_not_ready(pod):
+    return str(obstacle_of(pod))
 
 
 def test_pod_exits_at_once_on_sigterm() -> None:

@@ -126,15 +126,13 @@ def test_slow_step_is_printed_with_its_last_error() -> None:
     assert printed.count("draining the node (9 s so far)  attempt 3, last error: 429") == 1
 
 
-def test_a_report_that_has_not_changed_is_not_repeated() -> None:
+def test_a_line_is_repeated_only_if_it_has_changed_or_after_30_seconds() -> None:
     screen, running = Screen(), Progress(phase=Phase.DRAINING, current="drain_node", current_since=START)
-    reports = ("2 of 5 pods gone", "2 of 5 pods gone", "3 of 5 pods gone")
-    printed = [after_a_silence(screen, running, attempt=AttemptStatus(1, words=each)) for each in reports]
-    assert [("so far" in each, "pods gone" in each) for each in printed] == [
-        (True, True),
-        (True, False),
-        (True, True),
-    ]
+    reports = ["2 of 5 pods gone", *["3 of 5 pods gone"] * 5]
+    attempts = [AttemptStatus(number, "429", words=each) for number, each in enumerate(reports, start=2)]
+    printed = [after_a_silence(screen, running, attempt=each) for each in attempts]  # 9 s apart
+    assert ["pods gone" in each for each in printed] == [True, True, False, False, False, True]
+    assert printed[2] == ""
 
 
 def test_silence_names_a_missing_worker_but_repeats_no_question() -> None:
@@ -148,9 +146,8 @@ def test_silence_names_the_step_of_each_running_replacement() -> None:
     screen = Screen()
     running = Progress(phase=Phase.DRAINING, current="drain_node", current_since=START)
     screen.view.update_replicas({"replace-etcd.a": (running, AttemptStatus(1, words="2 of 5 pods gone"))})
-    printed = after_a_silence(screen, Progress(phase=Phase.DRAINING))
-    assert "a: … draining the node (9 s so far)" in printed
-    assert screen.file.getvalue().count("2 of 5 pods gone") == 1
+    printed = [after_a_silence(screen, Progress(phase=Phase.DRAINING)) for _ in range(4)]
+    assert ["a: … draining the node" in each for each in printed] == [False, False, False, True]
 
 
 def test_pending_decision_is_printed() -> None:

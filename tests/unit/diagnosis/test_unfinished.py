@@ -76,7 +76,9 @@ def test_voter_in_the_learner_pod_counts_for_the_quorum_and_is_not_stopped_then(
 def test_etcd_whose_voter_awaits_the_hand_over_is_not_healthy():
     diagnosis = assess(in_learner_pod(["healthy"] * 3))
     assert not diagnosis.is_healthy
-    assert names(diagnosis.next.way_out) == ["start"]
+    assert names(diagnosis.next.way_out) == ["recover"], "without a record, `start` finds nothing to replace"
+    with_record = assess(replace(in_learner_pod(["healthy"] * 3), unfinished_replacement=record()))
+    assert "recover" not in names(with_record.next.way_out)
 
 
 def test_deletion_leads_to_take_over():

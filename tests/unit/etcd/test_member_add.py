@@ -1,9 +1,11 @@
 """A survivor that considers a peer disconnected rejects `member add`, even if the other survivors would accept it."""
 
-from unittest.mock import AsyncMock
+from functools import partial
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from activities.etcd_members import EtcdMemberActivities
 from replace_etcd.cluster import CommandResult
 from replace_etcd.errors import OutcomeUnknown
 from replace_etcd.etcd import joining
@@ -29,8 +31,9 @@ class EtcdAfterRemoval(ScriptedEtcd):
         return CommandResult("", "", 0)
 
     async def add(self):
-        tools = self.tools()
-        return await joining.add_until_listed(tools, Survivors(tools), AsyncMock(), TARGET)
+        read = partial(EtcdMemberActivities(self.tools())._find_successor, TARGET)
+        new = joining.NewMember.of(Survivors(self.tools()), Mock(check_before_change=AsyncMock()), TARGET)
+        return await new.add(read, AsyncMock(), as_learner=True)
 
 
 async def test_rejected_add_is_retried_on_the_next_survivor(monkeypatch):

@@ -1,19 +1,22 @@
 """The learner is promoted at the leader as soon as it answers, and a promotion that stays refused ends the wait."""
 
+import json
 from functools import partial
 from types import SimpleNamespace
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from replace_etcd.cluster import CommandResult
 from replace_etcd.errors import NoProgress, NotYet, RecordGone
 from replace_etcd.etcd import joining, progress
+from replace_etcd.etcd.etcdctl import MEMBER_LIST
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.models.plan import Member
 from tests.support.etcd.scripted_etcd import ScriptedEtcd, status_of
 from tests.support.scripted.script import TARGET
 
+LEARNER = {"ID": 11, "name": "kube-etcd-1", "peerURLs": [], "isLearner": True}
 PROMOTION = ["kube-etcd-1 endpoint status", "promote b"]
 
 
@@ -22,7 +25,7 @@ class EtcdWithLearner(ScriptedEtcd):
         super().__init__()
         self.members[1].answers, self.members[1].learner = answers, learner
         self.in_sync = in_sync
-        self.permit = AsyncMock()
+        self.permit = Mock(check_before_change=AsyncMock())
 
     async def execute(self, namespace, pod, container, command, *, seconds):
         if "promote" not in command:
@@ -31,7 +34,9 @@ class EtcdWithLearner(ScriptedEtcd):
         return CommandResult("", "", 0 if self.in_sync else 1)
 
     async def promote(self, member_id="b"):
-        return await joining.promote_when_it_answers(Survivors(self.tools()), self.permit, TARGET, member_id)
+        return await joining.NewMember.of(
+            Survivors(self.tools()), self.permit, TARGET, member_id
+        ).promote_when_it_answers()
 
 
 @pytest.fixture(autouse=True)
@@ -85,7 +90,12 @@ class UnderWrites:
         index = 1000 * (self.now + 1) - next(self.lags)
         return status_of("b", index, index).model_copy(update={"learner": True})
 
-    async def run_in_any(self, _target, _arguments, *, turn):
+    async def status_by_first(self, target, _pods):
+        return await self.status_by_any(target)
+
+    async def run_in_first(self, _target, _pods, arguments, *, turn):
+        if arguments == MEMBER_LIST:
+            return CommandResult(json.dumps({"members": [LEARNER]}), "", 0)
         self.sent_to.append(turn)
         return CommandResult("", "Error: etcdserver: request timed out", 1)
 
@@ -108,7 +118,7 @@ class UnderWrites:
 )
 async def test_refused_promotion_ends_the_wait_once_the_learner_comes_no_closer(lags, seconds, monkeypatch):
     etcd = UnderWrites(lags)
-    said = await etcd.wait(partial(joining.promote, etcd, AsyncMock(), TARGET, "b"), monkeypatch)
+    said = await etcd.wait(joining.NewMember.of(etcd, AsyncMock(), TARGET, "b").promote, monkeypatch)
     assert etcd.now == seconds
     assert said.count("etcd refuses the promotion: Error: etcdserver: request timed out") == 1
     assert etcd.sent_to[:4] == [0, 1, 0, 1], "each promotion goes to the leader of the moment"
@@ -118,7 +128,7 @@ async def test_refusal_is_quoted_although_a_diagnosis_has_replaced_the_report(mo
     etcd = UnderWrites([0] * 9)
 
     async def diagnosed(state):
-        await joining.promote(etcd, AsyncMock(), TARGET, "b", state)
+        await joining.NewMember.of(etcd, AsyncMock(), TARGET, "b").promote(state)
         raise NotYet("kube-etcd-1 has a slow disk")
 
     assert "slow disk; etcd refuses the promotion: Error" in await etcd.wait(diagnosed, monkeypatch)

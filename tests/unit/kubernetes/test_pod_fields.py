@@ -5,9 +5,10 @@ from datetime import UTC, datetime
 import pytest
 
 from replace_etcd.kubernetes.pods.client_pod import client_pod
+from replace_etcd.kubernetes.pods.lifecycle import obstacle_of
 from replace_etcd.kubernetes.pods.trial_pod import trial_pod
 from replace_etcd.kubernetes.pods.utility_image import pod_fields, resource_choices
-from replace_etcd.kubernetes.pods.utility_pod import utility_pod, why_not_ready
+from replace_etcd.kubernetes.pods.utility_pod import utility_pod
 from replace_etcd.models.plan import Plan
 from replace_etcd.preflight.plan import with_target
 from replace_etcd.settings import Settings
@@ -47,6 +48,10 @@ def test_every_pod_has_the_fields_of_the_template(manifest):
     assert (spec["securityContext"], spec["automountServiceAccountToken"]) == ({"runAsNonRoot": True}, False)
     assert spec["containers"][0]["securityContext"] == {"readOnlyRootFilesystem": True, "runAsUser": 1001}
     assert spec["containers"][0]["resources"] == {"requests": {"cpu": "0"}}
+
+
+def why_not_ready(pod):
+    return str(obstacle_of(pod))
 
 
 def test_pod_fields_do_not_change_the_target_that_an_approval_is_bound_to():

@@ -12,7 +12,7 @@ from replace_etcd.recovery.choice import ranking
 from replace_etcd.recovery.choice.examination import Examination
 from replace_etcd.recovery.choice.findings import check_need, differs_from
 from replace_etcd.recovery.etcd_files import identity
-from replace_etcd.recovery.procedures.actions import actions_of
+from replace_etcd.recovery.procedures.actions import of_restore
 from tests.unit.recovery.targets import copy, damaged, target
 
 DATABASE = {"reading": Reading.DATABASE, "problem": "it has no log"}
@@ -240,8 +240,8 @@ def test_plan_says_what_is_known_about_the_values(own, other, verdict, words):
 
 
 def test_loss_is_a_line_of_the_plan_also_when_it_is_zero():
-    assert "lose no write that any volume has" in actions_of(target(loss=Loss()))
-    assert "lose no write that any volume has" not in actions_of(target(loss=Loss(unread=["etcd-1"])))
+    assert "lose no write that any volume has" in of_restore(target(loss=Loss()))
+    assert "lose no write that any volume has" not in of_restore(target(loss=Loss(unread=["etcd-1"])))
 
 
 @pytest.mark.parametrize("loss", [Loss(unread=["a"]), Loss(damaged="a")])

@@ -9,6 +9,7 @@ from temporalio.testing import ActivityEnvironment
 
 from activities import recovery_departed
 from replace_etcd.errors import PreconditionFailed
+from replace_etcd.etcd.joining import NewMember
 from replace_etcd.models.data_volume import Claim
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Member
@@ -83,8 +84,11 @@ async def recovery(monkeypatch):
     recovery = Recovery()
     await recovery.write_down(learners={})
     monkeypatch.setattr(recovery_departed, "fenced", recovery.fenced)
-    monkeypatch.setattr(recovery_departed, "report_progress", print)
-    monkeypatch.setattr("replace_etcd.etcd.progress.report_progress", print)
+
+    async def change(_self, words, *, turn):
+        await recovery.change_members(None, None, None, *words)
+
+    monkeypatch.setattr(NewMember, "_change", change)
     for module in (departed, recovery_departed):
         monkeypatch.setattr(module, "ask_voters", recovery.ask_voters)
         monkeypatch.setattr(module, "change_members", recovery.change_members)

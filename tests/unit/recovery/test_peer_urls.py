@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.models.plan import Member
 from replace_etcd.recovery.peer_urls import (
     Names,
@@ -51,11 +52,14 @@ def test_without_flags_the_new_url_follows_from_the_name_of_the_pod():
     assert changes_of({"etcd-0": ""}, {"etcd-0": ("a0", OWN)}, NAMES) == []
 
 
-def updated(listed, *, listens="http://0.0.0.0:2380", revision="now"):
+def updated(listed, *, listens="http://0.0.0.0:2380", revision="now", learner=None):
     """The pods that get `member update`, if healthy members are listed at these URLs."""
     observed = observation(["healthy"] * len(listed))
     pods = [each.name for each in observed.members]
-    members = [Member(id=f"a{n}", name=pods[n], peer_urls=[url]) for n, url in enumerate(listed)]
+    members = [
+        Member(id=f"a{n}", name=pods[n], peer_urls=[url], learner=n == learner)
+        for n, url in enumerate(listed)
+    ]
     labelled = {"metadata": {"labels": {"controller-revision-hash": revision}}}
     spec = observed.stateful_set["spec"] | {"serviceName": "etcd"}
     observed = replace(
@@ -87,6 +91,15 @@ def test_no_member_is_updated_to_a_url_at_which_its_pod_does_not_listen():
     listed = urls("tenant", "tenant", "tenant", port=7001)
     assert updated(listed) == ["etcd-0", "etcd-1", "etcd-2"]
     assert updated(listed, listens="http://0.0.0.0:7001") == updated(listed, revision="former") == []
+
+
+@pytest.mark.parametrize(
+    ("version", "is_updated"),
+    [("3.4.40", False), ("3.5.30", False), ("3.5.31", True), ("3.6.11", False), ("3.7.0", True)],
+)
+def test_a_learner_is_updated_only_where_that_does_not_promote_it(monkeypatch, version, is_updated):
+    monkeypatch.setattr(ClusterHealth, "versions", [version])
+    assert updated(urls("tenant", "old", "tenant"), learner=1) == ["etcd-1"] * is_updated
 
 
 def test_a_template_that_still_has_the_old_names_is_refused():

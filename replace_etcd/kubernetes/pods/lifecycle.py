@@ -1,0 +1,189 @@
+"""Creates a Pod, waits for it, says why it does not start, and deletes it. No other module does that."""
+
+import asyncio
+import re
+import time
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+
+from replace_etcd.cluster import EVENT, POD, Condition, Object, gone
+from replace_etcd.errors import Conflict, Forbidden, Invalid, NotYet, PodRefused
+from replace_etcd.kubernetes.edits.patches import UNFENCED, ChangePermit, guarded_delete
+from replace_etcd.kubernetes.pods.utility_pod import CONTAINER, has_started, statuses_of, where_to_copy
+from replace_etcd.kubernetes.waits import wait_for
+from replace_etcd.models.failure import Failure
+from replace_etcd.models.way_out import WayOut
+from replace_etcd.step import report_progress
+from replace_etcd.toolbox import Toolbox
+
+NOT_PULLED = ("ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName")
+NOT_CREATED = ("CreateContainerConfigError", "CreateContainerError")
+QUOTA_SECONDS = 30.0
+"""A ResourceQuota counts a pod for some seconds after that pod has stopped."""
+PAUSE_SECONDS = 1.0
+GONE_SECONDS = 120.0
+_QUOTA = re.compile(r"(?:exceeded|status unknown for) quota: ([^\s,]+)")
+_NO_PERMISSION = "cannot create resource"
+
+
+async def create(
+    tools: Toolbox, permit: ChangePermit, *manifests: Object, waits_for_quota: bool = True
+) -> Object:
+    """Create the first of these arrangements of one Pod that is admitted; `PodRefused` if none is."""
+    deadline = time.monotonic() + (QUOTA_SECONDS if waits_for_quota else 0)
+    name = manifests[0]["metadata"]["name"]
+    while True:
+        try:
+            for manifest in manifests[:-1]:
+                with suppress(Forbidden, Invalid):
+                    return await _send(tools, permit, manifest)
+            return await _send(tools, permit, manifests[-1])
+        except (Forbidden, Invalid) as error:
+            if _NO_PERMISSION in error.message:
+                raise
+            quota = _QUOTA.search(error.message)
+            if not quota or time.monotonic() >= deadline:
+                remedy = f"raise ResourceQuota {quota[1]}" if quota else f"let the cluster admit pod {name}"
+                raise PodRefused(
+                    error.status, error.reason, error.message, remedies=[WayOut.of(remedy)]
+                ) from error
+            report_progress(f"waiting until ResourceQuota {quota[1]} has room for pod {name}")
+        await asyncio.sleep(PAUSE_SECONDS)
+
+
+async def _send(tools: Toolbox, permit: ChangePermit, manifest: Object) -> Object:
+    await permit.check_before_change()
+    try:
+        pod = await tools.cluster.create(POD, manifest, manifest["metadata"]["namespace"])
+    except (Conflict, Forbidden, Invalid):
+        permit.settled()
+        raise
+    permit.settled()
+    return pod
+
+
+async def until(tools: Toolbox, pod: Object, condition: Condition, goal: str, seconds: float) -> Object:
+    """Return the Pod once the condition holds; `NotYet` with the obstacle. `goal` follows the Pod's name."""
+    name, namespace, uid = (pod["metadata"][key] for key in ("name", "namespace", "uid"))
+    is_gone = gone(uid)
+
+    def is_decided(found: Object | None) -> bool:
+        return is_gone(found) or condition(found)
+
+    try:
+        found = await wait_for(
+            tools, (POD, name, namespace), is_decided, f"pod {name} {goal}", seconds, after=pod
+        )
+    except NotYet as error:
+        why = await _explained(tools, await tools.cluster.get(POD, name, namespace))
+        raise NotYet(Failure.of(error.failure.cause, why)) from error
+    if found is None or is_gone(found):
+        raise NotYet(f"somebody has deleted pod {name}")
+    return found
+
+
+async def until_started(tools: Toolbox, pod: Object, seconds: float) -> Object:
+    """Return the Pod once it runs. A failed pull is waited out, because the kubelet tries again."""
+    return await until(tools, pod, has_started, "has started", seconds)
+
+
+def has_started_or_failed(pod: Object | None) -> bool:
+    """The condition of a wait that does not wait for the kubelet's next try."""
+    return has_started(pod) or failure_of(pod) is not None
+
+
+def failure_of(pod: Object | None) -> Failure | None:
+    """Return why a container has exited or cannot start, or why the Pod has failed; None while it may start."""
+    status: Object = (pod or {}).get("status") or {}
+    for container in status.get("containerStatuses") or []:
+        state = container.get("state") or {}
+        if (state.get("waiting") or {}).get("reason") in (*NOT_PULLED, *NOT_CREATED, "CrashLoopBackOff"):
+            return obstacle_of(pod, container["name"])
+        if state.get("terminated") and container["name"] == CONTAINER:
+            return reason_of_end(state["terminated"])
+    return reason_of_end(status) if status.get("phase") == "Failed" else None
+
+
+def reason_of_end(ended: Object) -> Failure:
+    """Return Kubernetes' words about a container that has terminated, or about a Pod that has failed."""
+    said = ended.get("message") or f"exit code {ended.get('exitCode')}"
+    return Failure(cause=ended.get("reason") or "Error", said=said)
+
+
+def obstacle_of(pod: Object | None, container: str = "") -> Failure:
+    """Return Kubernetes' reason why this or the first container has not started, with a remedy if one is known."""
+    status = (pod or {}).get("status") or {}
+    statuses = status.get("containerStatuses") or []
+    if pod and container:
+        statuses = [statuses_of(pod)[container]]
+    waiting = (statuses[0].get("state") or {}).get("waiting") if statuses else None
+    if not waiting:  # the scheduler or the kubelet may have refused the Pod
+        scheduled = [each for each in status.get("conditions") or [] if each["type"] == "PodScheduled"]
+        refusal: Object = next((each for each in (status, *scheduled) if each.get("message")), {})
+        return _reason_of(refusal)
+    if waiting.get("reason") == "ContainerCreating" and not waiting.get("message"):
+        volumes = (pod or {})["spec"].get("volumes") or []
+        secrets = [volume["secret"]["secretName"] for volume in volumes if "secret" in volume]
+        among = f", among them Secret {', '.join(secrets)}" if secrets else ""
+        return Failure(cause=f"ContainerCreating: the Pod may be waiting for its volumes{among}")
+    if waiting.get("reason") in NOT_PULLED and container in ("", CONTAINER):
+        return _reason_of(waiting).with_remedies(WayOut.of(where_to_copy(statuses[0]["image"])))
+    return _reason_of(waiting)
+
+
+def _reason_of(state: Object) -> Failure:
+    reason = state.get("reason") or ""
+    message = state.get("message") or ""
+    return Failure(cause=reason, said=message) if reason else Failure(cause=message)
+
+
+async def _explained(tools: Toolbox, pod: Object | None) -> Failure:
+    """A failed mount and an unfinished pull show only in Events."""
+    obstacle = obstacle_of(pod)
+    if pod is None or obstacle.said:
+        return obstacle
+    events = await events_of(tools, pod)
+    last = max(
+        events, key=lambda each: (each.get("type") == "Warning", each["metadata"]["name"]), default=None
+    )
+    return Failure.of(obstacle, _reason_of(last) if last else "")
+
+
+async def events_of(tools: Toolbox, pod: Object) -> list[Object]:
+    """Return the Events of a pod; none if they may not be listed."""
+    metadata = pod["metadata"]
+    with suppress(Forbidden):
+        return await tools.cluster.find(
+            EVENT, metadata["namespace"], fields=f"involvedObject.uid={metadata['uid']}"
+        )
+    return []
+
+
+async def delete(
+    tools: Toolbox,
+    permit: ChangePermit,
+    pod: Object,
+    *,
+    grace: int | None = None,
+    seconds: float = GONE_SECONDS,
+) -> None:
+    """Delete this pod, never its successor, and wait until the pod is gone."""
+    name, namespace, uid = (pod["metadata"][key] for key in ("name", "namespace", "uid"))
+    with suppress(Conflict):  # the name belongs to another pod by now
+        await guarded_delete(tools, permit, POD, pod, grace=grace)
+    await wait_for(tools, (POD, name, namespace), gone(uid), f"pod {name} is gone", seconds)
+
+
+async def discard(tools: Toolbox, pod: Object) -> None:
+    """Delete a trial Pod at once. No fence is needed, because such a Pod changes nothing."""
+    await guarded_delete(tools, UNFENCED, POD, pod, grace=0)
+
+
+@asynccontextmanager
+async def temporary(tools: Toolbox, *manifests: Object) -> AsyncIterator[Object]:
+    """Keep a trial Pod during the block."""
+    pod = await create(tools, UNFENCED, *manifests, waits_for_quota=False)
+    try:
+        yield pod
+    finally:
+        await discard(tools, pod)

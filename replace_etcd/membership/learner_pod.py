@@ -1,0 +1,68 @@
+"""Takes a new member through its learner Pod into its own pod, for a replacement and for a recovery."""
+
+from collections.abc import Awaitable, Callable
+
+from replace_etcd.cluster import Object
+from replace_etcd.diagnosis.waiting import with_diagnosis
+from replace_etcd.errors import CannotStart, NoProgress, NotYet
+from replace_etcd.etcd.idle import with_raft_entries
+from replace_etcd.etcd.joining import NewMember
+from replace_etcd.etcd.learner import Learner
+from replace_etcd.etcd.progress import Progress, Reached
+from replace_etcd.kubernetes.edits.headless_service import publish_all_pods
+from replace_etcd.kubernetes.held_back_pods import Creation, create_held_back_pods, without_owner
+from replace_etcd.membership.stop_guard import Stop, until_safe_to_stop
+from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.runtime.gather import gather
+
+
+def becomes_voter(
+    learner: Learner, own: Object, find: Callable[[], Awaitable[NewMember]], *, has_scripts: bool
+) -> Reached:
+    """Return the poll that keeps the learner Pod running, and promotes its member once that member serves.
+
+    `own` is the pod from which the learner Pod is made. `find` says anew for each poll which voters are asked.
+    """
+    tools, target = learner.tools, learner.target
+
+    async def votes(progress: Progress) -> bool:
+        new = await find()
+        members, _ = await gather(new.members_by_any(), publish_all_pods(tools, learner.permit, target))
+        if (listed := next((each for each in members if each.id == new.id), None)) is None:
+            raise NoProgress(f"somebody has removed the new member of {new.replica}")
+        pod = await learner.start(own, listed, members, has_scripts=has_scripts)
+        progress.see(listed.started)
+        if not await learner.serves(pod):
+            raise NotYet(f"{pod} does not answer yet: its etcd starts, or receives the snapshot")
+        return await new.promote(progress)
+
+    async def list_alarms() -> None:
+        await (await find()).list_alarms()
+
+    return with_diagnosis(with_raft_entries(votes, list_alarms), tools, target, learner.name)
+
+
+async def hand_over(learner: Learner, *, seconds: float = 0, creates_pod: bool = True) -> Creation:
+    """Delete the learner Pod once the guard allows that, and let the member's own pod start. Idempotent.
+
+    `seconds` is how long the other voters may take to serve. With `creates_pod`, the own pod is created if
+    `OrderedReady` holds it back.
+    """
+    tools, target, replica = learner.tools, learner.target, learner.replica
+    if await learner.runs():
+        try:
+            await until_safe_to_stop(tools, target, replica, Stop.HAND_OVER, seconds=seconds)
+        except (CannotStart, NotYet) as error:
+            stays = f"the new member stays a voter in Pod {learner.name}"
+            raise type(error)(error.failure.prefixed(stays)) from error
+    orphans = await without_owner(tools, target.user_cluster, [replica])
+    await learner.delete_and_release()
+    return await create_held_back_pods(
+        tools,
+        learner.permit,
+        target.user_cluster,
+        target.stateful_set,
+        among=[replica] if creates_pod else [],
+        revisions=target.revisions if isinstance(target, ReplacementTarget) else {},
+        overlooked=orphans,
+    )

@@ -1,0 +1,188 @@
+"""The one guard before a serving member stops, in a step or in a rollback.
+
+It has three rules: the other voters keep the quorum, the member can start again, and neither its preStop hook nor its
+start script harms data. A caller decides only what follows a refusal: a wait, a hold, or an end with the voter running.
+The approved stop of all members is the only stop that does not pass here.
+"""
+
+import asyncio
+import time
+from collections.abc import Mapping
+from datetime import datetime, timedelta
+from enum import Enum, auto
+
+from replace_etcd.cluster import POD, STATEFUL_SET, Object
+from replace_etcd.diagnosis.safe_start import way_to_turn_off
+from replace_etcd.errors import CannotStart, NotYet, PreconditionFailed
+from replace_etcd.etcd.etcdctl import alarms_in, belongs_to
+from replace_etcd.etcd.health import unplanned_members
+from replace_etcd.etcd.quorum import quorum
+from replace_etcd.etcd.serving import Serving, read_serving
+from replace_etcd.kubernetes.deletion import why_deleted
+from replace_etcd.kubernetes.pods.new_pod import all_containers
+from replace_etcd.kubernetes.pods.utility_pod import statuses_of
+from replace_etcd.kubernetes.shapes.disaster_recovery import DELETES, may_be_on
+from replace_etcd.kubernetes.shapes.pod_template import container_in, is_ready
+from replace_etcd.models.failure import Failure
+from replace_etcd.models.recovery import Target
+from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.models.way_out import WayOut
+from replace_etcd.observation.files import read_hook
+from replace_etcd.observation.observe import read_objects
+from replace_etcd.observation.replica import now_of
+from replace_etcd.preflight.stages.hand_over import why_own_pod_cannot_start
+from replace_etcd.preflight.stateful_set.image_scripts import why_hook_may_remove
+from replace_etcd.recovery.procedures.logins import OwnLogins
+from replace_etcd.recovery.volumes.root_password import Login
+from replace_etcd.runs.situations import way_to_diagnose
+from replace_etcd.runtime.backoff import pause_after
+from replace_etcd.step import report_progress
+from replace_etcd.toolbox import Toolbox
+
+OBSTACLE_SECONDS = 10.0
+"""For this long an obstacle may go away by itself, such as a webhook that restarts."""
+FRESH_SECONDS = 2.0
+"""If the trials take longer, the other voters are asked again."""
+START_SCRIPT = timedelta(minutes=2)
+"""For this long after its start, a script may run etcd once and stop it again, before the pod is Ready."""
+
+
+class Stop(Enum):
+    """How the member stops, and so where it has to start again."""
+
+    HAND_OVER = auto()
+    """The learner Pod is deleted, and the StatefulSet creates the member's own pod."""
+    NEW_POD = auto()
+    """The member's pod is deleted, and created again."""
+    SAME_POD = auto()
+    """etcd's container stops, and starts again in the same pod."""
+    REMOVAL = auto()
+    """The member moves. The trial of its new volume has shown that its successor can start."""
+
+
+async def until_safe_to_stop(
+    tools: Toolbox, target: Target, replica: str, stop: Stop, *, seconds: float = 0
+) -> Serving:
+    """Return who serves, once the member may stop.
+
+    Raises `NotYet` if the other voters still need the member after `seconds`, and `CannotStart` if an obstacle to its
+    next start lasts.
+    """
+    began, obstructed_since, has_passed_trials = time.monotonic(), None, False
+    while True:
+        serving = await read_serving(tools, target)
+        asked_at = time.monotonic()
+        if objection := await _why_needed(tools, target, replica, serving):
+            if await why_deleted(tools, target.user_cluster, target.stateful_set, target.stateful_set_uid):
+                return serving  # our finalizer must not keep an etcd that its owner deletes
+            has_passed_trials = False
+            if asked_at - began >= seconds:
+                raise NotYet(objection)
+        elif not has_passed_trials and (
+            objection := await _why_harmful(tools, target, replica, stop, serving)
+        ):
+            obstructed_since = obstructed_since or asked_at
+            if time.monotonic() - obstructed_since >= OBSTACLE_SECONDS:
+                raise CannotStart(objection)
+        elif has_passed_trials or time.monotonic() - asked_at < FRESH_SECONDS:
+            return serving
+        else:
+            has_passed_trials = True
+            continue
+        report_progress(objection)
+        await asyncio.sleep(pause_after(time.monotonic() - began))
+
+
+async def _why_needed(tools: Toolbox, target: Target, replica: str, serving: Serving) -> Failure | None:
+    """Every other voter has to serve, except those that the plan knew to be down; and those that serve are a quorum.
+
+    One or two members have no quorum without any of them. Their plan states the pause, as for a stop of all members.
+    """
+    if (own := serving.health.statuses.get(replica)) and own.learner:
+        return None
+    if isinstance(target, ReplacementTarget) and (strangers := unplanned_members(serving.health, target)):
+        raise PreconditionFailed(Failure.of(*strangers))
+    pods = {each["metadata"]["name"]: each for each in await tools.cluster.find(POD, target.user_cluster)}
+    others = _settled(tools, target, serving, pods) - {replica}
+    size = len(serving.listed) or target.voters
+    spared = {replica, *target.pods_known_down} - others
+    if serving.listed:
+        spared = {pod for pod in spared if _votes(serving, pod)}
+    needed = max(size - len(spared), quorum(size) if target.voters > 2 else 0)
+    if len(others) >= needed:
+        return None
+    absent = [pod for pod in target.member_pods if pod not in {*others, replica}]
+    states = [f"{pod} {'still starts' if pod in serving.pods else serving.why_not(pod)}" for pod in absent]
+    cause = f"{replica} is not stopped, because only {len(others)} of {needed} needed voters serve beside it"
+    return Failure(cause=cause, findings=states, remedies=[way_to_diagnose(target.user_cluster)])
+
+
+def _votes(serving: Serving, pod: str) -> bool:
+    return pod in serving.statuses or any(belongs_to(each, pod) for each in serving.listed)
+
+
+def _settled(tools: Toolbox, target: Target, serving: Serving, pods: Mapping[str, Object]) -> set[str]:
+    """Return the pods whose voters serve, and are not about to stop. A Ready member that denies its status counts."""
+
+    def is_about_to_stop(pod: Object) -> bool:
+        running = (statuses_of(pod).get(target.container, {}).get("state") or {}).get("running")
+        if running is None:  # the pod is held, and its member runs in a learner Pod
+            return False
+        if "deletionTimestamp" in pod["metadata"]:
+            return True
+        may_be_script = target.has_start_scripts and not is_ready(pod)
+        return (
+            may_be_script
+            and now_of(tools.cluster) - datetime.fromisoformat(running["startedAt"]) < START_SCRIPT
+        )
+
+    ending = {pod for pod in serving.statuses if pod in pods and is_about_to_stop(pods[pod])}
+    return (serving.pods - ending) | {pod for pod in serving.health.denied if is_ready(pods.get(pod))}
+
+
+async def _why_harmful(
+    tools: Toolbox, target: Target, replica: str, stop: Stop, serving: Serving
+) -> Failure | None:
+    """Return why the member could not start again, or why its stop or its start could cost data."""
+    if stop is Stop.REMOVAL:
+        return None
+    if stop is not Stop.SAME_POD and (failure := await why_own_pod_cannot_start(tools, target, replica)):
+        return failure.prefixed(f"pod {replica} could not start")
+    stateful_set = await tools.cluster.get(STATEFUL_SET, target.stateful_set, target.user_cluster)
+    pod = None if stop is Stop.HAND_OVER else await tools.cluster.get(POD, replica, target.user_cluster)
+    if stateful_set is None:
+        return None
+    spec = pod["spec"] if pod and stop is Stop.SAME_POD else stateful_set["spec"]["template"]["spec"]
+    if may_be_on(container_in(spec, target.container)) and not _passes_script(target, replica, serving):
+        return Failure(cause=DELETES, remedies=[way_to_turn_off(stateful_set, target.container)])
+    return await _why_hook_harms(tools, target, stateful_set, pod) if pod else None
+
+
+def _passes_script(target: Target, replica: str, serving: Serving) -> bool:
+    """The script counts replicas, and its check fails during an alarm and with a wrong password."""
+    healthy = [pod for pod, each in serving.statuses.items() if pod != replica and not alarms_in(each)]
+    return target.voters == 1 or (
+        len(healthy) >= quorum(target.voters) and not target.may_have_wrong_password
+    )
+
+
+async def _why_hook_harms(
+    tools: Toolbox, target: Target, stateful_set: Object, pod: Object
+) -> Failure | None:
+    """A hook that may remove the member is harmless only while etcd denies that to the pod."""
+    name = pod["metadata"]["name"]
+    hooked = [each for each in all_containers(pod["spec"]) if (each.get("lifecycle") or {}).get("preStop")]
+    if not hooked:
+        return None
+    if target.may_have_wrong_password:
+        login = (await OwnLogins(tools, target).try_own([name]))[name]
+        if login in (Login.REJECTED, Login.DENIED):
+            return None
+    observed = await read_objects(tools, stateful_set)
+    for container in hooked:
+        if does := why_hook_may_remove(
+            container, await read_hook(tools.cluster, observed, container, [name])
+        ):
+            remedy = WayOut.of("leave the pod running, and keep updateStrategy OnDelete")
+            return Failure(cause=f"the preStop hook of {name} {does}", remedies=[remedy])
+    return None

@@ -1,0 +1,46 @@
+"""A copy opens whatever variables etcd's image sets, and none of its ports serves a client without the certificate."""
+
+import asyncio
+
+import pytest
+
+from lab.binaries import etcd_assets
+from replace_etcd.recovery.volumes.opened_copy import delete_copies, new_directory, opened
+from replace_etcd.recovery.volumes.volume import SOURCE, MemberVolume
+from tests.lab.power_cut.cluster import cluster_of
+from tests.support.etcd.volume_directories import Directories, member_volumes
+
+pytestmark = pytest.mark.tier("ci")
+
+
+@pytest.mark.parametrize(
+    "series", [pytest.param(each, marks=pytest.mark.needs(f"etcd-{each}")) for each in ("3.5", "3.6")]
+)
+async def test_copy_ignores_the_variables_of_the_image_and_serves_only_root(tmp_path, series):
+    release = [each for each in etcd_assets() if each.name.startswith(series)][-1]
+    async with cluster_of(release, 1, tmp_path / "source") as cluster:
+        await cluster.start()
+        await cluster.put("/secret", "value")
+        await cluster.save_snapshot(tmp_path / "snapshot.db")
+    tools, target, _ = member_volumes(release, tmp_path, 1)
+    tools.cluster = Directories(release, tmp_path, ETCD_DATA_DIR="/var/lib/other", ETCD_LOG_OUTPUTS="stderr")
+    volume, directory = MemberVolume(tools, target, target.members[0]), new_directory()
+    (tmp_path / volume.name / "volume").mkdir(parents=True)
+    await delete_copies(volume)
+    await volume.send(tmp_path / "snapshot.db", SOURCE)
+    await volume.restore(SOURCE, directory)
+
+    async with opened(volume, directory) as copy:
+        assert "value" in await copy.etcdctl("get", "/secret")
+        peer_port = f"127.0.0.1:{copy._port + 1}"
+        for endpoint in (f"http://{peer_port}", f"https://{peer_port}"):
+            words = (f"--endpoints={endpoint}", "--insecure-skip-tls-verify", "--command-timeout=1s")
+            stranger = await asyncio.create_subprocess_exec(
+                release / "etcdctl",
+                *words,
+                "--dial-timeout=1s",
+                "get",
+                "/secret",
+                stderr=asyncio.subprocess.DEVNULL,
+            )
+            assert await stranger.wait() != 0

@@ -1,0 +1,155 @@
+"""The table of the procedures of `RecoverEtcd`. `RecoveryTarget.procedure` says which row a target selects."""
+
+from collections.abc import Awaitable, Callable, Collection, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from temporalio import workflow
+
+from workflows.engine.activities import Activity
+from workflows.recovery import add_members, delete, restore, set_password, start_pods, undo, update_peer_urls
+from workflows.recovery.run import Run
+
+with workflow.unsafe.imports_passed_through():
+    from activities.record import RecoveryRecordActivities as Record
+    from activities.recovery_data import RecoveryDataActivities as Data
+    from activities.recovery_departed import RecoveryDepartedActivities as Departed
+    from activities.recovery_departed import RecoveryLearnerActivities as Learners
+    from activities.recovery_held_back import RecoveryHeldBackActivities as Pods
+    from activities.recovery_password import RecoveryPasswordActivities as Password
+    from activities.recovery_peer_urls import RecoveryPeerUrlActivities as PeerUrls
+    from activities.recovery_workloads import RecoveryWorkloadActivities as Workloads
+    from replace_etcd.models.failure import Failure
+    from replace_etcd.models.phase import Phase
+    from replace_etcd.models.plan import Impact
+    from replace_etcd.models.recovery import Procedure, RecoveryTarget
+    from replace_etcd.recovery.procedures import actions
+
+Step = Activity[Any, Any]
+
+
+@dataclass(frozen=True)
+class Lasting:
+    """A step that no compensation takes back, the phase in which it runs, and what a rollback says about it."""
+
+    step: Step
+    phase: Phase
+    words: str
+
+
+@dataclass(frozen=True)
+class Definition:
+    """One procedure: its checks, its plan, its steps and its rollback."""
+
+    impacts: Callable[[RecoveryTarget], Collection[Impact]]
+    """What the procedure does to etcd, which selects its checks."""
+    plan: Callable[[RecoveryTarget], list[str]]
+    examine: Callable[[Run], Awaitable[None]] | None
+    """The steps that complete the plan. They may select another procedure."""
+    carry_out: Callable[[Run], Awaitable[Failure | str]]
+    compensations: Sequence[Step]
+    changes_in: Phase | None = None
+    """If set, an earlier run that has ended in another phase has made only its record and its recovery Pods."""
+    lasting: Lasting | None = None
+    not_achieved: str = ""
+    """What the janitor adds after a rollback."""
+
+
+_OF_A_SWITCH = (
+    PeerUrls.unblock_etcd,
+    Data.discard_restored_data,
+    Workloads.delete_recovery_pods,
+    Workloads.start_members,
+    Workloads.start_clients,
+    Record.delete_recovery_record,
+)
+PROCEDURES = {
+    Procedure.RESTORE: Definition(
+        impacts=lambda _: [*Impact],
+        plan=actions.of_restore,
+        examine=restore.examine,
+        carry_out=restore.carry_out,
+        compensations=_OF_A_SWITCH,
+        not_achieved="the quorum is not recovered",
+    ),
+    Procedure.UNDO: Definition(
+        impacts=lambda _: {*Impact} - {Impact.RESTORES},
+        plan=actions.of_undo,
+        examine=undo.examine,
+        carry_out=undo.carry_out,
+        compensations=_OF_A_SWITCH,
+    ),
+    Procedure.DELETE_OLD_DATA: Definition(
+        impacts=lambda _: [],
+        plan=actions.of_deletion,
+        examine=undo.examine,
+        carry_out=delete.carry_out,
+        compensations=_OF_A_SWITCH,
+        lasting=Lasting(
+            Data.delete_kept_data,
+            Phase.PREPARING,
+            "etcd was not changed, but the old data may be deleted already, on some or all volumes",
+        ),
+    ),
+    Procedure.ADD_MEMBERS: Definition(
+        impacts=lambda _: [Impact.CHANGES_ETCD, Impact.STARTS_PODS],
+        plan=actions.of_additions,
+        examine=add_members.examine,
+        carry_out=add_members.carry_out,
+        compensations=(
+            Learners.remove_learner,
+            Workloads.delete_recovery_pods,
+            Departed.release_departed_pods,
+            Record.delete_recovery_record,
+        ),
+        changes_in=Phase.ADDING_MEMBERS,
+    ),
+    Procedure.START_PODS: Definition(
+        impacts=lambda _: [Impact.CHANGES_ETCD, Impact.STARTS_PODS],
+        plan=actions.of_start,
+        examine=None,  # the examination for a restore has selected this procedure
+        carry_out=start_pods.carry_out,
+        compensations=(
+            Workloads.delete_recovery_pods,
+            Pods.restore_service_of_members,
+            Record.delete_recovery_record,
+        ),
+    ),
+    Procedure.UPDATE_PEER_URLS: Definition(
+        impacts=lambda _: [Impact.CHANGES_ETCD],
+        plan=actions.of_update,
+        examine=None,  # the member list of the quorum shows all that is needed
+        carry_out=update_peer_urls.carry_out,
+        compensations=(Record.delete_recovery_record,),
+        lasting=Lasting(
+            PeerUrls.update_peer_urls,
+            Phase.PREPARING,
+            "no pod and no key was changed; some members may have their new peer URLs already",
+        ),
+    ),
+    Procedure.SET_PASSWORD: Definition(
+        impacts=set_password.impacts,
+        plan=actions.of_password,
+        examine=set_password.examine,
+        carry_out=set_password.carry_out,
+        compensations=(
+            Password.delete_removal_markers,
+            Password.restart_with_password,
+            Workloads.delete_recovery_pods,
+            Workloads.start_members,
+            Workloads.start_clients,
+            Record.delete_recovery_record,
+        ),
+        changes_in=Phase.STOPPING,
+        lasting=Lasting(
+            Password.set_root_password,
+            Phase.STOPPING,
+            "the pods are as before, and no key was changed; root may have the new password already",
+        ),
+    ),
+}
+
+
+def procedure_of(target: RecoveryTarget) -> Definition:
+    """Return the row of a target."""
+    return PROCEDURES[target.procedure]
