@@ -6,7 +6,6 @@ from collections.abc import AsyncIterator
 from contextlib import suppress
 
 from activities import Activities
-from replace_etcd import __version__
 from replace_etcd.cluster import STATEFUL_SET, Object
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.errors import Forbidden, ReplacementError
@@ -44,6 +43,7 @@ from replace_etcd.settings import PUBLIC_UTILITY_IMAGE, Settings
 from replace_etcd.snapshot.on_worker import host
 from replace_etcd.step import FIRST, step
 from replace_etcd.toolbox import Toolbox
+from replace_etcd.version import __version__
 
 SEE_PLAN = WayOut.of([ours("plan"), " has the remedy"])
 MEMBERS_SECONDS = 20.0

@@ -8,7 +8,6 @@ from pydantic.json_schema import models_json_schema
 from starlette.exceptions import HTTPException
 from starlette.responses import JSONResponse, Response
 
-from replace_etcd import __version__
 from replace_etcd.api import (
     alertmanager,
     codec_routes,
@@ -27,6 +26,7 @@ from replace_etcd.api.site.render import problem_response
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.internal import without_internal_fields
 from replace_etcd.models.invalid import requirement
+from replace_etcd.version import __version__
 
 DESCRIPTION = """Starts, shows and answers replacements of failed etcd members, and turns alerts into plans.
 

@@ -11,7 +11,7 @@ from typing import Any
 from jinja2 import Environment, PackageLoader, StrictUndefined
 from markupsafe import Markup
 
-from replace_etcd import __version__, shown_values
+from replace_etcd import shown_values
 from replace_etcd.audit.summary import procedure_of, summary_of
 from replace_etcd.audit.timeline import lasted, timeline_of
 from replace_etcd.audit.views import ReplacementDetails
@@ -24,6 +24,7 @@ from replace_etcd.models.internal import without_internal_fields
 from replace_etcd.models.plan import Member
 from replace_etcd.models.plan import summary_of as summary_of_checks
 from replace_etcd.models.step_words import doing
+from replace_etcd.version import __version__
 
 PEOPLE = (EventKind.ALERT, EventKind.ASKED, *ANSWERS, EventKind.REJECTED, EventKind.INTERRUPTED)
 

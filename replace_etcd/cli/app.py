@@ -15,10 +15,10 @@ from typing import Annotated, Any, NamedTuple
 import typer
 from typer.core import TyperCommand
 
-from replace_etcd import __version__
 from replace_etcd.cli import invocation, kubectl_completion
 from replace_etcd.cli.render.help import App, PlainGroup, Row
 from replace_etcd.runtime.process import run_and_exit
+from replace_etcd.version import __version__
 
 
 class Command(NamedTuple):

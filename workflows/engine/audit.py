@@ -19,7 +19,6 @@ from workflows.engine.request import EtcdRequest, Request
 
 with workflow.unsafe.imports_passed_through():
     from activities.audit_log import AuditActivities
-    from replace_etcd import __version__
     from replace_etcd.models import Input, kinds
     from replace_etcd.models.audit import IN_PARENT, SENT_AS, AuditEvent, EventKind, data_of
     from replace_etcd.models.channel import AS_SIGNAL
@@ -31,6 +30,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.situation import Situation
     from replace_etcd.models.steps import PreflightResult, StepResult, Undelivered
     from replace_etcd.runs import situations
+    from replace_etcd.version import __version__
 
 # The fields of a result that the audit gets as events of their own.
 SEPARATE_EVENTS = {"steps", "plan", "replicas"}

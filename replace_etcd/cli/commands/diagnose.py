@@ -8,7 +8,6 @@ from typing import Annotated
 import typer
 from pydantic import ValidationError
 
-from replace_etcd import __version__
 from replace_etcd.cli import invocation, options, requests
 from replace_etcd.cli.exits import CliError, Exit, async_command, print_message
 from replace_etcd.cli.render.diagnose import as_json_text, print_diagnosed
@@ -20,6 +19,7 @@ from replace_etcd.models.survey import SurveyRequest
 from replace_etcd.preflight.template import describe
 from replace_etcd.settings import Settings
 from replace_etcd.survey.direct import NoKubeconfig, survey_directly
+from replace_etcd.version import __version__
 
 
 @options.with_cluster_options

@@ -1,4 +1,4 @@
-"""The version stands in `replace_etcd/__init__.py`. Files that cannot derive the version repeat it exactly."""
+"""The version stands in `replace_etcd/version.py`. Files that cannot derive the version repeat it exactly."""
 
 import re
 
