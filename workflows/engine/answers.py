@@ -12,7 +12,7 @@ from pydantic import BaseModel, ValidationError
 from temporalio import workflow
 from temporalio.api.failure.v1 import ApplicationFailureInfo, Failure
 from temporalio.common import RawValue
-from temporalio.exceptions import ApplicationError, FailureError
+from temporalio.exceptions import ApplicationError
 
 from workflows.engine import versions
 from workflows.engine.audit import ONLY_VERIFIED, AuditTrail
@@ -40,14 +40,16 @@ def accept(kind: type[M], submitted: Any) -> M:
         return kind.model_validate(submitted)
     except ValidationError as error:
         reason = invalid_input(error, kind) if submitted else NO_INPUT
-        invalid = ApplicationError(reason, type="InvalidInput", non_retryable=True)
-        raise _without_stack_trace(invalid) from None
+        raise _WithoutStackTrace(reason, type="InvalidInput", non_retryable=True) from None
 
 
-def _without_stack_trace(error: ApplicationError) -> FailureError:
+class _WithoutStackTrace(ApplicationError):
     """The Web UI would show the stack trace."""
-    info = ApplicationFailureInfo(type=error.type or "", non_retryable=error.non_retryable)
-    return FailureError(error.message, failure=Failure(message=error.message, application_failure_info=info))
+
+    @property
+    def failure(self) -> Failure:
+        info = ApplicationFailureInfo(type=self.type or "", non_retryable=self.non_retryable)
+        return Failure(message=self.message, application_failure_info=info)
 
 
 class Rejections:
@@ -126,7 +128,9 @@ class TakesAnswers:
                 raise ApplicationError(HAS_CHANGED)  # noqa: TRY301 - the answer comes from an outdated page
             self.check_answer(name, self.read_answer(name, data))
         except ApplicationError as error:
-            raise _without_stack_trace(error) from None
+            raise _WithoutStackTrace(
+                error.message, type=error.type, non_retryable=error.non_retryable
+            ) from None
 
     async def take_update(self, name: str, data: Any) -> None:
         """Accept a validated update. The proof of a sender's name lies in a database, so it takes an activity."""
@@ -134,7 +138,7 @@ class TakesAnswers:
         if self._must_be_verified(name, answer):
             if why := await self._asker.why_not_accepted(name, answer):
                 self._rejections.note(name, data_of(answer)["by"], why, is_signal=False)
-                raise _without_stack_trace(ApplicationError(why))
+                raise _WithoutStackTrace(why)
             self.validate_update(name, data)  # another answer may have arrived meanwhile
         self.accept_answer(name, answer)
 

@@ -420,7 +420,7 @@ async def test_data_is_not_set_aside_for_a_voter_that_somebody_else_has_added(ke
 
 
 async def test_promotion_does_not_wait_for_a_learner_that_is_not_listed(kept_stopped):
-    await is_refused(kept_stopped, "promote_learner", NoProgress, "was removed")
+    await is_refused(kept_stopped, "promote_learner", NoProgress, "has removed the new member")
 
 
 @shared

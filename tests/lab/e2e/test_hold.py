@@ -18,6 +18,7 @@ from tests.support.product import (
     product_in_lab,
     replaced,
 )
+from tests.support.recoveries.recovery import write
 from tests.support.remedies.diagnosing import diagnosed_when
 from tests.support.replacements.meddling import (
     ROLLING,
@@ -61,8 +62,9 @@ async def test_held_run_guards_the_survivors_and_the_next_run_deletes_the_old_da
         async def is_on_delete():
             return (await product.stateful_set())["spec"]["updateStrategy"] == ON_DELETE
 
-        await product.lab.start_traffic()
+        await write(product, FAILED, "key")
         await fail_with_an_alarm_and_an_unknown_error(product)
+        await product.lab.start_traffic()  # a write that the alarm rejects would be only in the logs
         ((path, inode),) = (await old_data_marker(product)).items()
         assert "space exceeded" in (await product.etcdctl(SURVIVORS[0], "put", "a", "b")).stderr
 

@@ -8,7 +8,7 @@ from lab.fixture.names import REPLICAS
 from lab.options import LabOptions
 from tests.support.product import FAILED, product_in_lab
 
-pytestmark = [pytest.mark.tier("ci"), pytest.mark.needs("namespaces"), pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.tier("all"), pytest.mark.needs("namespaces"), pytest.mark.timeout(600)]
 WRITERS, WRITES = 40, 135
 """Together more than the 5,000 entries that a member may be behind, and that a leader keeps for a follower."""
 

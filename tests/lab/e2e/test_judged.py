@@ -13,7 +13,7 @@ from tests.support.waiting import until
 pytestmark = [pytest.mark.needs("namespaces"), pytest.mark.timeout(600)]
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 async def test_judge_detects_an_unreplaced_member_and_a_killed_survivor() -> None:
     async with running_lab(LabOptions(kubernetes="simulated")) as lab:
         with pytest.raises(AssertionError) as found:

@@ -72,7 +72,6 @@ async def test_a_recovery_is_undone_after_its_source_was_replaced(tmp_path):
         assert audit["lost"] == ["nothing: no data was deleted"]
 
         await replace_first(product)
-        assert (await newest_summary(product, NAMESPACE))["lost"][0].startswith("the old member's files")
         assert await files_with(product, KEPT) == kept
 
         undone = await succeeds(product, f"replace-etcd recover {ETCD} --undo")

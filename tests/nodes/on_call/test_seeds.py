@@ -25,7 +25,7 @@ async def assert_cured(product, drawn, folder, add_to_summary):
     assert not failed, "\n\n".join(failed)
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 async def test_a_few_seeds_are_cured(product, tmp_path, add_to_summary):
     drawn = {seed: draw(seed, list(releases())) for seed in IN_CI}
     await assert_cured(product, drawn, tmp_path, add_to_summary)

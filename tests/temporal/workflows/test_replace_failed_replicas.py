@@ -1,5 +1,7 @@
 """All failed replicas under one approval: a few at a time, the most endangered first, until too many fail."""
 
+import re
+
 import pytest
 from pydantic import ValidationError
 from temporalio.client import WorkflowExecutionStatus, WorkflowFailureError
@@ -129,7 +131,7 @@ async def test_one_approval_replaces_all(whole):
     ]
     shown = replacement_page(details_of(events))
     assert "<h1>2 failed replicas of node-2</h1>" in shown
-    assert "<dt>approved</dt>\n<dd>ann (" in shown
+    assert re.search(r"<dt>approved</dt>\s*<dd>\s*<ul[^>]*>\s*<li>ann \(", shown)
     for each in result.replicas:
         child = replacements.handle(whole.client, f"replace-etcd.{each.user_cluster}", each.run_id)
         ended = await child.result()
