@@ -24,9 +24,8 @@ PODS = [f"kube-etcd-{ordinal}" for ordinal in range(5)]
 
 def lab(tmp_path, series="", **options):
     etcd = [folder for folder in etcd_assets() if folder.name.startswith(series)][-1:]
-    return product_in_lab(
-        LabOptions(etcd=next(iter(etcd), None), kubernetes="simulated", **options), tmp_path
-    )
+    simulated = LabOptions(etcd=next(iter(etcd), None), kubernetes="simulated", **options)
+    return product_in_lab(simulated, tmp_path, REPLACE_ETCD_SNAPSHOT_DIR=str(tmp_path))
 
 
 @carries_out("diagnosis.membership.add_by_recovery")
