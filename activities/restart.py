@@ -29,7 +29,7 @@ from replace_etcd.kubernetes.edits.stateful_set import (
     read_stateful_set,
 )
 from replace_etcd.kubernetes.ordinals import first_ordinal
-from replace_etcd.kubernetes.shapes.pod_template import is_ready
+from replace_etcd.kubernetes.shapes.pod_template import is_ready, template_digest
 from replace_etcd.kubernetes.waits import wait_for
 from replace_etcd.membership.stop_guard import Stop, until_safe_to_stop
 from replace_etcd.models.failure import Failure
@@ -76,7 +76,13 @@ class RestartActivities(Activities):
             for pod in pods:
                 if flag_in_pod(pod, target) == target.flag.existing and _keeps_data_in_restart(pod, target):
                     seconds = ALL_VOTERS_SECONDS + self._survivors.seconds_to_read(target)
-                    await self._restart(attempt, target, pod, await self._once_safe(target, pod, seconds))
+                    try:
+                        voters = await self._once_safe(target, pod, seconds)
+                    except CannotStart:
+                        if template_digest(stateful_set, target.flag) == target.template_digest:
+                            raise
+                        continue  # somebody has changed the template, and its rollout restarts this pod
+                    await self._restart(attempt, target, pod, voters)
                     restarted.append(pod["metadata"]["name"])
             await self._wait_for_all_voters(target, stateful_set, pods)
             await release_node(self._tools, attempt, target)

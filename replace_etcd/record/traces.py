@@ -6,6 +6,7 @@ from replace_etcd.kubernetes.edits.held_pod import has_finalizer
 from replace_etcd.kubernetes.edits.stateful_set import flag_in_pod, flag_of, owned_pods, read_stateful_set
 from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
 from replace_etcd.kubernetes.pods.utility_pod import utility_pod_name
+from replace_etcd.kubernetes.shapes.pod_template import template_digest
 from replace_etcd.models.request import Procedure
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.record.template_guard import edit_is_undone
@@ -29,8 +30,10 @@ class RunbookTraces:
         if flag != target.flag.original:
             problems.append(f"the flag of the template is {flag!r}")
         pods = await tools.cluster.find(POD, target.user_cluster)
-        # A pod without a claim keeps `existing` where a restart could cost its data.
-        for pod in owned_pods(pods, stateful_set) if target.data_volume.follows_replica else ():
+        # A pod keeps `existing` where a restart could cost its data, or would give it somebody else's template.
+        is_planned = template_digest(stateful_set, target.flag) == target.template_digest
+        is_restarted = target.data_volume.follows_replica and is_planned
+        for pod in owned_pods(pods, stateful_set) if is_restarted else ():
             if (in_pod := flag_in_pod(pod, target)) != flag:
                 problems.append(f"pod {pod['metadata']['name']} still has the flag {in_pod!r}")
         utility = utility_pod_name(target, tools.settings)

@@ -74,7 +74,7 @@ async def test_rollout_before_the_removal_causes_a_rollback_that_does_not_start_
 
 
 async def test_rollout_after_the_removal_is_left_pending(tmp_path: Path) -> None:
-    """The replacement is finished, the flag is back, and `OnDelete` stays, so that no survivor is restarted."""
+    """The replacement is finished, the flag is back, and `OnDelete` stays, so that no member gets the template."""
     async with product_in_lab(simulated(pod_management="Parallel"), tmp_path) as product:
         await product.destroy()
         uids = await pod_uids(product)
@@ -83,7 +83,7 @@ async def test_rollout_after_the_removal_is_left_pending(tmp_path: Path) -> None
         await let_it_start(product)
         result = await product.result(handle)
         assert result.outcome is Outcome.REPLACED, result.reason
-        await nothing_left(product)
+        assert (await product.cluster_state())["record"] is None
         now = await stateful_set(product)
         assert now["spec"]["updateStrategy"] == ON_DELETE
         assert flag_of(now) == "new"
@@ -91,7 +91,10 @@ async def test_rollout_after_the_removal_is_left_pending(tmp_path: Path) -> None
         assert {name: after[name] for name in SURVIVORS} == {name: uids[name] for name in SURVIVORS}
         report = await product.judgement()
     assert ["updateStrategy stays OnDelete" in left for left in result.left] == [True]
-    assert "kube-etcd-0, kube-etcd-2" in result.left[0]
+    assert all(name in result.left[0] for name in SURVIVORS)
+    assert "restarted: none" in next(
+        each.note for each in result.steps if each.name == "restart_replaced_pod"
+    )
     nothing_lost(report)
     assert report.pdb_restored
     assert report.nodes_restored
