@@ -135,9 +135,9 @@ class RecoveryPlanActivities:
         is_replacing, checks = await self.check_replacement(namespace)
         at_full_size = found.stateful_set | {"spec": found.stateful_set["spec"] | {"replicas": size}}
         observed = await observe(tools, await read_objects(tools, at_full_size), LIMITS)
-        with_learner_pods = observed = await with_unfinished_replacement(tools, observed)
-        diagnosis = assess(observed)
-        observed = observed.without_learner_pods()  # a recovery works on the members' own pods
+        with_learner_pods = await with_unfinished_replacement(tools, observed)
+        diagnosis = assess(with_learner_pods)
+        observed = with_learner_pods.without_learner_pods()  # a recovery works on the members' own pods
         # An unfinished replacement adds its own member, unless too few voters are left for it.
         may_add = not is_replacing or diagnosis.problem is Problem.MEMBERS_LEFT
         # `member add` would go to the cluster of a leader outside this StatefulSet.

@@ -200,11 +200,8 @@ class RecoveryDepartedActivities(RecoveryActivities):
                     votes = any(belongs_to(each, pod) for each in voters)
                     await _hand_over(Learner(tools, attempt, target, pod), creates_pod=votes)
                 except NoProgress as error:
-                    staying.append(
-                        error.failure.with_remedies(
-                            way_to_hand_over(target.user_cluster, target.stateful_set)
-                        )
-                    )
+                    way_out = way_to_hand_over(target.user_cluster, target.stateful_set)
+                    staying.append(error.failure.with_remedies(way_out))
             if not staying:
                 await restore_headless_service(tools, attempt, target)
         return LeftInPlace.of(*left, *staying, note=[*left, *staying], is_incomplete=bool(staying))
@@ -266,9 +263,8 @@ class RecoveryLearnerActivities(RecoveryActivities):
             kept = await volume.kept_in("old")
             mounting = recovery_pod_name(target.member(name), tools.settings)
             if found := await tools.cluster.get(POD, mounting, target.user_cluster):
-                await lifecycle.delete(
-                    tools, attempt, found, grace=0
-                )  # a ReadWriteOncePod claim has room for one Pod
+                # A ReadWriteOncePod claim has room for one Pod.
+                await lifecycle.delete(tools, attempt, found, grace=0)
         return LeftInPlace(note=f"learner {learner.id}", kept=kept)
 
     @step("start the learner of {pod} in a Pod of ours", attempt=400, total=600, interruptible=True)

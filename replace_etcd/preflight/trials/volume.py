@@ -51,10 +51,8 @@ async def must_be_unlocked(tools: Toolbox, target: ReplacementTarget) -> None:
     """
     if not (target.is_stopped_before_removal and mounts_data(target)) or target.volume_to_leave:
         return
-    pod, database = (
-        pod_with_utility_container(target, tools.settings),
-        f"{data_directory(target)}/member/snap/db",
-    )
+    pod = pod_with_utility_container(target, tools.settings)
+    database = f"{data_directory(target)}/member/snap/db"
     command = ["/bin/sh", "-c", TRY_LOCK, "sh", database]
     try:
         answer = await tools.cluster.execute(

@@ -127,9 +127,8 @@ async def check_learners(
         checks.append(
             Check.refuse("every member has a pod", evidence, membership.way_to_remove(observed, strangers))
         )
-    if membership.way_to_be_reachable(
-        observed, health.members or []
-    ):  # its restart depends on the claim, too
+    # The restart of such a member depends on the claim, too.
+    if membership.way_to_be_reachable(observed, health.members or []):
         evidence = f"no learner could reach {addition.voters[0]}, whose peer URL is a loopback address"
         checks.append(Check.refuse("peer URL", evidence, way_to_diagnose(target.user_cluster)))
     for member in map(target.member, addition.departed):
@@ -147,9 +146,8 @@ async def check_learners(
             evidence = f"{member.pod} cannot start, because {member.lost_node.name} is not Ready"
             way_out = "bring the node back; or, once the machine is off, delete the pod's claim and the pod"
             checks.append(Check.refuse("nodes", evidence, way_out))
-        elif (
-            member.node and member.pod not in addition.joined
-        ):  # the guard of the hand-over judges the others
+        elif member.node and member.pod not in addition.joined:
+            # The guard of the hand-over judges the members that have joined.
             pod = objects.pods.get(member.pod) or new_pod(objects.stateful_set, member.pod)
             checks += await check_taints(tools, pod, member.node)
     # A preStop hook does no harm here: a learner Pod has none, and the pods that stop have no member.
