@@ -300,7 +300,8 @@ class RecoverySourceActivities(RecoveryActivities):
                 "the members that serve have sent no snapshot, so their data is kept only on their volumes"
             )
             checks.append(Check.warn("running data", evidence, "give --client-secret if etcd needs a login"))
-        is_needed = not (request.dry_run or target.is_provisional)
+        # Under a NetworkPolicy, `distribute` sends the snapshot later, on the peer port.
+        is_needed = not (request.dry_run or target.is_provisional or target.has_network_policy)
         others = [
             each for each in staying if is_needed and each.has_data and each.name != copy.volume.member.pod
         ]

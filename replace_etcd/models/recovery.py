@@ -475,6 +475,8 @@ class RecoveryTarget(UtilityPodPart, CredentialsPart):
     held_back: IfSet[HeldBack | None] = None
     renaming: IfSet[Renaming | None] = None
     has_pre_stop_hook: IfSet[bool] = False
+    has_network_policy: IfSet[bool] = False
+    """Whether the recovery Pods may reach each other only on etcd's own ports."""
     restart_obstacles: IfSet[list[str]] = []
     """Why etcd would not come back by itself after a restart of all pods."""
     password_change: IfSet[PasswordChange | None] = None

@@ -80,6 +80,7 @@ async def plan_target(
         token=f"{datetime.now(UTC):%Y%m%dT%H%M%SZ}-{run_id[-8:]}",
         has_start_scripts=has_start_scripts(container),
         has_pre_stop_hook=has_pre_stop_hook(observed),
+        has_network_policy=bool(policies),
         restart_obstacles=[*reasons_against_restart(observed)],
         keeps_pods=_keeps_pods(observed, members),
         quota=_quota_of(container),
