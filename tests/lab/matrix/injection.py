@@ -24,7 +24,7 @@ from temporalio.service import RPCError
 
 from replace_etcd.models import Input
 from replace_etcd.models.janitor import WORKFLOW_TYPE, RestoreResult
-from replace_etcd.models.result import Outcome, ReplacementResult
+from replace_etcd.models.result import EtcdNow, Outcome, ReplacementResult
 from replace_etcd.temporal import replacements
 from tests.lab.matrix.cells import Cell, Fault, Scenario, Way
 from tests.lab.matrix.hung_worker import restart_hung_worker
@@ -52,6 +52,7 @@ CALM_WITHIN = 30.0
 POLL = 0.3
 ANSWER_WITHIN = timedelta(seconds=20)
 """A worker that was killed may have to come back before it takes an answer, or says that it waits for none."""
+STATE_THE_HEALTH = (Outcome.REPLACED, Outcome.RECOVERED, Outcome.ROLLED_BACK, Outcome.LEFT_INCOMPLETE)
 A_WHILE = 3
 """So many requests meet an error, one after the other."""
 FOR_A_WHILE = {
@@ -309,7 +310,9 @@ class FaultyRun(ABC):
 
     async def _end(self) -> Outcome:
         while True:
-            outcome, self.verdict.reason = await _ending(self._handle)
+            outcome, self.verdict.reason, health = await _ending(self._handle)
+            if outcome in STATE_THE_HEALTH and health is None:
+                self.verdict.wrong.append(f"the outcome {outcome.value} does not state etcd's health")
             if outcome is None:  # ended from outside: by us
                 await self._started_anew.wait()
                 self._started_anew.clear()
@@ -374,17 +377,17 @@ async def _pending(handle: Handle) -> str:
     return f"pending in Temporal: workflow task {task}; activities: {'; '.join(activities) or 'none'}"
 
 
-async def _ending(handle: Handle) -> tuple[Outcome | None, str]:
-    """How a run ended and why; no outcome where it was ended from outside."""
+async def _ending(handle: Handle) -> tuple[Outcome | None, str, EtcdNow | None]:
+    """How a run ended, why, and how etcd was; no outcome where it was ended from outside."""
     try:
         result = await handle.result()
     except WorkflowFailureError as failure:
         cause = failure.cause
         if isinstance(cause, TerminatedError):
-            return None, ""
+            return None, "", None
         if isinstance(cause, CancelledError):
-            return Outcome.CANCELLED, ""
+            return Outcome.CANCELLED, "", None
         if not isinstance(cause, ApplicationError) or not cause.details:
             raise
         result = ReplacementResult.model_validate(cause.details[0])
-    return result.outcome, result.reason
+    return result.outcome, result.reason, result.etcd

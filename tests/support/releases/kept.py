@@ -83,15 +83,23 @@ def _actions_of(started, scheduled):
     return ["from_snapshot" if request.get("from_snapshot") else request.get("action", "restore")]
 
 
-def _end_of(history):
-    """The outcome; without one the type of the error, or the kind of the last event."""
+def result_of(history):
+    """The result as JSON; None if the history has ended without one, or is encrypted."""
     last = history.events[-1]
     failure = last.workflow_execution_failed_event_attributes.failure.application_failure_info
-    results = [*last.workflow_execution_completed_event_attributes.result.payloads, *failure.details.payloads]
-    for payload in results:
-        if payload.metadata["encoding"] == b"json/plain" and "outcome" in (
-            result := json.loads(payload.data)
-        ):
-            return result["outcome"]
+    payloads = [
+        *last.workflow_execution_completed_event_attributes.result.payloads,
+        *failure.details.payloads,
+    ]
+    results = (json.loads(each.data) for each in payloads if each.metadata["encoding"] == b"json/plain")
+    return next((each for each in results if "outcome" in each), None)
+
+
+def _end_of(history):
+    """The outcome; without one the type of the error, or the kind of the last event."""
+    if result := result_of(history):
+        return result["outcome"]
+    last = history.events[-1]
+    failure = last.workflow_execution_failed_event_attributes.failure.application_failure_info
     kind = last.WhichOneof("attributes").removeprefix("workflow_execution_")
     return failure.type or kind.removesuffix("_event_attributes")

@@ -11,12 +11,14 @@ from typer.testing import CliRunner
 from replace_etcd.cli import app
 from replace_etcd.cluster import CommandResult
 from replace_etcd.kubernetes.pods.utility_pod import DATA
+from replace_etcd.models.plan import Plan
 from replace_etcd.models.record import RECORD, Record
 from replace_etcd.record.unfinished_recovery import unfinished_recovery
 from replace_etcd.recovery.volumes.volume import MemberVolume
 from replace_etcd.settings import Settings
-from tests.support.releases.kept import releases_with, stored_by
+from tests.support.releases.kept import histories_of, releases_with, result_of, stored_by
 from tests.support.releases.names import changes
+from workflows.recovery.procedures import procedure_of
 
 SCENARIOS = ("restore", "addition")
 PHASES = {
@@ -145,3 +147,14 @@ def test_the_audit_has_the_same_answers(files, tmp_path):
             now = CliRunner().invoke(app, [*command.split(), "--json"], env=environment)
             assert [*changes(released, json.loads(now.stdout), command, values=True)] == []
         assert CliRunner().invoke(app, ["audit", "verify"], env=environment).exit_code == 0
+
+
+def test_each_recorded_target_gets_its_recorded_plan():
+    """Except for a deletion, whose plan lists each directory; the recorded targets have no such list."""
+    results = filter(None, map(result_of, histories_of("0.5.0").values()))
+    plans = [Plan.model_validate(each["plan"]) for each in results if each.get("plan")]
+    plans = [each for each in plans if each.recovery and each.actions]
+    plans = [each for each in plans if each.recovery.action != "delete_old_data"]
+    assert len({each.recovery.procedure for each in plans}) >= 3
+    for plan in plans:
+        assert procedure_of(plan.recovery).plan(plan.recovery) == plan.actions
