@@ -58,13 +58,14 @@ from replace_etcd.models.steps import (
     MemberRemoved,
     MembersSeen,
     NewMemberInput,
+    RemovalInput,
     RemovalSettled,
     StepInput,
     StepResult,
 )
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.preflight.recheck import Moment, recheck_before_change
-from replace_etcd.preflight.trials.volume import must_be_unlocked
+from replace_etcd.preflight.trials.volume import must_be_wipeable
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.record.template_guard import delete_pod_without_existing, guarded_edit
 from replace_etcd.record.traces import traces_of
@@ -84,7 +85,7 @@ class EtcdMemberActivities(Activities):
     @step(
         "remove member {target.member_id} ({target.member_name})", attempt=MONTH, total=400, reads_data=True
     )
-    async def remove_member(self, input: StepInput) -> MemberRemoved:
+    async def remove_member(self, input: RemovalInput) -> MemberRemoved:
         """Remove the member with the target's ID. Idempotent: done if no survivor lists that ID.
 
         Until the command is sent, any deviation from the plan raises `RemovalDidNotStart`, and a rollback is still
@@ -101,14 +102,14 @@ class EtcdMemberActivities(Activities):
         is_sent = record is not None and record.furthest is Phase.REMOVING
         checked = None
         if _is_first_attempt(input) and not is_sent:  # the checks read the member lists, too
-            checked = await answer_of(partial(self._must_be_safe, target, attempt))
+            checked = await answer_of(partial(self._must_be_safe, input, attempt))
         if checked is None or checked.error is not None:
             members = await self._survivors.members(target)
             if not is_listed(members, target.member_id):
                 if not target.joining.workflow_adds_member and not is_sent:
                     await self._must_not_be_replaced(members, target, attempt)
                 return await self._accept_removal(members, target, attempt)
-        may_be_sent, alarm_stands = await self._check_before_removal(target, attempt, record, checked)
+        may_be_sent, alarm_stands = await self._check_before_removal(input, attempt, record, checked)
         await self._send_removal(target, attempt, sent_before=may_be_sent)
         with reporting(f"waiting until no survivor lists member {target.member_id}"):
             members = await removal.wait_until_applied(self._survivors, target)
@@ -142,7 +143,7 @@ class EtcdMemberActivities(Activities):
 
     async def _check_before_removal(
         self,
-        target: ReplacementTarget,
+        input: RemovalInput,
         attempt: Attempt,
         record: Record | None,
         checked: CommandOutcome[bool] | None,
@@ -151,12 +152,13 @@ class EtcdMemberActivities(Activities):
 
         Return whether an earlier removal may still be applied, and whether the member has raised an alarm.
         """
+        target = input.target
         may_be_sent = record is not None and record.furthest is Phase.REMOVING
         try:
             if record is not None and may_be_sent and record.phase is not Phase.REMOVING:
                 await self._must_be_lost(target, attempt)
                 may_be_sent = False
-            checked = checked or await answer_of(partial(self._must_be_safe, target, attempt))
+            checked = checked or await answer_of(partial(self._must_be_safe, input, attempt))
             if checked.error is not None:
                 raise checked.error
         except ReplacementError as error:  # this attempt sent nothing, so the next attempt need not wait
@@ -184,12 +186,13 @@ class EtcdMemberActivities(Activities):
         with reporting(LATE_REMOVAL):
             return await removal.is_lost(self._survivors, target)
 
-    async def _must_be_safe(self, target: ReplacementTarget, attempt: Attempt) -> bool:
+    async def _must_be_safe(self, input: RemovalInput, attempt: Attempt) -> bool:
         """Run every check that can forbid the removal, and return whether the member has raised an alarm.
 
         The ConfigMap copy that the template refers to is ensured first, so that nothing happens between the checks and
         the removal.
         """
+        target = input.target
         await ensure_flag_copy(self._tools, attempt, target)
         if target.moves_on_request:  # the member may answer
             alarms = await recheck_before_change(self._tools, self._survivors, target, moment=Moment.REMOVAL)
@@ -201,7 +204,7 @@ class EtcdMemberActivities(Activities):
         probe = self._survivors.must_be_silent if is_evicted else self._survivors.must_not_have_recovered
         alarms, _, _ = await gather(
             recheck_before_change(self._tools, self._survivors, target, moment=Moment.REMOVAL),
-            must_be_unlocked(self._tools, target),
+            must_be_wipeable(self._tools, input),
             probe(target, seconds=GONE_PROBE_SECONDS if is_evicted else LAST_PROBE_SECONDS),
         )
         return bool(alarms)

@@ -156,6 +156,13 @@ class DrainInput(StepInput):
     skip_uids: list[str]
 
 
+class RemovalInput(StepInput):
+    """The input of the removal, which first tries the wipe with the arguments that the wipe will get."""
+
+    utility_uid: IfSet[str] = ""
+    member_inode: IfSet[str] = ""
+
+
 class UtilityPodInput(StepInput):
     """The input of the steps that use the utility Pod."""
 

@@ -57,7 +57,7 @@ class BaseRun(Generic[RequestT, StepsT, ReportT_co]):
 
     async def step(self, activity: Activity[InputT, ResultT], summary: str = "", /, **fields: Any) -> ResultT:
         """Run a step. Fields of its input that are not given are filled from the request and from earlier results."""
-        result = await self.steps.run(activity, summary, **self._fields(activity) | fields)
+        result = await self.steps.run(activity, summary, **self.fields_of(activity) | fields)
         self._remember(result)
         return result
 
@@ -77,7 +77,8 @@ class BaseRun(Generic[RequestT, StepsT, ReportT_co]):
         """Update the run's page in the Web UI, and the search attribute of its phase."""
         self.report.show(upserts_phase)
 
-    def _fields(self, activity: Activity[InputT, ResultT]) -> dict[str, Any]:
+    def fields_of(self, activity: Activity[InputT, ResultT]) -> dict[str, Any]:
+        """Return the fields of a step's input that the request and earlier results have."""
         wanted = options_of(activity).input.model_fields
         return {name: value for name, value in self._known_fields().items() if name in wanted}
 

@@ -85,7 +85,7 @@ class Run(BaseRun[RecoveryRequest, Steps, Report]):
 
     async def compensate(self, activity: Activity[InputT, ResultT], /, **fields: Any) -> None:
         """Run a step that is retried until it succeeds."""
-        result = await self.steps.run_compensation(activity, **self._fields(activity) | fields)
+        result = await self.steps.run_compensation(activity, **self.fields_of(activity) | fields)
         self.is_incomplete |= isinstance(result, LeftInPlace) and result.is_incomplete
 
     def pass_point_of_no_return(self) -> None:

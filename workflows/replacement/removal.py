@@ -64,7 +64,9 @@ async def remove_member(run: Run) -> None:
     run.audit.deliver()
     summary = "removing the member that moves" if run.target.moves_on_request else ""
     try:
-        removed = await run.steps.run_point_of_no_return(Members.remove_member, summary)
+        removed = await run.steps.run_point_of_no_return(
+            Members.remove_member, summary, **run.fields_of(Members.remove_member)
+        )
     finally:
         if not run.steps.can_roll_back:
             run.snapshot_copy.begin(taken.to_copy)

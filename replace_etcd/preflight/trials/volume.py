@@ -1,6 +1,7 @@
 """Tries the wipe in a Pod that mounts the failed member's volume, and lists the volume. Nothing is deleted."""
 
 import uuid
+from functools import partial
 
 from replace_etcd.cluster import AdminCluster, CommandResult, Object
 from replace_etcd.errors import CommandFailed, NotSent, NotStarted, PreconditionFailed
@@ -13,7 +14,15 @@ from replace_etcd.kubernetes.pods.utility_pod import (
     mounts_data,
 )
 from replace_etcd.kubernetes.pods.volume_contents import VolumeContents, contents_command, parse_contents
-from replace_etcd.kubernetes.pods.wipe import NOT_DELETABLE, REFUSALS, TOOL_IS_MISSING, Mode, wipe_command
+from replace_etcd.kubernetes.pods.wipe import (
+    NOT_DELETABLE,
+    REFUSALS,
+    TOOL_IS_MISSING,
+    Mode,
+    why_not_wiped,
+    wipe_command,
+)
+from replace_etcd.models.steps import RemovalInput
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.storage.volume import VolumeTrial, check_trial
@@ -21,7 +30,9 @@ from replace_etcd.runtime.gather import gather
 from replace_etcd.toolbox import Toolbox
 
 EXEC_SECONDS = 30.0
-LOCKED = 22
+LOCKED, OTHER_DIRECTORY = 22, 23
+EXIT_CODES = (0, TOOL_IS_MISSING, NOT_DELETABLE, *REFUSALS)
+"""With any other exit code the script was killed, for example."""
 TRY_LOCK = f'! command -v flock >/dev/null || [ ! -f "$1" ] || flock -n 9 9<"$1" || exit {LOCKED}'
 
 
@@ -38,39 +49,46 @@ async def try_volume(cluster: AdminCluster, target: ReplacementTarget, pod: Obje
         execute(wipe_command(target, Mode.TRY, uid=metadata["uid"], run=run, token=uuid.uuid4().hex)),
         execute(contents_command(DATA, data_directory(target), log_directory(target))),
     )
-    if trial.exit_code not in (0, TOOL_IS_MISSING, NOT_DELETABLE, *REFUSALS):  # killed, for example
+    if trial.exit_code not in EXIT_CODES:
         raise CommandFailed("the trial of the wipe", trial.exit_code, trial.stderr)
     has_no_listing = trial.exit_code != 0 and listing.exit_code != 0
     return check_trial(target, trial, None if has_no_listing else read_contents(listing, DATA))
 
 
-async def must_be_unlocked(tools: Toolbox, target: ReplacementTarget) -> None:
-    """Try the lock of the stopped member's database, which on NFS can outlive its container.
+async def must_be_wipeable(tools: Toolbox, input: RemovalInput) -> None:
+    """Try each guard of the wipe on the stopped member's volume; `PreconditionFailed` if the wipe would refuse.
 
-    That is the one refusal of the wipe which `try_volume` cannot foresee, because the failed etcd may still run then.
+    The failed etcd may still have run during `try_volume`: with its lock, which on NFS can outlive its container, and
+    with a start script that replaces `member/`.
     """
-    if not (target.is_stopped_before_removal and mounts_data(target)) or target.volume_to_leave:
+    target = input.target
+    if not (target.is_stopped_before_removal and mounts_data(target) and input.utility_uid):
         return
     pod = pod_with_utility_container(target, tools.settings)
-    database = f"{data_directory(target)}/member/snap/db"
-    command = ["/bin/sh", "-c", TRY_LOCK, "sh", database]
+    execute = partial(tools.cluster.execute, target.user_cluster, pod, CONTAINER, seconds=EXEC_SECONDS)
+    run, token = input.fence.first_run_id, uuid.uuid4().hex
     try:
-        answer = await tools.cluster.execute(
-            target.user_cluster, pod, CONTAINER, command, seconds=EXEC_SECONDS
-        )
+        trial = await execute(wipe_command(target, Mode.TRY, uid=input.utility_uid, run=run, token=token))
+        lock = await execute(["/bin/sh", "-c", TRY_LOCK, "sh", f"{data_directory(target)}/member/snap/db"])
     except NotSent:
         raise
     except NotStarted:  # the recheck says what has become of the Pod
         return
-    if answer.exit_code == LOCKED:
+    if trial.exit_code not in EXIT_CODES:
+        raise CommandFailed("the trial of the wipe", trial.exit_code, trial.stderr)
+    would_refuse = f"the wipe of {target.data_volume} would refuse"
+    if trial.exit_code:
+        raise PreconditionFailed(why_not_wiped(trial).prefixed(would_refuse))
+    if lock.exit_code == LOCKED:
         remedy = WayOut.of(
             "end the process that has the file open, or release the lock on the NFS server; or use --new-volume"
         )
         raise PreconditionFailed(
-            f"member/snap/db on {target.data_volume} is still locked although {target.replica} is stopped,"
-            " so the wipe would refuse",
+            f"{would_refuse}: member/snap/db is still locked although {target.replica} is stopped",
             remedies=[remedy.then_start_again()],
         )
+    if input.member_inode and trial.stdout.strip() not in ("", input.member_inode):
+        raise PreconditionFailed(f"{would_refuse}: {REFUSALS[OTHER_DIRECTORY]}")
 
 
 def read_contents(answer: CommandResult, root: str) -> VolumeContents:

@@ -13,6 +13,7 @@ from lab.fixture.user_cluster import spare_volume
 from lab.options import LabOptions
 from replace_etcd.cli.exits import Exit
 from replace_etcd.cluster import POD, VOLUME
+from replace_etcd.kubernetes.pods.utility_pod import CONTAINER, DATA
 from replace_etcd.settings import PUBLIC_UTILITY_IMAGE
 from tests.support.faults.proxy import Held, Rule, on
 from tests.support.kubernetes.other_objects import pod_on
@@ -194,4 +195,27 @@ async def test_a_quota_on_pod_objects_and_a_lasting_lock_are_found_before_the_re
         await until(is_locked)
         result = await product.result(await product.start(procedure="in-place"))
         assert (result.outcome, "is still locked" in result.reason) == ("rolled_back", True), result.reason
+        assert await product.members() == members
+
+
+@CI
+async def test_a_directory_that_the_wipe_would_not_recognise_is_found_before_the_removal(tmp_path):
+    settings = {"REPLACE_ETCD_SNAPSHOT_DIR": str(tmp_path)}
+    async with product_behind_proxy(tmp_path, LabOptions(kubernetes="simulated"), **settings) as product:
+        await product.destroy()
+        members = await product.members()
+        snapshot = hold_request(product, r"snapshot(&command=|\+|%20)save")
+        handle = await product.start(procedure="in-place")
+        await asyncio.wait_for(snapshot.arrived.wait(), 240)
+        parent = f'"$(dirname "$(find {DATA} -type d -name member)")"'
+        script = f"cd {parent}; cp -a member new; mv member old; mv new member"
+        replacing = await product.cluster.execute(
+            NAMESPACE, LEARNER, CONTAINER, ["sh", "-ec", script], seconds=30
+        )
+        assert replacing.exit_code == 0, replacing.stderr
+        snapshot.release()
+        result = await product.result(handle)
+        assert (result.outcome, "member/ is not the directory" in result.reason) == ("rolled_back", True), (
+            result.reason
+        )
         assert await product.members() == members
