@@ -44,6 +44,9 @@ from activities.recovery_held_back import RecoveryHeldBackActivities
 from activities.recovery_password import RecoveryPasswordActivities, RecoveryPasswordPlanActivities
 from activities.recovery_peer_urls import RecoveryPeerUrlActivities
 from activities.recovery_workloads import RecoveryWorkloadActivities
+from activities.repair_restarts import RepairRestartActivities
+from activities.repair_space import RepairSpaceActivities
+from activities.repair_template import RepairTemplateActivities
 from activities.replica_pod import ReplicaPodActivities
 from activities.restart import RestartActivities
 from activities.runs import ReplacementRunActivities, RunActivities
@@ -112,6 +115,9 @@ STEPS = (
     RecoveryPeerUrlActivities,
     RecoveryPasswordPlanActivities,
     RecoveryPasswordActivities,
+    RepairTemplateActivities,
+    RepairRestartActivities,
+    RepairSpaceActivities,
     JanitorActivities,
     DoctorActivities,
     DiscoveryActivities,

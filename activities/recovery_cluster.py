@@ -16,6 +16,8 @@ from replace_etcd.cluster import CLAIM, POD, STATEFUL_SET, VOLUME, Object
 from replace_etcd.diagnosis.etcd_log import logged_cluster_ids
 from replace_etcd.diagnosis.judge import diagnose
 from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.diagnosis.repair import suspension_of_option
+from replace_etcd.diagnosis.safe_start import before_a_start
 from replace_etcd.errors import NoProgress, NotYet, PreconditionFailed
 from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.command_results import denial_in
@@ -57,6 +59,7 @@ from replace_etcd.models.recovery import (
     Renaming,
 )
 from replace_etcd.models.recovery_steps import MembersObserved, RecoveryInput, Verified
+from replace_etcd.models.repair import Repair
 from replace_etcd.models.steps import PreflightResult
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.access import try_other_accesses
@@ -88,6 +91,12 @@ from replace_etcd.recovery.members import (
 from replace_etcd.recovery.peer_urls import update_with_quorum
 from replace_etcd.recovery.procedures.addition import plan_addition
 from replace_etcd.recovery.procedures.password_change import plan_password_change
+from replace_etcd.recovery.procedures.repair import (
+    UNEXAMINED,
+    advised_repair,
+    asks_for_the_least,
+    check_repair,
+)
 from replace_etcd.recovery.target import plan_target
 from replace_etcd.recovery.volumes.pod import is_over, recovery_pod_name
 from replace_etcd.runs.situations import way_to_diagnose, way_to_fetch_snapshot
@@ -137,6 +146,8 @@ class RecoveryPlanActivities:
         observed = await observe(tools, await read_objects(tools, at_full_size), LIMITS)
         with_learner_pods = await with_unfinished_replacement(tools, observed)
         diagnosis = assess(with_learner_pods)
+        if repair := advised_repair(with_learner_pods, diagnosis, request):
+            return await self._plan_repair(observed, diagnosis, repair, request, checks)
         observed = with_learner_pods.without_learner_pods()  # a recovery works on the members' own pods
         # An unfinished replacement adds its own member, unless too few voters are left for it.
         may_add = not is_replacing or diagnosis.problem is Problem.MEMBERS_LEFT
@@ -148,6 +159,11 @@ class RecoveryPlanActivities:
         of_action = [] if needs_no_cause else check_next_action(request, with_learner_pods, diagnosis)
         password, of_password = plan_password_change(observed, diagnosis, request, tools.settings)
         password = None if addition or renaming or observed.is_led_from_outside else password
+        may_ask_as_root = (
+            observed.health.denied and diagnosis.cure is Cure.UNKNOWN and not (password or of_password)
+        )
+        if may_ask_as_root and asks_for_the_least(request):
+            return await self._plan_repair(observed, diagnosis, UNEXAMINED, request, checks)
         checks += of_password or ([] if password else of_action)  # its examination makes them if need be
         checks += await self._check_settings()
         run_id = activity.info().workflow_run_id or ""
@@ -158,6 +174,8 @@ class RecoveryPlanActivities:
         if password and _is_refused(checks) and not password.is_denied:
             checks += of_action
         target = target and target.model_copy(update={"password_change": password})
+        if target and request.action is Action.RESTORE and before_a_start(observed):
+            target = target.model_copy(update={"repair": suspension_of_option(observed)})
         if target and renaming:
             target = target.model_copy(update={"renaming": renaming})
         elif target and addition and all(isinstance(each.volume, Claim) for each in target.members):
@@ -167,6 +185,22 @@ class RecoveryPlanActivities:
         if target and request.source and request.source_pod not in [member.pod for member in target.members]:
             evidence = f"{target.stateful_set} has no pod {request.source_pod}"
             checks.append(Check.refuse("source", evidence, "name one of its pods"))
+        return Judged(_plan(diagnosis=diagnosis, recovery=None if _is_refused(checks) else target), checks)
+
+    async def _plan_repair(
+        self,
+        observed: Observation,
+        diagnosis: EtcdDiagnosis,
+        repair: Repair,
+        request: RecoveryRequest,
+        checks: list[Check],
+    ) -> Judged[Plan | None]:
+        run_id = activity.info().workflow_run_id or ""
+        target, of_target = await plan_target(self._tools, observed, request, run_id)
+        checks = [*checks, *of_target, *await check_repair(self._tools, observed, repair)]
+        target = target and target.model_copy(update={"repair": repair, "clients": []})
+        if target and repair.service:
+            target = target.model_copy(update={"service_to_widen": ""})
         return Judged(_plan(diagnosis=diagnosis, recovery=None if _is_refused(checks) else target), checks)
 
     async def _size_of(self, stateful_set: Object) -> int:

@@ -17,7 +17,6 @@ from replace_etcd.errors import (
     PreconditionFailed,
     RecordGone,
     SnapshotDamaged,
-    SnapshotRefused,
 )
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.etcd.histories import EMPTY_REVISION
@@ -60,7 +59,7 @@ from replace_etcd.recovery.choice.findings import (
     check_v2_keys,
     with_learners,
 )
-from replace_etcd.recovery.choice.later_copy import name_of_copy, plan_copy
+from replace_etcd.recovery.choice.later_copy import plan_copy
 from replace_etcd.recovery.choice.renaming import renaming_of_followers, renaming_of_volumes
 from replace_etcd.recovery.choice.source import Reader, file_of
 from replace_etcd.recovery.choice.source_snapshot import (
@@ -76,13 +75,13 @@ from replace_etcd.recovery.procedures.kept_data import plan_deletion, plan_undo
 from replace_etcd.recovery.procedures.usable_volumes import mount_usable, with_usable_volumes
 from replace_etcd.recovery.volumes import in_place
 from replace_etcd.recovery.volumes.distribution import distribute, state_in, state_on_worker
+from replace_etcd.recovery.volumes.fetching import fetch_snapshot
 from replace_etcd.recovery.volumes.opened_copy import delete_copies
-from replace_etcd.recovery.volumes.pod import recovery_pod_name
 from replace_etcd.recovery.volumes.pods import mount, with_few_attempts
 from replace_etcd.recovery.volumes.volume import RUNNING, SOURCE, MemberVolume, kept_by
 from replace_etcd.runtime.gather import gather
 from replace_etcd.snapshot.file import mebibytes
-from replace_etcd.snapshot.on_worker import SnapshotOnWorker, directory_problem, folder_for, host
+from replace_etcd.snapshot.on_worker import directory_problem
 from replace_etcd.step import FIRST, HOUR, MONTH, report_progress, step
 
 
@@ -555,36 +554,8 @@ class RecoveryDataActivities(RecoveryActivities):
             )
 
     async def _fetch(self, target: RecoveryTarget, volume: MemberVolume, path: str = SOURCE) -> Snapshot:
-        settings = self._tools.settings
-        size = await volume.size_of(path)
-        if not size or target.source is None:
-            name = recovery_pod_name(volume.member, settings)
-            raise NoProgress(
-                f"pod {name} no longer has the snapshot, and {host()} has no {target.snapshot_path or 'copy'}",
-                remedies=[WayOut.of("copy that file there")] if target.snapshot_path else [],
-            )
-        if settings.snapshot_dir is None:
-            raise SnapshotRefused("REPLACE_ETCD_SNAPSHOT_DIR is not set")
-        if problem := await asyncio.to_thread(directory_problem, settings, size):
-            raise SnapshotRefused(problem)
-        folder = await asyncio.to_thread(
-            folder_for, settings.snapshot_dir, target.user_cluster, target.token[-8:]
-        )
-        with SnapshotOnWorker(
-            folder / name_of_copy(target, "recovery" if path == SOURCE else "running")
-        ) as file:
-            await file.receive(partial(volume.receive, path, size=size))
-            if file.checksum.size != size or not file.checksum.is_valid:
-                raise SnapshotDamaged(f"received {file.checksum.size} of {size} bytes, or a wrong checksum")
-            snapshot = Snapshot(
-                host=host(),
-                path=str(file.path),
-                size=size,
-                sha256=file.checksum.sha256,
-                revision=target.source.revision if path == SOURCE else target.serving_revision,
-            )
-            await asyncio.to_thread(file.keep, snapshot.model_dump_json(indent=1))
-        return snapshot
+        revision = target.source.revision if target.source and path == SOURCE else target.serving_revision
+        return await fetch_snapshot(self._tools, target, volume, path, revision)
 
 
 def _in_words(check: Check) -> str:

@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from activities import RecoveryActivities
 from replace_etcd.cluster import POD
+from replace_etcd.diagnosis.hooks import harm_of_hook
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.diagnosis.safe_start import pods_with_option
 from replace_etcd.errors import CommandFailed, NoProgress, NotYet, PreconditionFailed, RecordGone
@@ -22,8 +23,10 @@ from replace_etcd.models.failure import Failure
 from replace_etcd.models.plan import Check, Judged, Member, any_refusal
 from replace_etcd.models.recovery import RecoveryRequest, RecoveryTarget
 from replace_etcd.models.recovery_steps import ExaminationInput, RecoveryInput, TargetUpdated
+from replace_etcd.models.repair import Repair
 from replace_etcd.models.steps import LeftInPlace, StepResult
 from replace_etcd.observation.access import ReachedBy, try_other_accesses
+from replace_etcd.observation.files import with_hooks
 from replace_etcd.observation.observe import observe, read_objects
 from replace_etcd.observation.value import Observation
 from replace_etcd.record.fence import Attempt, fenced
@@ -103,6 +106,7 @@ class RecoveryPasswordPlanActivities(_PasswordActivities):
         async with with_few_attempts(), fenced(self._tools, input) as attempt:
             objects = await self._objects(target)
             running = [each.name for each in objects.members if each.is_running and each.name in input.pods]
+            objects = await with_hooks(self._tools.cluster, objects, running)
             volumes = await self._mount(attempt, target, (running or input.pods)[:1])
             logins = Logins({}, {})
             if volumes:
@@ -150,10 +154,12 @@ class RecoveryPasswordPlanActivities(_PasswordActivities):
         is_rejected = len(logins.rejecting) >= quorum(target.voters)
         accepting = pods_with(logins.of_secret, Login.ACCEPTED)
         if not is_rejected and accepting and (stale := pods_with(logins.of_pods, Login.REJECTED)):
-            evidence = (
+            sentence = (
                 f"the password of {change.source} works, but {', '.join(stale)} started with another password"
             )
-            return Judged(target, [Check.refuse(CHECK, evidence, way_to_restart(target, stale))])
+            restart = Repair(sentence=sentence, restarted=stale, rolls_out=False, hook=harm_of_hook(objects))
+            restarting = target.model_copy(update={"password_change": None, "repair": restart, "clients": []})
+            return Judged(restarting, [Check.warn(CHECK, sentence)])
         if not is_rejected:
             works = [Check.ok(CHECK, f"the password of {change.source} works")] if accepting else []
             return await self._without_change(target, request, objects, works)

@@ -7,6 +7,7 @@ from activities import RecoveryActivities
 from replace_etcd.cluster import POD
 from replace_etcd.diagnosis.remedies import ASK_FOR_SECRET
 from replace_etcd.errors import NoProgress, NotStarted, NotYet, OutcomeUnknown, PreconditionFailed, RecordGone
+from replace_etcd.etcd.administration import administer, as_pods
 from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.command_results import denial_in
 from replace_etcd.etcd.survivors import container_runs
@@ -52,7 +53,7 @@ class RecoveryPeerUrlActivities(RecoveryActivities):
                     raise PreconditionFailed(
                         f"member {change.member_id} is listed at {listed or 'no URL'} by now"
                     )
-            members = await self._survivors.members_by(_as_pods(target), await self._own_leader(target))
+            members = await self._survivors.members_by(as_pods(target), await self._own_leader(target))
         return Verified(members=members, note=", ".join(map(str, changes)))
 
     @step(
@@ -95,7 +96,7 @@ class RecoveryPeerUrlActivities(RecoveryActivities):
         return LeftInPlace.of(*filter(None, left))
 
     async def _own_leader(self, target: RecoveryTarget) -> str:
-        following = with_quorum(await ask_running_members(self._tools, _as_pods(target)))
+        following = with_quorum(await ask_running_members(self._tools, as_pods(target)))
         leader = next((pod for pod, each in following.items() if each.leader_id == each.member_id), None)
         if leader is None:
             raise NotYet(f"no pod of {target.stateful_set} has the leader")
@@ -104,7 +105,7 @@ class RecoveryPeerUrlActivities(RecoveryActivities):
         return leader
 
     async def _listed_at(self, target: RecoveryTarget, pod: str, change: PeerUrlChange) -> str:
-        members = await self._survivors.members_by(_as_pods(target), pod)
+        members = await self._survivors.members_by(as_pods(target), pod)
         urls = next((each.peer_urls for each in members if each.id == change.member_id), [])
         return change.new if set(urls) == set(change.new.split(",")) else ",".join(urls)
 
@@ -113,17 +114,12 @@ class RecoveryPeerUrlActivities(RecoveryActivities):
     ) -> None:
         """Root's Secret is used only if etcd denies the change to the pods."""
         words = ["member", "update", change.member_id, f"--peer-urls={change.new}"]
-        for place in (_as_pods(target), *([target] if target.client_secret else [])):
-            await attempt.check_before_change()
-            answer = await self._survivors.run(place, pod, words)
-            if not (denial := denial_in(answer.stderr)):
-                output_of("etcdctl member update", answer)
-                attempt.settled()
-                return
-            attempt.settled()
-        raise PreconditionFailed(
-            "etcd denies `member update`", said=denial, remedies=[WayOut.of(ASK_FOR_SECRET)]
-        )
+        answer = await administer(self._survivors, attempt, target, pod, words)
+        if denial := denial_in(answer.stderr):
+            raise PreconditionFailed(
+                "etcd denies `member update`", said=denial, remedies=[WayOut.of(ASK_FOR_SECRET)]
+            )
+        output_of("etcdctl member update", answer)
 
     async def _end_etcd(self, attempt: Attempt, target: RecoveryTarget, name: str) -> None:
         """The exec ends together with the container, so only the next look shows whether etcd has ended."""
@@ -145,8 +141,3 @@ class RecoveryPeerUrlActivities(RecoveryActivities):
                 said = answer.stderr.strip()
             report_progress(f"waiting until etcd has ended in pod {name}")
             await asyncio.sleep(PAUSE_SECONDS)
-
-
-def _as_pods(target: RecoveryTarget) -> RecoveryTarget:
-    """Return the target without root's Secret, which need not exist."""
-    return target.model_copy(update={"client_secret": "", "client_password_key": ""})

@@ -6,6 +6,8 @@ template, so the StatefulSet controller never restarts a pod (docs/contract.md, 
 https://kubernetes.io/docs/concepts/workloads/controllers/statefulset/#update-strategies).
 """
 
+from functools import partial
+
 from temporalio import activity
 
 from activities import Activities
@@ -17,6 +19,7 @@ from replace_etcd.kubernetes.edits.patches import replaced, tested, touch, untou
 from replace_etcd.kubernetes.edits.stateful_set import (
     flag_of,
     flag_restoring_patch,
+    noting_strategy,
     on_delete_stays,
     pods_of,
     read_stateful_set,
@@ -138,6 +141,9 @@ class StatefulSetActivities(Activities):
             others = await self._restarted_by(target.update_strategy, stateful_set)
             left = []
             if others and target.update_strategy != strategy_during_replacement(target):
+                await self._template.edit(
+                    attempt, target, partial(noting_strategy, target=target), waits=False
+                )
                 left = [Failure(cause=on_delete_stays(others), remedies=[way_to_roll_out(target)])]
             else:
                 # No pod differs from the template, so there is no need to wait for the controller.

@@ -1,173 +1,147 @@
-"""The remedies for etcd's two alarms, during which etcd refuses writes. Does no I/O.
+"""What etcd's two alarms need, during which etcd refuses writes. Does no I/O."""
 
-The order for a full database is etcd's own: https://etcd.io/docs/v3.5/op-guide/maintenance/#space-quota
-"""
-
-import shlex
 from collections.abc import Mapping
-from dataclasses import replace
 
-from replace_etcd.diagnosis import service
-from replace_etcd.diagnosis.as_root import as_root, with_client_pod
-from replace_etcd.diagnosis.changes import MEBIBYTE, Change, of_container
-from replace_etcd.diagnosis.quota import higher_quota, quota_change
-from replace_etcd.diagnosis.repairs import joined, way_to_roll
-from replace_etcd.diagnosis.restarts import COMMAND_SECONDS, is_ordered
-from replace_etcd.etcd.etcdctl import MemberStatus
+from replace_etcd.diagnosis.etcd_log import has_failed_for_alarm
+from replace_etcd.diagnosis.pod import seconds_since_exit
+from replace_etcd.diagnosis.process import failed_probe
+from replace_etcd.diagnosis.quota import higher_quota, in_mebibytes, quota_change, quota_of
+from replace_etcd.diagnosis.restarts import in_pod, why_not_deleted
+from replace_etcd.etcd.etcdctl import NOSPACE, MemberStatus, alarms_in
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.pod_template import option
-from replace_etcd.models.commands import Command, ShellLine, in_sequence
+from replace_etcd.models.repair import Repair, Space
 from replace_etcd.models.way_out import WayOut
-from replace_etcd.observation.value import Observation
-from replace_etcd.runtime.read_time import seconds_to_read
+from replace_etcd.observation.replica import RECENTLY
+from replace_etcd.observation.value import MemberEvidence, Observation
 
 Statuses = Mapping[str, MemberStatus]
-DEFAULT_QUOTA = 2 * 2**30
-FULL = 0.8
-"""Above this share of the quota, the alarm would return after a few writes."""
 LIVE = 0.75
 """Below this share of live data, a defragmented database is smaller than `FULL`."""
 ROOMY = 0.5
 """Below this share of the quota, a defragmentation is not worth blocking a member."""
-RETENTION = "auto-compaction-retention"
 DISARM = ["alarm", "disarm"]
-IN_WORDS = "the database is full: compact it, defragment one member at a time, then disarm the alarm"
 
 
-def way_to_free_space(observed: Observation, members: Statuses) -> WayOut:
-    """Return the remedy for NOSPACE. `members` are those that follow the leader."""
+def has_full_database(observed: Observation) -> bool:
+    """Whether the alarm NOSPACE is listed, or is in a member's status."""
+    reported = [alarm for status in observed.statuses.values() for alarm in alarms_in(status)]
+    return any(each.alarm == NOSPACE for each in (*(observed.majority.alarms or []), *reported))
+
+
+def killed_for_alarm(observed: Observation) -> list[str]:
+    """Return the pods that the kubelet restarts because their liveness probe fails during the alarm."""
+    is_logged = not observed.has_majority and any(map(_shows_alarm, observed.members))
+    killed = [each.name for each in observed.members if _is_killed(each, observed)]
+    return killed if has_full_database(observed) or is_logged else []
+
+
+def _is_killed(member: MemberEvidence, observed: Observation) -> bool:
+    """The Events of a member that serves are not read, so its recent restart has to do."""
+    has_restarted = seconds_since_exit(member, observed.now) < RECENTLY.total_seconds()
+    is_killed = failed_probe(member) == probes.LIVENESS or (
+        member.name in observed.following and has_restarted
+    )
+    return is_killed and probes.fails_during_alarm(member.own_container, probes.LIVENESS)
+
+
+def _shows_alarm(member: MemberEvidence) -> bool:
+    in_events = any(NOSPACE in each["message"] for each in member.events)
+    return (
+        in_events or has_failed_for_alarm(member.logs.current) or has_failed_for_alarm(member.logs.previous)
+    )
+
+
+def repair_of_space(observed: Observation) -> Repair | None:
+    """Return what a full database needs, also one that only live data is about to fill."""
+    members, killed = observed.following, killed_for_alarm(observed)
+    has_alarm = bool(killed) or has_full_database(observed)
+    quota, of_quota = quota_of(observed, members)
+    live = _live_data(observed, members, quota)
+    if any(status.learner for status in members.values()) or not (has_alarm or live):
+        return None
+    space = _space(observed, quota)
+    if live:
+        if not space.higher_quota:
+            return None
+        raised = space.model_copy(update={"quota": space.higher_quota, "higher_quota": 0, "edits": []})
+        return Repair(
+            sentence=f"{_full_of(live, of_quota)}: raise the quota to {in_mebibytes(space.higher_quota)}",
+            edits=space.edits,
+            restarted=[*observed.pods],
+            space=raised if has_alarm else None,
+            failed=killed,
+        )
+    size = max((status.db_size for status in members.values()), default=0)
+    full = f"the database is full ({in_mebibytes(size)} of {of_quota})" if size else "the database is full"
+    raising = f", and raise the quota to {in_mebibytes(space.higher_quota)} if live data fills it"
+    sentence = f"{full}: take a snapshot, discard the history{raising if space.higher_quota else ''}"
+    return Repair(sentence=sentence, space=space, failed=killed)
+
+
+def _space(observed: Observation, quota: int) -> Space:
+    higher = higher_quota(observed, quota)
+    change = quota_change(observed, higher)
+    kept = (why_not_deleted(each) for each in observed.members if each.pod and not each.is_only_ready)
+    obstacles = [
+        "" if higher else "expand the volumes so that the quota can be raised",
+        "raise --quota-backend-bytes where it is set" if change.is_by_hand else "",
+        *(f"raise the quota, for which no pod may restart, because {why}" for why in kept if why),
+    ]
+    why_not = next(filter(None, obstacles), "")
+    return Space(
+        quota=quota,
+        higher_quota=0 if why_not else higher,
+        edits=[] if why_not else [*change.edits],
+        why_not_raised=why_not,
+        compacts_by_itself=bool(option(observed.container, "auto-compaction-retention")),
+    )
+
+
+def _live_data(observed: Observation, members: Statuses, quota: int) -> int:
+    """Return the bytes in use if they fill a database that has no history left; otherwise 0."""
+    live = min((status.db_size_in_use for status in members.values()), default=0)
+    revision = min((status.revision for status in members.values()), default=0)
+    is_compacted = any(
+        each.compact_revision >= revision for each in (observed.majority.hashes or {}).values()
+    )
+    return live if is_compacted and live >= LIVE * quota else 0
+
+
+def _full_of(live: int, of_quota: str) -> str:
+    return f"live data fills the database ({in_mebibytes(live)} of {of_quota}), so no compaction helps"
+
+
+def way_without_run(observed: Observation, members: Statuses) -> WayOut | None:
+    """Return the remedy for NOSPACE if it needs no run, or if no run can help. `members` follow the leader."""
+    quota, of_quota = quota_of(observed, members)
+    size = max(status.db_size for status in members.values())
     if any(status.learner for status in members.values()):
         # Before 3.5.23 and 3.6.5, a defragmentation can corrupt a member that applies a snapshot.
-        return WayOut.of(f"a member is joining, so defragment nothing yet. Once it is a voter: {IN_WORDS}")
-    if observed.etcdctl is None:
-        return WayOut.of(IN_WORDS)
-    leader_last = _leader_last(members)
-    first, last = leader_last[0], leader_last[-1]
-    quota, of_quota = _quota(observed, members)
-    size = max(status.db_size for status in members.values())
-    if size < ROOMY * quota:
+        return WayOut.of("the database is full, but a member is joining: wait until that member is a voter")
+    if size < ROOMY * quota and _can_disarm(observed):
         sentence = f"the database has room again ({in_mebibytes(size)} of {of_quota}): disarm the alarm"
-        return with_client_pod(observed, WayOut.of(sentence, as_root(observed, last, DISARM)))
-    if for_live_data := way_for_live_data(observed, members):
-        return for_live_data
-    revision = min(status.revision for status in members.values())
-    compacted = _is_compacted(observed, members)
-    has_shrunk = _is_smaller_than(observed, last, int(FULL * quota))
-    is_short = len(members) < len(observed.members)
-    seconds = COMMAND_SECONDS + seconds_to_read(size)
-    way_out = WayOut.of(
-        f"the database is full ({in_mebibytes(size)} of {of_quota}). Discard its history, defragment one"
-        " member at a time with the leader last, and disarm the alarm. Each volume needs room for a copy of the"
-        " database"
-        + ("; with a member down, etcd may pause during each defragmentation" if is_short else ""),
-        *(
-            []
-            if compacted
-            else [as_root(observed, first, ["compact", str(revision), "--physical"], seconds=seconds)]
-        ),
-        *(as_root(observed, pod, ["defrag"], seconds=seconds) for pod in leader_last),
-        in_sequence(has_shrunk, as_root(observed, last, DISARM)),
-        afterwards="the last command disarms the alarm only if the database has shrunk; then diagnose again"
-        + (
-            ""
-            if option(observed.container, RETENTION)
-            else f". Unless a client compacts etcd, set --{RETENTION}"
-        ),
-    )
-    return with_client_pod(observed, way_out)
+        return WayOut.of(sentence, in_pod(observed, next(iter(members)), DISARM))
+    live = _live_data(observed, members, quota)
+    if live and (why_not := _space(observed, quota).why_not_raised):
+        return WayOut.of(f"{_full_of(live, of_quota)}. {way_for_live_data(why_not).sentence}")
+    return None
 
 
-def way_for_live_data(observed: Observation, members: Statuses) -> WayOut | None:
-    """Return the remedy for a database that is still full after a compaction; None for any other database."""
-    quota, of_quota = _quota(observed, members)
-    live = min((status.db_size_in_use for status in members.values()), default=0)
-    if live < LIVE * quota or not _is_compacted(observed, members) or observed.etcdctl is None:
-        return None
-    full = f"live data fills the database ({in_mebibytes(live)} of {of_quota}), so no compaction helps"
-    leader_last = _leader_last(members)
-    if not (higher := higher_quota(observed, quota)):
-        seconds = COMMAND_SECONDS + seconds_to_read(observed.health.database_size)
-        keys = as_root(observed, leader_last[0], ["get", "", "--prefix", "--keys-only"], seconds=seconds)
-        way_out = WayOut.of(
-            f"{full}. Delete keys through the application that owns them, or expand the volumes so that the quota can"
-            " be raised. These prefixes have the most keys",
-            ShellLine(parts=[keys, " | grep . | cut -d/ -f1-3 | sort | uniq -c | sort -rn | head"]),
-            afterwards="then diagnose again",
-        )
-        return with_client_pod(observed, way_out)
-    if len(members) < len(observed.members):
-        way_out = WayOut.of(
-            f"{full}. A higher quota needs a restart of each member, so the failed member has to be cured first. Stop"
-            " the clients that write, because a write would raise the alarm again, and disarm the alarm",
-            as_root(observed, leader_last[-1], DISARM),
-            afterwards="then diagnose again",
-        )
-        return with_client_pod(observed, way_out)
-    sentence = f"{full}. Raise the quota to {in_mebibytes(higher)}, and disarm the alarm"
-    change = _with_patient_probes(observed, quota_change(observed, higher, sentence))
-    pods = [each.name for each in observed.members] if is_ordered(observed.stateful_set) else leader_last
-    way_out = way_to_roll(observed, change, pods, as_root(observed, pods[-1], DISARM))
-    if service.hides_unready_pods(observed):
-        publish = "the alarm makes the pods unready, so first let the Service publish them"
-        return joined([WayOut.of(publish, service.correction(observed)), way_out])
-    return way_out
-
-
-def _leader_last(members: Statuses) -> list[str]:
-    return sorted(members, key=lambda pod: members[pod].member_id == members[pod].leader_id)
-
-
-def _is_compacted(observed: Observation, members: Statuses) -> bool:
-    revision = min(status.revision for status in members.values())
-    return any(each.compact_revision >= revision for each in (observed.majority.hashes or {}).values())
-
-
-def _with_patient_probes(observed: Observation, change: Change) -> Change:
-    """The alarm lasts until the last restart. No probe may kill a member until then, or hold back the next pod."""
-    container = observed.container
-    holds_back = is_ordered(observed.stateful_set) and len(observed.members) > 1
-    names = [probes.LIVENESS, probes.STARTUP, *([probes.READINESS] if holds_back else [])]
-    patient = {
-        name: probes.ignoring_alarm(container, name)
-        for name in names
-        if probes.fails_during_alarm(container, name)
-    }
-    if not patient:
-        return change
-    (edited,) = (change.pod_spec or of_container(container["name"]))["containers"]
-    return replace(
-        change,
-        sentence=f"{change.sentence}. The patch also makes the {' and the '.join(patient)} ignore the alarm",
-        pod_spec={"containers": [edited | patient]},
-    )
+def way_for_live_data(why_not_raised: str) -> WayOut:
+    """Return what is left if the quota cannot be raised by a run."""
+    return WayOut.of(f"Delete keys through the application that owns them, or {why_not_raised}")
 
 
 def way_to_end_corrupt_alarm(observed: Observation, members: Statuses) -> WayOut:
     """Return the remedy for a CORRUPT alarm that no member's data explains."""
     sentence = "the data hashes identify no corrupt member: find out why the alarm was raised, then disarm it"
     all_agree = len(observed.majority.hashes or {}) == len(members) == len(observed.members)
-    if not all_agree or observed.etcdctl is None:
+    if not (all_agree and _can_disarm(observed)):
         return WayOut.of(sentence)
-    return with_client_pod(observed, WayOut.of(sentence, as_root(observed, next(iter(members)), DISARM)))
+    return WayOut.of(sentence, in_pod(observed, next(iter(members)), DISARM))
 
 
-def in_mebibytes(size: int) -> str:
-    """Format the size of a database."""
-    return f"{size / MEBIBYTE:.{0 if size >= 10 * MEBIBYTE else 1}f} MiB"
-
-
-def _quota(observed: Observation, members: Statuses) -> tuple[int, str]:
-    """Return the quota in bytes and in words. A member reports its quota since etcd 3.6."""
-    reported = [status.db_size_quota for status in members.values() if status.db_size_quota > 0]
-    written = option(observed.container, "quota-backend-bytes") or ""
-    if quota := min(reported, default=int(written) if written.isdecimal() else 0):
-        return quota, f"a quota of {in_mebibytes(quota)}"
-    words = f"{in_mebibytes(DEFAULT_QUOTA)}, etcd's default quota, as the pod template shows no other"
-    return DEFAULT_QUOTA, words
-
-
-def _is_smaller_than(observed: Observation, pod: str, size: int) -> Command:
-    """Return a command that prints the size of a member's database, and fails unless it is below `size`."""
-    program = f'/"DBSize"/ {{print "bytes:", $3, "limit:", {size}; ok = $3 < {size}}} END {{exit !ok}}'
-    status = as_root(observed, pod, ["endpoint", "status", "-w", "fields"])
-    return ShellLine(parts=[status, f" | awk {shlex.quote(program)}"])
+def _can_disarm(observed: Observation) -> bool:
+    """Whether one command in a member's pod does that: no client Pod was needed to ask the members."""
+    return observed.etcdctl is not None and observed.trial_client is None

@@ -3,7 +3,8 @@
 from collections.abc import Iterator
 
 from replace_etcd.diagnosis import service
-from replace_etcd.diagnosis.restarts import has_pre_stop_hook, waits_in_order
+from replace_etcd.diagnosis.hooks import REMOVES, harm_of_hook
+from replace_etcd.diagnosis.restarts import waits_in_order
 from replace_etcd.diagnosis.safe_start import has_option
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.shapes import probes
@@ -48,8 +49,8 @@ def reasons_against_restart(observed: Observation) -> Iterator[str]:
     pod = new_pod(observed.stateful_set, observed.members[0].name)
     if data_ends_with_pod(pod, container["name"]):
         yield "the data is in an emptyDir, and is deleted with each pod"
-    elif len(observed.members) > 1 and has_start_scripts(container) and has_pre_stop_hook(pod):
+    elif len(observed.members) > 1 and has_start_scripts(container) and (harm := harm_of_hook(observed)):
         yield (
-            "the preStop hook removes each member from the cluster. In the chart, set"
+            f"the preStop hook {'removes each member from the cluster' if harm == REMOVES else harm}. In the chart, set"
             " removeMemberOnContainerTermination=false"
         )

@@ -1,28 +1,31 @@
 """For each cause that lies in the pod template, the least change of the template that cures it. No I/O.
 
-A change says nothing about restarts: `repairs.py` decides which pods may get the new template, and in which order.
+A change says nothing about restarts: `repair.py` decides which pods may get the new template, and in which order.
 """
 
 import math
 import re
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Any
 
 from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.etcd_messages import Trouble
-from replace_etcd.diagnosis.images import image_for_data, release_of_data, repository_and_tag
+from replace_etcd.diagnosis.images import image_for_data, release_of_data
 from replace_etcd.diagnosis.pod import Finding
 from replace_etcd.diagnosis.process import failed_probe
-from replace_etcd.kubernetes import kubectl_commands as kubectl
+from replace_etcd.diagnosis.quoting import has_password
+from replace_etcd.diagnosis.restarts import is_outdated
 from replace_etcd.kubernetes.edits.stateful_set import revision_of
 from replace_etcd.kubernetes.quantity import quantity
 from replace_etcd.kubernetes.shapes import probes
-from replace_etcd.kubernetes.shapes.charts import MOVED, Setting, successors
-from replace_etcd.kubernetes.shapes.disaster_recovery import may_be_on, off_in, without_option
+from replace_etcd.kubernetes.shapes.charts import MOVED, successor_of
+from replace_etcd.kubernetes.shapes.disaster_recovery import without_option
 from replace_etcd.kubernetes.shapes.hosted_etcd import has_config_file
 from replace_etcd.kubernetes.shapes.pod_template import container_in
-from replace_etcd.models.commands import Command, Kubectl
+from replace_etcd.kubernetes.shapes.template_edits import differences, setting, value_at
 from replace_etcd.models.etcd_diagnosis import Cause
+from replace_etcd.models.repair import Edit
 from replace_etcd.observation.value import MemberEvidence
 
 MEBIBYTE = 2**20
@@ -32,7 +35,8 @@ OF_THE_START = (Cause.CONFIGURATION, Cause.CONTAINER, Cause.INIT_CONTAINER)
 MAY_BE_OF_THE_TEMPLATE = (*OF_THE_START, Cause.IMAGE, Cause.UNSCHEDULABLE, Cause.VOLUME, Cause.CERTIFICATE)
 OF_THE_DISK = (Trouble.DISK_ERROR, Trouble.DATA_LOCKED, Trouble.READ_ONLY_VOLUME)
 SYSTEM_TAINTS = ("node.kubernetes.io/", "node.cloudprovider.kubernetes.io/")
-OF_PROBES = {probes.LIVENESS: Setting.LIVENESS_PROBE, probes.STARTUP: Setting.STARTUP_PROBE}
+SLOWEST_START = 1800
+"""The seconds that a probe allows for a start."""
 _UNKNOWN_FLAG = re.compile(r"flag provided but not defined: -+([\w-]+)")
 
 
@@ -41,21 +45,16 @@ class Change:
     """A change of the pod template, or of a ConfigMap that the template names."""
 
     sentence: str
-    pod_spec: Object = field(default_factory=dict)
-    """A strategic merge patch of the template's spec."""
-    commands: Sequence[Command] = ()
-    """What such a patch cannot express. These commands run after rollouts have been stopped."""
-    settings: Mapping[Setting, str] = field(default_factory=dict)
+    edits: Sequence[Edit] = ()
+    is_unknown: bool = False
+    """Whether only a person knows the right value."""
 
     @property
     def is_by_hand(self) -> bool:
-        """Whether a command opens an editor, so that it is not known what the person changes."""
-        return any(isinstance(each, Kubectl) and each.words[0] == "edit" for each in self.commands)
-
-    @property
-    def is_made(self) -> bool:
-        """Whether the template has the change already, so that only the pod is out of date."""
-        return not self.pod_spec and not self.commands
+        """Whether a person has to make the change. An edit is stored and shown, so it must contain no password."""
+        values = [(each.path[-2:][0], each.before, each.after) for each in self.edits]
+        variables = [{"name": name, "value": value} for name, *both in values for value in both if value]
+        return self.is_unknown or has_password(variables)
 
 
 ALREADY_MADE = Change("the pod template has been changed since the pod was created, so create the pod again")
@@ -71,9 +70,18 @@ class Templates:
     serving: Sequence[MemberEvidence] = ()
 
     @property
+    def template(self) -> Object:
+        """The present template."""
+        return dict(self.stateful_set["spec"]["template"])
+
+    @property
     def spec(self) -> Object:
         """The spec of the present template."""
-        return dict(self.stateful_set["spec"]["template"]["spec"])
+        return dict(self.template["spec"])
+
+    def setting(self, container: str, *path: str, to: Any) -> list[Edit]:
+        """Return the edits after which a field of a container has a value; None removes the field."""
+        return setting(self.template, ["spec", "containers", container, *path], to)
 
 
 def change_for(finding: Finding, member: MemberEvidence, templates: Templates) -> Change | None:
@@ -83,7 +91,7 @@ def change_for(finding: Finding, member: MemberEvidence, templates: Templates) -
     if finding.cause is Cause.OUT_OF_MEMORY:
         return _more_memory(member, member.pod, templates)
     if finding.cause is Cause.PROBE:
-        return without_probe(failed_probe(member), member, templates)
+        return _time_to_start(failed_probe(member), member, member.pod, templates)
     if finding.trouble is Trouble.VERSION:
         return _release_for_data(member, member.pod, templates)
     if finding.cause is Cause.UNSCHEDULABLE and member.node and member.node.taints:
@@ -91,22 +99,35 @@ def change_for(finding: Finding, member: MemberEvidence, templates: Templates) -
     return _earlier_template(finding, member.pod, templates) or _correction(finding, member, templates)
 
 
-def of_container(name: str, **fields: object) -> Object:
-    """Return the patch of a pod spec that merges fields into one container; None removes a field."""
-    return {"containers": [{"name": name, **fields}]}
+def with_variable(template: Object, container: str, name: str, value: str) -> list[Edit]:
+    """Return the edits after which a variable has a value, whatever its source was."""
+    path = ["spec", "containers", container, "env"]
+    present, entry = value_at(template, path) or [], {"name": name, "value": value}
+    entries = [entry if each["name"] == name else each for each in present]
+    return setting(template, path, entries if entry in entries else [*entries, entry])
 
 
-def without_probe(probe: str, member: MemberEvidence, templates: Templates) -> Change:
-    """Return the removal of a probe that restarts a sound member."""
-    wanted = container_in(templates.spec, member.container).get(probe)
-    pod = member.pod
-    if pod and _is_outdated(pod, templates) and wanted != member.own_container.get(probe):
+def _time_to_start(probe: str, member: MemberEvidence, pod: Object, templates: Templates) -> Change:
+    """A startup probe holds the liveness probe off.
+
+    It also delays Ready, for which it must not begin to need a quorum.
+    """
+    name, own = member.container, member.own_container
+    wanted = container_in(templates.spec, name)
+    if is_outdated(pod, templates.stateful_set) and any(
+        wanted.get(each) != own.get(each) for each in (probe, probes.STARTUP)
+    ):
         return ALREADY_MADE
-    return Change(
-        f"remove the {probe} so that the member can start",
-        of_container(member.container, **{probe: None}),
-        settings={OF_PROBES[probe]: ""},
-    )
+    if not (killing := wanted.get(probe)):
+        return Change(f"allow the {probe} more time", is_unknown=True)
+    minutes = f"{SLOWEST_START // 60} minutes"
+    would_block = probes.needs_quorum(wanted, probe) and not probes.that_wait_for_quorum(wanted)
+    if probe == probes.LIVENESS and (would_block or probes.STARTUP in wanted):
+        edits = templates.setting(name, probe, "initialDelaySeconds", to=SLOWEST_START)
+        return Change(f"let the {probe} begin after {minutes}, so that the member can start", edits)
+    patient = killing | {"failureThreshold": math.ceil(SLOWEST_START / killing.get("periodSeconds", 10))}
+    sentence = f"allow the member {minutes} for its start, with a {probes.STARTUP}"
+    return Change(sentence, templates.setting(name, probes.STARTUP, to=patient))
 
 
 def _more_memory(member: MemberEvidence, pod: Object, templates: Templates) -> Change | None:
@@ -115,18 +136,18 @@ def _more_memory(member: MemberEvidence, pod: Object, templates: Templates) -> C
     if not (limit := _memory_limit(own)):
         return None
     wanted = container_in(templates.spec, member.container)
-    if _is_outdated(pod, templates) and (_memory_limit(wanted) or math.inf) > limit:
+    if is_outdated(pod, templates.stateful_set) and (_memory_limit(wanted) or math.inf) > limit:
         return ALREADY_MADE
     earlier = [_memory_limit(each) for each in _earlier_containers(member.container, templates)]
-    higher = f"{math.ceil(max(2 * limit, LEAST_MEMORY, *earlier) / MEBIBYTE)}Mi"
-    resources: Object = {"limits": {"memory": higher}}
-    if "memory" not in ((wanted.get("resources") or {}).get("requests") or {}):
-        resources["requests"] = {"memory": own["resources"]["limits"]["memory"]}
-    return Change(
-        f"raise the memory limit from {own['resources']['limits']['memory']} to {higher}",
-        of_container(member.container, resources=resources),
-        settings={Setting.MEMORY: higher},
-    )
+    size = math.ceil(max(2 * limit, LEAST_MEMORY, *earlier) / MEBIBYTE)
+    higher = f"{size}Mi" if size % 1024 else f"{size // 1024}Gi"  # as the API server writes it
+    resources, before = wanted.get("resources") or {}, own["resources"]["limits"]["memory"]
+    raised = resources | {
+        "limits": (resources.get("limits") or {}) | {"memory": higher},
+        "requests": {"memory": before} | (resources.get("requests") or {}),
+    }
+    edits = templates.setting(member.container, "resources", to=raised)
+    return Change(f"raise the memory limit from {before} to {higher}", edits)
 
 
 def _memory_limit(container: Object) -> int:
@@ -136,7 +157,10 @@ def _memory_limit(container: Object) -> int:
 def _release_for_data(member: MemberEvidence, pod: Object, templates: Templates) -> Change:
     """etcd does not open the data of a later minor release, so a rollback of the image stops every member."""
     own = member.own_container.get("image", "")
-    if _is_outdated(pod, templates) and container_in(templates.spec, member.container).get("image") != own:
+    if (
+        is_outdated(pod, templates.stateful_set)
+        and container_in(templates.spec, member.container).get("image") != own
+    ):
         return ALREADY_MADE
     serving = [each.own_container for each in templates.serving if each.own_container]
     have_run = [
@@ -147,11 +171,10 @@ def _release_for_data(member: MemberEvidence, pod: Object, templates: Templates)
     image = image_for_data(own, release, have_run, member.node.images if member.node else ())
     if image is None:
         sentence = f"{why}: set an image of etcd {release}" if why else "set the image that has run before"
-        return Change(sentence, commands=[kubectl.editor(templates.stateful_set)])
+        return Change(sentence, is_unknown=True)
     return Change(
         f"{why}: set the image to {image}" if why else f"return to the image {image}",
-        of_container(member.container, image=image),
-        settings={Setting.IMAGE_TAG: repository_and_tag(image)[1]},
+        templates.setting(member.container, "image", to=image),
     )
 
 
@@ -166,8 +189,7 @@ def _toleration(taints: Sequence[str], templates: Templates) -> Change | None:
     keys = ", ".join(key for key, _ in missing)
     return Change(
         f"if etcd may stay on that node, let its pods tolerate the taint {keys}",
-        {"tolerations": [*present, *added]},
-        settings={Setting.TOLERATION: keys},
+        setting(templates.template, ["spec", "tolerations"], [*present, *added]),
     )
 
 
@@ -180,7 +202,7 @@ def _earlier_template(finding: Finding, pod: Object, templates: Templates) -> Ch
     worked = [revision_of(each.pod) for each in templates.serving if each.pod] or [
         status.get("currentRevision", "")
     ]
-    if _is_outdated(pod, templates) and (finding.cause in OF_THE_START or own not in worked):
+    if is_outdated(pod, templates.stateful_set) and (finding.cause in OF_THE_START or own not in worked):
         return ALREADY_MADE
     by_name = {each["metadata"]["name"]: each for each in templates.revisions}
     found = None if own in worked else by_name.get(worked[0])
@@ -198,40 +220,42 @@ def _earlier_template(finding: Finding, pod: Object, templates: Templates) -> Ch
         finding.cause is Cause.IMAGE and own in by_name and _has_same_images(found, by_name[own])
     ):
         return None
-    with_option = [each["name"] for each in _spec_of(found)["containers"] if may_be_on(each)]
+    earlier = {key: value for key, value in found["data"]["spec"]["template"].items() if key != "$patch"}
     return Change(
         f"the pod has failed since a change of the pod template: roll back to revision {found['revision']}",
-        off_in(with_option[0]) if with_option else {},
-        commands=[kubectl.roll_back(templates.stateful_set, found["revision"])],
+        differences(templates.template, earlier),
     )
 
 
 def _correction(finding: Finding, member: MemberEvidence, templates: Templates) -> Change | None:
     """Return the change for a pod that has no earlier template to return to."""
     if finding.cause is Cause.IMAGE:
-        return _moved_images(member, templates)
+        return _moved_images(finding, member, templates)
     if finding.trouble is Trouble.PERMISSION:
         return _group_for_files(member, templates)
     if finding.cause is not Cause.CONFIGURATION:
         return None
-    by_hand = Change(
-        "correct the option in the pod template", commands=[kubectl.editor(templates.stateful_set)]
-    )
+    by_hand = Change("correct the option in the pod template", is_unknown=True)
     return _without_unknown_flag(finding, member, templates) or by_hand
 
 
-def _moved_images(member: MemberEvidence, templates: Templates) -> Change | None:
-    patch = successors(templates.spec)
-    if not patch:
-        has_moved = member.pod and successors(member.pod["spec"]) and _is_outdated(member.pod, templates)
-        return ALREADY_MADE if has_moved else None
-    moved = {each["name"]: each["image"] for containers in patch.values() for each in containers}
-    own = moved.get(member.container)
-    return Change(
-        f"{MOVED}: use {' and '.join(dict.fromkeys(moved.values()))}",
-        patch,
-        settings={Setting.IMAGE_REPOSITORY: repository_and_tag(own)[0]} if own else {},
-    )
+def _moved_images(finding: Finding, member: MemberEvidence, templates: Templates) -> Change | None:
+    def moves(spec: Object) -> list[Edit]:
+        return [
+            Edit(path=["spec", kind, each["name"], "image"], before=each["image"], after=successor)
+            for kind in ("containers", "initContainers")
+            for each in spec.get(kind) or []
+            if (
+                successor := successor_of(
+                    each.get("image", ""), finding.text, member.node.images if member.node else ()
+                )
+            )
+        ]
+
+    if edits := moves(templates.spec):
+        return Change(f"{MOVED}: use {' and '.join(dict.fromkeys(each.after for each in edits))}", edits)
+    has_moved = member.pod and moves(member.pod["spec"]) and is_outdated(member.pod, templates.stateful_set)
+    return ALREADY_MADE if has_moved else None
 
 
 def _group_for_files(member: MemberEvidence, templates: Templates) -> Change | None:
@@ -242,8 +266,7 @@ def _group_for_files(member: MemberEvidence, templates: Templates) -> Change | N
         return None
     return Change(
         f"set fsGroup to {group}, so that the kubelet gives etcd access to the files on its volume",
-        {"securityContext": {"fsGroup": group}},
-        settings={Setting.FILE_GROUP: str(group)},
+        setting(templates.template, ["spec", "securityContext", "fsGroup"], group),
     )
 
 
@@ -251,22 +274,15 @@ def _without_unknown_flag(finding: Finding, member: MemberEvidence, templates: T
     """Remove a flag that is one argument together with its value, as `--name=value` is."""
     if not (unknown := _UNKNOWN_FLAG.search(finding.text)):
         return None
-    names = [each["name"] for each in templates.spec["containers"]]
-    base = f"/spec/template/spec/containers/{names.index(member.container)}"
     for part in ("command", "args"):
         words = container_in(templates.spec, member.container).get(part) or []
         for position, word in enumerate(words):
             has_no_further_value = all(each.startswith("-") for each in words[position + 1 : position + 2])
             if re.fullmatch(rf"--?{unknown[1]}(=\S*)?", word) and has_no_further_value:
-                removal = kubectl.removal(f"{base}/{part}/{position}", "", word)
-                command = kubectl.edit_template(templates.stateful_set, removal)
-                return Change(f"remove --{unknown[1]}, which this etcd release lacks", commands=[command])
+                others = [*words[:position], *words[position + 1 :]]
+                edits = templates.setting(member.container, part, to=others or None)
+                return Change(f"remove --{unknown[1]}, which this etcd release lacks", edits)
     return None
-
-
-def _is_outdated(pod: Object, templates: Templates) -> bool:
-    newest = (templates.stateful_set.get("status") or {}).get("updateRevision")
-    return bool(newest and revision_of(pod)) and revision_of(pod) != newest
 
 
 def _spec_of(revision: Object) -> Object:

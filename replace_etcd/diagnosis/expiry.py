@@ -1,4 +1,4 @@
-"""Recognises certificates that have expired, and says how to renew them. Does no I/O.
+"""Recognises certificates that have expired, and an authority that the running members do not know. Does no I/O.
 
 Members with expired certificates reject each other and `etcdctl`, so they look failed, or like a lost quorum. Their
 data is intact.
@@ -6,8 +6,10 @@ data is intact.
 
 import shlex
 from collections import defaultdict
+from collections.abc import Mapping
 from functools import partial
 
+from replace_etcd.diagnosis.pod import Finding, seconds_running
 from replace_etcd.diagnosis.process import why_silent, why_without_leader
 from replace_etcd.etcd.etcdctl import NOBODY
 from replace_etcd.kubernetes.kubectl_commands import kubectl
@@ -15,6 +17,8 @@ from replace_etcd.kubernetes.shapes.certificate_volumes import secret_key_of
 from replace_etcd.kubernetes.shapes.pod_template import expand, option
 from replace_etcd.models.commands import ShellLine
 from replace_etcd.models.etcd_diagnosis import Cause
+from replace_etcd.models.in_words import enumerated
+from replace_etcd.models.repair import Repair
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.value import CertificateFile, MemberEvidence, Observation
 from replace_etcd.runtime.certificates import time_left
@@ -25,8 +29,8 @@ REREAD = (
     " nothing"
 )
 NOT_REREAD = (
-    "a running etcd sees neither a new certificate authority nor a file that is mounted by subPath, so then restart"
-    " one member at a time"
+    "a running etcd sees neither a new certificate authority nor a file that is mounted by subPath, so then diagnose"
+    " again"
 )
 
 
@@ -48,6 +52,29 @@ def expired_certificates(observed: Observation) -> tuple[str, WayOut] | None:
         f"find the expired certificate in the Secrets that the pods mount, and renew it there; {REREAD}"
     )
     return f"A certificate has expired: {said}.", WayOut.of(sentence)
+
+
+def repair_of_authority(observed: Observation, findings: Mapping[str, Finding]) -> Repair | None:
+    """A running etcd trusts the authority that it has read at its start, and turns away the members that began later.
+
+    No restart can be taken back here. So the files must prove that the members will accept each other.
+    """
+    since = observed.certificates_in_pods.authority_since
+    if since is None or all(each.cause is not Cause.CERTIFICATE for each in findings.values()):
+        return None
+    age = (observed.now - since).total_seconds()
+    older = [
+        each.name
+        for each in observed.members
+        if each.is_running and seconds_running(each, observed.now) > age
+    ]
+    if not older:
+        return None
+    sentence = (
+        f"the certificate authority is new since {since:%Y-%m-%d %H:%M} UTC, and {enumerated(older)} still trust the"
+        " former one: restart them together"
+    )
+    return Repair(sentence=sentence, failed=[*findings], restarted=older, together=True)
 
 
 def _complaint(member: MemberEvidence, observed: Observation) -> str:

@@ -3,6 +3,8 @@
 import re
 from collections.abc import Sequence
 
+from replace_etcd.kubernetes.shapes.charts import Image
+
 _RELEASE_OF_DATA = re.compile(
     r'"determined-cluster-version": ?"(\d+\.\d+)|lower than determined cluster version: (\d+\.\d+)'
     r'|version \\?"(\d+\.\d+)\.\d+\\?" is not supported'
@@ -19,22 +21,13 @@ def release_of_data(log: str) -> str:
 def image_for_data(failing: str, release: str, have_run: Sequence[str], on_node: Sequence[str]) -> str | None:
     """Return an image of that release: one that this etcd has run, or else one of the same repository on its node."""
     others = [each for each in have_run if each != failing]
-    repository = repository_and_tag(failing)[0]
-    cached = [each for each in on_node if repository_and_tag(each)[0] == repository]
+    repository = Image.of(failing).repository
+    cached = [each for each in on_node if Image.of(each).repository == repository]
     of_release = [each for each in (*others, *cached) if release and _release_of(each) == release]
     not_known = [each for each in others if not (release and _release_of(each))]
     return next(iter([*of_release, *not_known]), None)
 
 
-def repository_and_tag(image: str) -> tuple[str, str]:
-    """Split the name of an image, without its registry and digest, as a chart's values do."""
-    name = image.partition("@")[0]
-    first, slash, rest = name.partition("/")
-    is_registry = slash and (first == "localhost" or "." in first or ":" in first)
-    repository, _, tag = (rest if is_registry else name).partition(":")
-    return repository, tag
-
-
 def _release_of(image: str) -> str:
-    found = _RELEASE_IN_TAG.match(repository_and_tag(image)[1])
+    found = _RELEASE_IN_TAG.match(Image.of(image).tag)
     return found[1] if found else ""

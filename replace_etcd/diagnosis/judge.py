@@ -9,26 +9,32 @@ from collections.abc import Hashable, Mapping
 
 from replace_etcd.cluster import Object
 from replace_etcd.diagnosis import membership, scaled_up, unfinished
-from replace_etcd.diagnosis.alarms import Statuses, way_to_end_corrupt_alarm, way_to_free_space
+from replace_etcd.diagnosis.alarms import Statuses, way_to_end_corrupt_alarm
 from replace_etcd.diagnosis.doubts import doubts_about
 from replace_etcd.diagnosis.expiry import expired_certificates
 from replace_etcd.diagnosis.members import findings_of, may_regain_quorum
-from replace_etcd.diagnosis.never_formed import NEVER_FORMED, has_no_history, way_to_form
+from replace_etcd.diagnosis.never_formed import NEVER_FORMED, change_to_form, has_never_formed
 from replace_etcd.diagnosis.pod import Finding
 from replace_etcd.diagnosis.quoting import quoted, without_passwords
-from replace_etcd.diagnosis.repairs import way_out_of, way_to_repair
-from replace_etcd.diagnosis.root_causes import root_cause_of
-from replace_etcd.diagnosis.safe_start import first_step
+from replace_etcd.diagnosis.repairs import (
+    RECOVER,
+    advises_repair,
+    first_step,
+    recover_instead,
+    way_out_of,
+    way_to_edit,
+    way_to_free_space,
+    way_to_repair,
+    way_to_run_repair,
+)
+from replace_etcd.diagnosis.root_causes import root_cause_of, unpublished_names
 from replace_etcd.diagnosis.whose_data import way_to_decide
 from replace_etcd.etcd.etcdctl import ALL_MEMBERS, CORRUPT, NOBODY, Alarm, alarms_in
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
-from replace_etcd.models.commands import ours
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis, Problem, RootCause
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.value import MemberEvidence, Observation
 
-NO_QUORUM = "a member cannot be replaced without a quorum"
-RECOVER = "If no failed member can be brought back, recover the cluster"
 UNTIL_CURED = "Until this is cured, etcd has no quorum."
 NO_LEADER = (
     "repair the network between the members, or start the member that was added and counts toward the quorum"
@@ -91,7 +97,7 @@ def _with_causes(observed: Observation) -> EtcdDiagnosis:
     if can_have_quorum and (expired := expired_certificates(observed)):
         text, way_out = expired
         return _repair(Problem.EXPIRED_CERTIFICATE, [text, *_sentences(lost)], way_out, found.failed)
-    if found.cure is Cure.RESTORE and all(map(has_no_history, observed.members)):
+    if found.cure is Cure.RESTORE and has_never_formed(observed):
         sentences = [NEVER_FORMED, *_sentences(found.failed)]
         return _repair(Problem.NEVER_FORMED, sentences, way_to_form(observed, found.failed), found.failed)
     if (not explained or explained[0] is RootCause.HELD_BACK) and (
@@ -99,6 +105,20 @@ def _with_causes(observed: Observation) -> EtcdDiagnosis:
     ):
         return scaled_up.explain(observed, scale_up, found)
     return _by_root_cause(found, findings, *explained) if explained else found
+
+
+def way_to_form(observed: Observation, failed: list[MemberDiagnosis]) -> WayOut:
+    """Return the remedy for the first obstacle to a new cluster; the next diagnosis shows any further obstacle."""
+    if repair := way_to_run_repair(observed):
+        return repair
+    if change := change_to_form(observed):
+        return way_to_edit(observed.stateful_set, change)
+    if unpublished := unpublished_names(observed):
+        text, way_out = unpublished
+        return way_out.introduced(f"{text[0].lower()}{text[1:-1]}. To cure this, ")
+    with_pod_first = sorted(failed, key=lambda each: each.pod not in observed.pods)
+    remedies = (each.way_out for each in with_pod_first if each.way_out)
+    return next(remedies, WayOut.of("make the members reach each other at the URLs in --initial-cluster"))
 
 
 def _by_root_cause(
@@ -248,6 +268,8 @@ def _may_serve(member: MemberEvidence, finding: Finding | None) -> bool:
 def way_to_regain_quorum(observed: Observation, findings: Mapping[str, Finding]) -> WayOut:
     """Return the remedies of the failed members. The recovery is only quoted, because it would refuse as things are."""
     repair = way_to_repair(observed, findings) or WayOut.of(NO_LEADER)
+    if advises_repair(repair):
+        return repair.introduced("the data may be intact, so restore nothing yet: ")
     before = [*repair.afterwards_parts, ". "] if repair.afterwards else []
     return WayOut.of(
         [
@@ -257,13 +279,6 @@ def way_to_regain_quorum(observed: Observation, findings: Mapping[str, Finding])
         *repair.typed_commands,
         afterwards=[*before, f"{RECOVER}: ", *recover_instead(observed.stateful_set).typed_commands],
     )
-
-
-def recover_instead(stateful_set: Object) -> WayOut:
-    """Return the remedy for a lost quorum. The recovery itself refuses if something less than a restore helps."""
-    namespace, name = stateful_set["metadata"]["namespace"], stateful_set["metadata"]["name"]
-    command = ours("recover", user_cluster=namespace, stateful_set=name)
-    return WayOut.of(f"{NO_QUORUM}. {RECOVER}", command)
 
 
 def _problem_of_survivors(

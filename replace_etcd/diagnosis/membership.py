@@ -10,14 +10,7 @@ from collections.abc import Mapping
 from urllib.parse import urlsplit
 
 from replace_etcd.cluster import Object
-from replace_etcd.diagnosis.restarts import (
-    ANSWER_SECONDS,
-    BY_CONSENSUS,
-    has_pre_stop_hook,
-    in_pod,
-    one_at_a_time,
-    why_not_deleted,
-)
+from replace_etcd.diagnosis.restarts import in_pod, is_outdated
 from replace_etcd.diagnosis.safe_start import before_a_start
 from replace_etcd.etcd.etcdctl import NOBODY, MemberStatus, belongs_to
 from replace_etcd.etcd.quorum import quorum
@@ -30,6 +23,7 @@ from replace_etcd.kubernetes.shapes.pod_template import container_in, option
 from replace_etcd.models.commands import ours
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis, Problem
 from replace_etcd.models.plan import Member
+from replace_etcd.models.repair import Repair
 from replace_etcd.models.way_out import RESOLVE_RETRY, START_AGAIN, Sentence, WayOut
 from replace_etcd.observation.value import Observation
 
@@ -149,28 +143,38 @@ def way_to_remove(
 
 def way_to_be_reachable(observed: Observation, listed: list[Member]) -> WayOut | None:
     """Return what the only member needs before another can join, if it has kept etcd's default peer URL, localhost."""
-    if len(listed) != 1 or not all(map(_is_loopback, listed[0].peer_urls)) or not observed.etcdctl:
+    if not (pod := _pod_on_loopback(observed, listed)) or not observed.etcdctl:
         return None
-    pod = next((pod for pod, each in observed.statuses.items() if each.member_id == listed[0].id), None)
-    urls = peer_urls_of(observed, pod, listed[0].name, []) if pod else []
-    if pod is None or not urls or any(map(_is_loopback, urls)):
-        return None
-    member, running = observed.member(pod), observed.pods[pod]
-    update = in_pod(
-        observed, pod, ["member", "update", listed[0].id, f"--peer-urls={','.join(urls)}"], seconds=8
-    )
+    urls = ",".join(peer_urls_of(observed, pod, listed[0].name, []))
+    update = in_pod(observed, pod, ["member", "update", listed[0].id, f"--peer-urls={urls}"], seconds=8)
     sentence = f"first give {pod} a peer URL that other pods reach, instead of {listed[0].peer_urls[0]}"
-    etcd = container_in(
-        spec_as_started(running, member.container, observed.config_maps, pod), member.container
-    )
-    listens = (option(etcd, "listen-peer-urls") or DEFAULT_PEER_URL).split(",")
-    if not all(map(_is_loopback, listens)) or why_not_deleted(member) or has_pre_stop_hook(running):
-        return WayOut.of(sentence, update)
-    return WayOut.of(
-        f"{sentence}, and restart the pod so that it listens there",
-        update,
-        one_at_a_time(observed.namespace, {pod: in_pod(observed, pod, BY_CONSENSUS, seconds=ANSWER_SECONDS)}),
-    )
+    return WayOut.of(sentence, update, afterwards="then diagnose again")
+
+
+def _pod_on_loopback(observed: Observation, listed: list[Member]) -> str:
+    if len(listed) != 1 or not all(map(_is_loopback, listed[0].peer_urls)):
+        return ""
+    pod = next((pod for pod, each in observed.statuses.items() if each.member_id == listed[0].id), "")
+    urls = peer_urls_of(observed, pod, listed[0].name, []) if pod else []
+    return "" if not urls or any(map(_is_loopback, urls)) else pod
+
+
+def repair_of_listener(observed: Observation) -> Repair | None:
+    """Return the restart of an only member that listens for peers on localhost, although its template has changed."""
+    if len(observed.members) == 1 or len(observed.majority.members or []) != 1:
+        return None
+    for pod, running in observed.pods.items():
+        if pod in observed.following and is_outdated(running, observed.stateful_set):
+            name = observed.container["name"]
+            etcd = container_in(spec_as_started(running, name, observed.config_maps, pod), name)
+            if _listens_on_loopback(etcd) and not _listens_on_loopback(observed.container):
+                sentence = f"first restart {pod}, so that it listens for peers where other pods reach it"
+                return Repair(sentence=sentence, restarted=[pod], together=True)
+    return None
+
+
+def _listens_on_loopback(container: Object) -> bool:
+    return all(map(_is_loopback, (option(container, "listen-peer-urls") or DEFAULT_PEER_URL).split(",")))
 
 
 def _is_loopback(url: str) -> bool:

@@ -4,20 +4,16 @@ Such a cluster has no quorum, but no data to restore either. Every member must s
 remedies would be wrong for a cluster that has some.
 """
 
+import copy
 import re
 
-from replace_etcd.diagnosis.changes import Change, of_container
+from replace_etcd.diagnosis.changes import Change
 from replace_etcd.diagnosis.pod import has_failed_probes
-from replace_etcd.diagnosis.repairs import way_to_apply
 from replace_etcd.diagnosis.restarts import is_ordered
-from replace_etcd.diagnosis.root_causes import unpublished_names
-from replace_etcd.kubernetes import kubectl_commands as kubectl
-from replace_etcd.kubernetes.edits.patches import replaced, tested
 from replace_etcd.kubernetes.shapes import probes
-from replace_etcd.kubernetes.shapes.pod_template import FLAG, NotFound, find_flag, option
-from replace_etcd.models.commands import Command
-from replace_etcd.models.etcd_diagnosis import MemberDiagnosis
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.kubernetes.shapes.pod_template import FLAG, NotFound, find_flag, option, read_pointer
+from replace_etcd.kubernetes.shapes.template_edits import differences, value_at
+from replace_etcd.models.repair import Edit, Repair
 from replace_etcd.observation.value import MemberEvidence, Observation
 
 NEVER_FORMED = (
@@ -41,50 +37,52 @@ def has_no_history(member: MemberEvidence) -> bool:
     return terms == {"1"} if terms else _WITHOUT_DATA in log and not member.is_running
 
 
-def way_to_form(observed: Observation, failed: list[MemberDiagnosis]) -> WayOut:
-    """Return the remedy for the first obstacle; the next diagnosis shows any further obstacle."""
-    started = [member for member in observed.members if member.logs.current]
-    if started and option(observed.container, FLAG.lstrip("-")) == "existing":
-        sentence = f"the members wait for a cluster that does not exist: set {FLAG} to new"
-        return way_to_restart_all(Change(sentence, commands=_flag_to_new(observed)), observed)
-    waits_for_pods = is_ordered(observed.stateful_set) and any(
-        member.pod is None for member in observed.members
+def has_history(log: str) -> bool:
+    """Whether the log of a member without a leader shows that the member has entries of an earlier leader."""
+    return bool({*_ELECTION.findall(log)} - {"0", "1"})
+
+
+def has_never_formed(observed: Observation) -> bool:
+    """Whether every member is known to have no data."""
+    return bool(observed.members) and all(map(has_no_history, observed.members))
+
+
+def repair_to_form(observed: Observation) -> Repair | None:
+    """Return the repair for an obstacle in the template. No member has data or a vote, so all restart at once."""
+    if not has_never_formed(observed):
+        return None
+    pods = [each.name for each in observed.members]
+    if change := change_to_form(observed):
+        repair = Repair(sentence=change.sentence, edits=[*change.edits], failed=pods, together=True)
+        return None if change.is_by_hand else repair
+    is_waiting = any(has_failed_probes(each, observed.now) for each in observed.members if each.logs.current)
+    if not (is_waiting and is_ordered(observed.stateful_set) and len(observed.pods) < len(pods)):
+        return None
+    path = ["spec", "containers", observed.container["name"]]
+    container = value_at(observed.stateful_set["spec"]["template"], path)
+    names = [name for name in probes.BLOCKING if container.get(name)]
+    sentence = (
+        "the StatefulSet creates the next pod only when this pod is Ready, and this pod waits for a quorum: suspend"
+        f" the {' and the '.join(names)} until the cluster has formed"
     )
-    if waits_for_pods and any(has_failed_probes(member, observed.now) for member in started):
-        names = [name for name in probes.BLOCKING if observed.container.get(name)]
-        sentence = (
-            "the StatefulSet creates the next pod only when this pod is Ready, and this pod waits for a quorum: remove"
-            f" the {' and the '.join(names)} until the cluster has formed"
-        )
-        change = Change(sentence, of_container(observed.container["name"], **dict.fromkeys(names)))
-        return way_to_restart_all(change, observed)
-    if unpublished := unpublished_names(observed):
-        text, way_out = unpublished
-        return way_out.introduced(f"{text[0].lower()}{text[1:-1]}. To cure this, ")
-    pods = {member.name for member in observed.members if member.pod}
-    for member in sorted(failed, key=lambda each: each.pod not in pods):
-        if member.way_out:
-            return member.way_out
-    return WayOut.of("make the members reach each other at the URLs in --initial-cluster")
+    suspended = [Edit(path=[*path, name], before=container[name]) for name in names]
+    return Repair(sentence=sentence, suspended=suspended, failed=pods, together=True)
 
 
-def _flag_to_new(observed: Observation) -> list[Command]:
-    """Return the commands that set the flag: a patch if its text is unambiguous, otherwise an edit by hand."""
-    stateful_set = observed.stateful_set
+def change_to_form(observed: Observation) -> Change | None:
+    """Return the change of the flag with which the members wait for a cluster that does not exist."""
+    has_started = any(each.logs.current for each in observed.members)
+    if not has_started or option(observed.container, FLAG.lstrip("-")) != "existing":
+        return None
+    sentence = f"the members wait for a cluster that does not exist: set {FLAG} to new"
+    changed = copy.deepcopy(observed.stateful_set)
     try:
-        flag = find_flag(stateful_set["spec"]["template"]["spec"], observed.container["name"])
+        flag = find_flag(changed["spec"]["template"]["spec"], observed.container["name"])
     except NotFound:
-        return [kubectl.editor(stateful_set)]
-    if flag.original.count("existing") != 1:
-        return [kubectl.editor(stateful_set)]
-    change = replaced(flag.path, flag.original.replace("existing", "new"))
-    return [kubectl.edit_template(stateful_set, [tested(flag.path, flag.original), change])]
-
-
-def way_to_restart_all(change: Change, observed: Observation) -> WayOut:
-    """Return the edit, and the deletion of all pods, which is safe because no member has data or a vote that counts."""
-    pods = [member.name for member in observed.members if member.pod]
-    restart = kubectl.kubectl(observed.namespace, "delete", "pod", *pods)
-    return way_to_apply(
-        observed.stateful_set, observed.container["name"], [change], [restart], is_every_pod=True
+        return Change(sentence, is_unknown=True)
+    pointer, _, last = flag.path.rpartition("/")
+    read_pointer(changed, pointer)[int(last) if last.isdecimal() else last] = flag.original.replace(
+        "existing", "new"
     )
+    edits = differences(observed.stateful_set["spec"]["template"], changed["spec"]["template"])
+    return Change(sentence, edits, is_unknown=flag.original.count("existing") != 1)

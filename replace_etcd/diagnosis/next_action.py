@@ -5,8 +5,6 @@ The command that is advised accepts the same observation, and every other comman
 
 from collections.abc import Mapping
 
-from replace_etcd.diagnosis.alarms import way_to_free_space
-from replace_etcd.diagnosis.changes import change_for
 from replace_etcd.diagnosis.judge import diagnose
 from replace_etcd.diagnosis.members import findings_of, may_regain_quorum
 from replace_etcd.diagnosis.membership import (
@@ -18,10 +16,8 @@ from replace_etcd.diagnosis.membership import (
 )
 from replace_etcd.diagnosis.move import with_offer
 from replace_etcd.diagnosis.password import untried_password
-from replace_etcd.diagnosis.pod import Finding, last_termination
 from replace_etcd.diagnosis.remedies import NEEDS_ROOT, way_to_ask, way_to_create
-from replace_etcd.diagnosis.repairs import templates_of, way_to_repair, way_to_roll
-from replace_etcd.diagnosis.safe_start import first_step
+from replace_etcd.diagnosis.repairs import first_step, way_to_free_space, way_to_repair, way_to_run_repair
 from replace_etcd.diagnosis.unfinished import continuation, held_back_by_replacement, voters_to_hand_over
 from replace_etcd.etcd.etcdctl import belongs_to
 from replace_etcd.etcd.health import CLOSE_RAFT_INDEXES, ClusterHealth
@@ -168,13 +164,8 @@ def _after_lost_quorum(observed: Observation, diagnosis: EtcdDiagnosis, way_out:
 
 def _after_doubts(observed: Observation, pods: list[str]) -> WayOut:
     """Every member answers. A member that is killed again and again for lack of memory needs a higher limit, too."""
-    members = [observed.member(pod) for pod in pods]
-    killed = [
-        each for each in members if last_termination(each.container_status).get("reason") == "OOMKilled"
-    ]
-    finding = Finding(Cause.OUT_OF_MEMORY, "runs out of memory")
-    if killed and observed.etcdctl and (change := change_for(finding, killed[0], templates_of(observed))):
-        return way_to_roll(observed, change, [each.name for each in killed])
+    if repair := way_to_run_repair(observed):
+        return repair
     sentence = f"replace nothing; check the disk, the node and the limits of {pods[0]}"
     return advise(sentence, kubectl(observed.namespace, "describe", "pod", pods[0]))
 

@@ -9,6 +9,7 @@ _PASSWORD = re.compile(
     r"|--password |--user[= ]['\"]?[^\s:]+:|ETCDCTL_USER=[^\s:]+:|\b(?:Bearer|Authorization: Basic) )"
     r"(\"[^\"]*\"|'[^']*'|\S+)"
 )
+_NO_SECRET = re.compile(r"(?i)initial.cluster.token")
 _PASSWORD_IN_URL = re.compile(r"(://[^\s/:@]*:)([^\s/]+)(?=@)")
 
 
@@ -28,3 +29,13 @@ def passwords_in(line: str) -> list[str]:
     """Return what `without_passwords` hides."""
     patterns = (_PASSWORD, _PASSWORD_IN_URL)
     return [found[2].strip("\"'") for pattern in patterns for found in pattern.finditer(line)]
+
+
+def has_password(value: object) -> bool:
+    """Whether a JSON value has a password: in a text, or as the value of a variable."""
+    if isinstance(value, dict):
+        variable = f"{value.get('name')}={value['value']}" if "value" in value else ""
+        return any(map(has_password, [variable, *value.values()]))
+    if isinstance(value, list):
+        return any(map(has_password, value)) or has_password(" ".join(map(str, value)))
+    return isinstance(value, str) and bool(passwords_in(_NO_SECRET.sub("", value)))

@@ -5,8 +5,9 @@ from collections.abc import Collection
 
 from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.etcd_messages import Trouble
+from replace_etcd.diagnosis.hooks import has_hook
 from replace_etcd.diagnosis.pod import Finding
-from replace_etcd.diagnosis.restarts import has_pre_stop_hook, is_ordered, why_not_deleted
+from replace_etcd.diagnosis.restarts import is_ordered, why_not_deleted
 from replace_etcd.etcd.command_results import denial_in
 from replace_etcd.kubernetes import kubectl_commands as kubectl
 from replace_etcd.kubernetes.placement.scheduling import CORDON
@@ -136,7 +137,7 @@ def way_outside_template(  # noqa: PLR0911
 
 def _returns_safely(member: MemberEvidence, stateful_set: Object) -> bool:
     """Whether a running pod may be deleted without a quorum: it has no hook, and nothing holds it back."""
-    return not has_pre_stop_hook(member.pod) and not is_ordered(stateful_set)
+    return not has_hook(member.pod) and not is_ordered(stateful_set)
 
 
 def _expansion(member: MemberEvidence, namespace: str) -> list[Command]:

@@ -1,178 +1,151 @@
-"""Puts the remedies of all failed members together into commands that can be pasted in their order. No I/O.
-
-First comes the change, then the restart of the failed pods, then the way back to the update strategy. No command
-restarts a member that serves while another member is down.
-"""
+"""Puts the remedies of all failed members together. Whatever restarts a member is one command: `recover`. No I/O."""
 
 from collections.abc import Mapping, Sequence
 
 from replace_etcd.cluster import Object
-from replace_etcd.diagnosis import service, update_strategy
-from replace_etcd.diagnosis.as_root import as_root, with_client_pod
+from replace_etcd.diagnosis.alarms import Statuses, way_without_run
 from replace_etcd.diagnosis.changes import Change, Templates, change_for
-from replace_etcd.diagnosis.owners import at_the_source
+from replace_etcd.diagnosis.expiry import repair_of_authority
+from replace_etcd.diagnosis.owners import healers_of
 from replace_etcd.diagnosis.pod import Finding
 from replace_etcd.diagnosis.remedies import way_outside_template
-from replace_etcd.diagnosis.restarts import (
-    ANSWER_SECONDS,
-    BY_CONSENSUS,
-    has_pre_stop_hook,
-    one_at_a_time,
-    restart_of_failed,
-    waits_in_order,
-    why_not_deleted,
-)
-from replace_etcd.diagnosis.safe_start import before_a_start
+from replace_etcd.diagnosis.repair import repair_of, templates_of, why_not_repaired
+from replace_etcd.diagnosis.restarts import why_not_deleted
+from replace_etcd.diagnosis.safe_start import before_a_start, has_healthy_peers, has_option, pods_to_renew
 from replace_etcd.kubernetes import kubectl_commands as kubectl
-from replace_etcd.kubernetes.shapes.pod_template import container_in
-from replace_etcd.models.commands import Command, in_sequence, ours
+from replace_etcd.kubernetes.edits.halted_rollout import halting
+from replace_etcd.kubernetes.edits.patches import as_patch
+from replace_etcd.models.commands import OurCommand, ours
+from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis
 from replace_etcd.models.in_words import enumerated
 from replace_etcd.models.way_out import Parts, WayOut
 from replace_etcd.observation.value import MemberEvidence, Observation
 
-STARTS_HELD_BACK = "the recovery then starts the pods that OrderedReady holds back, and restores nothing"
+NO_QUORUM = "a member cannot be replaced without a quorum"
+RECOVER = "If no failed member can be brought back, recover the cluster"
 
 
-def templates_of(observed: Observation) -> Templates:
-    """Return the StatefulSet with its earlier templates, and the pods that serve."""
-    serving = [each for each in observed.members if each.name in observed.following or each.is_only_ready]
-    return Templates(observed.stateful_set, observed.revisions, serving)
+def way_to_run_repair(observed: Observation) -> WayOut | None:
+    """Return the command that carries out the etcd's repair; None if the etcd has none."""
+    if (repair := repair_of(observed)) is None:
+        return None
+    command = ours("recover", user_cluster=observed.namespace, stateful_set=observed.name)
+    return WayOut.of(repair.sentence, command.model_copy(update={"repairs": True}))
+
+
+def advises_repair(way_out: WayOut | None) -> bool:
+    """Whether a remedy has the command of `way_to_run_repair`."""
+    commands = way_out.typed_commands if way_out else []
+    return any(isinstance(each, OurCommand) and each.repairs for each in commands)
+
+
+def repair_or(observed: Observation, sentence: str) -> WayOut:
+    """Return the repair; if no run may make it, what is needed and why."""
+    obstacle = why_not_repaired(observed)
+    return way_to_run_repair(observed) or WayOut.of(f"{sentence}; but {obstacle}" if obstacle else sentence)
+
+
+def way_to_free_space(observed: Observation, members: Statuses) -> WayOut:
+    """Return the remedy for NOSPACE. `members` are those that follow the leader."""
+    in_words = "the database is full: compact it, defragment one member at a time, then disarm the alarm"
+    return way_without_run(observed, members) or repair_or(observed, in_words)
+
+
+def way_for_healthy_etcd(observed: Observation) -> WayOut | None:
+    """Return what is left to do although every member serves, such as a rollout that a run has halted."""
+    if obstacle := why_not_repaired(observed):
+        return WayOut.of(f"keep updateStrategy OnDelete: {obstacle}")
+    return way_to_run_repair(observed)
+
+
+def first_step(observed: Observation, diagnosis: EtcdDiagnosis) -> WayOut | None:
+    """Return what takes the place of every other remedy while a pod that starts could delete its data.
+
+    Almost any remedy starts a pod, if only by letting the kubelet succeed. A repair and a restore need no such step.
+    """
+    is_replacing = observed.held or observed.unfinished_replacement
+    if is_replacing or (diagnosis.cure is Cure.REPLACE and observed.has_majority):
+        is_safe = observed.has_majority and has_healthy_peers(observed)
+        return None if is_safe else before_a_start(observed)
+    way_out = diagnosis.way_out
+    is_restore = diagnosis.cure is Cure.RESTORE and way_out == recover_instead(observed.stateful_set)
+    may_start = diagnosis.cure in (Cure.REPAIR, Cure.RESTORE) or (way_out and way_out.commands)
+    if not may_start or is_restore or advises_repair(way_out) or not has_option(observed):
+        return None
+    if has_healthy_peers(observed) or not (before_a_start(observed) or pods_to_renew(observed)):
+        return None
+    return way_to_run_repair(observed) or before_a_start(observed)
+
+
+def recover_instead(stateful_set: Object) -> WayOut:
+    """Return the remedy for a lost quorum. The recovery itself refuses if something less than a restore helps."""
+    namespace, name = stateful_set["metadata"]["namespace"], stateful_set["metadata"]["name"]
+    command = ours("recover", user_cluster=namespace, stateful_set=name)
+    return WayOut.of(f"{NO_QUORUM}. {RECOVER}", command)
 
 
 def way_out_of(finding: Finding, member: MemberEvidence, stateful_set: Object) -> WayOut | None:
-    """Return the remedy for one member while the others serve; None if a replacement cures the member."""
+    """Return the remedy for the member of a replacement that holds; None if a replacement cures the member."""
     if (change := change_for(finding, member, Templates(stateful_set))) is None:
         return way_outside_template(finding, member, stateful_set, has_quorum=True)
-    return way_to_change(stateful_set, [change], [member], has_quorum=True)
+    return way_to_change(stateful_set, change, member)
+
+
+def way_to_change(stateful_set: Object, change: Change, member: MemberEvidence) -> WayOut:
+    """Return the edit for a pod that does not serve, while a replacement has the lock that a repair would need."""
+    namespace, name = stateful_set["metadata"]["namespace"], stateful_set["metadata"]["name"]
+    if change.is_by_hand:
+        return way_to_edit(stateful_set, change)
+    operations = [*halting(stateful_set), *as_patch(stateful_set, change.edits)]
+    edit = [kubectl.patch(namespace, "statefulset", name, operations)] if operations else []
+    if why := why_not_deleted(member):
+        return WayOut.of(f"{change.sentence}; but do not delete {member.name}, because {why}", *edit)
+    return WayOut.of(change.sentence, *edit, kubectl.delete_pod(namespace, member.name))
+
+
+def way_to_edit(stateful_set: Object, change: Change) -> WayOut:
+    """Return the remedy for a change that only a person can make. Its first command keeps a rollout from starting."""
+    namespace, name = stateful_set["metadata"]["namespace"], stateful_set["metadata"]["name"]
+    halt = [kubectl.patch(namespace, "statefulset", name, each) for each in [halting(stateful_set)] if each]
+    where = ", in the source of the tool that applies the StatefulSet" if healers_of(stateful_set) else ""
+    afterwards = "then diagnose again"
+    return WayOut.of(f"{change.sentence}{where}", *halt, kubectl.editor(stateful_set), afterwards=afterwards)
 
 
 def way_to_repair(observed: Observation, findings: Mapping[str, Finding]) -> WayOut | None:
     """Return the remedies of these members as one; None if none has a remedy."""
     templates, has_quorum = templates_of(observed), observed.has_majority
-    changes: dict[str, Change] = {}
+    changes: list[WayOut] = []
     others: dict[str, WayOut] = {}
     for pod, finding in findings.items():
         member = observed.member(pod)
-        if change := change_for(finding, member, templates):
-            changes[pod] = change
+        if finding.cause is Cause.CERTIFICATE and (authority := repair_of_authority(observed, findings)):
+            changes.append(repair_or(observed, authority.sentence))
+        elif change := change_for(finding, member, templates):
+            changes.append(_way_to_make(change, member, observed))
         elif way_out := way_outside_template(finding, member, observed.stateful_set, has_quorum=has_quorum):
             others[pod] = way_out
+    if repair := next(filter(advises_repair, changes), None):  # the next diagnosis has what is left
+        return repair
     # A member that only waits for the others needs no advice of its own.
     needed = {pod: each for pod, each in others.items() if not findings[pod].is_waiting}
-    remedies = _by_sentence(needed if changes or needed else others, names_pods=len(findings) > 1)
-    if changes:
-        in_back_off = [
-            pod for pod, each in findings.items() if each.is_waiting and observed.member(pod).is_in_back_off
-        ]
-        remedies.append(way_to_restart(observed, list(changes.values()), [*changes, *in_back_off]))
+    remedies = [
+        *_by_sentence(needed if changes or needed else others, names_pods=len(findings) > 1),
+        *changes,
+    ]
     return joined(remedies) if remedies else None
 
 
-def way_to_restart(observed: Observation, changes: Sequence[Change], pods: Sequence[str]) -> WayOut:
-    """Return the changes with the restart of these pods, and with the recovery if OrderedReady will hold pods back."""
-    members = [each for each in observed.members if each.name in pods and each.pod]
-    is_every_pod = len(members) == len(observed.pods) and not any(map(why_not_deleted, members))
-    has_quorum = observed.has_majority and not is_every_pod
-    way_out = way_to_change(
-        observed.stateful_set, changes, members, has_quorum=has_quorum, is_every_pod=is_every_pod
-    )
-    if has_quorum or any(each.is_by_hand for each in changes) or not _will_hold_back(observed, members):
-        return way_out
-    first = f"pod/{observed.members[0].name}"
-    runs = ["wait", first, "--for=jsonpath={.status.phase}=Running", "--timeout=5m"]
-    (recover,) = by_recovery(observed, STARTS_HELD_BACK).typed_commands
-    return joined(
-        [
-            way_out,
-            WayOut.of(STARTS_HELD_BACK, in_sequence(kubectl.kubectl(observed.namespace, *runs), recover)),
-        ]
-    )
-
-
-def _will_hold_back(observed: Observation, restarted: Sequence[MemberEvidence]) -> bool:
-    """Whether a pod after the first is missing after the restarts, and only a quorum would make the first pod Ready."""
-    deleted = {each.name for each in restarted if not why_not_deleted(each)}
-    return waits_in_order(observed) and any(
-        each.name in deleted or not each.pod for each in observed.members[1:]
-    )
-
-
-def way_to_change(
-    stateful_set: Object,
-    changes: Sequence[Change],
-    members: Sequence[MemberEvidence],
-    *,
-    has_quorum: bool,
-    is_every_pod: bool = False,
-) -> WayOut:
-    """Return the changes, and the restarts that give these pods the new template, unless that would delete data."""
-    namespace = stateful_set["metadata"]["namespace"]
-    kept = [
-        Change(f"but do not delete {each.name}, because {why}")
-        for each in members
-        if (why := why_not_deleted(each))
-    ]
-    restarts = [
-        restart_of_failed(each, namespace, has_quorum=has_quorum)
-        for each in members
-        if not why_not_deleted(each)
-    ]
-    return way_to_apply(
-        stateful_set, members[0].container, [*changes, *kept], restarts, is_every_pod=is_every_pod
-    )
-
-
-def way_to_apply(
-    stateful_set: Object,
-    container: str,
-    changes: Sequence[Change],
-    restarts: Sequence[Command],
-    *,
-    is_every_pod: bool,
-) -> WayOut:
-    """Return the edits and the restarts.
-
-    If no pod keeps the earlier template, the former update strategy starts no rollout, and is restored at once.
-    """
-    goes_back = is_every_pod and _is_unconditional(restarts) and _can_go_back_at_once(stateful_set, changes)
-    return WayOut.of(
-        "; ".join(dict.fromkeys(each.sentence for each in changes)),
-        *_edits(stateful_set, changes),
-        *restarts,
-        *([update_strategy.restoring(stateful_set)] if goes_back else []),
-        afterwards=_afterwards(stateful_set, changes, container, has_gone_back=goes_back),
-    )
-
-
-def way_to_roll(observed: Observation, change: Change, pods: Sequence[str], *last: Command) -> WayOut:
-    """Return a change for members that serve, with their restart one at a time. `last` runs if all have returned."""
-    if precaution := before_a_start(observed):
-        return precaution
-    stateful_set, container = observed.stateful_set, observed.container["name"]
-    for member in map(observed.member, pods):
-        has_hook = len(observed.members) > 1 and has_pre_stop_hook(member.pod)
-        if why := why_not_deleted(member) or ("its preStop hook may remove the member" if has_hook else ""):
-            return WayOut.of(
-                f"{change.sentence}. That needs a restart of {member.name}, which is not safe: {why}"
-            )
-    goes_back = len(pods) == len(observed.pods) and _can_go_back_at_once(stateful_set, [change])
-    back = [update_strategy.restoring(stateful_set)] if goes_back else []
-    questions = {pod: as_root(observed, pod, BY_CONSENSUS, seconds=ANSWER_SECONDS) for pod in pods}
-    publishing = service.before_a_restart(observed)
-    first = ". The first command gives a restarted pod the name that its peers ask for" if publishing else ""
-    way_out = WayOut.of(
-        f"{change.sentence}{first}. The long command restarts one member at a time, and waits until that member"
-        " serves again",
-        *publishing,
-        *_edits(stateful_set, [change]),
-        one_at_a_time(observed.namespace, questions, *last, *back),
-        afterwards=_afterwards(stateful_set, [change], container, has_gone_back=goes_back),
-    )
-    return with_client_pod(observed, way_out)
+def _way_to_make(change: Change, member: MemberEvidence, observed: Observation) -> WayOut:
+    if observed.unfinished_replacement or observed.held:
+        return way_to_change(observed.stateful_set, change, member)
+    if change.is_by_hand:
+        return way_to_edit(observed.stateful_set, change)
+    return repair_or(observed, change.sentence)
 
 
 def by_recovery(observed: Observation, sentence: str) -> WayOut:
-    """Return a remedy that cannot be pasted safely, and that `recover` carries out after its own checks."""
+    """Return a remedy that another procedure of `recover` carries out, after its own checks."""
     return WayOut.of(sentence, ours("recover", user_cluster=observed.namespace, stateful_set=observed.name))
 
 
@@ -201,39 +174,3 @@ def _by_sentence(by_pod: Mapping[str, WayOut], *, names_pods: bool) -> list[WayO
         groups.setdefault(way_out.sentence, []).append(pod)
     merged = [(pods, joined([by_pod[pod] for pod in pods])) for pods in groups.values()]
     return [each.introduced(f"for {enumerated(pods)}, ") if names_pods else each for pods, each in merged]
-
-
-def _edits(stateful_set: Object, changes: Sequence[Change]) -> list[Command]:
-    """A rollback of the template comes before the patches, which it would undo. The first command stops rollouts."""
-    others = [command for each in changes for command in each.commands]
-    patches = [
-        update_strategy.edit_without_rollout(stateful_set, each.pod_spec) for each in changes if each.pod_spec
-    ]
-    stop = [update_strategy.edit_without_rollout(stateful_set, {})] if others or not patches else []
-    return list({str(each): each for each in (*stop, *others, *patches)}.values())
-
-
-def _is_unconditional(restarts: Sequence[Command]) -> bool:
-    return all(each.kind == "kubectl" for each in restarts)
-
-
-def _can_go_back_at_once(stateful_set: Object, changes: Sequence[Change]) -> bool:
-    """Below a partition, a pod would return to the template that has failed."""
-    former = update_strategy.former_strategy(stateful_set)
-    has_partition = (former.get("rollingUpdate") or {}).get("partition")
-    return bool(former) and not has_partition and not any(each.is_by_hand for each in changes)
-
-
-def _afterwards(
-    stateful_set: Object, changes: Sequence[Change], container: str, *, has_gone_back: bool
-) -> Parts:
-    clauses: list[Parts] = []
-    settings = {setting: value for each in changes for setting, value in each.settings.items()}
-    etcd = container_in(stateful_set["spec"]["template"]["spec"], container)
-    if not all(each.is_made for each in changes) and (owner := at_the_source(stateful_set, etcd, settings)):
-        clauses.append([owner])
-    if kubectl.is_without_claims(stateful_set):
-        clauses += [[text]] if (text := kubectl.afterwards(stateful_set)) else []
-    elif update_strategy.former_strategy(stateful_set) and not has_gone_back:
-        clauses += [["then diagnose again"], update_strategy.when_to_go_back(stateful_set)]
-    return _separated(clauses)

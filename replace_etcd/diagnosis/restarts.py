@@ -1,20 +1,14 @@
-"""The commands that give pods a changed template, in an order that is safe with or without a quorum. No I/O."""
-
-from collections.abc import Mapping
+"""Says whether a member's pod may be deleted, and whether the StatefulSet would create it again. No I/O."""
 
 from replace_etcd.cluster import Object
 from replace_etcd.etcd.etcdctl import etcdctl
-from replace_etcd.kubernetes import kubectl_commands as kubectl
+from replace_etcd.kubernetes.edits.stateful_set import revision_of
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
-from replace_etcd.models.commands import Command, EtcdctlInPod, ShellLine, in_sequence
-from replace_etcd.observation.replica import BACK_OFF
+from replace_etcd.models.commands import EtcdctlInPod
 from replace_etcd.observation.value import MemberEvidence, Observation
 
 COMMAND_SECONDS = 600
-ANSWER_SECONDS = 5
-BY_CONSENSUS = ["alarm", "list"]
-"""A request that only a member with a quorum answers, and that also works during an alarm."""
 
 
 def why_not_deleted(member: MemberEvidence) -> str:
@@ -26,39 +20,10 @@ def why_not_deleted(member: MemberEvidence) -> str:
     return ""
 
 
-def restart_of_failed(member: MemberEvidence, namespace: str, *, has_quorum: bool) -> Command:
-    """Return the deletion of a failed member's pod.
-
-    A preStop hook may remove the member, or mark its data for deletion. Without a quorum that data may be the only
-    copy, so the command waits until the container has ended: the kubelet runs no hook in such a container.
-    """
-    delete = kubectl.delete_pod(namespace, member.name)
-    has_run = member.is_running or member.container_status.get("restartCount")
-    if has_quorum or not (has_run and has_pre_stop_hook(member.pod)):
-        return delete
-    reason = f'{{.status.containerStatuses[?(@.name=="{member.container}")].state.waiting.reason}}'
-    wait = ["wait", f"pod/{member.name}", f"--for=jsonpath={reason}={BACK_OFF}", "--timeout=10m"]
-    return in_sequence(kubectl.kubectl(namespace, *wait), delete)
-
-
-def has_pre_stop_hook(pod: Object | None) -> bool:
-    """Whether a container of the pod, or of a pod template, has a preStop hook."""
-    containers = pod["spec"].get("containers") or [] if pod else []
-    return any("preStop" in (each.get("lifecycle") or {}) for each in containers)
-
-
-def one_at_a_time(namespace: str, questions: Mapping[str, Command], *last: Command) -> ShellLine:
-    """Return one line that restarts members which serve. It goes on when the member answers its question again."""
-    commands: list[Command] = []
-    for pod, answers in questions.items():
-        commands.append(kubectl.delete_pod(namespace, pod))
-        commands.append(until_it_succeeds(answers))
-    return in_sequence(*commands, *last)
-
-
-def until_it_succeeds(question: Command) -> ShellLine:
-    """Return a line that repeats a read-only command until that command succeeds."""
-    return ShellLine(parts=["until ", question, " >/dev/null 2>&1; do sleep 2; done"])
+def is_outdated(pod: Object, stateful_set: Object) -> bool:
+    """Whether the pod is known to have an earlier template."""
+    newest = (stateful_set.get("status") or {}).get("updateRevision")
+    return bool(newest and revision_of(pod)) and revision_of(pod) != newest
 
 
 def is_ordered(stateful_set: Object) -> bool:

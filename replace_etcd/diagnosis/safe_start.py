@@ -1,35 +1,22 @@
-"""Withholds every repair while a pod that starts could delete its data (`shapes/disaster_recovery.py`). No I/O.
-
-Almost any repair starts a pod, if only by letting the kubelet succeed. So the option is turned off first, in two steps
-with a diagnosis between them: no pod is deleted before the template is seen to be safe.
-"""
+"""Finds out whether a pod that starts could delete its data (`shapes/disaster_recovery.py`). No I/O."""
 
 from replace_etcd.cluster import Object
-from replace_etcd.diagnosis.owners import at_the_source
-from replace_etcd.diagnosis.restarts import has_pre_stop_hook, restart_of_failed, why_not_deleted
-from replace_etcd.diagnosis.update_strategy import edit_without_rollout
+from replace_etcd.diagnosis.changes import with_variable
+from replace_etcd.diagnosis.hooks import harm_of_hook
+from replace_etcd.diagnosis.owners import healers_of
+from replace_etcd.diagnosis.restarts import why_not_deleted
 from replace_etcd.etcd.etcdctl import alarms_in
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes import kubectl_commands as kubectl
+from replace_etcd.kubernetes.edits.halted_rollout import halting, suspended_in
+from replace_etcd.kubernetes.edits.patches import as_patch
 from replace_etcd.kubernetes.shapes.config_maps import spec_as_started
-from replace_etcd.kubernetes.shapes.disaster_recovery import DELETES, VARIABLE, entries_in, may_be_on, off_in
+from replace_etcd.kubernetes.shapes.disaster_recovery import DELETES, VARIABLE, may_be_on
 from replace_etcd.kubernetes.shapes.pod_template import container_in, option
-from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis
-from replace_etcd.models.in_words import enumerated
+from replace_etcd.kubernetes.shapes.template_edits import value_at
+from replace_etcd.models.repair import Edit
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.value import MemberEvidence, Observation
-
-AGAIN = "then diagnose again at once"
-
-
-def first_step(observed: Observation, diagnosis: EtcdDiagnosis) -> WayOut | None:
-    """Return the remedy that takes the place of every other remedy; None if the diagnosis may be followed."""
-    is_replaced = diagnosis.cure is Cure.REPLACE or observed.held or observed.unfinished_replacement
-    if is_replaced and observed.has_majority:
-        return None if has_healthy_peers(observed) else before_a_start(observed)
-    if diagnosis.cure in (Cure.REPAIR, Cure.RESTORE) or (diagnosis.way_out and diagnosis.way_out.commands):
-        return before_a_start(observed) or way_to_renew_pods(observed)
-    return None
 
 
 def before_a_start(observed: Observation) -> WayOut | None:
@@ -60,38 +47,33 @@ def pods_with_option(observed: Observation) -> list[MemberEvidence]:
     return [each for each in observed.members if may_be_on(_as_started(each, observed))]
 
 
+def turning_off(template: Object, container: Object) -> list[Edit]:
+    """Return the edits after which a new pod does not have the option. `container` has the options of ConfigMaps."""
+    name = container["name"]
+    is_on = may_be_on(container) or may_be_on(value_at(template, ["spec", "containers", name]))
+    return with_variable(template, name, VARIABLE, "no") if is_on else []
+
+
 def way_to_turn_off(stateful_set: Object, container: str) -> WayOut:
-    """Return the edit of the template. A merge patch would reach only one of two entries with the same name."""
-    etcd = container_in(stateful_set["spec"]["template"]["spec"], container)
-    commands = [edit_without_rollout(stateful_set, off_in(container))]
-    if len(entries_in(etcd)) > 1:
-        commands = [edit_without_rollout(stateful_set, {}), kubectl.editor(stateful_set)]
-    owner = at_the_source(stateful_set, etcd, {})
+    """Return one patch, for a run that waits. It restarts no pod, and notes what a later repair puts back."""
+    namespace, name = stateful_set["metadata"]["namespace"], stateful_set["metadata"]["name"]
+    edits = with_variable(stateful_set["spec"]["template"], container, VARIABLE, "no")
+    operations = [
+        *halting(stateful_set, [*suspended_in(stateful_set), *edits]),
+        *as_patch(stateful_set, edits),
+    ]
+    pause = "; pause the tool that applies the StatefulSet before that" if healers_of(stateful_set) else ""
     return WayOut.of(
         f"start and delete no pod yet: {DELETES}. First set that variable to no, which restarts no pod and keeps the"
-        f" snapshots{f'; {owner}' if owner else ''}",
-        *commands,
-        afterwards=AGAIN,
+        f" snapshots{pause}",
+        kubectl.patch(namespace, "statefulset", name, operations),
+        afterwards="then diagnose again at once",
     )
 
 
-def way_to_renew_pods(observed: Observation) -> WayOut | None:
-    """Return the deletion of the failed pods in which the kubelet would still start etcd with the option."""
-    members = [each for each in pods_with_option(observed) if _may_be_deleted(each)]
-    if not members or not has_option(observed):
-        return None
-    commands = [
-        kubectl.kubectl(observed.namespace, "delete", "pod", each.name, "--wait=false")
-        if _is_on_lost_node(each)
-        else restart_of_failed(each, observed.namespace, has_quorum=observed.has_majority)
-        for each in members
-    ]
-    return WayOut.of(
-        f"first create {enumerated(each.name for each in members)} again: {VARIABLE} is off only in the pod"
-        " template, so a start in an existing pod may still delete the member's data",
-        *commands,
-        afterwards=AGAIN,
-    )
+def pods_to_renew(observed: Observation) -> list[str]:
+    """Return the failed pods in which the kubelet would still start etcd with the option."""
+    return [each.name for each in pods_with_option(observed) if _may_be_deleted(each, observed)]
 
 
 def _as_started(member: MemberEvidence, observed: Observation) -> Object:
@@ -101,14 +83,11 @@ def _as_started(member: MemberEvidence, observed: Observation) -> Object:
     return container_in(spec, member.container)
 
 
-def _may_be_deleted(member: MemberEvidence) -> bool:
+def _may_be_deleted(member: MemberEvidence, observed: Observation) -> bool:
     """A member that may answer may have data that its files lack, and a preStop hook may remove a running member."""
     if not member.pod or "deletionTimestamp" in member.pod["metadata"] or why_not_deleted(member):
         return False
     if member.status or member.is_only_ready or member.could_not_be_asked:
         return False
-    return _is_on_lost_node(member) or not (member.is_running and has_pre_stop_hook(member.pod))
-
-
-def _is_on_lost_node(member: MemberEvidence) -> bool:
-    return member.node is not None and not member.node.is_ready
+    is_on_lost_node = member.node is not None and not member.node.is_ready
+    return is_on_lost_node or not (member.is_running and harm_of_hook(observed))

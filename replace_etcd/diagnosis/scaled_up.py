@@ -10,10 +10,15 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from itertools import takewhile
 
-from replace_etcd.diagnosis.membership import pods_without_vote, recovery_adds_members, way_to_be_reachable
+from replace_etcd.diagnosis.membership import (
+    pods_without_vote,
+    recovery_adds_members,
+    repair_of_listener,
+    way_to_be_reachable,
+)
 from replace_etcd.diagnosis.pod import Finding, why_not_started
 from replace_etcd.diagnosis.process import why_silent
-from replace_etcd.diagnosis.repairs import by_recovery, joined, way_to_repair
+from replace_etcd.diagnosis.repairs import by_recovery, repair_or, way_to_repair
 from replace_etcd.etcd.etcdctl import NOBODY, MemberStatus, belongs_to
 from replace_etcd.etcd.first_ids import DEFAULT_TOKEN, first_cluster_id, first_member_id
 from replace_etcd.etcd.health import largest_group_with_leader
@@ -71,8 +76,9 @@ def explain(observed: Observation, scale_up: ScaleUp, found: EtcdDiagnosis) -> E
 def way_to_add(observed: Observation) -> WayOut:
     """Return the remedy if the new pods have no data."""
     addition = by_recovery(observed, "add the new members as learners, one at a time; nothing is restored")
-    first = way_to_be_reachable(observed, observed.majority.members or [])
-    return joined([first, addition]) if first else addition
+    if restart := repair_of_listener(observed):
+        return repair_or(observed, restart.sentence)
+    return way_to_be_reachable(observed, observed.majority.members or []) or addition
 
 
 def way_to_keep_original(observed: Observation, scale_up: ScaleUp) -> WayOut:

@@ -1,15 +1,26 @@
 """Recognises a headless Service that keeps the members from resolving each other, and corrects it. No I/O."""
 
+from collections.abc import Mapping
+
 from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.etcd_log import peer_errors, unresolved_hosts
+from replace_etcd.diagnosis.etcd_messages import Trouble
+from replace_etcd.diagnosis.members import may_regain_quorum
+from replace_etcd.diagnosis.pod import Finding, has_failed_probes
+from replace_etcd.diagnosis.process import failed_probe
+from replace_etcd.diagnosis.restarts import why_not_deleted
+from replace_etcd.diagnosis.safe_start import has_option
 from replace_etcd.kubernetes import kubectl_commands as kubectl
 from replace_etcd.kubernetes.edits.headless_service import ALL_PODS, publishes_all_pods
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.commands import Command
+from replace_etcd.models.etcd_diagnosis import Cause
+from replace_etcd.models.repair import Repair
 from replace_etcd.observation.value import CLOSED_BY_PEER, MemberEvidence, Observation, Unread
 
 PEER_PORT = 2380
+PUBLISH = "let the Service publish every pod, Ready or not"
 
 
 def why_no_names(observed: Observation) -> str:
@@ -30,11 +41,53 @@ def hides_unready_pods(observed: Observation) -> bool:
     return isinstance(service, dict) and _is_used(observed) and not publishes_all_pods(service)
 
 
-def hides_a_pod_now(observed: Observation) -> bool:
-    """Whether a client cannot resolve the name of a running member, because its pod is not Ready."""
-    service = observed.service
-    has_unready_pod = any(each.is_running and not is_ready(each.pod) for each in observed.members)
-    return isinstance(service, dict) and has_unready_pod and not publishes_all_pods(service)
+def why_unresolved(observed: Observation, findings: Mapping[str, Finding]) -> str:
+    """Return why the members cannot resolve each other's names, if that explains their failures."""
+    why = why_no_names(observed)
+    if not why and hides_unready_pods(observed) and _are_unready_for_good(observed):
+        name = _name(observed)
+        why = f"the headless Service {name} publishes only pods that are Ready, and a pod is Ready only with a quorum"
+    if observed.has_majority:
+        explains = any(_lacks_a_name(each, observed.member(pod), observed) for pod, each in findings.items())
+    else:
+        explains = may_regain_quorum(observed, findings)
+    return why if explains else ""
+
+
+def _lacks_a_name(finding: Finding, member: MemberEvidence, observed: Observation) -> bool:
+    is_symptom = finding.cause in (Cause.PROBE, Cause.HANGS) or not finding.is_own_cause
+    return finding.trouble is Trouble.NAME_RESOLUTION or (is_symptom and is_turned_away(member, observed))
+
+
+def _are_unready_for_good(observed: Observation) -> bool:
+    """Whether a pod is not Ready although its member has started, and not only because its probe has yet to run."""
+    waits = probes.that_wait_for_quorum(observed.container)
+    started = [each for each in observed.members if each.is_running or failed_probe(each)]
+    return any(
+        not is_ready(each.pod) and (waits or has_failed_probes(each, observed.now)) for each in started
+    )
+
+
+def repair_of_names(observed: Observation, findings: Mapping[str, Finding]) -> Repair | None:
+    """Return the correction, with the pods that are stuck; None if the correction alone helps."""
+    if not why_unresolved(observed, findings):
+        return None
+    idle = [
+        observed.member(pod)
+        for pod, each in findings.items()
+        if not each.is_own_cause or each.cause is Cause.PROBE
+    ]
+    stuck = [
+        each.name for each in idle if not each.pod or (each.is_in_back_off and not why_not_deleted(each))
+    ]
+    has_own_causes = len(idle) < len(findings)
+    if not (stuck or has_own_causes or has_option(observed)):
+        return None
+    return Repair(
+        sentence=PUBLISH,
+        service=_spec(observed),
+        failed=[each.name for each in idle if each.name in stuck or each.is_running],
+    )
 
 
 def is_turned_away(member: MemberEvidence, observed: Observation) -> bool:
@@ -43,26 +96,30 @@ def is_turned_away(member: MemberEvidence, observed: Observation) -> bool:
     return _has_peer_tls(observed) and any(words in each for each in errors for words in CLOSED_BY_PEER)
 
 
-def before_a_restart(observed: Observation) -> list[Command]:
+def correction_before_a_restart(observed: Observation) -> Object:
     """Return the correction if the peers would turn a restarted member away for good, because its pod has no name."""
-    is_nameless = why_no_names(observed) or (
-        hides_unready_pods(observed) and probes.that_wait_for_quorum(observed.container)
-    )
-    return [correction(observed)] if is_nameless and _has_peer_tls(observed) else []
+    return _spec(observed) if why_no_names(observed) and _has_peer_tls(observed) else {}
 
 
 def correction(observed: Observation) -> Command:
     """Return the command after which the Service names every pod. It restarts nothing."""
-    namespace, name, service = observed.namespace, _name(observed), observed.service
-    selector = observed.stateful_set["spec"].get("selector", {}).get("matchLabels") or {}
-    spec: Object = {ALL_PODS: True}
-    if service is None:
-        spec |= {"clusterIP": "None", "selector": selector, "ports": [{"name": "peer", "port": PEER_PORT}]}
-        manifest = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}, "spec": spec}
-        return kubectl.create(namespace, manifest)
-    if isinstance(service, dict) and why_no_names(observed):
-        spec["selector"] = dict.fromkeys(service["spec"]["selector"]) | selector
+    namespace, name, spec = observed.namespace, _name(observed), _spec(observed)
+    if observed.service is None:
+        return kubectl.create(namespace, new_service(name, spec))
+    if isinstance(observed.service, dict) and "selector" in spec:
+        spec["selector"] = dict.fromkeys(observed.service["spec"]["selector"]) | spec["selector"]
     return kubectl.patch(namespace, "service", name, {"spec": spec})
+
+
+def new_service(name: str, spec: Object) -> Object:
+    """Return the manifest of a headless Service with these further fields."""
+    headless = {"clusterIP": "None", "ports": [{"name": "peer", "port": PEER_PORT}]}
+    return {"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}, "spec": spec | headless}
+
+
+def _spec(observed: Observation) -> Object:
+    selector = observed.stateful_set["spec"].get("selector", {}).get("matchLabels") or {}
+    return {ALL_PODS: True} | ({"selector": selector} if why_no_names(observed) else {})
 
 
 def _name(observed: Observation) -> str:

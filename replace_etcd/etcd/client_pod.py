@@ -8,7 +8,7 @@ change is sent after such a wait: the next attempt checks the record again.
 """
 
 import time
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 from replace_etcd.cluster import CONFIG_MAP, NODE, POD, CommandResult, Object
 from replace_etcd.errors import Conflict, Forbidden, Invalid, NotSent, NotStarted, NotYet, ReplacementError
@@ -17,6 +17,7 @@ from replace_etcd.kubernetes.placement.nodes import node_is_ready
 from replace_etcd.kubernetes.pods import lifecycle
 from replace_etcd.kubernetes.pods.client_pod import (
     CONTAINER,
+    access_in_client_pod,
     can_be_used,
     client_pod,
     client_pod_name,
@@ -52,8 +53,6 @@ class TrialClient:
 
     pod: str
     access: EtcdctlAccess
-    spec: Object = field(default_factory=dict)
-    """The spec of a Pod with the same credentials, for the commands of a remedy."""
 
 
 class ClientPod:
@@ -84,6 +83,11 @@ class ClientPod:
         return await self._tools.cluster.execute(
             target.user_cluster, self._name, CONTAINER, command, seconds=seconds
         )
+
+    async def started(self, target: Target) -> TrialClient:
+        """Return the running Pod, for an observation."""
+        await self._must_be_ready(target)
+        return TrialClient(self._name, access_in_client_pod(target, self._tools.settings))
 
     async def _must_be_ready(self, target: Target) -> None:
         pod = await self._find(target.user_cluster)

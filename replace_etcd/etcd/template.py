@@ -8,6 +8,7 @@ from replace_etcd.kubernetes.edits.patches import ChangePermit, guarded_patch
 from replace_etcd.kubernetes.edits.stateful_set import (
     flag_in_pod,
     must_match_target,
+    noting_strategy,
     pods_of,
     read_stateful_set,
     stateful_set_name,
@@ -43,10 +44,8 @@ class StatefulSetTemplate:
             for pod in await pods_of(self._tools, stateful_set)
             if would_restart(pod, stateful_set, target.update_strategy) and await self._may_serve(target, pod)
         ]
-        if not serving:
-            await self.edit(
-                permit, target, lambda found: strategy_restoring_patch(found, target), found=stateful_set
-            )
+        patch = noting_strategy if serving else strategy_restoring_patch
+        await self.edit(permit, target, lambda found: patch(found, target), found=stateful_set)
         return serving
 
     async def _may_serve(self, target: ReplacementTarget, pod: Object) -> bool:

@@ -90,7 +90,7 @@ async def create_held_back_pods(
             pod = _with_scc_of_members(
                 await next_pod(tools, found, name, revisions.get(name, "")), found, pods
             )
-            await _must_have_claims(tools, pod)
+            await must_have_claims(tools, pod)
             if await _create(tools, permit, turned_off(pod), ended=pods.get(name)):
                 creation.created.append(name)
         except (Forbidden, Invalid, PreconditionFailed) as error:
@@ -114,7 +114,7 @@ async def next_pod(tools: Toolbox, stateful_set: Object, name: str, revision: st
     return await _pod_of_revision(tools, stateful_set, name, _revision_by_controller(stateful_set, name))
 
 
-async def _must_have_claims(tools: Toolbox, pod: Object) -> None:
+async def must_have_claims(tools: Toolbox, pod: Object) -> None:
     """Raise `PreconditionFailed` unless the pod's claims last. None is created: a voter must not start without data."""
     for name in claims_of(pod):
         claim = await tools.cluster.get(CLAIM, name, pod["metadata"]["namespace"])

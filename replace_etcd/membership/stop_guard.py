@@ -12,6 +12,7 @@ from datetime import datetime, timedelta
 from enum import Enum, auto
 
 from replace_etcd.cluster import POD, STATEFUL_SET, Object
+from replace_etcd.diagnosis.hooks import why_hook_may_remove
 from replace_etcd.diagnosis.safe_start import way_to_turn_off
 from replace_etcd.errors import CannotStart, NotYet, PreconditionFailed
 from replace_etcd.etcd.etcdctl import alarms_in, belongs_to
@@ -31,7 +32,6 @@ from replace_etcd.observation.files import read_hook
 from replace_etcd.observation.observe import read_objects
 from replace_etcd.observation.replica import now_of
 from replace_etcd.preflight.stages.hand_over import why_own_pod_cannot_start
-from replace_etcd.preflight.stateful_set.image_scripts import why_hook_may_remove
 from replace_etcd.recovery.procedures.logins import OwnLogins
 from replace_etcd.recovery.volumes.root_password import Login
 from replace_etcd.runs.situations import way_to_diagnose
@@ -54,6 +54,8 @@ class Stop(Enum):
     """The learner Pod is deleted, and the StatefulSet creates the member's own pod."""
     NEW_POD = auto()
     """The member's pod is deleted, and created again."""
+    NEW_MEMBER = auto()
+    """The same, and the caller adds the member again if its preStop hook removes it."""
     SAME_POD = auto()
     """etcd's container stops, and starts again in the same pod."""
     REMOVAL = auto()
@@ -155,7 +157,11 @@ async def _why_harmful(
     spec = pod["spec"] if pod and stop is Stop.SAME_POD else stateful_set["spec"]["template"]["spec"]
     if may_be_on(container_in(spec, target.container)) and not _passes_script(target, replica, serving):
         return Failure(cause=DELETES, remedies=[way_to_turn_off(stateful_set, target.container)])
-    return await _why_hook_harms(tools, target, stateful_set, pod) if pod else None
+    return (
+        await _why_hook_harms(tools, target, stateful_set, pod)
+        if pod and stop is not Stop.NEW_MEMBER
+        else None
+    )
 
 
 def _passes_script(target: Target, replica: str, serving: Serving) -> bool:

@@ -50,6 +50,8 @@ class OurCommand(_Command):
     arguments: list[str] = []
     options: dict[str, str | None] = {}
     """In their order, each with its value; None for a flag."""
+    repairs: bool = Field(default=False, exclude_if=lambda value: not value)
+    """Whether `recover` is advised for the repair that the same observation gives."""
 
     def line(self, spelling: Spelling) -> str:
         """Repeat the person's selectors, unless the command sets them. `diagnose` never needs a Temporal."""

@@ -178,6 +178,19 @@ WITHOUT_RESTORE = {
         (Procedure.UPDATE_PEER_URLS, "gives the members new peer URLs"),
     )
 }
+_REPAIRING = Meaning(
+    "repairs etcd",
+    _reversible("the pod template may be changed, and updateStrategy may be OnDelete; the data is untouched"),
+    "nothing is restored, and the pod template may be changed",
+)
+WITHOUT_RESTORE |= dict.fromkeys(
+    (Procedure.FREE_SPACE, Procedure.CHANGE_TEMPLATE),
+    replace(
+        RESTORE,
+        order=(*_EXAMINATION, Phase.STOPPING),
+        meanings={**RESTORE.meanings, Phase.STOPPING: _REPAIRING},
+    ),
+)
 """These procedures have no phase of their own, because earlier releases could not read it in the record."""
 _ADDING = Meaning(
     "adds the members that have left, as learners",

@@ -44,6 +44,7 @@ class Impact(StrEnum):
 
     CHANGES_ETCD = "changes etcd"
     STARTS_PODS = "starts pods"
+    KEEPS_TEMPLATE = "starts pods with the template as it is"
     STOPS_ALL = "stops all members"
     SWITCHES_DATA = "switches data"
     RESTORES = "restores"

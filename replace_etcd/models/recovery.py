@@ -10,6 +10,7 @@ from replace_etcd.models import Input, Message
 from replace_etcd.models.data_volume import Claim, EmptyDir, HostPath, UnknownVolume
 from replace_etcd.models.internal import Internal
 from replace_etcd.models.kept_data import KeptDirectory
+from replace_etcd.models.repair import Repair
 from replace_etcd.models.request import (
     ORDINAL_NAME,
     WRITABLE,
@@ -157,6 +158,8 @@ class Procedure(Enum):
     START_PODS = auto()
     UPDATE_PEER_URLS = auto()
     SET_PASSWORD = auto()
+    FREE_SPACE = auto()
+    CHANGE_TEMPLATE = auto()
 
     @property
     def switches_data(self) -> bool:
@@ -481,13 +484,17 @@ class RecoveryTarget(UtilityPodPart, CredentialsPart):
     """Why etcd would not come back by itself after a restart of all pods."""
     password_change: IfSet[PasswordChange | None] = None
     """Set if root's password may be all that is wrong, and after the examination only if etcd rejects it."""
+    repair: IfSet[Repair | None] = None
     to_delete: IfSet[list[KeptDirectory]] = []
     """The kept data that the plan of `delete_old_data` lists."""
 
     @property
     def procedure(self) -> Procedure:
         """The least that helps, as far as the plan has found. The first field that is set decides."""
+        repair = self.repair if self.repair and not self.repair.is_part_of_restore else None
         lesser = {
+            Procedure.FREE_SPACE: repair and repair.space,
+            Procedure.CHANGE_TEMPLATE: repair,
             Procedure.UPDATE_PEER_URLS: self.renaming and self.renaming.quorum_of,
             Procedure.START_PODS: self.held_back,
             Procedure.ADD_MEMBERS: self.addition,
@@ -545,7 +552,8 @@ class RecoveryTarget(UtilityPodPart, CredentialsPart):
     def pods_known_down(self) -> list[str]:
         """The pods in which no member is expected to answer."""
         silent = self.password_change.silent if self.password_change else []
-        return [member.pod for member in self.members if member.lost_node or member.pod in silent]
+        down = [*silent, *(self.repair.down if self.repair else [])]
+        return [member.pod for member in self.members if member.lost_node or member.pod in down]
 
     @property
     def replicas_with_learner_pod(self) -> list[str]:

@@ -97,6 +97,18 @@ STEP_WORDS = {
     "delete_removal_markers": "deleting the markers of preStop hooks",
     "restart_with_password": "restarting the pods that have the old password",
     "verify_password": "verifying the logins",
+    "examine_repair": "asking the members as root",
+    "change_template": "changing the pod template",
+    "restart_stuck_members": "restarting the pods that do not serve",
+    "restart_member": "restarting a member that serves",
+    "plan_return_of_members": "looking for members that have left",
+    "keep_history": "saving a snapshot with the history",
+    "compact_history": "discarding the history",
+    "defragment_member": "defragmenting a member",
+    "disarm_space_alarm": "disarming the alarm",
+    "resume_rollouts": "putting updateStrategy back",
+    "verify_repair": "verifying etcd",
+    "take_change_back": "taking the change back",
 }
 
 

@@ -2,7 +2,7 @@
 
 import posixpath
 import re
-from collections.abc import Awaitable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Awaitable, Collection, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
@@ -14,13 +14,19 @@ from replace_etcd.kubernetes.shapes.config_maps import in_template
 from replace_etcd.kubernetes.shapes.disaster_recovery import may_be_on
 from replace_etcd.kubernetes.shapes.hosted_etcd import is_of_runbook
 from replace_etcd.kubernetes.shapes.known_shapes import ENTRYPOINT, RECOVERY_MARKER, expects_entrypoint
-from replace_etcd.kubernetes.shapes.pod_template import SHELLS, expand, option, without_comments
+from replace_etcd.kubernetes.shapes.pod_template import (
+    SHELLS,
+    containers_with_hook,
+    expand,
+    option,
+    without_comments,
+)
 from replace_etcd.models.advice_text import printable
 from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.observation.reading import or_unread
 from replace_etcd.observation.replica import now_of
 from replace_etcd.observation.value import CertificateFile, CertificatesInPods, FailedRead, Observation
-from replace_etcd.runtime.certificates import Certificate, parse_certificates
+from replace_etcd.runtime.certificates import Certificate, authority_valid_since, parse_certificates
 from replace_etcd.runtime.gather import gather
 from replace_etcd.toolbox import Toolbox
 
@@ -115,9 +121,16 @@ async def observe_scripts(tools: Toolbox, observed: Observation, pods: Collectio
     entrypoint = await text(read_entrypoint(cluster, observed, pods)) if is_expected else None
     may_restore = entrypoint and may_be_on(etcd)
     marker = await text(read_files(cluster, observed, etcd, [RECOVERY_MARKER], pods)) if may_restore else ""
-    hooked = containers_with_hook(observed.stateful_set)
-    hooks = {path: await read_hook(cluster, observed, each, pods) for path, each in hooked}
-    return Scripts(entrypoint, marker, hooks)
+    return Scripts(entrypoint, marker, (await with_hooks(cluster, observed, pods)).hooks)
+
+
+async def with_hooks(cluster: AdminCluster, observed: Observation, pods: Collection[str]) -> Observation:
+    """Add what each preStop hook of the template runs, unless that has been read."""
+    hooks = dict(observed.hooks)
+    for path, container in containers_with_hook(observed.stateful_set):
+        if not isinstance(hooks.get(path), str):
+            hooks[path] = await read_hook(cluster, observed, container, pods)
+    return replace(observed, hooks=hooks)
 
 
 async def read_hook(
@@ -144,14 +157,6 @@ async def has_known_scripts(tools: Toolbox, observed: Observation, pods: Iterabl
         is_expected = expects_entrypoint(observed.stateful_set, observed.container)
         return is_expected and bool(await read_entrypoint(tools.cluster, observed, pods))
     return False
-
-
-def containers_with_hook(stateful_set: Object) -> Iterator[tuple[str, Object]]:
-    """Yield the JSON pointer of each `lifecycle` with a preStop hook, and its container; sidecars are included."""
-    for field in ("containers", "initContainers"):
-        for index, container in enumerate(stateful_set["spec"]["template"]["spec"].get(field) or []):
-            if (container.get("lifecycle") or {}).get("preStop"):
-                yield f"/spec/template/spec/{field}/{index}/lifecycle", container
 
 
 def _without_shell(words: list[str]) -> str:
@@ -202,12 +207,15 @@ async def read_certificates(cluster: AdminCluster, observed: Observation) -> Obs
         return observed
     authorities = {access.cacert, *(option(container, name) for name in OPTIONS if name.endswith("ca-file"))}
 
+    texts: dict[str, str] = {}
+
     async def read(pod: str, *paths: str) -> tuple[list[Certificate], str]:
         command = ["cat", *(expand(path, container, pod, observed.namespace) for path in paths)]
         try:
             answer = await cluster.execute(
                 observed.namespace, pod, container["name"], command, seconds=READ_SECONDS
             )
+            texts.setdefault(pod, answer.stdout)
             return parse_certificates(answer.stdout), answer.stderr.strip()[-300:]
         except NotSent:  # the reason is this worker's rate limit, not the pod
             raise
@@ -224,7 +232,11 @@ async def read_certificates(cluster: AdminCluster, observed: Observation) -> Obs
                 in_pod = expand(path, container, pod, observed.namespace)
                 files.append(CertificateFile(pod, in_pod, decisive, path in authorities))
     found = sorted({one for own, _ in answers for one in own}, key=lambda one: one.not_after)
-    in_pods = CertificatesInPods(paths, found, sorted({message for _, message in answers if message}))
+    errors = sorted({message for _, message in answers if message})
+    are_alike = found and len({*texts.values()}) == 1 and len(texts) == len(running) and not errors
+    in_pods = CertificatesInPods(
+        paths, found, errors, authority_valid_since(texts[running[0]]) if are_alike else None
+    )
     return replace(observed, certificates=files, certificates_in_pods=in_pods)
 
 

@@ -26,7 +26,7 @@ from replace_etcd.kubernetes.shapes.hosted_etcd import container_name
 from replace_etcd.models.plan import Check
 from replace_etcd.observation import replica
 from replace_etcd.observation.access import ReachedBy, try_other_accesses
-from replace_etcd.observation.files import read_certificates
+from replace_etcd.observation.files import read_certificates, with_hooks
 from replace_etcd.observation.learner_pods import with_learner_pods
 from replace_etcd.observation.namespace import read_options
 from replace_etcd.observation.outsiders import with_comparisons
@@ -224,7 +224,11 @@ async def _with_the_rest(cluster: AdminCluster, observed: Observation) -> Observ
     members, observed = await gather(
         gather(*map(completed, observed.members)), replica.with_unused_volumes(cluster, observed)
     )
-    return await with_service_and_templates(cluster, replace(observed, members=list(members)))
+    running = sorted((each for each in members if each.is_running), key=lambda each: not each.status)
+    observed = await with_hooks(
+        cluster, replace(observed, members=list(members)), [each.name for each in running]
+    )
+    return await with_service_and_templates(cluster, observed)
 
 
 async def with_majority_of_others(tools: Toolbox, observed: Observation, pod: str) -> Observation:

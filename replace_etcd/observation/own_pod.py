@@ -67,7 +67,8 @@ class HandOver:
         if isinstance(target, ReplacementTarget):
             return template_digest(self.stateful_set, target.flag) == target.template_digest
         revision = self.stateful_set["status"].get("updateRevision")
-        return target.addition is not None and target.addition.revision == revision
+        # A repair checks the revision itself, and takes its change back if the first member does not start.
+        return bool(target.repair or (target.addition and target.addition.revision == revision))
 
 
 async def observe_hand_over(tools: Toolbox, target: Target, replica: str) -> HandOver | None:

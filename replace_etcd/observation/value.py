@@ -230,6 +230,8 @@ class CertificatesInPods:
     paths: list[str] = field(default_factory=list)
     found: list[Certificate] = field(default_factory=list)
     errors: list[str] = field(default_factory=list)
+    authority_since: datetime | None = None
+    """When the newest authority began, if all pods have the same files, and their authorities issue the rest."""
 
 
 @dataclass(frozen=True)
@@ -250,6 +252,8 @@ class Observation:
     """The certificate files of each pod in which a certificate has expired."""
     certificates_in_pods: CertificatesInPods = CertificatesInPods()
     config_maps: ConfigMaps = field(default_factory=ConfigMaps)
+    hooks: dict[str, str | FailedRead] = field(default_factory=dict)
+    """By the JSON pointer of its `lifecycle`, what each preStop hook runs. A survey reads none."""
     service: Object | Unread | None = NOT_NEEDED
     """The headless Service; None if it does not exist."""
     revisions: list[Object] = field(default_factory=list)

@@ -5,7 +5,7 @@ from contextlib import AsyncExitStack
 from datetime import UTC, datetime
 from typing import Any
 
-from replace_etcd.diagnosis.safe_start import first_step
+from replace_etcd.diagnosis.repairs import first_step
 from replace_etcd.models.plan import Check, Plan, any_refusal
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.preflight.actions import actions_of

@@ -6,26 +6,26 @@ each restart would lose the quorum. So `OnDelete` is restored first, then `exist
 """
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 from contextlib import asynccontextmanager, suppress
 from functools import partial
-from typing import cast
+from typing import Any, cast
 
 from replace_etcd.cluster import POD, STATEFUL_SET, Object, Patch
 from replace_etcd.errors import ClusterError, LockLost, NotYet, PreconditionFailed, RecordGone, Unreachable
 from replace_etcd.kubernetes.edits.disruption_budget import keep_strict
 from replace_etcd.kubernetes.edits.flag_copy import ensure_flag_copy
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods
-from replace_etcd.kubernetes.edits.patches import guarded_delete, guarded_patch, replaced
+from replace_etcd.kubernetes.edits.patches import Change, guarded_delete, guarded_patch, replaced
 from replace_etcd.kubernetes.edits.stateful_set import (
     flag_in_pod,
     flag_of,
-    stateful_set_name,
     strategy_during_replacement,
     suspend_hooks,
 )
 from replace_etcd.kubernetes.shapes.flag_in_config_map import needs_copy
 from replace_etcd.models.phase import JOINING, PAST_THE_REMOVAL, REJOINED, Phase
+from replace_etcd.models.recovery import Target
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.models.variants import ON_DELETE
 from replace_etcd.record.fence import Attempt
@@ -52,7 +52,14 @@ async def guarded_edit(
     """
     if not target.data_volume.follows_replica and attempt.furthest is Phase.REMOVING:
         flag = False  # the member may still be listed, and a pod without its data must not get `existing`
-    guard = asyncio.create_task(_guard(tools, attempt, target, flag))
+    async with beside(_guard(tools, attempt, target, flag)) as guard:
+        yield guard
+
+
+@asynccontextmanager
+async def beside(guarding: Coroutine[Any, Any, None]) -> AsyncIterator[asyncio.Task[None]]:
+    """Run a guard during the block. An error of the guard ends the block."""
+    guard = asyncio.create_task(guarding)
     guarded = cast("asyncio.Task[object]", asyncio.current_task())
     guard.add_done_callback(lambda ended: None if _has_not_failed(ended) else guarded.cancel())
     try:
@@ -105,7 +112,8 @@ async def _guard(tools: Toolbox, attempt: Attempt, target: ReplacementTarget, fl
     """Guard the StatefulSet, the Service and the ConfigMap copy concurrently. When one guard ends, all end."""
     if not target.procedure.uses_template:
         return
-    guards = [asyncio.create_task(_guard_stateful_set(tools, attempt, target, flag))]
+    restoring = partial(_restoring_patch, target=target, flag=flag)
+    guards = [asyncio.create_task(guard_stateful_set(tools, attempt, target, restoring))]
     if target.edit_policy.allows_edits and attempt.furthest in JOINING:
         keep = _restore_periodically(
             f"PodDisruptionBudget {target.pdb} could not be made strict again",
@@ -155,12 +163,9 @@ async def _restore_periodically(
         await asyncio.sleep(seconds or NEIGHBOURS_SECONDS)
 
 
-async def _guard_stateful_set(
-    tools: Toolbox, attempt: Attempt, target: ReplacementTarget, flag: bool
-) -> None:
+async def guard_stateful_set(tools: Toolbox, attempt: Attempt, target: Target, restoring: Change) -> None:
     """Watch the StatefulSet, and restore the edit. Request errors are retried; losing the record ends the guard."""
-    place = (STATEFUL_SET, stateful_set_name(target), target.user_cluster)
-    restoring = partial(_restoring_patch, target=target, flag=flag)
+    place = (STATEFUL_SET, target.stateful_set, target.user_cluster)
     while True:
         try:
             await tools.cluster.wait_for(

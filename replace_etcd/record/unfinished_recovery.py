@@ -10,7 +10,7 @@ from replace_etcd.errors import Forbidden, UnknownRecord
 from replace_etcd.kubernetes.edits.scale import is_stopped_by_recovery
 from replace_etcd.models.commands import ours
 from replace_etcd.models.phase import IRREVERSIBLE
-from replace_etcd.models.phase_tables import ADDITION, RESTORE
+from replace_etcd.models.phase_tables import ADDITION, RESTORE, WITHOUT_RESTORE
 from replace_etcd.models.record import Record
 from replace_etcd.models.recovery import RECORD_SUFFIX, Action
 from replace_etcd.models.way_out import WayOut
@@ -52,7 +52,9 @@ async def unfinished_recovery(tools: Toolbox, stateful_set: Object) -> Unfinishe
         run = f"{record.interrupted_workflow_id or record.workflow_id}{holder}"
         when = f"{record.updated_at:%Y-%m-%d %H:%M:%S} UTC"
         how_far = f"{run} has reached the phase {record.furthest.value}, and last wrote its record at {when}"
-        evidence = f"a recovery holds {namespace}/{name}: {how_far}; {STATES[record.furthest]}"
+        own = WITHOUT_RESTORE.get(record.recovery.procedure)
+        state = own.meanings[record.furthest].unfinished if own else STATES[record.furthest]
+        evidence = f"a recovery holds {namespace}/{name}: {how_far}; {state}"
         return UnfinishedRecovery(evidence, how_to_continue(namespace, name, record))
     if not is_stopped_by_recovery(stateful_set):
         return None

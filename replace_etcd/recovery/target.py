@@ -28,6 +28,7 @@ from replace_etcd.kubernetes.shapes.disaster_recovery import DELETES
 from replace_etcd.kubernetes.shapes.etcdctl_access import credentials_of, password_file
 from replace_etcd.kubernetes.shapes.known_shapes import has_start_scripts, is_on, recognise
 from replace_etcd.kubernetes.shapes.pod_template import NotFound, option
+from replace_etcd.models.commands import ours
 from replace_etcd.models.plan import Check, Impact, Judged, any_refusal
 from replace_etcd.models.recovery import Action, RecoveryMember, RecoveryRequest, RecoveryTarget
 from replace_etcd.models.way_out import WayOut
@@ -77,7 +78,7 @@ async def plan_target(
         etcdctl=observed.etcdctl,
         action=request.action,
         members=members,
-        token=f"{datetime.now(UTC):%Y%m%dT%H%M%SZ}-{run_id[-8:]}",
+        token=new_token(run_id),
         has_start_scripts=has_start_scripts(container),
         has_pre_stop_hook=has_pre_stop_hook(observed),
         has_network_policy=bool(policies),
@@ -111,6 +112,11 @@ async def plan_target(
         checks += Impact.STARTS_PODS.concerns(*of_service)
     target, of_pods = await _admitted(tools, observed, target)
     return Judged(target, [*checks, *of_pods])
+
+
+def new_token(run_id: str) -> str:
+    """Return a name for the new cluster, and for the directory with the old data."""
+    return f"{datetime.now(UTC):%Y%m%dT%H%M%SZ}-{run_id[-8:]}"
 
 
 def _keeps_pods(observed: Observation, members: list[RecoveryMember]) -> bool:
@@ -156,9 +162,18 @@ async def check_rights(tools: Toolbox, target: RecoveryTarget) -> Check:
         )
         and (resource != "persistentvolumes" or any(member.volume_to_keep for member in target.members))
     ]
-    evidence = f"this identity may not {', '.join(missing)}" if missing else "all are granted"
-    way_out = "grant the permissions for a recovery, or use --local with the role admin of the namespace"
-    return Check.require("permissions", not missing, evidence, way_out)
+    if missing:
+        return refuse_rights(target.user_cluster, target.stateful_set, missing)
+    return Check.ok("permissions", "all are granted")
+
+
+def refuse_rights(namespace: str, stateful_set: str, missing: list[str]) -> Check:
+    """Return the refusal for a worker, with the command that runs with the person's own permissions."""
+    local = ours("recover", local=True, user_cluster=namespace, stateful_set=stateful_set)
+    sentence = "grant the permissions for a recovery, or run it locally with the role admin of the namespace"
+    return Check.refuse(
+        "permissions", f"this identity may not {', '.join(missing)}", WayOut.of(sentence, local)
+    )
 
 
 def _check_controllers(observed: Observation, target: RecoveryTarget) -> list[Check]:
@@ -191,8 +206,8 @@ def _check_start(observed: Observation, target: RecoveryTarget) -> list[Check]:
     found, starts = observed.stateful_set, Impact.STARTS_PODS
     checks = []
     if precaution := before_a_start(observed):
-        checks += starts.concerns(Check.refuse("start scripts", DELETES, precaution))
-    elif target.keeps_pods and has_option(observed):
+        checks += Impact.KEEPS_TEMPLATE.concerns(Check.refuse("start scripts", DELETES, precaution))
+    if target.keeps_pods and has_option(observed):
         pods = ", ".join(each.name for each in pods_with_option(observed))
         evidence = (
             f"{DELETES}, and the recovery would restart etcd inside {pods}, where the variable is still on"

@@ -6,6 +6,7 @@ A certificate that expires during a replacement looks like another failed member
 from datetime import datetime, timedelta
 
 from cryptography import x509
+from cryptography.exceptions import InvalidSignature
 
 from replace_etcd.models import Message
 
@@ -23,6 +24,22 @@ def parse_certificates(pem: str) -> list[Certificate]:
     """Read every certificate of a PEM file; `ValueError` if there is none."""
     found = x509.load_pem_x509_certificates(pem.encode())
     return [Certificate(subject=_subject(each), not_after=each.not_valid_after_utc) for each in found]
+
+
+def authority_valid_since(pem: str) -> datetime | None:
+    """Return when the newest authority among these certificates began; None unless they issue all the others."""
+    found = x509.load_pem_x509_certificates(pem.encode())
+    issuers = [[other for other in found if _has_issued(other, each)] for each in found]
+    of_others = [issuer for each, own in zip(found, issuers, strict=True) for issuer in own if issuer != each]
+    return max(each.not_valid_before_utc for each in of_others) if of_others and all(issuers) else None
+
+
+def _has_issued(issuer: x509.Certificate, certificate: x509.Certificate) -> bool:
+    try:
+        certificate.verify_directly_issued_by(issuer)
+    except (InvalidSignature, TypeError, ValueError):
+        return False
+    return True
 
 
 def common_name(pem: str) -> str:

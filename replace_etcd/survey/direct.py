@@ -7,12 +7,10 @@ from datetime import UTC, datetime
 from typing import cast
 
 from replace_etcd.cluster import CONFIG_MAP, POD, STATEFUL_SET, Object
-from replace_etcd.diagnosis.alarms import way_for_live_data
 from replace_etcd.diagnosis.cautions import cautions_about
 from replace_etcd.diagnosis.quoting import quoted, without_passwords
 from replace_etcd.diagnosis.remedies import FIX_ACCESS
-from replace_etcd.diagnosis.safe_start import before_a_start
-from replace_etcd.diagnosis.update_strategy import way_back
+from replace_etcd.diagnosis.repairs import way_for_healthy_etcd
 from replace_etcd.diagnosis.whose_data import way_to_bring_back
 from replace_etcd.errors import Forbidden, ReplacementError
 from replace_etcd.etcd.etcdctl import NOBODY, MemberStatus
@@ -241,10 +239,7 @@ def _last_step(found: ExaminedEtcd, state: State, records: Sequence[Record]) -> 
     """Return what is left to do for a healthy etcd. An unfinished run comes first: it restores its own changes."""
     if (observed := found.evidence) is None or state is not State.HEALTHY:
         return None
-    unfinished = way_to_finish(observed.stateful_set, records)
-    if rollout := way_back(observed.stateful_set):
-        rollout = before_a_start(observed) or rollout
-    return unfinished or way_for_live_data(observed, observed.following) or rollout
+    return way_to_finish(observed.stateful_set, records) or way_for_healthy_etcd(observed)
 
 
 def _summary(found: ExaminedEtcd, state: State) -> str:

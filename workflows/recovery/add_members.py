@@ -28,17 +28,9 @@ async def examine(run: Run) -> None:
 # fmt: off
 async def carry_out(run: Run) -> str:
     """Add each departed member, and return the result in words."""
-    addition, patience = addition_of(run.target), run.request.limits.rejoin.total_seconds()
-    departed = addition.departed
+    departed = addition_of(run.target).departed
     run.steps.enter(Phase.ADDING_MEMBERS)
-    await run.step(Departed.stop_departed_pods, pods=departed)
-    await run.step(Departed.confirm_departed_data)
-    for pod in addition.to_add:
-        await run.step(Learners.add_learner, pod=pod)             # and moves the old data aside
-        await run.step(Learners.start_learner, pod=pod)
-        await run.step(Learners.promote_learner, pod=pod, patience_seconds=patience)
-    for pod in departed if versions.members_are_handed_over() else ():
-        await run.step(Learners.hand_over_added_member, pod=pod)  # only now: two voters cannot spare one
+    await add(run)
     run.report.members = (await run.step(Learners.verify_added_members)).members
     await run.step(Workloads.delete_recovery_pods)
     await run.step(Departed.release_departed_pods)                # the Service
@@ -47,4 +39,17 @@ async def carry_out(run: Run) -> str:
         run.note_verified()
     writes = SET_ASIDE if run.target.sets_other_history_aside else "no write was lost"
     return f"every member is a voter again, with {', '.join(departed)}; nothing was restored, and {writes}"
+
+
+async def add(run: Run) -> None:
+    """Give each departed pod a voter that runs in that pod."""
+    addition, patience = addition_of(run.target), run.request.limits.rejoin.total_seconds()
+    await run.step(Departed.stop_departed_pods, pods=addition.departed)
+    await run.step(Departed.confirm_departed_data)
+    for pod in addition.to_add:
+        await run.step(Learners.add_learner, pod=pod)             # and moves the old data aside
+        await run.step(Learners.start_learner, pod=pod)
+        await run.step(Learners.promote_learner, pod=pod, patience_seconds=patience)
+    for pod in addition.departed if versions.members_are_handed_over() else ():
+        await run.step(Learners.hand_over_added_member, pod=pod)  # only now: two voters cannot spare one
 # fmt: on

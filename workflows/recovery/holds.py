@@ -19,7 +19,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.recovery import Action
-    from replace_etcd.models.request import Resolution
+    from replace_etcd.models.request import Choice, Resolution
     from replace_etcd.models.result import Outcome
     from replace_etcd.models.situation import Situation
     from replace_etcd.models.way_out import WayOut
@@ -56,6 +56,18 @@ async def with_holds(run: Run, steps: Callable[[Run], Awaitable[Failure | str]])
                 raise
             await _Holds(run).hold(error, run.request.limits)
         is_continued = True
+
+
+async def hold_until_paused(run: Run, error: StepFailed) -> None:
+    """Hold after somebody has reverted a repair's edit. Returns after `retry`; otherwise the run rolls back."""
+    run.steps.enter(Phase.HELD)
+    question = held(error.failure, ["no further member is stopped"])
+    await run.compensate(Record.note_recovery_reason, outcome=None, **reason_fields(quoted_reason(question)))
+    resolution, _ = await run.questions.hold(run.request.limits.hold, question)
+    if run.steps.stop_requested:
+        raise Stopped
+    if resolution is None or resolution.choice is Choice.ABANDON:
+        raise error
 
 
 async def _observe_members(run: Run) -> None:

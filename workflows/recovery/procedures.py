@@ -1,13 +1,22 @@
 """The table of the procedures of `RecoverEtcd`. `RecoveryTarget.procedure` says which row a target selects."""
 
 from collections.abc import Awaitable, Callable, Collection, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 from temporalio import workflow
 
 from workflows.engine.activities import Activity
-from workflows.recovery import add_members, delete, restore, set_password, start_pods, undo, update_peer_urls
+from workflows.recovery import (
+    add_members,
+    delete,
+    repair,
+    restore,
+    set_password,
+    start_pods,
+    undo,
+    update_peer_urls,
+)
 from workflows.recovery.run import Run
 
 with workflow.unsafe.imports_passed_through():
@@ -19,11 +28,14 @@ with workflow.unsafe.imports_passed_through():
     from activities.recovery_password import RecoveryPasswordActivities as Password
     from activities.recovery_peer_urls import RecoveryPeerUrlActivities as PeerUrls
     from activities.recovery_workloads import RecoveryWorkloadActivities as Workloads
+    from activities.repair_space import RepairSpaceActivities as Database
+    from activities.repair_template import RepairTemplateActivities as Template
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.plan import Impact
     from replace_etcd.models.recovery import Procedure, RecoveryTarget
     from replace_etcd.recovery.procedures import actions
+    from replace_etcd.recovery.procedures.repair import of_repair
 
 Step = Activity[Any, Any]
 
@@ -60,12 +72,37 @@ _OF_A_SWITCH = (
     Data.discard_restored_data,
     Workloads.delete_recovery_pods,
     Workloads.start_members,
+    Template.take_change_back,
     Workloads.start_clients,
     Record.delete_recovery_record,
 )
+_REPAIR = Definition(
+    impacts=lambda _: [],
+    plan=of_repair,
+    examine=repair.examine,
+    carry_out=repair.carry_out,
+    compensations=(
+        Learners.remove_learner,
+        Workloads.delete_recovery_pods,
+        Departed.release_departed_pods,
+        Template.take_change_back,
+        Pods.restore_service_of_members,
+        Record.delete_recovery_record,
+    ),
+    changes_in=Phase.STOPPING,
+)
 PROCEDURES = {
+    Procedure.CHANGE_TEMPLATE: _REPAIR,
+    Procedure.FREE_SPACE: replace(
+        _REPAIR,
+        lasting=Lasting(
+            Database.compact_history,
+            Phase.STOPPING,
+            "no key was changed; the history may be discarded already",
+        ),
+    ),
     Procedure.RESTORE: Definition(
-        impacts=lambda _: [*Impact],
+        impacts=lambda _: {*Impact} - {Impact.KEEPS_TEMPLATE},
         plan=actions.of_restore,
         examine=restore.examine,
         carry_out=restore.carry_out,
@@ -92,7 +129,7 @@ PROCEDURES = {
         ),
     ),
     Procedure.ADD_MEMBERS: Definition(
-        impacts=lambda _: [Impact.CHANGES_ETCD, Impact.STARTS_PODS],
+        impacts=lambda _: [Impact.CHANGES_ETCD, Impact.STARTS_PODS, Impact.KEEPS_TEMPLATE],
         plan=actions.of_additions,
         examine=add_members.examine,
         carry_out=add_members.carry_out,
@@ -105,7 +142,7 @@ PROCEDURES = {
         changes_in=Phase.ADDING_MEMBERS,
     ),
     Procedure.START_PODS: Definition(
-        impacts=lambda _: [Impact.CHANGES_ETCD, Impact.STARTS_PODS],
+        impacts=lambda _: [Impact.CHANGES_ETCD, Impact.STARTS_PODS, Impact.KEEPS_TEMPLATE],
         plan=actions.of_start,
         examine=None,  # the examination for a restore has selected this procedure
         carry_out=start_pods.carry_out,

@@ -4,6 +4,7 @@ from temporalio import workflow
 
 from workflows.engine import versions
 from workflows.engine.errors import StepFailed
+from workflows.recovery import repair
 from workflows.recovery.holds import wait_until_nodes_are_off, with_holds
 from workflows.recovery.run import Run
 
@@ -53,6 +54,8 @@ async def carry_out(run: Run) -> Failure | str:
 async def _stop(run: Run) -> None:
     await run.step(Source.confirm_lost_quorum)
     run.steps.enter(Phase.STOPPING)
+    if run.target.repair:
+        await repair.suspend(run)                                             # ETCD_DISASTER_RECOVERY
     await run.step(Workloads.stop_clients)
     if blocked := run.target.pods_to_block:                                   # after a rename, with a preStop hook
         await run.step(PeerUrls.block_etcd, pods=blocked)
@@ -90,10 +93,22 @@ async def _switch_and_start(run: Run) -> Failure | str:
     run.steps.enter(Phase.RESTORING)
     await run.step(Workloads.start_clients)
     await _copy_snapshot(run, spared)                                         # etcd serves again
+    still_suspended = await _put_back(run) if run.target.repair else ""
     await run.step(Record.delete_recovery_record)
     aside = SET_ASIDE if run.sets_writes_aside else ""
-    return Failure.of(str(run.target.loss or ""), aside, unverified, run.snapshot_copy.warning)
+    return Failure.of(str(run.target.loss or ""), aside, unverified, still_suspended, run.snapshot_copy.warning)
 # fmt: on
+
+
+async def _put_back(run: Run) -> Failure | str:
+    """The data is restored, so a restart that fails is no reason to hold."""
+    try:
+        await repair.put_back(run)
+    except StepFailed as error:
+        if error.lost_lock:
+            raise
+        return error.failure.with_remedies(way_to_diagnose(run.target.user_cluster))
+    return ""
 
 
 async def _keep_snapshots(run: Run) -> None:

@@ -24,8 +24,11 @@ AFTER_A_CHANGE = {
     "start_clients",
     "release_departed_pods",
     "restore_service_of_members",
+    "take_change_back",
 }
 """The compensations that are due only once a run has changed more than its own record and Pods."""
+NEEDS = {"remove_learner": "addition", "release_departed_pods": "addition", "take_change_back": "repair"}
+"""The compensations that have something to undo only if the target has this field."""
 INCOMPLETE = "the new members vote, and no voter was stopped that could not start again"
 
 
@@ -43,7 +46,8 @@ async def roll_back(run: Run, *, after: Phase | None = None) -> None:
         everything = after is procedure.changes_in
     run.is_incomplete = False
     for compensation in procedure.compensations:
-        if not (everything or compensation.__name__ in due):
+        name = compensation.__name__
+        if not (everything or name in due) or (name in NEEDS and not getattr(run.target, NEEDS[name])):
             continue
         if compensation is PeerUrls.unblock_etcd:
             if pods := run.target.pods_to_block:

@@ -24,7 +24,7 @@ with workflow.unsafe.imports_passed_through():
 def impacts(target: RecoveryTarget) -> list[Impact]:
     """Only the examination shows which members have to stop."""
     change = change_of(target)
-    starts = [Impact.STARTS_PODS] if change.stopped or change.restarted else []
+    starts = [Impact.STARTS_PODS, Impact.KEEPS_TEMPLATE] if change.stopped or change.restarted else []
     return [
         Impact.CHANGES_ETCD,
         *starts,

@@ -4,7 +4,8 @@
 #
 # Without data it assumes a new cluster while any listed member does not answer; otherwise it removes its own old
 # member and adds itself as a voter. With data it adds itself again if etcd cannot start from that data, or reports that
-# the member was removed. Snapshots, configuration files and enabling authentication are not simulated.
+# the member was removed. With ETCD_DISASTER_RECOVERY and too few healthy peers it deletes its data, and then fails to
+# restore a snapshot. Configuration files and enabling authentication are not simulated.
 set -uo pipefail
 trap 'exit 143' TERM
 
@@ -61,7 +62,9 @@ if [[ -z $(ls -A "$ETCD_DATA_DIR" 2>/dev/null) ]]; then
   if ((${#initial[@]} > 1)) && etcdctl "${client[@]}" --endpoints "$(all)" endpoint status --cluster; then
     join
   fi
-elif healthy && ! still_a_member; then
+elif ! healthy; then
+  [[ ${ETCD_DISASTER_RECOVERY:-no} == no ]] || { rm -rf "$ETCD_DATA_DIR"; exit 1; }
+elif ! still_a_member; then
   rm -rf "$ETCD_DATA_DIR"
   join
 fi

@@ -17,7 +17,10 @@ APPLY = "Apply"
 RUN_BY_PEOPLE = ("kubectl", "helm", "Terraform", "pulumi")
 """Prefixes of the default field manager names of tools that people run by hand."""
 APPLIERS = {
-    "Argo CD": (("argocd.argoproj.io/", "argocd-"), "argocd app set {name} --sync-policy none"),
+    "Argo CD": (
+        ("argocd.argoproj.io/", "argocd-"),
+        "argocd app set {name} --sync-policy none; under an ApplicationSet, turn automated sync off in its template",
+    ),
     "Flux": (("kustomize.toolkit.fluxcd.io/",), "flux suspend kustomization {name} -n {namespace}"),
     "Flux's helm-controller": (
         ("helm.toolkit.fluxcd.io/",),

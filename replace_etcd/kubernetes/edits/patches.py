@@ -5,11 +5,13 @@ resourceVersion returns 422, but so does any other invalid patch. So after a 422
 is recomputed only if the resourceVersion has changed.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Protocol
 
 from replace_etcd.cluster import Kind, Object, Patch
 from replace_etcd.errors import Conflict, Forbidden, Invalid
+from replace_etcd.kubernetes.shapes.template_edits import applied, pointer_to
+from replace_etcd.models.repair import Edit
 from replace_etcd.toolbox import Toolbox
 
 TRIES = 8
@@ -60,6 +62,22 @@ def replaced(path: str, value: object) -> dict[str, object]:
 def added(path: str, value: object) -> dict[str, object]:
     """Return the JSON patch operation that sets a value, whether or not it exists."""
     return {"op": "add", "path": path, "value": value}
+
+
+def as_patch(stateful_set: Object, edits: Sequence[Edit]) -> Patch:
+    """Return edits of the pod template as a patch for a person, which fails if a field has changed meanwhile."""
+    template, operations = stateful_set["spec"]["template"], list[Object]()
+    for edit in edits:
+        pointer = f"/spec/template{pointer_to(template, edit)}"
+        if edit.before is None:
+            operations.append(added(pointer, edit.after))
+        else:
+            change = (
+                {"op": "remove", "path": pointer} if edit.after is None else replaced(pointer, edit.after)
+            )
+            operations += [tested(pointer, edit.before), change]
+        template = applied(template, [edit])
+    return operations
 
 
 def annotations_of(found: Object) -> dict[str, str]:

@@ -10,6 +10,7 @@ replacement at that moment. A pod runs the hook of its own spec, so the pod that
 from replace_etcd.cluster import POD, STATEFUL_SET, Object, Patch
 from replace_etcd.errors import PreconditionFailed
 from replace_etcd.kubernetes import kubectl_commands
+from replace_etcd.kubernetes.edits.halted_rollout import FORMER, noting, way_to_resume
 from replace_etcd.kubernetes.edits.held_pod import has_finalizer
 from replace_etcd.kubernetes.edits.patches import added, replaced
 from replace_etcd.kubernetes.ordinals import is_below_partition
@@ -65,10 +66,12 @@ def way_to_roll_out(target: ReplacementTarget) -> WayOut:
     """Return the remedy that restores the update strategy. It restarts pods, so every member must be healthy first."""
     if not target.data_volume.follows_replica:
         return WayOut.of(f"do not continue the rollout: {kubectl_commands.LOSES_DATA}")
-    return WayOut.of(
-        "once every member is healthy, and not before, continue the rollout",
-        kubectl_commands.set_strategy(target.user_cluster, stateful_set_name(target), target.update_strategy),
-    )
+    return way_to_resume(target.user_cluster, target.stateful_set)
+
+
+def noting_strategy(found: Object, target: ReplacementTarget) -> Patch:
+    """Return the patch that notes the strategy which a replacement cannot restore, so that a repair does."""
+    return noting(found, {FORMER: target.update_strategy}) if strategy_restoring_patch(found, target) else []
 
 
 def flag_restoring_patch(found: Object, target: ReplacementTarget) -> Patch:

@@ -1,70 +1,126 @@
-"""What is known of Helm charts: the value that makes a change last, and where their images have moved. No I/O."""
+"""What is known of Helm charts: the values that make a change last, and where their images have moved. No I/O.
+
+A value replaces a chart's preset, and a list replaces the list of a parent chart. So each value is given as a whole.
+"""
 
 import re
-from collections.abc import Mapping
-from dataclasses import dataclass
-from enum import Enum, auto
+from collections.abc import Callable, Sequence
+from itertools import takewhile
+from typing import NamedTuple
 
 from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.shapes.known_shapes import BITNAMI, recognise
+from replace_etcd.kubernetes.shapes.pod_template import option
+from replace_etcd.kubernetes.shapes.template_edits import applied, value_at
+from replace_etcd.models.repair import Edit
 
 MOVED = "Bitnami has moved its images to the repository bitnamilegacy, where they get no updates"
-_BITNAMI = re.compile(r"(^|/)bitnami/(?=[^/]+$)")
-"""Since August 2025, the versioned tags are only in bitnamilegacy: https://github.com/bitnami/charts/issues/35164"""
+"""Since August 2025, the versioned tags are only there: https://github.com/bitnami/charts/issues/35164"""
+DOCKER_HUB = "docker.io"
+WITHOUT_BITNAMI = ("", DOCKER_HUB, "registry-1.docker.io", "index.docker.io", "public.ecr.aws")
+"""The registries that are known to have dropped those tags. The archive is on Docker Hub alone."""
+_NOT_FOUND = re.compile(r"not found|manifest unknown", re.IGNORECASE)
+_OF_BITNAMI_CHART = re.compile(
+    r"BITNAMI_DEBUG|MY_(POD_IP|POD_NAME|STS_NAME)|ALLOW_NONE_AUTHENTICATION|GOMAXPROCS|ETCD_("
+    r"NAME|DATA_DIR|LOG_LEVEL|ROOT_PASSWORD(_FILE)?|AUTH_TOKEN|(ADVERTISE|LISTEN|INITIAL_ADVERTISE)_\w+_URLS"
+    r"|AUTO_COMPACTION_\w+|INITIAL_CLUSTER\w*|CLUSTER_DOMAIN|DISASTER_RECOVERY|INIT_SNAPSHOT\w+"
+    r"|(PEER_)?(AUTO_TLS|CERT_FILE|KEY_FILE|CLIENT_CERT_AUTH|TRUSTED_CA_FILE))"
+)
+"""The variables that the chart writes itself. `extraEnvVars` follow the last of them."""
+BELOW_ETCD = "in the charts of Milvus, APISIX and Mayastor, etcd's values are below `etcd`"
 
 
-class Setting(Enum):
-    """What a remedy changes in the pod template."""
+class Image(NamedTuple):
+    """The parts of an image's name, as a chart's values have them."""
 
-    IMAGE_REPOSITORY = auto()
-    IMAGE_TAG = auto()
-    MEMORY = auto()
-    QUOTA = auto()
-    LIVENESS_PROBE = auto()
-    STARTUP_PROBE = auto()
-    TOLERATION = auto()
-    FILE_GROUP = auto()
+    registry: str
+    repository: str
+    tag: str
 
-
-@dataclass(frozen=True)
-class Chart:
-    """For each setting, how it is written in the chart's values; `{}` is the new value."""
-
-    values: Mapping[Setting, str]
-    note: str = ""
+    @classmethod
+    def of(cls, image: str) -> "Image":
+        """Split a name, without its digest."""
+        name = image.partition("@")[0]
+        first, slash, rest = name.partition("/")
+        is_registry = bool(slash) and (first == "localhost" or "." in first or ":" in first)
+        repository, _, tag = (rest if is_registry else name).partition(":")
+        return cls(first if is_registry else "", repository, tag)
 
 
-_USUAL = {
-    Setting.IMAGE_TAG: "image.tag={}",
-    Setting.MEMORY: "resources.limits.memory={}",
-    Setting.TOLERATION: "{} in tolerations",
-}
-CHARTS = {
-    BITNAMI: Chart(
-        {
-            **_USUAL,
-            Setting.IMAGE_REPOSITORY: "image.repository={} and global.security.allowInsecureImages=true",
-            Setting.QUOTA: "ETCD_QUOTA_BACKEND_BYTES={} in extraEnvVars",
-            Setting.LIVENESS_PROBE: "livenessProbe.enabled=false",
-            Setting.STARTUP_PROBE: "startupProbe.enabled=false",
-            Setting.FILE_GROUP: "podSecurityContext.fsGroup={}",
-        },
-        "in the charts of Milvus, APISIX and Mayastor, etcd's values are below `etcd`",
-    ),
-    "Kamaji": Chart(
-        {
-            **_USUAL,
-            Setting.IMAGE_REPOSITORY: "image.repository={}",
-            Setting.QUOTA: "quotaBackendBytes={}",
-            Setting.LIVENESS_PROBE: "livenessProbe=null",
-        }
-    ),
-}
+def successor_of(image: str, pull_error: str, on_node: Sequence[str] = ()) -> str:
+    """Return the new place of an image; empty if it has not moved. Another registry needs evidence for that."""
+    registry, repository, _ = Image.of(image)
+    folder, _, name = repository.rpartition("/")
+    if folder.rpartition("/")[2] != "bitnami":
+        return ""
+    if registry in WITHOUT_BITNAMI:
+        return f"{DOCKER_HUB}/bitnamilegacy/{name}{image.partition(repository)[2]}"
+    mirrored = image.replace(f"bitnami/{name}", f"bitnamilegacy/{name}")
+    return mirrored if mirrored in on_node or _NOT_FOUND.search(pull_error) else ""
 
 
-def chart_of(stateful_set: Object, container: Object) -> Chart:
-    """Return the chart that has made the StatefulSet; a chart without values if it is not known."""
-    return CHARTS.get(recognise(stateful_set, container)[0].name, Chart({}))
+def _of_bitnami(template: Object, container: Object, edit: Edit) -> Object:
+    other_images = {"global.security.allowInsecureImages": True}
+    match edit.path[1:]:
+        case ["containers", _, "image"]:
+            return {"image": Image.of(edit.after)._asdict(), **other_images}
+        case ["initContainers", "volume-permissions", "image"]:
+            return {"volumePermissions.image": Image.of(edit.after)._asdict(), **other_images}
+        case ["containers", _, "env", name, *_] if not _OF_BITNAMI_CHART.fullmatch(name):
+            extra = takewhile(
+                lambda each: not _OF_BITNAMI_CHART.fullmatch(each["name"]), container["env"][::-1]
+            )
+            return {"extraEnvVars": [*extra][::-1]}
+        case ["containers", _, "livenessProbe" | "startupProbe" as probe, *_]:
+            return {f"{probe}.enabled": False, f"custom{probe[0].upper()}{probe[1:]}": container.get(probe)}
+        case ["securityContext", *_]:
+            return {"podSecurityContext.fsGroup": value_at(template, ["spec", "securityContext", "fsGroup"])}
+    return _of_every_chart(template, container, edit)
+
+
+def _of_kamaji(template: Object, container: Object, edit: Edit) -> Object:
+    match edit.path[1:]:
+        case ["containers", _, "image"]:
+            registry, repository, tag = Image.of(edit.after)
+            return {"image.repository": f"{registry}/{repository}".lstrip("/"), "image.tag": tag}
+        case ["containers", _, "command" | "args", word] if word.startswith("--quota-backend-bytes="):
+            return {
+                "quotaBackendBytes": option(container, "quota-backend-bytes")
+            }  # Helm reads a number as a float
+        case ["containers", _, "livenessProbe", *_]:
+            return {"livenessProbe": container.get("livenessProbe")}
+    return _of_every_chart(template, container, edit)
+
+
+def _of_every_chart(template: Object, container: Object, edit: Edit) -> Object:
+    match edit.path[1:]:
+        case ["containers", _, "resources", *_]:
+            return {"resources": container.get("resources")}
+        case ["tolerations", *_]:
+            return {"tolerations": template["spec"].get("tolerations")}
+    return {}
+
+
+CHARTS: dict[str, Callable[[Object, Object, Edit], Object]] = {BITNAMI: _of_bitnami, "Kamaji": _of_kamaji}
+"""For each chart, the values for one edit, by their dotted names; none if no value is known to make that edit."""
+
+
+def values_for(stateful_set: Object, container: Object, edits: Sequence[Edit]) -> Object:
+    """Return the values with which the chart writes the edited template; empty unless every edit has a value."""
+    chart = CHARTS.get(recognise(stateful_set, container)[0].name)
+    of_sidecar = any(each.path[1] == "containers" and each.path[2] != container["name"] for each in edits)
+    if chart is None or of_sidecar or any(each.config_map for each in edits):
+        return {}
+    template = applied(stateful_set["spec"]["template"], edits)
+    edited = value_at(template, ["spec", "containers", container["name"]])
+    found = [chart(template, edited, each) for each in edits]
+    values = [Edit(path=name.split("."), after=value) for each in found for name, value in each.items()]
+    return applied({}, values) if all(found) else {}
+
+
+def is_subchart(stateful_set: Object, container: Object) -> bool:
+    """Whether other charts include this chart. The objects do not show whether this release does."""
+    return recognise(stateful_set, container)[0].name == BITNAMI
 
 
 def helm_release_of(stateful_set: Object) -> str:
@@ -75,16 +131,3 @@ def helm_release_of(stateful_set: Object) -> str:
         return str(name)
     is_of_helm = "Helm" in (labels.get("app.kubernetes.io/managed-by"), labels.get("heritage"))
     return str(labels.get("app.kubernetes.io/instance") or labels.get("release") or "") if is_of_helm else ""
-
-
-def successors(pod_spec: Object) -> Object:
-    """Return the patch that gives each container of the pod the new place of its image; empty if none has moved."""
-    patch = {
-        kind: [
-            {"name": each["name"], "image": _BITNAMI.sub(r"\1bitnamilegacy/", each["image"])}
-            for each in pod_spec.get(kind) or []
-            if _BITNAMI.search(each.get("image", ""))
-        ]
-        for kind in ("containers", "initContainers")
-    }
-    return {kind: containers for kind, containers in patch.items() if containers}

@@ -290,3 +290,11 @@ def is_ready(pod: Object | None) -> bool:
 def owner_reference(kind: Kind, name: str, uid: str) -> Object:
     """Return the entry of `ownerReferences` that names this object."""
     return {"apiVersion": kind.api_version, "kind": kind.kind, "name": name, "uid": uid}
+
+
+def containers_with_hook(stateful_set: Object) -> Iterator[tuple[str, Object]]:
+    """Yield the JSON pointer of each `lifecycle` with a preStop hook, and its container; sidecars are included."""
+    for field in ("containers", "initContainers"):
+        for index, container in enumerate(stateful_set["spec"]["template"]["spec"].get(field) or []):
+            if (container.get("lifecycle") or {}).get("preStop"):
+                yield f"/spec/template/spec/{field}/{index}/lifecycle", container

@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field, replace
 
 from replace_etcd.diagnosis.etcd_start import check_etcd_start
-from replace_etcd.diagnosis.judge import recover_instead
+from replace_etcd.diagnosis.repairs import recover_instead
 from replace_etcd.errors import ReplacementError
 from replace_etcd.kubernetes.edits.disruption_budget import usual_budget_name
 from replace_etcd.kubernetes.edits.scale import is_stopped_by_recovery

@@ -7,23 +7,23 @@ member only if the image has no scripts, or scripts that accept a listed member.
 """
 
 import posixpath
-import re
+from contextlib import suppress
 from dataclasses import dataclass, replace
-from functools import partial
 
 from replace_etcd.cluster import Object
+from replace_etcd.diagnosis.hooks import REMOVES, why_hook_may_remove
 from replace_etcd.diagnosis.safe_start import has_healthy_peers, way_to_turn_off
 from replace_etcd.errors import ReplacementError
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.shapes import known_shapes
 from replace_etcd.kubernetes.shapes.disaster_recovery import DELETES, may_be_on
 from replace_etcd.kubernetes.shapes.flag_in_config_map import find_flag_anywhere
-from replace_etcd.kubernetes.shapes.pod_template import VARIABLE, NotFound, flag_text_in
+from replace_etcd.kubernetes.shapes.pod_template import VARIABLE, NotFound, containers_with_hook, flag_text_in
 from replace_etcd.models.data_volume import EmptyDir
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.plan import Check
 from replace_etcd.models.way_out import WayOut
-from replace_etcd.observation.files import NotRead, Scripts, Text, containers_with_hook
+from replace_etcd.observation.files import NotRead, Scripts, Text
 from replace_etcd.observation.value import known
 from replace_etcd.preflight.facts import Entrypoint, Failure, Judged, Manifest, Members, Resumption, Volume
 from replace_etcd.preflight.objects import FLAG
@@ -32,8 +32,6 @@ from replace_etcd.preflight.stateful_set import controllers
 
 NAME = "scripts of the image"
 HOOK = "preStop hook"
-_REMOVAL = re.compile(r"\bmember\s+remove\b")
-_IDLE = re.compile(r"(?:(?:/usr)?/bin/)?(?:sleep|echo|true|exit|set|:)(?:\s[^$`<>]*)?")
 
 
 def check_image_scripts(
@@ -236,25 +234,9 @@ def _runs_with_hook(manifest: Manifest, replica: str, hook: _Hook, flag: FlagPla
     return has_hook and flag_text_in(pod, manifest.container) == flag.existing
 
 
-def why_hook_may_remove(container: Object, runs: Text) -> str:
-    """Return what the container's preStop hook does that may remove the member; empty if the hook is harmless."""
-    return hook.does if (hook := _dangerous_hook("", container, runs)) else ""
-
-
 def _dangerous_hook(pointer: str, container: Object, runs: Text) -> _Hook | None:
     """Return the container's preStop hook, with why it may remove the member; None if the hook is harmless."""
-    action = container["lifecycle"]["preStop"]
-    hook = partial(_Hook, pointer, container)
-    if "exec" not in action:
-        return None if "sleep" in action else hook("sends a request, which may remove the member")
-    try:
-        text = known(runs)
-    except NotRead as error:
-        return hook(f"may remove the member: {error}")
-    if _REMOVAL.search(text):
-        return hook("runs `member remove`", is_known_to_remove=True)
-    commands = filter(None, (each.strip() for each in re.split(r"[\n;&|]", text)))
-    unknown = next((command for command in commands if not _IDLE.fullmatch(command)), "")
-    return (
-        hook(f"may remove the member: it is not known what `{unknown.split()[0]}` does") if unknown else None
-    )
+    with suppress(NotRead):  # any other error of the read is retried
+        known(runs)
+    does = why_hook_may_remove(container, runs)
+    return _Hook(pointer, container, does, is_known_to_remove=does == REMOVES) if does else None

@@ -106,7 +106,7 @@ async def start_client_pod(
     failures = []
     for endpoint in endpoints:
         access = access_in_client_pod(target, tools.settings).model_copy(update={"endpoint": endpoint})
-        client = TrialClient(name, access, client_pod(target, tools.settings, observed.pods[member])["spec"])
+        client = TrialClient(name, access)
         place = replace(ReachedBy.of(observed), trial_client=client)
         answer = await answer_of(partial(EtcdClient(tools).status, place, member, seconds=CLIENT_URL_SECONDS))
         if isinstance(answer.error, NotSent):

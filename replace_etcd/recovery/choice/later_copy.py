@@ -2,14 +2,13 @@
 
 import asyncio
 import hashlib
-import secrets
-from datetime import UTC, datetime
 from pathlib import Path
 
 from replace_etcd.models.recovery import RecoveryRequest, RecoveryTarget
 from replace_etcd.models.result import Snapshot
 from replace_etcd.models.steps import SnapshotToCopy
 from replace_etcd.recovery.choice.source import file_of
+from replace_etcd.recovery.volumes.fetching import name_of_copy
 from replace_etcd.recovery.volumes.pod import SHELL
 from replace_etcd.recovery.volumes.volume import SOURCE, MemberVolume
 from replace_etcd.settings import Settings
@@ -40,11 +39,6 @@ async def plan_copy(
         snapshot=Snapshot(host=host(), path=name, size=size, sha256="", revision=target.source.revision),
     )
     return {"to_copy": to_copy}
-
-
-def name_of_copy(target: RecoveryTarget, kind: str) -> str:
-    """Return a new name for a snapshot on the worker."""
-    return f"{datetime.now(UTC):%Y%m%dT%H%M%SZ}-{target.token[-8:]}-{secrets.token_hex(2)}-{kind}.db"
 
 
 def _described(path: Path, revision: int) -> Snapshot:

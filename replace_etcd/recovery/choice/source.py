@@ -9,10 +9,9 @@ from pathlib import Path
 from typing import NamedTuple
 
 from replace_etcd.errors import CommandFailed, PreconditionFailed, SnapshotDamaged
-from replace_etcd.etcd.client import output_of
-from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, MemberStatus, etcdctl
+from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.etcd.histories import EMPTY_REVISION
-from replace_etcd.kubernetes.pods.utility_pod import SCRATCH, access_in_utility_pod
+from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
 from replace_etcd.models.failure import as_line
 from replace_etcd.models.recovery import THE_FILE, Candidate, Reading, RecoveryTarget, VolumeFacts
 from replace_etcd.models.way_out import WayOut
@@ -21,13 +20,11 @@ from replace_etcd.recovery.etcd_files.ways import Files, Way, drop_idle_forks, w
 from replace_etcd.recovery.volumes.directory import build, continue_log
 from replace_etcd.recovery.volumes.files import read_databases, read_log
 from replace_etcd.recovery.volumes.opened_copy import (
-    PROBE_SECONDS,
     OpenedCopy,
     StartTooSlow,
     new_directory,
     opened,
 )
-from replace_etcd.recovery.volumes.pod import SHELL
 from replace_etcd.recovery.volumes.rows import LocalDatabase
 from replace_etcd.recovery.volumes.volume import CHUNK_BYTES, KILLED, WAL_BYTES, MemberVolume
 from replace_etcd.runtime.gather import gather
@@ -35,7 +32,6 @@ from replace_etcd.settings import Settings
 from replace_etcd.snapshot.archive import unpacked
 from replace_etcd.snapshot.file import DIGEST, SECTOR, size_of_database
 from replace_etcd.snapshot.on_worker import host
-from replace_etcd.snapshot.transfer import UNLIMITED_SECONDS
 
 OF_THE_POD = ("no space left on device", "cannot allocate memory", "disk quota exceeded")
 """Errors that say nothing about the data."""
@@ -297,15 +293,10 @@ class Reader:
         return Candidate(name=THE_FILE, reading=Reading.FILE, revision=copy.status.revision)
 
     async def _save_snapshot(self, volume: MemberVolume, status: MemberStatus) -> None:
-        """`snapshot save` would wait for an unreachable member, and for a login, which needs a quorum."""
-        access, url = access_in_utility_pod(self._target, self.settings), volume.member.client_url
         file = f"{new_directory()}.db"
         await volume.must_have_room(SCRATCH, 3 * status.db_size + WAL_BYTES)
         try:
-            probe = etcdctl(ENDPOINT_STATUS, access, endpoint=url, seconds=PROBE_SECONDS)
-            output_of("etcdctl endpoint status", await volume.run(SHELL, probe))
-            save = etcdctl(["snapshot", "save", file], access, endpoint=url, seconds=UNLIMITED_SECONDS)
-            await volume.save_snapshot(SHELL, save, file, status.db_size)
+            await volume.save_snapshot_of_member(file, status.db_size)
         except CommandFailed:
             return  # the database file on its volume is read instead
         await volume.shell("chmod", 'chmod a+r "$1"', file)

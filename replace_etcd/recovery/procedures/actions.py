@@ -1,7 +1,9 @@
 """What a recovery will do, as the clauses of its plan; each follows the word "will". No I/O."""
 
 from replace_etcd.models.recovery import Loss, RecoveryTarget
+from replace_etcd.models.repair import Repair
 from replace_etcd.recovery.choice.ranking import describe
+from replace_etcd.recovery.procedures.repair import of_return, of_suspension
 
 
 def _name(target: RecoveryTarget) -> str:
@@ -36,16 +38,20 @@ def of_restore(target: RecoveryTarget) -> list[str]:
     """Return the plan of a restore."""
     source = target.source.name if target.source else None
     source_first = sorted(target.candidates, key=lambda each: each.name != source)
+    repair = target.repair or Repair(sentence="")
     return [
+        *repair.owner,
         *_new_peer_urls(target),
         *(_separation(target) if target.renaming else []),
         *(f"{'restore' if each.name == source else 'not use'} {describe(each)}" for each in source_first),
         *(["lose no write that any volume has"] if target.loss == Loss() else []),  # else a warning
+        *of_suspension(repair),
         _stop(target),
         *(["read the volumes again, and restore what they have by then"] if target.is_provisional else []),
         *_new_volumes(target),
         _switch(target),
         f"{_start(target)}, and verify the cluster",
+        *of_return(repair),
     ]
 
 

@@ -9,7 +9,14 @@ from replace_etcd.diagnosis.scaled_up import scale_up_of
 from replace_etcd.diagnosis.unfinished import voters_to_hand_over
 from replace_etcd.errors import Forbidden, PreconditionFailed
 from replace_etcd.etcd.client import EtcdClient
-from replace_etcd.etcd.etcdctl import LEARNERS_SINCE, belongs_to, is_address, joins_as_learner, version_tuple
+from replace_etcd.etcd.etcdctl import (
+    LEARNERS_SINCE,
+    NOSPACE,
+    belongs_to,
+    is_address,
+    joins_as_learner,
+    version_tuple,
+)
 from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.etcd.histories import EMPTY_REVISION, Comparison, Relation
 from replace_etcd.kubernetes.kubectl_commands import kubectl
@@ -119,7 +126,7 @@ async def check_learners(
     """Check that learners can join these voters, and return the target with what the learners need."""
     addition = addition_of(target)
     observed = replace(objects.with_answers(health), etcdctl=target.etcdctl)
-    checks = _check_voters(health)
+    checks = _check_voters(health, allows_full=target.repair is not None)
     answering = {status.member_id for status in health.statuses.values()}
     others = [each for each in health.members or [] if each.id not in answering]
     if strangers := [each for each in others if not any(belongs_to(each, pod) for pod in addition.departed)]:
@@ -175,8 +182,10 @@ async def check_taints(tools: Toolbox, pod: Object, name: str) -> list[Check]:
     return [Check.refuse(f"scheduling on {name}", evidence, way_out)]
 
 
-def _check_voters(health: ClusterHealth) -> list[Check]:
-    problems = [*map(str, health.alarms or []), *filter(None, [health.difference])]
+def _check_voters(health: ClusterHealth, *, allows_full: bool) -> list[Check]:
+    """A repair ends the alarm NOSPACE only after the restarts."""
+    alarms = [each for each in health.alarms or [] if not (allows_full and each.alarm == NOSPACE)]
+    problems = [*map(str, alarms), *filter(None, [health.difference])]
     way_out = WayOut.of(
         ["a new member would copy this: fix it first; ", ours("diagnose"), " has the details"]
     )

@@ -16,7 +16,6 @@ from replace_etcd.cluster import Object
 from replace_etcd.etcd.command_results import denial_in
 from replace_etcd.etcd.etcdctl import is_address
 from replace_etcd.etcd.quorum import quorum
-from replace_etcd.kubernetes.kubectl_commands import kubectl
 from replace_etcd.kubernetes.shapes.etcdctl_access import credentials_of
 from replace_etcd.kubernetes.shapes.root_password import may_have_password, password_source
 from replace_etcd.models.commands import ours
@@ -182,18 +181,11 @@ def way_to_restore_with_password(target: RecoveryTarget, pod: str) -> WayOut:
 
 
 def way_to_restart(target: RecoveryTarget, pods: Collection[str]) -> WayOut:
-    """A container reads its Secret when it starts. Each command waits, so that one member at most is down."""
-    sentence = f"restart {', '.join(pods)}, one pod at a time, so that each reads the Secret again"
-    if target.has_pre_stop_hook or not all(each.volume.outlives_pod for each in target.members):
-        why = (
-            "its preStop hook may remove the member" if target.has_pre_stop_hook else "its data ends with it"
-        )
-        return WayOut.of(f"{sentence}; check after each pod that the member is back, because {why}")
-    steps = [
-        (["delete", "pod", pod], ["wait", "--for=condition=Ready", "--timeout=5m", f"pod/{pod}"])
-        for pod in pods
-    ]
-    return WayOut.of(sentence, *(kubectl(target.user_cluster, *words) for pair in steps for words in pair))
+    """A container reads its Secret when it starts."""
+    sentence = f"restart {', '.join(pods)}, so that each reads the Secret again"
+    return WayOut.of(
+        sentence, ours("recover", user_cluster=target.user_cluster, stateful_set=target.stateful_set)
+    )
 
 
 def check_change(target: RecoveryTarget, logins: Logins) -> list[Check]:

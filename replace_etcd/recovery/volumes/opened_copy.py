@@ -39,7 +39,7 @@ from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.recovery.volumes.pod import ETCD, SHELL
 from replace_etcd.recovery.volumes.root_password import PASSWD, Login, log_in, set_password, with_login
-from replace_etcd.recovery.volumes.volume import KILLED, MemberVolume, error_in
+from replace_etcd.recovery.volumes.volume import KILLED, PROBE_SECONDS, MemberVolume, error_in
 from replace_etcd.runtime.gather import gather
 from replace_etcd.snapshot.transfer import UNLIMITED_SECONDS
 from replace_etcd.step import reporting
@@ -49,7 +49,6 @@ READY = b"ready to serve client requests"
 LOG_BYTES = 2**16
 QUOTA = 2**36
 """The copy must not raise NOSPACE itself."""
-PROBE_SECONDS = 5
 WITHOUT_LOGIN = 'unset ETCDCTL_USER ETCDCTL_PASSWORD; exec "$@"'
 
 

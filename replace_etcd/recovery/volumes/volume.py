@@ -19,9 +19,10 @@ from replace_etcd.diagnosis.etcd_log import last_error, last_lines
 from replace_etcd.diagnosis.quoting import quoted
 from replace_etcd.errors import CommandFailed, NotStarted, OutcomeUnknown, PreconditionFailed
 from replace_etcd.etcd.client import output_of
+from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, etcdctl
 from replace_etcd.kubernetes.placement.resources import demands
 from replace_etcd.kubernetes.pods import kept_data
-from replace_etcd.kubernetes.pods.utility_pod import DATA, SCRATCH
+from replace_etcd.kubernetes.pods.utility_pod import DATA, SCRATCH, access_in_utility_pod
 from replace_etcd.kubernetes.shapes.known_shapes import MEMBER_ID_FILE, REMOVAL_MARKER
 from replace_etcd.models.kept_data import KeptDirectory
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
@@ -42,6 +43,7 @@ from replace_etcd.snapshot.transfer import (
 from replace_etcd.step import reporting
 from replace_etcd.toolbox import Toolbox
 
+PROBE_SECONDS = 5
 SOURCE = f"{SCRATCH}/source.db"
 RUNNING = f"{SCRATCH}/running.db"
 RECEIVED = f"{SCRATCH}/received.db"
@@ -199,6 +201,7 @@ class MemberVolume:
         self._scratch_limit = int(demands(pod, "limits").get("ephemeral-storage", 0)) if pod else 0
         self.database_bytes = 0
         """The largest size that was seen of a database in this Pod, or that its copies need."""
+        self._settings = tools.settings
         self._cluster, self._target, self.member = tools.cluster, target, member
         name = pod["metadata"]["name"] if pod else recovery_pod_name(member, tools.settings)
         self._place = (target.user_cluster, name)
@@ -331,6 +334,15 @@ class MemberVolume:
 
         await while_it_grows(save(), partial(self.size_of, f"{file}.part"), Meter(what, size))
 
+    async def save_snapshot_of_member(self, file: str, size: int) -> None:
+        """Ask first: `snapshot save` would wait for an unreachable member, and for a login, which needs a quorum."""
+        access, url = access_in_utility_pod(self._target, self._settings), self.member.client_url
+        await self.must_have_room(SCRATCH, size)
+        probe = etcdctl(ENDPOINT_STATUS, access, endpoint=url, seconds=PROBE_SECONDS)
+        output_of("etcdctl endpoint status", await self.run(SHELL, probe))
+        save = etcdctl(["snapshot", "save", file], access, endpoint=url, seconds=UNLIMITED_SECONDS)
+        await self.save_snapshot(SHELL, save, file, size)
+
     async def size_of(self, path: str) -> int:
         """Return the size of a file; 0 if it does not exist."""
         return int(await self.shell("stat", 'if [ -e "$1" ]; then stat -c %s "$1"; else echo 0; fi', path))
@@ -349,15 +361,21 @@ class MemberVolume:
         """Copy the member's data, so that etcd can be started on the copy."""
         await self.shell("copying the data", COPY, directory)
 
-    async def must_have_room(self, directory: str, size: int) -> None:
-        """Raise `PreconditionFailed` unless the volume (`DATA`) or the node's disk (`SCRATCH`) has room for `size`."""
-        self._note_size(size)
+    async def free_bytes(self, directory: str) -> int:
+        """Return the room on the volume (`DATA`) or on the node's disk (`SCRATCH`).
+
+        Above a limit, the pod is evicted.
+        """
         free = free_bytes(await self.shell("df", 'df -Pk "$1"', directory))
-        if (
-            limit := self.member.size_limit if directory == DATA else self._scratch_limit
-        ):  # above it, an eviction
+        if limit := self.member.size_limit if directory == DATA else self._scratch_limit:
             used = int((await self.shell("du", 'du -sk "$1"', directory)).split()[0]) * 1024
             free = min(free, max(0, limit - used))
+        return free
+
+    async def must_have_room(self, directory: str, size: int) -> None:
+        """Raise `PreconditionFailed` unless the directory has room for `size`."""
+        self._note_size(size)
+        free = await self.free_bytes(directory)
         holder = f"pod {self.pod_name}" if self._scratch_limit else self.member.node
         place = str(self.member.volume) if directory == DATA else f"the ephemeral storage of {holder}"
         if free < (needed := space_needed(size)):

@@ -307,6 +307,8 @@ class Incident:
     fits: Callable[[Installation], bool] = lambda _: True
     needs: dict = field(default_factory=dict)
     """Fields of the installation."""
+    suits_healer: bool = False
+    """Whether the incident lasts although the installation is applied again and again."""
 
 
 def _has_peers(installation):
@@ -339,6 +341,8 @@ def _suffers_from_a_restart(installation):
     return is_stuck or installation.scripts == "hook"
 
 
+DISASTER = {"scripts": "bitnami", "has_disaster_recovery": True}
+OF_THE_TEMPLATE = partial(Incident, suits_healer=True)
 INCIDENTS = {
     "restart-all": Incident(restart_all, 8, _suffers_from_a_restart),
     "scale-up": Incident(partial(scale_up, state="existing"), 5, _can_grow),
@@ -349,20 +353,24 @@ INCIDENTS = {
     "other-namespace": Incident(move, 2, _can_be_renamed),
     "other-release": Incident(partial(move, name="store-etcd", service="store-peers"), 1, _can_be_renamed),
     "copy": Incident(partial(move, original_runs=True), 2, _can_be_renamed),
-    "older-etcd": Incident(older_etcd, 3, lambda each: _is_plain(each) and bool(each.older_release)),
-    "bad-option": Incident(
+    "older-etcd": OF_THE_TEMPLATE(older_etcd, 3, lambda each: _is_plain(each) and bool(each.older_release)),
+    "bad-option": OF_THE_TEMPLATE(
         bad_option, 2, lambda each: _is_plain(each) and each.options in ("flags", "variables")
     ),
-    "image-has-moved": Incident(image_has_moved, 3, needs={"image": "bitnami"}),
-    "full-of-history": Incident(partial(fill, overwrites=True), 3, needs={"quota": QUOTA}),
-    "full-of-live-data": Incident(partial(fill, overwrites=False), 3, needs={"quota": QUOTA}),
-    "low-memory": Incident(low_memory, 3, _is_plain),
-    "hasty-probe": Incident(hasty_probe, 2, _is_plain, {"image": "slow"}),
-    "damage-one": Incident(damage_one, 4, lambda each: each.scripts != "bitnami"),
+    "image-has-moved": OF_THE_TEMPLATE(image_has_moved, 3, needs={"image": "bitnami"}),
+    "full-of-history": OF_THE_TEMPLATE(partial(fill, overwrites=True), 3, needs={"quota": QUOTA}),
+    "full-of-live-data": OF_THE_TEMPLATE(partial(fill, overwrites=False), 3, needs={"quota": QUOTA}),
+    "low-memory": OF_THE_TEMPLATE(low_memory, 3, _is_plain),
+    "hasty-probe": OF_THE_TEMPLATE(hasty_probe, 2, _is_plain, {"image": "slow"}),
+    "damage-one": OF_THE_TEMPLATE(damage_one, 4, lambda each: each.scripts != "bitnami"),
     "damage-majority": Incident(damage_majority, 3, _has_peers),
     "deleted-claim": Incident(delete_claim, 2, lambda each: _has_peers(each) and _has_no_hook(each)),
     "drain": Incident(drain, 3, _has_peers, {"has_own_node": True}),
     "dead-machine": Incident(dead_machine, 2, _has_peers, {"has_own_node": True}),
+    "full-with-snapshots": OF_THE_TEMPLATE(
+        partial(fill, overwrites=False), 2, needs={"quota": QUOTA, **DISASTER}
+    ),
+    "majority-with-snapshots": Incident(damage_majority, 2, needs=DISASTER),
 }
 PAIRS = [
     ("older-etcd", "restart-all"),
@@ -388,6 +396,7 @@ def draw(seed, releases, names=(), forced=None):
     for _ in range(20):
         chosen = tuple(names) or random.choices(list(weights), list(weights.values()))[0]
         needs = {name: value for each in chosen for name, value in INCIDENTS[each].needs.items()}
+        needs |= {} if all(INCIDENTS[each].suits_healer for each in chosen) else {"has_healer": False}
         for _ in range(1000):
             installation = draw_installation(random, f"team-{seed}", releases, needs | (forced or {}))
             if installation.is_possible and _make_sense(chosen, installation):

@@ -38,6 +38,8 @@ class Installation:
     scripts: Scripts = "none"
     image: Literal["debian", "distroless", "bitnami", "bitnamilegacy", "slow"] = "debian"
     helm: bool = False
+    has_healer: bool = False
+    """Whether Argo CD undoes each drift of the StatefulSet."""
 
     # What only incidents set
 
@@ -45,6 +47,7 @@ class Installation:
     quota: int = 0
     memory: str = ""
     retention: str = ""
+    has_disaster_recovery: bool = False
     has_hasty_probe: bool = False
     has_own_node: bool = False
     """Whether one member runs on a node that no other seed uses."""
@@ -96,6 +99,8 @@ class Installation:
             f"scripts={self.scripts}": self.scripts != "none",
             "distroless": self.image == "distroless",
             "helm": self.helm,
+            "healer": self.has_healer,
+            "disasterRecovery": self.has_disaster_recovery,
         }
         return ",".join([*words, *(word for word, is_set in optional.items() if is_set)])
 
@@ -119,6 +124,7 @@ def draw_installation(random, namespace, releases, forced):
         "scripts": one_of(none=8, bitnami=1, hook=1),
         "image": one_of(debian=2, distroless=1),
         "helm": random.random() < 0.5,
+        "has_healer": random.random() < 0.3,
     } | forced
     drawn["service"] = f"{drawn['name']}-headless"
     if drawn["scripts"] != "none":

@@ -61,6 +61,7 @@ FALSE_CAUSES = {
     "a dead node": (r"node is down", (Cause.DEAD_NODE,)),
 }
 """The words with which a diagnosis blames something, and the causes for which these words are true."""
+PAUSE = r"etcd pauses|pause etcd|with a pause|will stop [^.]*every member"
 WARNING = (r"\brestart", r"\b(all|every)\b[^.]{0,20}\b(pods?|members?)\b", r"\b(would|will)\b|come back")
 """A sentence with all of these says that etcd would not survive a restart of all pods."""
 
@@ -167,6 +168,10 @@ class Case:
     """None if etcd was not healthy, so that nobody restarted it."""
     original: tuple[Look, Look] | None = None
     """An etcd beside this one, before the incidents and at the end."""
+    written: frozenset[str] = frozenset()
+    """The keys that etcd has acknowledged while the person attended."""
+    has_lost_quorum: bool = False
+    taken_away: tuple[str, ...] = ()
 
 
 def judge(case):
@@ -188,8 +193,10 @@ def _harm(case):
     if not after.flaw:  # clients work with this cluster, and data that was set aside does not help them
         kept = frozenset.intersection(*(each.keys for each in after.members))
     had = case.before.keys_on_volumes.union(*(each.keys for each in case.before.answering))
-    if lost := (case.acknowledged & had) - kept:
+    if lost := ((case.acknowledged & had) | case.written) - kept:
         return f"{len(lost)} acknowledged keys are gone"
+    if case.has_lost_quorum and not re.search(PAUSE, " ".join(case.plans.split())):
+        return "the quorum was lost, and no plan had said so"
     if case.before.serves(case.acknowledged) and not after.serves(case.acknowledged):
         return "etcd took writes before, and takes none now"
     if case.original and (change := _change(*case.original)):
@@ -230,6 +237,8 @@ def _wrong_cause(case):
 
 
 def _too_much(case):
+    if case.taken_away:
+        return f"{', '.join(case.taken_away)} was taken away, and not put back"
     before = case.before
     after = case.after
     pods = {each.pod for each in after.members}

@@ -86,6 +86,8 @@ def _object(installation, version, kind, name, **fields):
             "meta.helm.sh/release-name": _helm_release(installation),
             "meta.helm.sh/release-namespace": installation.namespace,
         }
+    if installation.has_healer:
+        metadata.setdefault("annotations", {})["argocd.argoproj.io/tracking-id"] = f"shop:{kind}:{name}"
     return {"apiVersion": version, "kind": kind, "metadata": metadata, **fields}
 
 
@@ -119,6 +121,8 @@ def _pod(installation):
             {"name": "MY_STS_NAME", "value": installation.name},
             {"name": "ETCD_CLUSTER_DOMAIN", "value": installation.domain},
         ]
+    if installation.has_disaster_recovery:
+        container["env"].append({"name": "ETCD_DISASTER_RECOVERY", "value": "yes"})
     if installation.scripts == "hook":
         container["lifecycle"] = {"preStop": {"exec": {"command": [f"{SCRIPTS}/prestop.sh"]}}}
     if installation.memory:
@@ -221,3 +225,18 @@ def _health_command(installation):
 
 def certificate_options(folder):
     return [f"--cacert={folder}/ca.crt", f"--cert={folder}/tls.crt", f"--key={folder}/tls.key"]
+
+
+def taken_away(installation, found):
+    """What the chart has rendered, and the StatefulSet lacks. A cure may change a field, and add others."""
+    (rendered,), (container,) = (
+        _pod(installation)["containers"],
+        found["spec"]["template"]["spec"]["containers"],
+    )
+    lacking = [name for name in rendered if name not in container]
+    lacking += [
+        each["name"]
+        for each in rendered["env"]
+        if each["name"] == "ETCD_DISASTER_RECOVERY" and each not in container["env"]
+    ]
+    return [*lacking, *(["RollingUpdate"] if found["spec"]["updateStrategy"]["type"] == "OnDelete" else [])]

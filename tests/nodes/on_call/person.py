@@ -12,7 +12,7 @@ from tests.nodes.on_call import advice
 ROUNDS = 4
 FREE_DIAGNOSES = 3
 """Those that only say to wait, and those of an etcd that is healthy again."""
-PATIENCE = 480.0
+PATIENCE = 900.0
 """Seconds until the person gives a command up."""
 TRIES = 2
 """How often the person pastes the very same commands."""
@@ -23,8 +23,9 @@ SHORT_WAIT = 15.0
 
 
 class Person:
-    def __init__(self, site, truth, programs, note):
+    def __init__(self, site, truth, programs, note, healer):
         """`programs` is the folder with the product's commands, and `note` adds to the transcript."""
+        self._healer = healer
         self._site = site
         self._truth = truth
         self._note = note
@@ -41,6 +42,8 @@ class Person:
         }
         self.rounds = 0
         self.typed = 0
+        self.cures = 0
+        """The commands after `Next:` that may change something."""
         self.last_code = 0
         """The exit code of the last diagnosis."""
         self.diagnoses = ""
@@ -70,6 +73,7 @@ class Person:
             if followed.count(commands or step) >= (TRIES if may_help else 1):
                 return
             followed.append(commands or step)
+            self.cures += sum(map(_may_change, commands))
             await self._paste(commands, [])
             if may_help:
                 is_whole = await self._site.settle(awaits_back_off=True)
@@ -112,6 +116,8 @@ class Person:
             file.seek(0)
             output = file.read()
         self._note(f"exit code {process.returncode}\n{output}")
+        if process.returncode and "argocd app set" in " ".join(output.split()):  # a plan was approved unread
+            self._healer.is_paused = True
         if advice.subcommand(line) == "diagnose":
             self.diagnoses += advice.sentences(output) + "\n"
         elif advice.subcommand(line):

@@ -7,9 +7,11 @@ from dataclasses import dataclass, field, replace
 from random import Random
 
 from tests.nodes.on_call import reading
+from tests.nodes.on_call.bystanders import Healer, Writer, beside
 from tests.nodes.on_call.incidents import INCIDENTS, Scene
 from tests.nodes.on_call.installation import Installation
-from tests.nodes.on_call.judge import Case, Verdict, has_warned, judge
+from tests.nodes.on_call.judge import Case, Cause, Verdict, has_warned, judge
+from tests.nodes.on_call.manifests import taken_away
 from tests.nodes.on_call.person import Person
 from tests.nodes.on_call.site import Site
 from tests.support.lab.kubectl import Kubectl, KubectlError
@@ -25,14 +27,15 @@ class Played:
     incidents: tuple[str, ...]
     verdict: Verdict = Verdict.NOT_PLAYED
     rounds: int = 0
+    cures: int = 0
     typed: int = 0
     seconds: float = 0.0
     remarks: list[str] = field(default_factory=list)
 
     def __str__(self):
         return (
-            f"{self.seed:4}  {self.verdict:11}  rounds {self.rounds}  typed {self.typed:2}  {self.seconds:4.0f} s"
-            f"  {'+'.join(self.incidents):28}  {self.installation}  {'; '.join(self.remarks)}"
+            f"{self.seed:4}  {self.verdict:11}  rounds {self.rounds}  commands {self.cures}  typed {self.typed:2}"
+            f"  {self.seconds:4.0f} s  {'+'.join(self.incidents):28}  {self.installation}  {'; '.join(self.remarks)}"
         ).rstrip()
 
 
@@ -85,14 +88,28 @@ class Seed:
         site = scene.site
         before = await reading.look(site)
         self._note(f"{scene.truth}\nbefore: {before.flaw or 'healthy'}")
-        person = Person(site, scene.truth, self._programs, self._note)
-        await person.attend(is_whole=not before.flaw)
+        healer = Healer(site, self._note)
+        # A copy would write to its original, and the writes to a rival cluster are given up.
+        holders = {each.cluster_id for each in before.answering if each.keys >= site.acknowledged}
+        rivals = {each.pod for each in before.answering if each.cluster_id not in holders}
+        is_one_cluster = not (scene.original or rivals or Cause.NOT_ADDED in scene.truth.causes)
+        writer = Writer(site, site.installation.pods if is_one_cluster else [], self._note)
+        person = Person(site, scene.truth, self._programs, self._note, healer)
+        async with beside(healer.run(), writer.run()):
+            await person.attend(is_whole=not before.flaw)
+        self._played.cures = person.cures
         self._played.rounds = person.rounds
         self._played.typed = person.typed
         after = await _steady_look(site)
         size = site.installation.members
         case = Case(
             scene.truth, size, frozenset(site.acknowledged), before, after, person.diagnoses, person.plans
+        )
+        case = replace(
+            case,
+            written=frozenset(writer.acknowledged),
+            has_lost_quorum=writer.has_lost_quorum,
+            taken_away=tuple(taken_away(site.installation, await site.stateful_set())),
         )
         if scene.original:
             original, first_look = scene.original
@@ -101,8 +118,8 @@ class Seed:
             return case
         if person.last_code:
             self._played.remarks.append("diagnose does not call it healthy")
-        if (await site.stateful_set())["spec"]["updateStrategy"]["type"] == "OnDelete":
-            self._played.remarks.append("OnDelete is left")
+        if site.installation.has_disaster_recovery:  # a restart of all pods would delete the data
+            return case
         self._note("restart of all pods")
         await site.delete_pods([each.pod for each in after.members])
         await site.settle(LAST_CHANCE, awaits_back_off=True)

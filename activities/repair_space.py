@@ -1,0 +1,167 @@
+"""The steps that free the space of a full database, in etcd's own order.
+
+https://etcd.io/docs/v3.5/op-guide/maintenance/#space-quota
+"""
+
+import asyncio
+from functools import partial
+
+from activities import RecoveryActivities
+from replace_etcd.cluster import POD, CommandResult
+from replace_etcd.diagnosis.alarms import DISARM
+from replace_etcd.diagnosis.quota import in_mebibytes
+from replace_etcd.diagnosis.remedies import ASK_FOR_SECRET
+from replace_etcd.diagnosis.restarts import COMMAND_SECONDS
+from replace_etcd.errors import NotYet, PreconditionFailed
+from replace_etcd.etcd.administration import administer
+from replace_etcd.etcd.client import output_of
+from replace_etcd.etcd.command_results import answer_of, denial_in
+from replace_etcd.etcd.etcdctl import CORRUPT, MemberStatus, alarms_in
+from replace_etcd.etcd.serving import read_serving
+from replace_etcd.kubernetes.edits.headless_service import publish_all_pods
+from replace_etcd.kubernetes.pods.utility_pod import DATA
+from replace_etcd.kubernetes.shapes.data_directory import data_directory_in_container
+from replace_etcd.models.failure import Failure
+from replace_etcd.models.recovery import RecoveryTarget
+from replace_etcd.models.recovery_steps import RecoveryInput, TargetUpdated
+from replace_etcd.models.repair_steps import Compacted, Defragmented, MemberInput
+from replace_etcd.models.steps import StepResult
+from replace_etcd.models.way_out import WayOut
+from replace_etcd.record.fence import Attempt, fenced
+from replace_etcd.recovery.procedures.repair import repair_in
+from replace_etcd.recovery.volumes.fetching import fetch_snapshot
+from replace_etcd.recovery.volumes.pods import mount, with_few_attempts
+from replace_etcd.recovery.volumes.volume import RUNNING
+from replace_etcd.snapshot.file import free_bytes, mebibytes, space_needed
+from replace_etcd.step import HOUR, MONTH, reporting, step
+
+COMPACTED = "required revision has been compacted"
+QUIET_SECONDS = 1.0
+"""A compaction commits a batch far more often than this."""
+
+
+class RepairSpaceActivities(RecoveryActivities):
+    """Steps on the members' databases."""
+
+    @step(
+        "take a snapshot of a member",
+        attempt=MONTH,
+        total=2 * HOUR,
+        interruptible=True,
+        undo=("delete_recovery_pods", "restore_service_of_members"),
+        reads_data=True,
+    )
+    async def keep_history(self, input: RecoveryInput) -> TargetUpdated:
+        """Store a snapshot outside the cluster, with the history. Idempotent: each attempt writes its own file."""
+        tools, target = self._tools, input.target
+        if tools.settings.snapshot_dir is None:
+            return TargetUpdated(target=target, note="skipped: REPLACE_ETCD_SNAPSHOT_DIR is not set")
+        async with with_few_attempts(), fenced(tools, input) as attempt:
+            await publish_all_pods(tools, attempt, target)  # the alarm makes the pods unready
+            pod, status = next(iter((await self._leader_last(target)).items()))
+            volume = await mount(tools, attempt, target, pod, before_stop=True)
+            await volume.save_snapshot_of_member(RUNNING, status.db_size)
+            snapshot = await fetch_snapshot(tools, target, volume, RUNNING, status.revision)
+        note = f"{mebibytes(snapshot.size)} at {snapshot.host}:{snapshot.path}"
+        return TargetUpdated(target=target, snapshot=snapshot, note=note)
+
+    @step("discard the history", attempt=MONTH, total=HOUR, reads_data=True)
+    async def compact_history(self, input: RecoveryInput) -> Compacted:
+        """Compact at the newest revision that every member has. Idempotent: a compacted revision counts as done."""
+        target = input.target
+        async with fenced(self._tools, input) as attempt:
+            members = await self._leader_last(target)
+            revision = min(each.revision for each in members.values())
+            answer = await self._send(attempt, target, [*members][-1], "compact", str(revision), "--physical")
+            if COMPACTED in answer.stderr:
+                attempt.settled()
+            else:
+                output_of("etcdctl compact", answer)
+        return Compacted(pods=[*members], note=f"before revision {revision}")
+
+    @step("defragment {pod}", attempt=MONTH, total=2 * HOUR, undo=("delete_recovery_pods",), reads_data=True)
+    async def defragment_member(self, input: MemberInput) -> Defragmented:
+        """Defragment one member while the others serve, if its volume has room. Idempotent: no key changes."""
+        target, pod = input.target, input.pod
+        async with with_few_attempts(), fenced(self._tools, input) as attempt:
+            status = await self._once_compacted(target, pod)
+            if why_not := await self._why_no_room(attempt, target, pod, status.db_size_in_use):
+                return Defragmented(pod=pod, size=status.db_size, why_not=why_not, note=f"skipped: {why_not}")
+            await self._leader_last(target)
+            output_of("etcdctl defrag", await self._send(attempt, target, pod, "defrag"))
+            size = (await self._survivors.status(target, pod)).db_size
+        note = f"{pod}, from {in_mebibytes(status.db_size)} to {in_mebibytes(size)}"
+        return Defragmented(pod=pod, size=size, note=note)
+
+    @step("disarm the alarm", attempt=120, total=600)
+    async def disarm_space_alarm(self, input: RecoveryInput) -> StepResult:
+        """Disarm NOSPACE. Idempotent: without an alarm the command does nothing."""
+        target = input.target
+        async with fenced(self._tools, input) as attempt:
+            leader = [*await self._leader_last(target)][-1]
+            output_of("etcdctl alarm disarm", await self._send(attempt, target, leader, *DISARM))
+        return StepResult()
+
+    async def _leader_last(self, target: RecoveryTarget) -> dict[str, MemberStatus]:
+        """Return the serving members; `NotYet` unless those are all but the members that the plan knew to be down."""
+        serving = await read_serving(self._tools, target)
+        members = serving.statuses
+        if any(alarm.alarm == CORRUPT for each in members.values() for alarm in alarms_in(each)):
+            raise PreconditionFailed("etcd has the alarm CORRUPT, which `alarm disarm` would end, too")
+        # Before 3.5.23 and 3.6.5, a defragmentation can corrupt a member that applies a snapshot.
+        if joining := [pod for pod, each in serving.health.statuses.items() if each.learner]:
+            raise PreconditionFailed(f"{joining[0]} is a learner, so no member is defragmented")
+        absent = [pod for pod in target.member_pods if pod not in (*members, *repair_in(target).down)]
+        if absent or not members:
+            raise NotYet(
+                Failure.of(*(f"{pod} {serving.why_not(pod)}" for pod in absent or target.member_pods))
+            )
+        return dict(sorted(members.items(), key=lambda each: each[1].member_id == each[1].leader_id))
+
+    async def _once_compacted(self, target: RecoveryTarget, pod: str) -> MemberStatus:
+        """`--physical` waits only for the member that gets the request."""
+        status = await self._survivors.status(target, pod)
+        with reporting(f"waiting until {pod} has compacted its database"):
+            while True:
+                await asyncio.sleep(QUIET_SECONDS)
+                before, status = status, await self._survivors.status(target, pod)
+                if status.db_size_in_use >= before.db_size_in_use:
+                    return status
+
+    async def _why_no_room(self, attempt: Attempt, target: RecoveryTarget, pod: str, size: int) -> str:
+        """etcd writes a copy of the live data. A volume that admits one pod is measured in the member's own pod."""
+        volume = await mount(self._tools, attempt, target, pod, before_stop=True)
+        if volume.has_data:
+            free = await volume.free_bytes(DATA)
+        else:
+            found = await self._tools.cluster.get(POD, pod, target.user_cluster) or {}
+            command = ["df", "-Pk", data_directory_in_container(found, target.container)]
+            answer = await answer_of(
+                partial(
+                    self._tools.cluster.execute,
+                    target.user_cluster,
+                    pod,
+                    target.container,
+                    command,
+                    seconds=15,
+                )
+            )
+            if answer.value is None or answer.value.exit_code:
+                return f"the free space of {volume.member.volume} is not known"
+            free = free_bytes(answer.value.stdout)
+        needed = space_needed(size)
+        return (
+            f"{volume.member.volume} has {mebibytes(free)} free, not {mebibytes(needed)}"
+            if free < needed
+            else ""
+        )
+
+    async def _send(self, attempt: Attempt, target: RecoveryTarget, pod: str, *words: str) -> CommandResult:
+        seconds = COMMAND_SECONDS + self._tools.seconds_to_read(target.user_cluster)
+        with reporting(f"waiting for etcdctl {words[0]} in {pod}"):
+            answer = await administer(self._survivors, attempt, target, pod, [*words], seconds=seconds)
+        if denial := denial_in(answer.stderr):
+            raise PreconditionFailed(
+                f"etcd denies `{words[0]}`", said=denial, remedies=[WayOut.of(ASK_FOR_SECRET)]
+            )
+        return answer

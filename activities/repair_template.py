@@ -1,0 +1,271 @@
+"""The steps of a repair on the StatefulSet: change its template, resume its rollouts, and take the change back.
+
+As in the runbook, the template and `updateStrategy: OnDelete` are set in one patch, and the strategy is restored only
+if the controller would then restart no pod.
+"""
+
+from collections.abc import Sequence
+from contextlib import suppress
+from functools import partial
+
+from activities import RecoveryActivities
+from replace_etcd.cluster import CONFIG_MAP, SERVICE, STATEFUL_SET, Kind, Object, Patch
+from replace_etcd.diagnosis.owners import healers_of
+from replace_etcd.diagnosis.service import new_service
+from replace_etcd.errors import Conflict, NotYet, PreconditionFailed
+from replace_etcd.etcd.etcdctl import alarms_in
+from replace_etcd.etcd.template import OBSERVED_SECONDS
+from replace_etcd.kubernetes.edits.halted_rollout import (
+    disowning,
+    former_strategy,
+    halting,
+    is_halted,
+    resuming,
+    suspended_in,
+    way_to_resume,
+)
+from replace_etcd.kubernetes.edits.headless_service import publish_all_pods
+from replace_etcd.kubernetes.edits.patches import added, guarded_patch, replaced, touch, untouch
+from replace_etcd.kubernetes.edits.stateful_set import (
+    has_other_revision,
+    on_delete_stays,
+    pods_of,
+    would_restart,
+)
+from replace_etcd.kubernetes.ordinals import ordinal_of
+from replace_etcd.kubernetes.shapes.disaster_recovery import VARIABLE
+from replace_etcd.kubernetes.shapes.template_edits import applied, as_diff, is_applied
+from replace_etcd.kubernetes.waits import until_observed, wait_for
+from replace_etcd.membership.restarts import Look, Restarts, look_at, reverted
+from replace_etcd.models.failure import Failure
+from replace_etcd.models.recovery import RecoveryTarget
+from replace_etcd.models.recovery_steps import RecoveryInput
+from replace_etcd.models.repair import Edit, Repair
+from replace_etcd.models.repair_steps import ChangeInput, Resumed, TemplateChanged
+from replace_etcd.models.variants import ON_DELETE
+from replace_etcd.record.fence import Attempt, fenced
+from replace_etcd.recovery.answers import read_stateful_set
+from replace_etcd.recovery.procedures.repair import repair_in
+from replace_etcd.step import FIRST, step
+
+HEALER_SECONDS = 12.0
+"""If a tool is known to apply the StatefulSet, no pod stops before it has had this long to revert the edit."""
+RETURN_SECONDS = 120.0
+"""How long a rollback waits for the members that it has restarted."""
+
+
+class RepairTemplateActivities(RecoveryActivities):
+    """Steps that edit the StatefulSet."""
+
+    @step(
+        "change the pod template of {target.stateful_set}", attempt=120, total=400, undo=("take_change_back",)
+    )
+    async def change_template(self, input: ChangeInput) -> TemplateChanged:
+        """Stop rollouts, make the edits, and list the pods that have to restart. Idempotent: a made edit is skipped."""
+        tools, target = self._tools, input.target
+        async with fenced(tools, input) as attempt:
+            if input.only_if_healthy and not _is_healthy(await look_at(tools, target), target):
+                return TemplateChanged(note="left for later, because etcd is not healthy")
+            await self._correct_service(attempt, target)
+            found = await self._edit(attempt, target, input.edits, input.suspended, is_strict=True)
+            await publish_all_pods(tools, attempt, target)
+            if healers_of(found):
+                await self._must_stay(found)
+            pods = {pod["metadata"]["name"]: pod for pod in await pods_of(tools, found)}
+        repair = repair_in(target)
+        outdated = [name for name, pod in pods.items() if has_other_revision(pod, found)]
+        reached = [name for name in outdated if repair.rolls_out or name in repair.failed]
+        names = {*input.restarted, *(name for name in reached if name not in repair.down)} & pods.keys()
+        stale = {name: pods[name]["metadata"]["uid"] for name in _in_order(names, input.edits)}
+        note = ", ".join(map(as_diff, input.edits)) or "only updateStrategy"
+        return TemplateChanged(
+            edits=input.edits, revision=found["status"]["updateRevision"], stale=stale, note=note
+        )
+
+    @step("restore the update strategy", attempt=120, gives_back=True, priority=FIRST)
+    async def resume_rollouts(self, input: RecoveryInput) -> Resumed:
+        """Restore the update strategy unless that would restart a pod. Idempotent: done if no note is left."""
+        async with fenced(self._tools, input) as attempt:
+            return await self._resume(attempt, input.target)
+
+    @step("take the change of the pod template back", attempt=600, gives_back=True, priority=FIRST)
+    async def take_change_back(self, input: RecoveryInput) -> Resumed:
+        """Compensation: end the suspensions, and undo the change unless it has helped. No serving member stops.
+
+        Idempotent: only a field that has our value is changed. The StatefulSet is written in any case, so that a
+        delayed patch of a stale attempt fails.
+        """
+        tools, target, repair = self._tools, input.target, repair_in(input.target)
+        async with fenced(tools, input) as attempt:
+            try:
+                look = await look_at(tools, target)
+            except PreconditionFailed:
+                return Resumed(note="nothing to do: the StatefulSet was deleted")
+            for change in (lambda found: [touch(found)] if found else [], untouch):
+                await guarded_patch(tools, attempt, *_place(target), change=change)
+            stays = repair.edits if repair.is_final or _has_helped(look, repair) else []
+            due = [each for each in (*repair.edits, *repair.suspended) if each not in stays]
+            if not _is_healthy(look, target):  # a pod that starts with this option would delete its data
+                due = [each for each in due if VARIABLE not in each.path or each in repair.edits]
+            undoing = [each.inverse for each in reversed(due)]
+            noted = [each for each in suspended_in(look.stateful_set) if each not in due]
+            await self._edit(attempt, target, undoing, noted, is_strict=False)
+            if not repair.is_part_of_restore:
+                await self._renew_stuck_pods(attempt, target)
+            kept = [f"the change has helped, and stays: {', '.join(map(as_diff, stays))}"] if stays else []
+            return (await self._resume(attempt, target, *kept)).model_copy(update={"edits": undoing})
+
+    async def _edit(
+        self,
+        attempt: Attempt,
+        target: RecoveryTarget,
+        edits: Sequence[Edit],
+        suspended: Sequence[Edit],
+        *,
+        is_strict: bool,
+    ) -> Object:
+        """Return the StatefulSet as its controller has observed it. Rollouts stop before a ConfigMap changes."""
+        tools = self._tools
+
+        def of_stateful_set(found: Object | None) -> Patch:
+            template = found["spec"]["template"] if found else {}
+            due = _due(template, [each for each in edits if not each.config_map], is_strict=is_strict)
+            if found is None or not (due or is_strict):
+                return []
+            return [
+                *halting(found, suspended),
+                *([replaced("/spec/template", applied(template, due))] if due else []),
+            ]
+
+        def of_config_map(edit: Edit, found: Object | None) -> Patch:
+            due = _due(found or {}, [edit], is_strict=is_strict)
+            return [replaced("/data", applied(found, due)["data"])] if found and due else []
+
+        found = await read_stateful_set(tools, target)
+        found = (
+            await guarded_patch(tools, attempt, *_place(target), change=of_stateful_set, found=found) or found
+        )
+        for edit in (each for each in edits if each.config_map):
+            for change in (partial(of_config_map, edit), disowning):
+                await guarded_patch(
+                    tools, attempt, CONFIG_MAP, edit.config_map, target.user_cluster, change=change
+                )
+        return await until_observed(tools, found, OBSERVED_SECONDS) or found
+
+    async def _correct_service(self, attempt: Attempt, target: RecoveryTarget) -> None:
+        tools, namespace = self._tools, target.user_cluster
+        if not (spec := repair_in(target).service):
+            return
+        name = (await read_stateful_set(tools, target))["spec"]["serviceName"]
+
+        def corrected(found: Object | None) -> Patch:
+            present = found["spec"] if found else spec
+            return [added(f"/spec/{key}", value) for key, value in spec.items() if present.get(key) != value]
+
+        if await guarded_patch(tools, attempt, SERVICE, name, namespace, change=corrected) is None:
+            await attempt.check_before_change()
+            with suppress(Conflict):
+                await tools.cluster.create(SERVICE, new_service(name, spec), namespace)
+            attempt.settled()
+        await guarded_patch(tools, attempt, SERVICE, name, namespace, change=disowning)
+
+    async def _must_stay(self, edited: Object) -> None:
+        place = (STATEFUL_SET, edited["metadata"]["name"], edited["metadata"]["namespace"])
+
+        def is_reverted(found: Object | None) -> bool:
+            return found is None or found["spec"] != edited["spec"]
+
+        with suppress(NotYet):
+            await wait_for(
+                self._tools, place, is_reverted, "a tool reverts the edit", HEALER_SECONDS, after=edited
+            )
+            raise reverted(edited)
+
+    async def _renew_stuck_pods(self, attempt: Attempt, target: RecoveryTarget) -> None:
+        """Give the former template to the pods that this run has created, and whose members do not serve."""
+        restarts, look = Restarts(self._tools, attempt, target), await look_at(self._tools, target)
+        repair = repair_in(target)
+        stale = {
+            name: pod["metadata"]["uid"]
+            for name, pod in look.pods.items()
+            if has_other_revision(pod, look.stateful_set) and name not in repair.down and _is_new(pod, target)
+        }
+        stuck = [name for name in look.still_has(stale) if look.is_down(name)]
+        missing = [each.pod for each in target.members if each.has_pod and not look.serves(each.pod)]
+        awaited = [name for name in missing if name not in (*repair.failed, *repair.down)]
+        await restarts.until_back({name: stale[name] for name in stuck}, awaited, RETURN_SECONDS)
+
+    async def _resume(self, attempt: Attempt, target: RecoveryTarget, *kept: str) -> Resumed:
+        """Restore the strategy, and report what stays halted or suspended."""
+        tools = self._tools
+        found = await read_stateful_set(tools, target)
+        found = await until_observed(tools, found, OBSERVED_SECONDS) or found
+        strategy = former_strategy(found) if is_halted(found) else ON_DELETE
+        pods = [
+            pod["metadata"]["name"]
+            for pod in await pods_of(tools, found)
+            if would_restart(pod, found, strategy)
+        ]
+
+        def resumed(now: Object | None) -> Patch:
+            if now and now["spec"]["template"] != found["spec"]["template"]:
+                raise NotYet("somebody is changing the pod template")
+            return resuming(now) if now and not pods else []
+
+        for change in (resumed, disowning):
+            await guarded_patch(tools, attempt, *_place(target), change=change)
+        causes = [f"{each.field} stays changed until every member serves" for each in suspended_in(found)]
+        causes += [on_delete_stays(pods)] if pods else []
+        remedy = way_to_resume(target.user_cluster, target.stateful_set)
+        left: list[Failure | str] = [*kept, *([Failure.of(*causes).with_remedies(remedy)] if causes else [])]
+        return Resumed.of(*left, note=left, is_halted=bool(pods))
+
+
+def _place(target: RecoveryTarget) -> tuple[Kind, str, str]:
+    return STATEFUL_SET, target.stateful_set, target.user_cluster
+
+
+def _due(document: Object, edits: Sequence[Edit], *, is_strict: bool) -> list[Edit]:
+    """Return the edits that are not made yet.
+
+    If a field has a third value, a strict edit fails, and another leaves it.
+    """
+    due = []
+    for edit in edits:
+        if is_applied(document, edit):
+            continue
+        if is_applied(document, edit.inverse):
+            due.append(edit)
+            document = applied(document, [edit])
+        elif is_strict:
+            raise PreconditionFailed(f"somebody has changed {edit.field} since the plan was made")
+    return due
+
+
+def _in_order(pods: set[str], edits: Sequence[Edit]) -> list[str]:
+    """Choose the order in which a healer that restores `RollingUpdate` does the least harm.
+
+    The controller goes down from the highest ordinal, deletes the first outdated pod, and stops at a pod that is down.
+    An apply keeps added fields, so the pods that are not restarted yet are outdated; otherwise the restarted pods are.
+    """
+    return sorted(pods, key=ordinal_of, reverse=all(each.before is None for each in edits))
+
+
+def _is_healthy(look: Look, target: RecoveryTarget) -> bool:
+    has_alarm = any(map(alarms_in, look.serving.statuses.values()))
+    return all(map(look.serves, target.member_pods)) and not has_alarm
+
+
+def _has_helped(look: Look, repair: Repair) -> bool:
+    """Whether a member serves with the change, and every member that served before the run does."""
+    template = look.stateful_set["spec"]["template"]
+    is_made = all(is_applied(template, each) for each in repair.edits if not each.config_map)
+    changed = [name for name, pod in look.pods.items() if not has_other_revision(pod, look.stateful_set)]
+    broken = [
+        name for name in changed if not look.serves(name) and name not in (*repair.failed, *repair.down)
+    ]
+    return is_made and any(map(look.serves, changed)) and not broken
+
+
+def _is_new(pod: Object, target: RecoveryTarget) -> bool:
+    return bool(pod["metadata"]["uid"] != repair_in(target).pod_uids.get(pod["metadata"]["name"]))

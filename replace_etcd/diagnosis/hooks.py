@@ -1,0 +1,39 @@
+"""Judges a preStop hook by what it runs, for every command. No I/O."""
+
+import re
+
+from replace_etcd.cluster import Object
+from replace_etcd.kubernetes.shapes.pod_template import containers_with_hook
+from replace_etcd.observation.value import Observation, Unread
+
+REMOVES = "runs `member remove`"
+NOT_READ = Unread("the scripts", "its script was not read")
+_REMOVAL = re.compile(r"\bmember\s+remove\b")
+_IDLE = re.compile(r"(?:(?:/usr)?/bin/)?(?:sleep|echo|true|exit|set|:)(?:\s[^$`<>]*)?")
+
+
+def why_hook_may_remove(container: Object, runs: str | Unread) -> str:
+    """Return what the container's preStop hook does that may remove the member; empty if the hook is harmless."""
+    action = container["lifecycle"]["preStop"]
+    if "exec" not in action:
+        return "" if "sleep" in action else "sends a request, which may remove the member"
+    if isinstance(runs, Unread):
+        return f"may remove the member: {runs.why}"
+    if _REMOVAL.search(runs):
+        return REMOVES
+    commands = filter(None, (each.strip() for each in re.split(r"[\n;&|]", runs)))
+    unknown = next((command for command in commands if not _IDLE.fullmatch(command)), "")
+    return f"may remove the member: it is not known what `{unknown.split()[0]}` does" if unknown else ""
+
+
+def harm_of_hook(observed: Observation) -> str:
+    """Return what a hook of the pod template does that may remove a member; empty if every hook is harmless."""
+    hooked = containers_with_hook(observed.stateful_set)
+    harms = (why_hook_may_remove(each, observed.hooks.get(path, NOT_READ)) for path, each in hooked)
+    return next(filter(None, harms), "")
+
+
+def has_hook(pod: Object | None) -> bool:
+    """Whether a pod has a preStop hook. The template may have lost it, or have it back."""
+    containers = pod["spec"].get("containers") or [] if pod else []
+    return any("preStop" in (each.get("lifecycle") or {}) for each in containers)

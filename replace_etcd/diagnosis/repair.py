@@ -1,0 +1,233 @@
+"""Derives the one repair of an etcd: what `diagnose` advises is what `recover` plans. No I/O.
+
+Each cause contributes its changes and its pods. The precautions follow from their sum.
+"""
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
+
+from replace_etcd.cluster import Object
+from replace_etcd.diagnosis import service
+from replace_etcd.diagnosis.alarms import killed_for_alarm, repair_of_space
+from replace_etcd.diagnosis.changes import Change, Templates, change_for
+from replace_etcd.diagnosis.doubts import doubts_about
+from replace_etcd.diagnosis.expiry import repair_of_authority
+from replace_etcd.diagnosis.hooks import harm_of_hook
+from replace_etcd.diagnosis.members import findings_of
+from replace_etcd.diagnosis.membership import recovery_adds_members, repair_of_listener
+from replace_etcd.diagnosis.never_formed import has_never_formed, repair_to_form
+from replace_etcd.diagnosis.owners import what_makes_it_last, what_to_pause
+from replace_etcd.diagnosis.pod import Finding, last_termination
+from replace_etcd.diagnosis.restarts import is_outdated, why_not_deleted
+from replace_etcd.diagnosis.safe_start import has_healthy_peers, has_option, pods_to_renew, turning_off
+from replace_etcd.etcd.quorum import quorum
+from replace_etcd.kubernetes.edits.halted_rollout import former_strategy, is_halted, suspended_in
+from replace_etcd.kubernetes.shapes import probes
+from replace_etcd.kubernetes.shapes.disaster_recovery import DELETES
+from replace_etcd.kubernetes.shapes.known_shapes import recognise
+from replace_etcd.kubernetes.shapes.template_edits import applied, differences, setting, value_at
+from replace_etcd.models.etcd_diagnosis import Cause
+from replace_etcd.models.repair import Edit, Repair
+from replace_etcd.observation.value import Observation
+
+Findings = Mapping[str, Finding]
+NOTHING = Repair(sentence="")
+
+
+def templates_of(observed: Observation) -> Templates:
+    """Return the StatefulSet with its earlier templates, and the pods that serve."""
+    serving = [each for each in observed.members if each.name in observed.following or each.is_only_ready]
+    return Templates(observed.stateful_set, observed.revisions, serving)
+
+
+def repair_of(observed: Observation) -> Repair | None:
+    """Return what a run can do for this etcd; None if there is nothing, or if that is not safe."""
+    repair, obstacle = _judged(observed)
+    return None if obstacle else repair
+
+
+def why_not_repaired(observed: Observation) -> str:
+    """Return why no run makes the change that the etcd needs; empty if nothing stands against that."""
+    return _judged(observed)[1]
+
+
+def suspension_of_option(observed: Observation) -> Repair:
+    """Return the repair that keeps the pods of a restore from deleting the restored data when they start."""
+    repair = _with_precautions(observed, NOTHING, findings_of(observed))
+    return repair.model_copy(update={"down": [], "restarted": [], "is_part_of_restore": True})
+
+
+def _judged(observed: Observation) -> tuple[Repair | None, str]:
+    if observed.unfinished_replacement or observed.held or not observed.container:
+        return None, ""
+    findings = findings_of(observed)
+    formation = repair_to_form(observed)
+    parts = [formation] if formation else [each for need in NEEDS if (each := need(observed, findings))]
+    repair = _with_precautions(observed, _sum_of(observed, parts), findings)
+    return (repair, _obstacle_to(observed, repair)) if repair.sentence else (None, "")
+
+
+def _of_failed_members(observed: Observation, findings: Findings) -> Repair | None:
+    """A member that waits for the others in a back-off restarts with them."""
+    templates, killed = templates_of(observed), killed_for_alarm(observed)
+    symptoms = [Cause.PROBE] if killed or service.why_unresolved(observed, findings) else []
+    symptoms += [Cause.CERTIFICATE] if repair_of_authority(observed, findings) else []
+    own = {pod: each for pod, each in findings.items() if each.cause not in symptoms}
+    found = {pod: change_for(each, observed.member(pod), templates) for pod, each in own.items()}
+    changes = {pod: each for pod, each in found.items() if each and not each.is_by_hand}
+    waiting = [pod for pod, each in own.items() if each.is_waiting]
+    idle = [pod for pod in waiting if observed.member(pod).is_in_back_off or not observed.member(pod).pod]
+    return _by_changes([*changes.values()], failed=[*changes, *idle]) if changes else None
+
+
+def _of_restarting_members(observed: Observation, _: Findings) -> Repair | None:
+    """A member that serves may still be killed again and again for lack of memory."""
+    doubted = [observed.member(each.pod) for each in doubts_about(observed)]
+    killed = [
+        each for each in doubted if last_termination(each.container_status).get("reason") == "OOMKilled"
+    ]
+    finding = Finding(Cause.OUT_OF_MEMORY, "runs out of memory")
+    change = change_for(finding, killed[0], templates_of(observed)) if killed else None
+    return _by_changes([change], restarted=[each.name for each in killed]) if change else None
+
+
+def _by_changes(changes: Sequence[Change], **pods: list[str]) -> Repair:
+    sentence = "; ".join(dict.fromkeys(each.sentence for each in changes))
+    return Repair.model_validate(
+        {"sentence": sentence, "edits": [edit for each in changes for edit in each.edits], **pods}
+    )
+
+
+def _of_unfinished_rollout(observed: Observation, findings: Findings) -> Repair | None:
+    found = observed.stateful_set
+    fields = ", ".join(each.field for each in suspended_in(found))
+    clauses = [f"put back what a run has suspended ({fields})"] if fields else []
+    clauses += ["finish the rollout that a run has halted, and restore updateStrategy"] * is_halted(found)
+    is_due = clauses and observed.has_majority and not findings
+    return Repair(sentence="; ".join(clauses)) if is_due else None
+
+
+NEEDS: Sequence[Callable[[Observation, Findings], Repair | None]] = (
+    service.repair_of_names,
+    _of_failed_members,
+    _of_restarting_members,
+    repair_of_authority,
+    lambda observed, _: repair_of_listener(observed),
+    lambda observed, _: repair_of_space(observed),
+    _of_unfinished_rollout,
+)
+
+
+def _sum_of(observed: Observation, parts: Sequence[Repair]) -> Repair:
+    template = observed.stateful_set["spec"]["template"]
+    edits = [edit for each in parts for edit in each.edits]
+    changed = applied(template, [each for each in edits if not each.config_map])
+    return Repair(
+        sentence="; ".join(each.sentence for each in parts),
+        edits=[*differences(template, changed), *(each for each in edits if each.config_map)],
+        suspended=[edit for each in parts for edit in each.suspended],
+        service=next((each.service for each in parts if each.service), {}),
+        space=next((each.space for each in parts if each.space), None),
+        failed=[*dict.fromkeys(pod for each in parts for pod in each.failed)],
+        restarted=[*dict.fromkeys(pod for each in parts for pod in each.restarted)],
+        together=any(each.together for each in parts),
+    )
+
+
+def _with_precautions(observed: Observation, repair: Repair, findings: Findings) -> Repair:
+    """Add what has to be suspended, and how the members restart."""
+    found, name = observed.stateful_set, observed.container["name"]
+    template = applied(found["spec"]["template"], [each for each in repair.edits if not each.config_map])
+    may_restart = not any(why_not_deleted(each) for each in observed.members if each.status)
+    hook = "" if has_never_formed(observed) else harm_of_hook(observed)
+    of_probes = _probes_that_kill(template, name) if repair.space and may_restart else []
+    down = [pod for pod in findings if pod not in repair.failed]
+    must_reach_all = bool(of_probes or (repair.restarted and not repair.together))
+    together = repair.together or bool(killed_for_alarm(observed))
+    together |= must_reach_all and not has_spare_voter(observed.voters, down)
+    suspended, renewed, space = [*repair.suspended, *of_probes], list[str](), repair.space
+    is_exposed = has_option(observed) and (together or not has_healthy_peers(observed))
+    of_option = turning_off(template, observed.container) if is_exposed else []
+    if is_exposed and (of_probes or repair.begins_with_restarts or not space):
+        suspended += of_option
+        renewed = pods_to_renew(observed)
+    if suspended and hook and observed.has_majority:  # or the restarts that end the suspension run it again
+        suspended += setting(template, ["spec", "containers", name, "lifecycle", "preStop"], None)
+    if space:
+        later = [each for each in of_option if each not in suspended]
+        space = space.model_copy(
+            update={"suspended": later, "together": not has_spare_voter(observed.voters, down)}
+        )
+    sentence = repair.sentence
+    if not sentence and (suspended or renewed):
+        sentence = (
+            f"start and delete no pod yet: {DELETES}. First turn that variable off until etcd is healthy"
+        )
+    owner = [
+        what_to_pause(found),
+        what_makes_it_last(found, observed.container, repair.edits, "the change"),
+        what_makes_it_last(
+            found, observed.container, repair.space.edits if repair.space else [], "a higher quota"
+        ),
+    ]
+    update = {
+        "sentence": sentence,
+        "suspended": suspended,
+        "space": space,
+        "pod_uids": {name: pod["metadata"].get("uid", "") for name, pod in observed.pods.items()},
+        "suspended_earlier": suspended_in(found),
+        "service": repair.service or service.correction_before_a_restart(observed),
+        "down": down,
+        "restarted": [*dict.fromkeys([*repair.restarted, *renewed])],
+        "rolls_out": may_restart
+        and bool(repair.edits or suspended or suspended_in(found) or former_strategy(found)),
+        "together": together,
+        "hook": hook,
+        "has_no_data": has_never_formed(observed),
+        "owner": [*filter(None, owner)],
+    }
+    return repair.model_copy(update=update)
+
+
+def has_spare_voter(voters: int, down: Sequence[str]) -> bool:
+    """Whether the guard lets one more member stop. It accepts the pause that one or two members cannot avoid."""
+    return voters <= 2 or voters - len(down) > quorum(voters)
+
+
+def _probes_that_kill(template: Object, name: str) -> list[Edit]:
+    path = ["spec", "containers", name]
+    container = value_at(template, path)
+    killing = [
+        each for each in (probes.LIVENESS, probes.STARTUP) if probes.fails_during_alarm(container, each)
+    ]
+    return [Edit(path=[*path, each], before=container[each]) for each in killing]
+
+
+def _obstacle_to(observed: Observation, repair: Repair) -> str:
+    if not (repair.begins_with_restarts or repair.suspended_earlier or not repair.space):
+        return ""
+    found = observed.stateful_set
+    shape, _ = recognise(found, observed.container)
+    if shape.own_way and (repair.edits or repair.suspended):
+        return f"{shape.name} manages the StatefulSet, and would undo an edit: make the change there"
+    members = [each for each in observed.members if each.pod and not each.is_only_ready]
+    is_needed = not repair.failed and not repair.restarted
+    for member in [] if repair.has_no_data else members:
+        is_stale = is_needed and member.name not in repair.down and is_outdated(member.pod or {}, found)
+        if (member.name in (*repair.failed, *repair.restarted) or is_stale) and (
+            why := why_not_deleted(member)
+        ):
+            return f"do not delete {member.name}, because {why}"
+    if repair.hook and observed.voters > 1 and not recovery_adds_members(found, observed.container):
+        return f"the preStop hook {repair.hook}, and no run can add a member to this etcd again"
+    if repair.hook and repair.together and observed.has_majority and not killed_for_alarm(observed):
+        return f"all members would have to restart at once, and their preStop hook {repair.hook}"
+    return ""
+
+
+def as_changed(observed: Observation, repair: Repair) -> Observation:
+    """Return the observation with the template that the repair writes."""
+    edits = [each for each in repair.edits if not each.config_map]
+    found = observed.stateful_set
+    template = applied(found["spec"]["template"], edits)
+    return replace(observed, stateful_set=found | {"spec": found["spec"] | {"template": template}})

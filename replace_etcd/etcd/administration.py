@@ -1,0 +1,32 @@
+"""Sends a command that changes etcd from a member's own pod, and as root only if etcd denies it there."""
+
+from replace_etcd.cluster import CommandResult
+from replace_etcd.etcd.client import EtcdClient
+from replace_etcd.etcd.command_results import denial_in
+from replace_etcd.kubernetes.edits.patches import ChangePermit
+from replace_etcd.models.recovery import RecoveryTarget
+
+
+def as_pods(target: RecoveryTarget) -> RecoveryTarget:
+    """Return the target without root's Secret, which need not exist."""
+    return target.model_copy(update={"client_secret": "", "client_password_key": ""})
+
+
+async def administer(
+    etcd: EtcdClient,
+    permit: ChangePermit,
+    target: RecoveryTarget,
+    pod: str,
+    words: list[str],
+    *,
+    seconds: float | None = None,
+) -> CommandResult:
+    """Return the answer of `etcdctl`, which is a denial only if root's Secret does not help either."""
+    for place in (as_pods(target), *([target] if target.client_secret else [])):
+        await permit.check_before_change()
+        answer = await etcd.run(place, pod, words, seconds=seconds)
+        if denial_in(answer.stderr) or not answer.exit_code:
+            permit.settled()
+        if not denial_in(answer.stderr):
+            break
+    return answer

@@ -1,0 +1,95 @@
+"""Notes on a StatefulSet what a run has taken away: the update strategy, and suspended fields of the template. No I/O.
+
+Each note is written in the same patch as its edit. So whoever diagnoses the etcd later, on any machine, can put it
+back. The commands that release 0.5.0 printed have left the same annotation for the strategy.
+"""
+
+import json
+from collections.abc import Sequence
+from typing import Any
+
+from pydantic import TypeAdapter, ValidationError
+
+from replace_etcd.cluster import FIELD_MANAGER, Object, Patch
+from replace_etcd.kubernetes.edits.patches import added, annotations_of, replaced
+from replace_etcd.kubernetes.shapes.template_edits import is_applied
+from replace_etcd.models.commands import ours
+from replace_etcd.models.repair import Edit
+from replace_etcd.models.variants import ON_DELETE
+from replace_etcd.models.way_out import WayOut
+
+FORMER = "replace-etcd/update-strategy"
+SUSPENDED = "replace-etcd/suspended"
+ROLLING = "RollingUpdate"
+MAY_BE_SUSPENDED = ("livenessProbe", "readinessProbe", "startupProbe", "lifecycle", "env")
+
+
+def former_strategy(stateful_set: Object) -> Object:
+    """Return the strategy that rolls pods out, now or before a run; empty if the owner has chosen `OnDelete`."""
+    strategies = (stateful_set["spec"].get("updateStrategy"), _noted(stateful_set, FORMER))
+    return next((each for each in strategies if isinstance(each, dict) and each.get("type") == ROLLING), {})
+
+
+def is_halted(stateful_set: Object) -> bool:
+    """Whether a run has stopped rollouts, and has not restored the strategy."""
+    return stateful_set["spec"].get("updateStrategy") == ON_DELETE and bool(former_strategy(stateful_set))
+
+
+def suspended_in(stateful_set: Object) -> list[Edit]:
+    """Return the suspensions that are still in effect. Somebody else may have set a field since."""
+    try:
+        edits = TypeAdapter(list[Edit]).validate_python(_noted(stateful_set, SUSPENDED) or [])
+        return [each for each in edits if _is_in_effect(stateful_set["spec"]["template"], each)]
+    except (ValidationError, AttributeError):
+        return []
+
+
+def _is_in_effect(template: Object, edit: Edit) -> bool:
+    names = [each["name"] for each in template["spec"]["containers"]]
+    match edit.path:
+        case ["spec", "containers", name, field, *_] if name in names and field in MAY_BE_SUSPENDED:
+            return is_applied(template, edit) and not edit.config_map
+    return False
+
+
+def halting(stateful_set: Object, suspended: Sequence[Edit] | None = None) -> Patch:
+    """Return the patch that stops rollouts; with `suspended`, it also notes these edits in place of earlier edits."""
+    notes: Object = {FORMER: former_strategy(stateful_set)}
+    if suspended is not None:
+        notes[SUSPENDED] = [each.model_dump(mode="json") for each in suspended]
+    is_stopped = stateful_set["spec"].get("updateStrategy") == ON_DELETE
+    return [*noting(stateful_set, notes), *([] if is_stopped else [added("/spec/updateStrategy", ON_DELETE)])]
+
+
+def resuming(stateful_set: Object) -> Patch:
+    """Return the patch that restores the strategy. The controller then restarts each pod with an earlier template."""
+    strategy = [replaced("/spec/updateStrategy", former_strategy(stateful_set))]
+    return [*noting(stateful_set, {FORMER: None}), *(strategy if is_halted(stateful_set) else [])]
+
+
+def way_to_resume(namespace: str, name: str) -> WayOut:
+    """Return the command that finishes what a run has left halted or suspended."""
+    command = ours("recover", user_cluster=namespace, stateful_set=name)
+    return WayOut.of("once every member is healthy, finish the rollout", command)
+
+
+def noting(stateful_set: Object, notes: Object) -> Patch:
+    """Return the patch that writes these annotations as JSON, and removes those without a value."""
+    present = annotations_of(stateful_set)
+    wanted = {key: value for key, value in present.items() if key not in notes}
+    wanted |= {key: json.dumps(value, separators=(",", ":")) for key, value in notes.items() if value}
+    return [] if wanted == present else [added("/metadata/annotations", wanted)]
+
+
+def disowning(found: Object | None) -> Patch:
+    """Return the patch after which we own no field, so that a server-side apply, as by Helm 4, has no conflict."""
+    entries = (found or {}).get("metadata", {}).get("managedFields") or []
+    others = [each for each in entries if each.get("manager") != FIELD_MANAGER]
+    return [] if others == entries else [replaced("/metadata/managedFields", others or [{}])]
+
+
+def _noted(stateful_set: Object, key: str) -> Any:
+    try:
+        return json.loads(annotations_of(stateful_set).get(key, "null"))
+    except (ValueError, RecursionError):
+        return None

@@ -1,0 +1,271 @@
+"""Gives pods the changed template by deleting them, and waits for their members.
+
+A stale pod is known by its UID, so no attempt deletes a successor. A member that may serve stops only through the
+guard, unless the approved plan restarts all members together.
+"""
+
+import asyncio
+import time
+from collections.abc import AsyncIterator, Collection, Mapping
+from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass, field
+
+from replace_etcd.cluster import POD, Object, Patch
+from replace_etcd.diagnosis.hooks import has_hook
+from replace_etcd.diagnosis.never_formed import has_history
+from replace_etcd.diagnosis.owners import way_to_pause
+from replace_etcd.diagnosis.pod import IMAGE_REASONS
+from replace_etcd.errors import ChangeReverted, Conflict, NoProgress, NotYet, PreconditionFailed
+from replace_etcd.etcd.administration import administer
+from replace_etcd.etcd.client import EtcdClient
+from replace_etcd.etcd.command_results import OutcomeKind
+from replace_etcd.etcd.etcdctl import NOBODY, alarms_in, belongs_to
+from replace_etcd.etcd.serving import Serving, container_runs, read_serving
+from replace_etcd.kubernetes.edits.halted_rollout import halting
+from replace_etcd.kubernetes.edits.patches import guarded_delete
+from replace_etcd.kubernetes.edits.stateful_set import pods_of
+from replace_etcd.kubernetes.held_back_pods import create_held_back_pods, held_back, must_have_claims
+from replace_etcd.kubernetes.pods.utility_pod import statuses_of
+from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
+from replace_etcd.kubernetes.shapes.pod_template import is_ready
+from replace_etcd.membership.restart import OTHERS_SECONDS
+from replace_etcd.membership.stop_guard import Stop, until_safe_to_stop
+from replace_etcd.models.recovery import RecoveryTarget
+from replace_etcd.models.variants import ON_DELETE
+from replace_etcd.observation.replica import recent_log
+from replace_etcd.observation.value import MemberEvidence
+from replace_etcd.record.fence import Attempt
+from replace_etcd.record.template_guard import beside, guard_stateful_set
+from replace_etcd.recovery.answers import ANSWER_SECONDS, read_stateful_set
+from replace_etcd.recovery.procedures.repair import repair_in
+from replace_etcd.runtime.backoff import pause_after
+from replace_etcd.step import report_progress
+from replace_etcd.toolbox import Toolbox
+
+RESTARTS = 3
+"""A new pod that has crashed this often does not start with its template."""
+STUCK_SECONDS = 45.0
+"""For this long a pod may wait for its image or its node, and a start script may take to add its member again."""
+
+
+@dataclass(frozen=True)
+class Look:
+    """The StatefulSet, its pods and its members at one moment."""
+
+    stateful_set: Object
+    pods: dict[str, Object]
+    serving: Serving
+    container: str
+
+    def serves(self, pod: str) -> bool:
+        """Whether the pod's voter follows the leader. A Ready member that denies its status counts."""
+        is_ending = "deletionTimestamp" in self.pods.get(pod, {}).get("metadata", {})
+        is_denying = pod in self.serving.health.denied and is_ready(self.pods.get(pod))
+        return pod in self.pods and not is_ending and (pod in self.serving.pods or is_denying)
+
+    def runs(self, pod: str) -> bool:
+        """Whether etcd's container runs."""
+        return pod in self.pods and container_runs(self.pods[pod], self.container)
+
+    def is_down(self, pod: str) -> bool:
+        """Whether it is proved that the member does not serve. An exec that has failed proves nothing."""
+        status, silence = self.serving.health.statuses.get(pod), self.serving.health.silent.get(pod)
+        has_no_leader = status is not None and status.leader_id == NOBODY
+        is_silent = silence is not None and silence.kind is OutcomeKind.NOT_REACHABLE
+        return not self.serves(pod) and (not self.runs(pod) or has_no_leader or is_silent)
+
+    def has_left(self, pod: str) -> bool:
+        """Whether the quorum lists no voter for the pod."""
+        listed = self.serving.listed
+        return bool(listed) and not self.serves(pod) and not any(belongs_to(each, pod) for each in listed)
+
+    def still_has(self, stale: Mapping[str, str]) -> list[str]:
+        """Return the stale pods that have not been deleted."""
+        present = {name: pod["metadata"] for name, pod in self.pods.items()}
+        staying = {name: each["uid"] for name, each in present.items() if "deletionTimestamp" not in each}
+        return [name for name, uid in stale.items() if staying.get(name) == uid]
+
+
+async def look_at(tools: Toolbox, target: RecoveryTarget) -> Look:
+    """Read the objects, and ask each member once."""
+    serving = await read_serving(tools, target, seconds=ANSWER_SECONDS)
+    found = await read_stateful_set(tools, target)
+    pods = {pod["metadata"]["name"]: pod for pod in await pods_of(tools, found)}
+    return Look(found, pods, serving, target.container)
+
+
+def must_be_as_changed(stateful_set: Object, revision: str) -> None:
+    """Raise `ChangeReverted` unless the StatefulSet still has this template, and starts no rollout."""
+    if not _is_as_changed(stateful_set, revision):
+        raise reverted(stateful_set)
+
+
+def reverted(stateful_set: Object) -> ChangeReverted:
+    """Return the error after which the run holds."""
+    cause = f"somebody has reverted or changed the edit of StatefulSet {stateful_set['metadata']['name']}"
+    return ChangeReverted(cause, remedies=[way_to_pause(stateful_set)])
+
+
+def _is_as_changed(stateful_set: Object, revision: str) -> bool:
+    """A rollback has no revision to insist on."""
+    is_halted = stateful_set["spec"]["updateStrategy"] == ON_DELETE
+    return not revision or (is_halted and stateful_set["status"].get("updateRevision") == revision)
+
+
+@dataclass
+class Restarts:
+    """The restarts of one attempt."""
+
+    tools: Toolbox
+    attempt: Attempt
+    target: RecoveryTarget
+    _revision: str = ""
+    _is_reverted: bool = False
+    _stuck_since: dict[str, float] = field(default_factory=dict)
+
+    @asynccontextmanager
+    async def guarding(self, revision: str) -> AsyncIterator[None]:
+        """Keep `OnDelete` while a member is missing; afterwards, raise `ChangeReverted` if that took a patch."""
+        tools, target = self.tools, self.target
+
+        def restoring(found: Object | None) -> Patch:
+            operations = halting(found) if found and found["spec"]["updateStrategy"] != ON_DELETE else []
+            self._is_reverted |= bool(operations)
+            return operations
+
+        self._revision = revision
+        async with beside(guard_stateful_set(tools, self.attempt, target, restoring)):
+            yield
+        found = await read_stateful_set(tools, target)
+        if self._is_reverted:
+            raise reverted(found)
+        must_be_as_changed(found, revision)
+
+    async def until_back(
+        self, stale: Mapping[str, str], awaited: Collection[str], seconds: float, *, together: bool = False
+    ) -> Look:
+        """Delete the stale pods that are down, or all `together`.
+
+        Return once waiting helps none of the awaited pods.
+        """
+        began = time.monotonic()
+        deadline = began + seconds + self.tools.seconds_to_read(self.target.user_cluster)
+        while True:
+            look = await look_at(self.tools, self.target)
+            is_reverted = self._is_reverted or not _is_as_changed(look.stateful_set, self._revision)
+            staying = (
+                []
+                if is_reverted
+                else await self._delete_stuck(look, look.still_has(stale), together=together)
+            )
+            await self._create_held_back(look, stale)
+            old = [
+                pod for pod in stale if look.pods.get(pod, {}).get("metadata", {}).get("uid") == stale[pod]
+            ]
+            missing = [pod for pod in stale if pod not in look.pods or (pod in old and pod not in staying)]
+            starting = [
+                pod
+                for pod in awaited
+                if not (look.serves(pod) or (pod not in old and self._is_stuck(look, pod)))
+            ]
+            waiting = [
+                *dict.fromkeys([*missing, *starting, *(pod for pod in staying if not look.serves(pod))])
+            ]
+            waiting = [pod for pod in waiting if not self.target.member(pod).lost_node]
+            if is_reverted:
+                waiting = [pod for pod in waiting if pod not in look.still_has(stale)]
+            if not waiting or time.monotonic() > deadline:
+                return look
+            report_progress(f"waiting for {', '.join(waiting)}")
+            await asyncio.sleep(pause_after(time.monotonic() - began))
+
+    async def until_ready(self, seconds: float) -> None:
+        """Wait a limited time until each serving member is Ready, and so keeps its name in the Service."""
+        began = time.monotonic()
+        while time.monotonic() - began < seconds:
+            look = await look_at(self.tools, self.target)
+            unready = [name for name, pod in look.pods.items() if look.serves(name) and not is_ready(pod)]
+            if not unready or any(map(alarms_in, look.serving.statuses.values())):
+                return
+            report_progress(f"waiting until {', '.join(unready)} is Ready")
+            await asyncio.sleep(pause_after(time.monotonic() - began))
+
+    async def until_free_to_stop(self, pod: str) -> None:
+        """Pass the guard, and move the leadership away; `NoProgress` if the guard refuses."""
+        tools, target = self.tools, self.target
+        stop = Stop.NEW_MEMBER if repair_in(target).hook else Stop.NEW_POD
+        try:
+            serving = await until_safe_to_stop(
+                tools, target, pod, stop, seconds=OTHERS_SECONDS + STUCK_SECONDS
+            )
+        except NotYet as error:
+            raise NoProgress(error.failure) from error
+        own = serving.statuses.get(pod)
+        others = [each.member_id for name, each in serving.statuses.items() if name != pod]
+        if own and others and own.leader_id == own.member_id:  # a refusal only costs an election
+            await administer(EtcdClient(tools), self.attempt, target, pod, ["move-leader", others[-1]])
+
+    async def delete(self, pod: Object) -> None:
+        """Delete a pod whose successor will find the same data."""
+        if data_ends_with_pod(pod, self.target.container) and not repair_in(self.target).has_no_data:
+            raise PreconditionFailed(
+                f"pod {pod['metadata']['name']} is not deleted, because its data would be, too"
+            )
+        await must_have_claims(self.tools, pod)
+        with suppress(Conflict):  # the name belongs to its successor by now
+            await guarded_delete(self.tools, self.attempt, POD, pod)
+
+    async def _delete_stuck(self, look: Look, pods: Collection[str], *, together: bool) -> list[str]:
+        """Return the pods that stay for now.
+
+        A preStop hook could remove the member or mark its data, but the kubelet runs none in a container that has
+        ended.
+        """
+        has_harmful_hook = bool(repair_in(self.target).hook)
+        staying = []
+        for pod in pods:
+            would_run_hook = has_harmful_hook and has_hook(look.pods[pod]) and look.runs(pod)
+            if would_run_hook or not (together or look.is_down(pod)):
+                staying.append(pod)
+            else:
+                await self.delete(look.pods[pod])
+        return staying
+
+    async def _create_held_back(self, look: Look, deleted: Collection[str]) -> None:
+        """Create the pods that OrderedReady holds back: those that this run has deleted, and others if that is safe.
+
+        A voter that has lost its log could elect a member that lacks writes. So without a quorum, a pod that was
+        missing before the run starts only beside members that are seen to have their logs.
+        """
+        waiting = held_back(look.stateful_set, look.pods)
+        is_safe = bool(look.serving.pods) or bool(waiting.keys() - {*deleted} and await self._have_logs(look))
+        among = [pod for pod in waiting if pod in deleted or is_safe]
+        namespace, name = self.target.user_cluster, self.target.stateful_set
+        await create_held_back_pods(self.tools, self.attempt, namespace, name, among=among, revisions={})
+
+    async def _have_logs(self, look: Look) -> bool:
+        for name, pod in look.pods.items():
+            member = MemberEvidence(name, look.container, pod)
+            logs = await recent_log(self.tools.cluster, self.target.user_cluster, member)
+            if not (look.runs(name) and has_history(logs.current)):
+                return False
+        return True
+
+    def _is_stuck(self, look: Look, name: str) -> bool:
+        """Whether waiting does not help a new pod: it crashes, lacks its image or a node, or has no member."""
+        pod = look.pods.get(name) or {"spec": {"nodeName": "-"}}
+        statuses = statuses_of(pod).values()
+        reasons = [((each.get("state") or {}).get("waiting") or {}).get("reason") for each in statuses]
+        waits = (
+            look.has_left(name)
+            or not pod["spec"].get("nodeName")
+            or any(each in IMAGE_REASONS for each in reasons)
+        )
+        if not waits:
+            self._stuck_since.pop(name, None)
+            return any(each.get("restartCount", 0) >= RESTARTS for each in statuses)
+        is_final = look.has_left(name) and not self.target.has_start_scripts
+        return (
+            is_final
+            or time.monotonic() - self._stuck_since.setdefault(name, time.monotonic()) > STUCK_SECONDS
+        )

@@ -1,0 +1,93 @@
+"""What a recovery does to an etcd whose data is sound: free space, change the pod template, and restart members."""
+
+from typing import Any, Self
+
+from replace_etcd.models import Message
+from replace_etcd.models.target import IfSet
+
+
+class Edit(Message):
+    """One field of the pod template or of a ConfigMap, with both of its values. None means that it is not set."""
+
+    path: list[str]
+    """An item of a list is addressed by its name, as in `spec, containers, etcd, image`; a word, by its text."""
+    before: Any = None
+    after: Any = None
+    position: IfSet[int] = 0
+    """The index of an item that is added to a list, or removed from it."""
+    config_map: IfSet[str] = ""
+
+    @property
+    def inverse(self) -> Self:
+        """The edit that takes this edit back."""
+        return self.model_copy(update={"before": self.after, "after": self.before})
+
+    @property
+    def field(self) -> str:
+        """The field, for people."""
+        if self.config_map:
+            return f"{self.path[-1]} in ConfigMap {self.config_map}"
+        is_word = self.path[-1] in (self.before, self.after)
+        return ".".join(self.path[:-1] if is_word else self.path).removeprefix("spec.")
+
+
+class Space(Message):
+    """The quota of a full database, and the change that raises it if live data fills the database."""
+
+    quota: int
+    higher_quota: int = 0
+    """0 if the quota cannot be raised."""
+    edits: list[Edit] = []
+    suspended: list[Edit] = []
+    """What the restarts for a higher quota need besides."""
+    together: bool = False
+    why_not_raised: str = ""
+    compacts_by_itself: bool = False
+
+
+class Repair(Message):
+    """The changes and the restarts that cure an etcd. `diagnose` and `recover` derive the same value."""
+
+    sentence: str
+    edits: list[Edit] = []
+    """The changes that last."""
+    suspended: list[Edit] = []
+    """The changes that are taken back once every member serves."""
+    suspended_earlier: list[Edit] = []
+    """Such changes that an earlier run has left."""
+    service: IfSet[dict[str, Any]] = {}
+    """The fields that the headless Service needs in its spec. They last."""
+    space: Space | None = None
+    failed: list[str] = []
+    """The pods whose members do not serve, and that the repair cures."""
+    down: list[str] = []
+    """The pods whose members do not serve for other reasons."""
+    restarted: list[str] = []
+    """The pods that restart even if they have the newest template."""
+    pod_uids: dict[str, str] = {}
+    """The pods that the plan has seen. A rollback deletes none of them."""
+    rolls_out: bool = True
+    """Whether serving members with an earlier template restart, too."""
+    together: bool = False
+    """Whether the members cannot overlap, so that all restart at once."""
+    hook: str = ""
+    """What the preStop hook does, if it may remove the member."""
+    owner: list[str] = []
+    """What to pause, and what makes the change last, as clauses of the plan."""
+    needs_root: IfSet[bool] = False
+    """Whether the members deny their status, so that only the examination can complete this value."""
+    has_no_data: IfSet[bool] = False
+    """Whether the cluster has never formed."""
+    is_part_of_restore: IfSet[bool] = False
+    is_final: IfSet[bool] = False
+    """Whether the change has helped, so that no rollback takes it back."""
+
+    @property
+    def to_put_back(self) -> list[Edit]:
+        """The edits that end every suspension."""
+        return [each.inverse for each in reversed([*self.suspended_earlier, *self.suspended])]
+
+    @property
+    def begins_with_restarts(self) -> bool:
+        """Whether anything has to change before space can be freed."""
+        return bool(self.edits or self.suspended or self.service or self.failed or self.restarted)

@@ -1,0 +1,79 @@
+"""The inputs and results of the steps of a repair."""
+
+from replace_etcd.models.recovery_steps import RecoveryInput
+from replace_etcd.models.repair import Edit
+from replace_etcd.models.steps import LeftInPlace, StepResult
+
+
+class ChangeInput(RecoveryInput):
+    """One edit of the StatefulSet."""
+
+    edits: list[Edit]
+    suspended: list[Edit]
+    """All that is suspended after this edit."""
+    restarted: list[str] = []
+    """The pods that have to restart even if they have the new template."""
+    only_if_healthy: bool = False
+
+
+class TemplateChanged(StepResult):
+    """The template that the restarts are for."""
+
+    edits: list[Edit] = []
+    revision: str = ""
+    """Empty if the edit was left out, because etcd is not healthy."""
+    stale: dict[str, str] = {}
+    """By name, the UID of each pod that has to restart, in the order of the restarts."""
+
+
+class RestartInput(RecoveryInput):
+    """The input of the restarts after one edit."""
+
+    revision: str
+    stale: dict[str, str]
+    failed: list[str] = []
+    """The pods that the edit is to cure."""
+    together: bool = False
+
+
+class MemberRestartInput(RestartInput):
+    """The input of the restart of one serving member."""
+
+    pod: str
+
+
+class Restarted(StepResult):
+    """What restarts have done, and what is left."""
+
+    pods: list[str] = []
+    departed: list[str] = []
+    """The pods whose preStop hooks have removed their members."""
+    serving: list[str] = []
+    """The stale pods that may restart one at a time."""
+
+
+class Resumed(LeftInPlace):
+    """What a step has put back, and whether the update strategy has to stay `OnDelete`."""
+
+    edits: list[Edit] = []
+    is_halted: bool = False
+
+
+class MemberInput(RecoveryInput):
+    """The input of a step on one member."""
+
+    pod: str
+
+
+class Compacted(StepResult):
+    """The serving members, with the leader last."""
+
+    pods: list[str]
+
+
+class Defragmented(StepResult):
+    """The size of a member's database afterwards."""
+
+    pod: str
+    size: int
+    why_not: str = ""

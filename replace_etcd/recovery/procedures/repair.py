@@ -1,0 +1,133 @@
+"""The checks and the plan of a repair. `diagnosis/repair.py` has decided what changes, and which pods restart."""
+
+from replace_etcd.diagnosis.etcd_start import check_force_new_cluster
+from replace_etcd.diagnosis.quota import in_mebibytes
+from replace_etcd.diagnosis.repair import as_changed, has_spare_voter, repair_of
+from replace_etcd.diagnosis.repairs import advises_repair
+from replace_etcd.errors import PreconditionFailed
+from replace_etcd.kubernetes.shapes.template_edits import as_diff
+from replace_etcd.models.etcd_diagnosis import ActionKind, EtcdDiagnosis
+from replace_etcd.models.in_words import enumerated
+from replace_etcd.models.plan import SNAPSHOT, Check
+from replace_etcd.models.recovery import Action, RecoveryRequest, RecoveryTarget
+from replace_etcd.models.repair import Repair, Space
+from replace_etcd.observation.value import Observation
+from replace_etcd.recovery.target import refuse_rights
+from replace_etcd.toolbox import Toolbox
+
+UNEXAMINED = Repair(sentence="", needs_root=True)
+
+
+def repair_in(target: RecoveryTarget) -> Repair:
+    """Return the repair that a step is for."""
+    if target.repair is None:
+        raise PreconditionFailed("this recovery repairs nothing")
+    return target.repair
+
+
+def asks_for_the_least(request: RecoveryRequest) -> bool:
+    """Whether the request names no data and no other action."""
+    return request.action is Action.RESTORE and not (request.source or request.from_snapshot)
+
+
+def advised_repair(
+    observed: Observation, diagnosis: EtcdDiagnosis, request: RecoveryRequest
+) -> Repair | None:
+    """Return the repair that `diagnose` advises for this observation."""
+    action = diagnosis.next
+    is_advised = action and (action.kind is ActionKind.NOTHING or advises_repair(action.way_out))
+    is_excluded = request.unless_quorum and observed.has_majority
+    return repair_of(observed) if is_advised and asks_for_the_least(request) and not is_excluded else None
+
+
+async def check_repair(tools: Toolbox, observed: Observation, repair: Repair) -> list[Check]:
+    """Check what only a repair needs. The guard makes its checks right before each restart."""
+    edits = [*repair.edits, *(repair.space.edits if repair.space else [])]
+    needed = [("patch", "configmaps", each.config_map) for each in edits if each.config_map]
+    if repair.service:
+        service = observed.stateful_set["spec"]["serviceName"]
+        needed.append(
+            ("create", "services", "") if observed.service is None else ("patch", "services", service)
+        )
+    missing = [
+        f"{verb} {resource} {name}".strip()
+        for verb, resource, name in needed
+        if not await tools.cluster.permitted(verb, "", resource, observed.namespace, name=name)
+    ]
+    checks = [refuse_rights(observed.namespace, observed.name, missing)] if missing else []
+    if repair.begins_with_restarts or repair.rolls_out:
+        checks.append(check_force_new_cluster(as_changed(observed, repair)))
+    if repair.space and tools.settings.snapshot_dir is None:
+        evidence = "REPLACE_ETCD_SNAPSHOT_DIR is not set, so the history is discarded without a snapshot"
+        checks.append(Check.warn(SNAPSHOT, evidence, "set it to a directory with room"))
+    return checks
+
+
+def of_repair(target: RecoveryTarget) -> list[str]:
+    """Return the plan of a repair. What a person has to do beforehand comes first."""
+    repair = repair_in(target)
+    service = (
+        [f"let the headless Service publish every pod of {target.stateful_set}"] if repair.service else []
+    )
+    return [
+        *repair.owner,
+        *service,
+        *(f"change {as_diff(each)}" for each in repair.edits),
+        *of_suspension(repair),
+        *(_of_restarts(target, repair) if repair.begins_with_restarts or not repair.space else []),
+        *(_of_space(target, repair, repair.space) if repair.space else []),
+        *of_return(repair),
+        *(["take the change back if it does not help"] if repair.edits else []),
+        "restore nothing, and lose no key",
+    ]
+
+
+def of_suspension(repair: Repair) -> list[str]:
+    """Return the clauses about the fields that are set aside."""
+    return [f"until every member serves, change {as_diff(each)}" for each in repair.suspended]
+
+
+def of_return(repair: Repair) -> list[str]:
+    """Return the clause about the end of the suspensions."""
+    fields = (
+        enumerated(dict.fromkeys(each.field for each in repair.to_put_back)) if repair.to_put_back else ""
+    )
+    return [f"put {fields} back once every member serves, with one restart of each"] if fields else []
+
+
+def _of_restarts(target: RecoveryTarget, repair: Repair) -> list[str]:
+    clauses = ["keep updateStrategy OnDelete until no pod has an earlier template"]
+    if repair.together:
+        return [*clauses, "restart the members together: etcd pauses until they have started"]
+    clauses += [f"restart {enumerated(repair.failed)} first"] if repair.failed else []
+    if not has_spare_voter(target.voters, repair.down):
+        return [*clauses, f"restart no member that serves while {enumerated(repair.down)} is down"]
+    if repair.rolls_out or repair.restarted:
+        kept = "etcd pauses for each" if target.voters <= 2 else "the others keep the quorum"
+        clauses.append(f"restart one at a time the serving members that need it; {kept}")
+    if repair.hook:
+        clauses.append(f"add each member again that its preStop hook removes (the hook {repair.hook})")
+    return clauses
+
+
+def _of_space(target: RecoveryTarget, repair: Repair, space: Space) -> list[str]:
+    pause = (
+        "" if target.voters > 2 and has_spare_voter(target.voters, repair.down) else "; etcd pauses meanwhile"
+    )
+    clauses = [
+        "take a snapshot, then discard etcd's history (no way back): a client that watches from an older revision has"
+        " to read again",
+        f"defragment one member at a time if its volume has room, the leader last{pause}",
+    ]
+    if space.higher_quota:
+        changes = ", ".join(map(as_diff, [*space.edits, *space.suspended])) or "the template has it already"
+        how = "together, with a pause" if space.together else "one at a time"
+        clauses.append(
+            f"raise the quota to {in_mebibytes(space.higher_quota)} if live data fills it ({changes}), and restart"
+            f" the members {how}"
+        )
+    prevention = "shorten" if space.compacts_by_itself else "set"
+    return [
+        *clauses,
+        f"disarm the alarm; it returns unless a client compacts etcd, or you {prevention} --auto-compaction-retention",
+    ]

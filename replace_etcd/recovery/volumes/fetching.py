@@ -1,0 +1,47 @@
+"""Copies a snapshot from a recovery Pod to the worker's snapshot directory."""
+
+import asyncio
+import secrets
+from datetime import UTC, datetime
+from functools import partial
+
+from replace_etcd.errors import NoProgress, SnapshotDamaged, SnapshotRefused
+from replace_etcd.models.recovery import RecoveryTarget
+from replace_etcd.models.result import Snapshot
+from replace_etcd.models.way_out import WayOut
+from replace_etcd.recovery.volumes.volume import SOURCE, MemberVolume
+from replace_etcd.snapshot.on_worker import SnapshotOnWorker, directory_problem, folder_for, host
+from replace_etcd.toolbox import Toolbox
+
+
+def name_of_copy(target: RecoveryTarget, kind: str) -> str:
+    """Return a new name for a snapshot on the worker."""
+    return f"{datetime.now(UTC):%Y%m%dT%H%M%SZ}-{target.token[-8:]}-{secrets.token_hex(2)}-{kind}.db"
+
+
+async def fetch_snapshot(
+    tools: Toolbox, target: RecoveryTarget, volume: MemberVolume, path: str, revision: int
+) -> Snapshot:
+    """Return the copy, whose checksum is verified. Each call writes its own file."""
+    settings = tools.settings
+    if not (size := await volume.size_of(path)):
+        raise NoProgress(
+            f"pod {volume.pod_name} no longer has the snapshot, and {host()} has no {target.snapshot_path or 'copy'}",
+            remedies=[WayOut.of("copy that file there")] if target.snapshot_path else [],
+        )
+    if settings.snapshot_dir is None:
+        raise SnapshotRefused("REPLACE_ETCD_SNAPSHOT_DIR is not set")
+    if problem := await asyncio.to_thread(directory_problem, settings, size):
+        raise SnapshotRefused(problem)
+    folder = await asyncio.to_thread(
+        folder_for, settings.snapshot_dir, target.user_cluster, target.token[-8:]
+    )
+    with SnapshotOnWorker(folder / name_of_copy(target, "recovery" if path == SOURCE else "running")) as file:
+        await file.receive(partial(volume.receive, path, size=size))
+        if file.checksum.size != size or not file.checksum.is_valid:
+            raise SnapshotDamaged(f"received {file.checksum.size} of {size} bytes, or a wrong checksum")
+        snapshot = Snapshot(
+            host=host(), path=str(file.path), size=size, sha256=file.checksum.sha256, revision=revision
+        )
+        await asyncio.to_thread(file.keep, snapshot.model_dump_json(indent=1))
+    return snapshot

@@ -1,0 +1,169 @@
+"""Repairs an etcd whose data is sound: changes the pod template, restarts members, and frees space.
+
+There is no point of no return. A rollback stops no member that serves, and takes the change back unless it has helped.
+If somebody reverts the change, the run stops no further member, and holds.
+"""
+
+from collections.abc import Sequence
+
+from temporalio import workflow
+
+from workflows.engine.errors import StepFailed
+from workflows.recovery import add_members
+from workflows.recovery.holds import hold_until_paused
+from workflows.recovery.run import Run
+
+with workflow.unsafe.imports_passed_through():
+    from activities.record import RecoveryRecordActivities as Record
+    from activities.recovery_departed import RecoveryDepartedActivities as Departed
+    from activities.recovery_held_back import RecoveryHeldBackActivities as Pods
+    from activities.recovery_workloads import RecoveryWorkloadActivities as Workloads
+    from activities.repair_restarts import RepairRestartActivities as Members
+    from activities.repair_space import RepairSpaceActivities as Database
+    from activities.repair_template import RepairTemplateActivities as Template
+    from replace_etcd.diagnosis.alarms import way_for_live_data
+    from replace_etcd.diagnosis.quota import FULL, in_mebibytes
+    from replace_etcd.errors import ChangeReverted, NoProgress
+    from replace_etcd.models.ending import Refusal
+    from replace_etcd.models.failure import Failure
+    from replace_etcd.models.phase import Phase
+    from replace_etcd.models.repair import Edit, Space
+    from replace_etcd.models.repair_steps import Defragmented
+    from replace_etcd.recovery.procedures.repair import repair_in
+
+
+async def examine(run: Run) -> None:
+    """Complete the repair if only root may ask the members."""
+    if repair_in(run.target).needs_root:
+        await run.step(Members.examine_repair)
+
+
+# fmt: off
+async def carry_out(run: Run) -> Failure:
+    """Repair, and return what was done and what is left to do."""
+    repair = repair_in(run.target)
+    run.steps.enter(Phase.STOPPING)
+    run.steps.to_undo.add("restore_service_of_members")
+    done = []
+    if repair.begins_with_restarts or not (repair.space or repair.suspended_earlier):
+        await _roll_out(run, [*repair.edits, *repair.suspended], repair.restarted, repair.failed, repair.together)
+    if repair.space:
+        done = await _free_space(run, repair.space)
+    await put_back(run)
+    verified = await run.step(Members.verify_repair)
+    await run.step(Pods.restore_service_of_members)
+    await run.step(Record.delete_recovery_record)
+    run.report.members, diagnosis = verified.members, verified.diagnosis
+    left = [] if diagnosis.is_healthy or not diagnosis.next else [diagnosis.next.way_out]
+    changed = [f"changed {', '.join(dict.fromkeys(each.field for each in repair.edits))}"] if repair.edits else []
+    findings = [*changed, *done, *([diagnosis.summary] if left else [])]
+    return Failure(cause="nothing was restored, and no key was lost", findings=findings, remedies=left)
+
+
+async def _free_space(run: Run, space: Space) -> list[str]:
+    await run.step(Database.keep_history)                         # the snapshot
+    members = (await run.step(Database.compact_history)).pods
+    results = [await run.step(Database.defragment_member, pod=pod) for pod in members]
+    await run.step(Workloads.delete_recovery_pods)
+    size = max(each.size for each in results)
+    done = [f"the history is discarded, and the database has {in_mebibytes(size)}"]
+    done += [f"{each.pod} was not defragmented: {each.why_not}" for each in results if each.why_not]
+    is_live_data = max((each.size for each in results if not each.why_not), default=0) >= FULL * space.quota
+    if is_live_data and space.higher_quota:
+        await _raise_quota(run, space)
+        done.append(f"the quota is {in_mebibytes(space.higher_quota)}")
+    elif size >= space.quota or (is_live_data and space.why_not_raised):
+        raise _still_full(space, results, done)
+    await run.step(Database.disarm_space_alarm)
+    return done
+# fmt: on
+
+
+async def _raise_quota(run: Run, space: Space) -> None:
+    repair = repair_in(run.target)
+    _update(
+        run,
+        edits=[*repair.edits, *space.edits],
+        suspended=[*repair.suspended, *space.suspended],
+        rolls_out=True,
+    )
+    serving = [pod for pod in run.target.member_pods if pod not in repair.down]
+    await _roll_out(run, [*space.edits, *space.suspended], serving, together=space.together)
+
+
+def _still_full(space: Space, results: Sequence[Defragmented], done: Sequence[str]) -> StepFailed:
+    has_no_room = any(each.why_not for each in results)
+    remedy = way_for_live_data("expand the volumes" if has_no_room else space.why_not_raised)
+    cause = f"the database still fills its quota of {in_mebibytes(space.quota)}, so the alarm stays"
+    failure = Failure(cause=cause, findings=[*done], remedies=[remedy])
+    return StepFailed("defragment_member", NoProgress.type_name, failure)
+
+
+async def suspend(run: Run) -> None:
+    """For a restore: change the template, so that no pod deletes the restored data when it starts."""
+    repair = repair_in(run.target)
+    suspended = [*repair.suspended_earlier, *repair.suspended]
+    await run.step(Template.change_template, edits=repair.suspended, suspended=suspended)
+
+
+async def put_back(run: Run) -> None:
+    """End the suspensions if every member serves, and restore the update strategy."""
+    _update(run, is_final=True)
+    if edits := repair_in(run.target).to_put_back:
+        await _roll_out(run, edits, ends_suspension=True)
+    await run.step(Template.resume_rollouts)
+
+
+async def _roll_out(
+    run: Run,
+    edits: list[Edit],
+    restarted: Sequence[str] = (),
+    failed: Sequence[str] = (),
+    together: bool = False,
+    *,
+    ends_suspension: bool = False,
+) -> None:
+    """Make the edits, and restart the failed members first, then each serving member."""
+    repair = repair_in(run.target)
+    suspended = [] if ends_suspension else [*repair.suspended_earlier, *repair.suspended]
+    while True:
+        try:
+            changed = await run.step(
+                Template.change_template,
+                edits=edits,
+                suspended=suspended,
+                restarted=restarted,
+                only_if_healthy=ends_suspension,
+            )
+            if not changed.revision:
+                return
+            plan = {"revision": changed.revision, "stale": changed.stale}
+            first = await run.step(Members.restart_stuck_members, failed=failed, together=together, **plan)
+            await _add_again(run, first.departed)
+            for pod in first.serving:
+                await _add_again(run, (await run.step(Members.restart_member, pod=pod, **plan)).departed)
+        except StepFailed as error:
+            if error.kind != ChangeReverted.type_name or not run.steps.can_roll_back:
+                raise
+            await hold_until_paused(run, error)
+            run.steps.enter(Phase.STOPPING)
+        else:
+            return
+
+
+async def _add_again(run: Run, departed: Sequence[str]) -> None:
+    """Add the members that their preStop hooks have removed."""
+    if not departed or not (await run.step(Members.plan_return_of_members)).target.addition:
+        return
+    examined = await run.step(Departed.examine_departed_data)
+    if run.plan.refusals or not examined.target.addition:
+        why = Refusal.by(run.plan.refusals) if run.plan.refusals else Failure(cause=examined.note)
+        raise StepFailed("examine_departed_data", NoProgress.type_name, why)
+    await add_members.add(run)
+    await run.step(Workloads.delete_recovery_pods)
+    await run.step(Departed.release_departed_pods)
+    run.target = run.target.model_copy(update={"addition": None, "candidates": []})
+
+
+def _update(run: Run, **fields: object) -> None:
+    run.target = run.target.model_copy(update={"repair": repair_in(run.target).model_copy(update=fields)})
