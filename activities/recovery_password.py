@@ -49,7 +49,6 @@ from replace_etcd.recovery.procedures.password_change import (
     pods_with,
     refuse_doubt,
     refuse_maintenance,
-    way_to_restart,
 )
 from replace_etcd.recovery.target import with_admitted_stop
 from replace_etcd.recovery.volumes import in_place
@@ -268,7 +267,7 @@ class RecoveryPasswordActivities(_PasswordActivities):
             raise NoProgress(failure)
         left = [failure] if silent else []
         if stale := pods_with(logins, Login.REJECTED):
-            remedy = way_to_restart(target, stale)
+            remedy = way_to_diagnose(target.user_cluster)
             left.append(Failure(cause=f"the old password in {', '.join(stale)}", remedies=[remedy]))
         return LeftInPlace.of(*left, note=", ".join(pod for pod in logins if logins[pod] in SERVING))
 

@@ -22,7 +22,7 @@ from replace_etcd.diagnosis.repairs import (
     first_step,
     recover_instead,
     way_out_of,
-    way_to_edit,
+    way_to_change_by_hand,
     way_to_free_space,
     way_to_repair,
     way_to_run_repair,
@@ -112,7 +112,7 @@ def way_to_form(observed: Observation, failed: list[MemberDiagnosis]) -> WayOut:
     if repair := way_to_run_repair(observed):
         return repair
     if change := change_to_form(observed):
-        return way_to_edit(observed.stateful_set, change)
+        return way_to_change_by_hand(observed.stateful_set, change)
     if unpublished := unpublished_names(observed):
         text, way_out = unpublished
         return way_out.introduced(f"{text[0].lower()}{text[1:-1]}. To cure this, ")

@@ -51,22 +51,35 @@ def repair_to_form(observed: Observation) -> Repair | None:
     """Return the repair for an obstacle in the template. No member has data or a vote, so all restart at once."""
     if not has_never_formed(observed):
         return None
-    pods = [each.name for each in observed.members]
-    if change := change_to_form(observed):
-        repair = Repair(sentence=change.sentence, edits=[*change.edits], failed=pods, together=True)
-        return None if change.is_by_hand else repair
-    is_waiting = any(has_failed_probes(each, observed.now) for each in observed.members if each.logs.current)
-    if not (is_waiting and is_ordered(observed.stateful_set) and len(observed.pods) < len(pods)):
+    change, suspended = change_to_form(observed), _probes_that_hold_back(observed)
+    if (change and change.is_by_hand) or not (change or suspended):
         return None
+    of_probes = (
+        "the StatefulSet creates the next pod only when this pod is Ready, and this pod waits for a quorum: suspend"
+        f" the {' and the '.join(each.path[-1] for each in suspended)} until the cluster has formed"
+    )
+    return Repair(
+        sentence="; ".join([*([change.sentence] if change else []), *([of_probes] if suspended else [])]),
+        edits=[*change.edits] if change else [],
+        suspended=suspended,
+        failed=[each.name for each in observed.members],
+        together=True,
+    )
+
+
+def _probes_that_hold_back(observed: Observation) -> list[Edit]:
+    """No run can create the other pods instead, because only the controller creates their claims."""
+    started = [each for each in observed.members if each.logs.current]
+    is_waiting = any(has_failed_probes(each, observed.now) for each in started) or bool(
+        started and probes.that_wait_for_quorum(observed.container)
+    )
+    if not (is_waiting and is_ordered(observed.stateful_set) and len(observed.pods) < len(observed.members)):
+        return []
     path = ["spec", "containers", observed.container["name"]]
     container = value_at(observed.stateful_set["spec"]["template"], path)
-    names = [name for name in probes.BLOCKING if container.get(name)]
-    sentence = (
-        "the StatefulSet creates the next pod only when this pod is Ready, and this pod waits for a quorum: suspend"
-        f" the {' and the '.join(names)} until the cluster has formed"
-    )
-    suspended = [Edit(path=[*path, name], before=container[name]) for name in names]
-    return Repair(sentence=sentence, suspended=suspended, failed=pods, together=True)
+    return [
+        Edit(path=[*path, name], before=container[name]) for name in probes.BLOCKING if container.get(name)
+    ]
 
 
 def change_to_form(observed: Observation) -> Change | None:

@@ -32,10 +32,11 @@ def passwords_in(line: str) -> list[str]:
 
 
 def has_password(value: object) -> bool:
-    """Whether a JSON value has a password: in a text, or as the value of a variable."""
+    """Whether a JSON value has a password: in a text, or as the value of a variable. A reference is none."""
     if isinstance(value, dict):
         variable = f"{value.get('name')}={value['value']}" if "value" in value else ""
         return any(map(has_password, [variable, *value.values()]))
     if isinstance(value, list):
         return any(map(has_password, value)) or has_password(" ".join(map(str, value)))
-    return isinstance(value, str) and bool(passwords_in(_NO_SECRET.sub("", value)))
+    found = passwords_in(_NO_SECRET.sub("", value)) if isinstance(value, str) else []
+    return any(not each.startswith("$") for each in found)

@@ -3,7 +3,7 @@
 Each cause contributes its changes and its pods. The precautions follow from their sum.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from replace_etcd.cluster import Object
@@ -64,7 +64,7 @@ def _judged(observed: Observation) -> tuple[Repair | None, str]:
     formation = repair_to_form(observed)
     parts = [formation] if formation else [each for need in NEEDS if (each := need(observed, findings))]
     repair = _with_precautions(observed, _sum_of(observed, parts), findings)
-    return (repair, _obstacle_to(observed, repair)) if repair.sentence else (None, "")
+    return (repair, next(_obstacles_to(observed, repair), "")) if repair.sentence else (None, "")
 
 
 def _of_failed_members(observed: Observation, findings: Findings) -> Repair | None:
@@ -146,7 +146,12 @@ def _with_precautions(observed: Observation, repair: Repair, findings: Findings)
     together = repair.together or bool(killed_for_alarm(observed))
     together |= must_reach_all and not has_spare_voter(observed.voters, down)
     suspended, renewed, space = [*repair.suspended, *of_probes], list[str](), repair.space
-    is_exposed = has_option(observed) and (together or not has_healthy_peers(observed))
+    changed = replace(
+        observed, container=value_at(template, ["spec", "containers", name])
+    )  # a rollback may add it
+    is_exposed = (has_option(observed) or has_option(changed)) and (
+        together or not has_healthy_peers(observed)
+    )
     of_option = turning_off(template, observed.container) if is_exposed else []
     if is_exposed and (of_probes or repair.begins_with_restarts or not space):
         suspended += of_option
@@ -203,26 +208,28 @@ def _probes_that_kill(template: Object, name: str) -> list[Edit]:
     return [Edit(path=[*path, each], before=container[each]) for each in killing]
 
 
-def _obstacle_to(observed: Observation, repair: Repair) -> str:
-    if not (repair.begins_with_restarts or repair.suspended_earlier or not repair.space):
-        return ""
+def _obstacles_to(observed: Observation, repair: Repair) -> Iterator[str]:
+    """Yield what stands against the edits and the restarts. Freeing space needs neither."""
+    if repair.space and not (repair.begins_with_restarts or repair.suspended_earlier):
+        return
     found = observed.stateful_set
     shape, _ = recognise(found, observed.container)
     if shape.own_way and (repair.edits or repair.suspended):
-        return f"{shape.name} manages the StatefulSet, and would undo an edit: make the change there"
-    members = [each for each in observed.members if each.pod and not each.is_only_ready]
-    is_needed = not repair.failed and not repair.restarted
-    for member in [] if repair.has_no_data else members:
-        is_stale = is_needed and member.name not in repair.down and is_outdated(member.pod or {}, found)
-        if (member.name in (*repair.failed, *repair.restarted) or is_stale) and (
-            why := why_not_deleted(member)
-        ):
-            return f"do not delete {member.name}, because {why}"
+        yield f"{shape.name} manages the StatefulSet, and would undo an edit: make the change there"
+    if Change("", [*repair.suspended, *(repair.space.suspended if repair.space else [])]).is_by_hand:
+        yield "a field that would be suspended contains a password, which a run must not store"
+    outdated = [
+        name for name, pod in observed.pods.items() if is_outdated(pod, found) and name not in repair.down
+    ]
+    needed = [*repair.failed, *repair.restarted] or outdated
+    for member in observed.members:
+        is_due = member.pod and member.name in needed and not (member.is_only_ready or repair.has_no_data)
+        if is_due and (why := why_not_deleted(member)):
+            yield f"do not delete {member.name}, because {why}"
     if repair.hook and observed.voters > 1 and not recovery_adds_members(found, observed.container):
-        return f"the preStop hook {repair.hook}, and no run can add a member to this etcd again"
+        yield f"the preStop hook {repair.hook}, and no run can add a member to this etcd again"
     if repair.hook and repair.together and observed.has_majority and not killed_for_alarm(observed):
-        return f"all members would have to restart at once, and their preStop hook {repair.hook}"
-    return ""
+        yield f"all members would have to restart at once, and their preStop hook {repair.hook}"
 
 
 def as_changed(observed: Observation, repair: Repair) -> Observation:

@@ -95,7 +95,7 @@ def way_to_change(stateful_set: Object, change: Change, member: MemberEvidence) 
     """Return the edit for a pod that does not serve, while a replacement has the lock that a repair would need."""
     namespace, name = stateful_set["metadata"]["namespace"], stateful_set["metadata"]["name"]
     if change.is_by_hand:
-        return way_to_edit(stateful_set, change)
+        return way_to_change_by_hand(stateful_set, change)
     operations = [*halting(stateful_set), *as_patch(stateful_set, change.edits)]
     edit = [kubectl.patch(namespace, "statefulset", name, operations)] if operations else []
     if why := why_not_deleted(member):
@@ -103,7 +103,7 @@ def way_to_change(stateful_set: Object, change: Change, member: MemberEvidence) 
     return WayOut.of(change.sentence, *edit, kubectl.delete_pod(namespace, member.name))
 
 
-def way_to_edit(stateful_set: Object, change: Change) -> WayOut:
+def way_to_change_by_hand(stateful_set: Object, change: Change) -> WayOut:
     """Return the remedy for a change that only a person can make. Its first command keeps a rollout from starting."""
     namespace, name = stateful_set["metadata"]["namespace"], stateful_set["metadata"]["name"]
     halt = [kubectl.patch(namespace, "statefulset", name, each) for each in [halting(stateful_set)] if each]
@@ -140,7 +140,7 @@ def _way_to_make(change: Change, member: MemberEvidence, observed: Observation) 
     if observed.unfinished_replacement or observed.held:
         return way_to_change(observed.stateful_set, change, member)
     if change.is_by_hand:
-        return way_to_edit(observed.stateful_set, change)
+        return way_to_change_by_hand(observed.stateful_set, change)
     return repair_or(observed, change.sentence)
 
 

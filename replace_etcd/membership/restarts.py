@@ -42,6 +42,8 @@ from replace_etcd.runtime.backoff import pause_after
 from replace_etcd.step import report_progress
 from replace_etcd.toolbox import Toolbox
 
+PAUSE_SECONDS = 1.0
+"""Each look costs every member an exec."""
 RESTARTS = 3
 """A new pod that has crashed this often does not start with its template."""
 STUCK_SECONDS = 45.0
@@ -177,7 +179,7 @@ class Restarts:
             if not waiting or time.monotonic() > deadline:
                 return look
             report_progress(f"waiting for {', '.join(waiting)}")
-            await asyncio.sleep(pause_after(time.monotonic() - began))
+            await asyncio.sleep(max(PAUSE_SECONDS, pause_after(time.monotonic() - began)))
 
     async def until_ready(self, seconds: float) -> None:
         """Wait a limited time until each serving member is Ready, and so keeps its name in the Service."""
@@ -188,7 +190,7 @@ class Restarts:
             if not unready or any(map(alarms_in, look.serving.statuses.values())):
                 return
             report_progress(f"waiting until {', '.join(unready)} is Ready")
-            await asyncio.sleep(pause_after(time.monotonic() - began))
+            await asyncio.sleep(max(PAUSE_SECONDS, pause_after(time.monotonic() - began)))
 
     async def until_free_to_stop(self, pod: str) -> None:
         """Pass the guard, and move the leadership away; `NoProgress` if the guard refuses."""

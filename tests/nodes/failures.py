@@ -212,7 +212,6 @@ def planned(name, produce, *words, group=IN_TURN, **more):
 
 FAILING_SCRIPT = ["sh", "-c", "echo cannot read the settings >&2; exit 1"]
 MISSING_KEY = {"name": "LEVEL", "valueFrom": {"configMapKeyRef": {"name": "absent", "key": "level"}}}
-AFTER_AN_EDIT = (carries_out("diagnosis.repairs.way_to_apply"),)
 
 OF_A_RUNNING_MEMBER = [
     refused("cut-off-and-restarted", cut_off_and_restarted, "its peers cannot be reached", repair=reconnect),
@@ -226,13 +225,12 @@ OF_A_RUNNING_MEMBER = [
     ),
 ]
 WITH_INTACT_DATA = [
-    refused("out-of-memory", out_of_memory, "OOMKilled", repair=by_the_diagnosis, marks=AFTER_AN_EDIT),
+    refused("out-of-memory", out_of_memory, "OOMKilled", repair=by_the_diagnosis),
     refused(
         "killed-by-a-probe",
         killed_by_a_probe,
         "is restarted by its livenessProbe",
         repair=by_the_diagnosis,
-        marks=AFTER_AN_EDIT,
     ),
     refused("certificate-is-missing", recreated_with(flag("--peer-cert-file=/absent.crt")), "/absent.crt"),
     refused(

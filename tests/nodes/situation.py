@@ -20,7 +20,8 @@ from tests.nodes.evidence import save_evidence
 from tests.support.backends.real_nodes import FAILED, POLL, cli, continuing, eventually
 from tests.support.faults.observations import sightings
 from tests.support.product import WITHIN, ProductHarness
-from tests.support.remedies.way_out import carry_out
+from tests.support.remedies.diagnosing import APPROVED_RECOVERY
+from tests.support.remedies.way_out import check_of, paste
 
 EVIDENCE = "REPLACE_ETCD_TEST_EVIDENCE"
 """A folder in which to save what Kubernetes, etcd and the plan said in each situation."""
@@ -106,7 +107,9 @@ async def until_nothing_is_to_be_replaced(product):
 
 async def by_the_diagnosis(product):
     """Paste the commands of the diagnosis as they are printed; the member comes back with its data."""
-    await carry_out(await plan_of(product), "cause of the failure", product.lab.kubeconfig, product.directory)
+    printed = check_of(await plan_of(product), "cause of the failure").commands
+    commands = [each.replace("replace-etcd recover", APPROVED_RECOVERY) for each in printed]
+    await paste(commands, product.lab.kubeconfig, product.directory)
     await until_nothing_is_to_be_replaced(product)
 
 

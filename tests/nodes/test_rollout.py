@@ -1,5 +1,7 @@
 """A rollout that stands at a damaged member, and a StatefulSet that was scaled down, on real kubelets."""
 
+import shlex
+
 import pytest
 
 from lab.fixture.names import NAMESPACE
@@ -63,7 +65,7 @@ async def strategy_of(product):
     return (await product.kube.get("statefulsets", "kube-etcd", NAMESPACE))["spec"]["updateStrategy"]
 
 
-@carries_out("kubernetes.edits.stateful_set.way_to_roll_out")
+@carries_out("kubernetes.edits.halted_rollout.way_to_resume")
 @pytest.mark.parametrize("situation", STANDING, ids=lambda each: each.name)
 async def test_the_member_is_replaced_and_the_result_continues_the_rollout(product, situation):
     async with produced(product, situation) as before:
@@ -75,8 +77,9 @@ async def test_the_member_is_replaced_and_the_result_continues_the_rollout(produ
         await assert_promises_kept(product, situation, played, before)
 
         _, status = await cli(product, "status", NAMESPACE)
-        (command,) = [line.strip() for line in status.splitlines() if line.strip().startswith("kubectl ")]
-        await paste([command], product.lab.kubeconfig, product.directory)
+        (command,) = [line.strip() for line in status.splitlines() if "replace-etcd recover" in line]
+        code, said = await cli(product, *shlex.split(command)[1:], "--confirm", "kube-etcd")
+        assert code == 0, said
         await product.backend.rolled_out()
         assert await strategy_of(product) == strategy
 

@@ -60,7 +60,9 @@ def recover(
     StatefulSet. The old data stays on each volume. If members have only left, and
     the others have a quorum, it restores nothing and adds the missing members. It
     also starts the pods that OrderedReady holds back, gives the members new peer
-    URLs after a rename, and sets root's password from the Secret.
+    URLs after a rename, and sets root's password from the Secret. If the data is
+    sound, it carries out the repair that `diagnose` advises: it frees space, or
+    changes the pod template and restarts the members.
 
     In local mode, and as a kubectl plugin in a terminal, the command shows the plan,
     asks, and follows the recovery. In local mode, the same command continues

@@ -8,7 +8,7 @@ There are three ways, and the first that is possible is chosen:
 """
 
 import re
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from urllib.parse import urlsplit
 
@@ -177,14 +177,6 @@ def way_to_restore_with_password(target: RecoveryTarget, pod: str) -> WayOut:
     return WayOut.of(
         "restore the members' own data, which keeps every key but changes the cluster's ID and the revisions",
         ours("recover", user_cluster=target.user_cluster, stateful_set=target.stateful_set, source=pod),
-    )
-
-
-def way_to_restart(target: RecoveryTarget, pods: Collection[str]) -> WayOut:
-    """A container reads its Secret when it starts."""
-    sentence = f"restart {', '.join(pods)}, so that each reads the Secret again"
-    return WayOut.of(
-        sentence, ours("recover", user_cluster=target.user_cluster, stateful_set=target.stateful_set)
     )
 
 

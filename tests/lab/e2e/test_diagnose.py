@@ -11,11 +11,17 @@ from temporalio.testing import ActivityEnvironment
 
 from activities.etcd_health import SurveyActivities
 from lab.binaries import etcd_assets
-from lab.fixture.names import NAMESPACE, REPLICAS, SECRET
+from lab.fixture.names import NAMESPACE, REPLICAS, SECRET, node_of
 from lab.options import LabOptions
+from replace_etcd.diagnosis.changes import Change
+from replace_etcd.diagnosis.repairs import way_to_change, way_to_change_by_hand
+from replace_etcd.diagnosis.safe_start import way_to_turn_off
+from replace_etcd.kubernetes.shapes.template_edits import setting
 from replace_etcd.models.result import ReplacementResult
 from replace_etcd.models.survey import SurveyRequest
 from replace_etcd.observation import kept_data
+from replace_etcd.observation.value import MemberEvidence
+from replace_etcd.recovery.target import refuse_rights
 from replace_etcd.survey import many_etcds
 from tests.support.activity_harness import ActivityHarness
 from tests.support.backends.lab import lab_backend
@@ -128,19 +134,12 @@ async def fill(own, key):
     assert "database space exceeded" in await own.kubectl("exec", REPLICAS[0], "--", "sh", "-c", script)
 
 
-async def fill_with_live_data(own):
-    """A defragmentation frees the pages that the writes have left, so it takes a few rounds."""
-    for turn in range(15):
-        await fill(own, f"/registry/events/{turn}-$i")
-        await own.carry_out(await own.when(has_problem("database_full", "Discard its history")))
-
-
 @pytest.mark.needs("kubectl")
 @pytest.mark.parametrize(
     "release",
     ["", pytest.param("3.5", marks=[pytest.mark.tier("all"), pytest.mark.needs("etcd-3.5")])],
 )
-@carries_out("diagnosis.alarms.way_to_free_space", "diagnosis.repairs.way_to_roll")
+@carries_out("diagnosis.repairs.way_to_run_repair")
 async def test_a_full_database(tmp_path, release):
     folders = [each for each in etcd_assets() if each.name.startswith(release)]
     async with lab_backend(LabOptions(etcd=folders[-1] if folders else None)) as backend:
@@ -156,17 +155,14 @@ async def test_a_full_database(tmp_path, release):
         await fill(own, "one-key")
         etcd = await own.when(has_problem("database_full", "a quota of 4.0 MiB"))
         await assert_all_agree(backend, etcd)
-        defragmented = [shlex.split(each)[4] for each in etcd["next"]["commands"] if each.endswith(" defrag")]
-        assert sorted(defragmented) == list(REPLICAS)
-        assert [each["role"] for each in etcd["members"] if each["pod"] == defragmented[-1]] == ["leader"]
+        assert len(etcd["next"]["commands"]) == 1
         await own.carry_out(etcd)
         await own.when(is_healthy)
         assert (await own.etcdctl("get", "kept")).split() == ["kept", "value"]
 
-        with pytest.raises(KubectlError, match="alarm disarm\nbytes: "):
-            await fill_with_live_data(own)
         assert await own.restarts() == before
-        await own.carry_out(await own.when(has_problem("database_full", "Raise the quota to 8.0 MiB")))
+        await fill(own, "/registry/events/$i")
+        await own.carry_out(await own.when(has_problem("database_full", "raise the quota to 8.0 MiB")))
         await own.etcdctl("put", "again", "value")
         assert (await own.etcdctl("get", "kept")).split() == ["kept", "value"]
         assert (await own.when(is_healthy))["next"] is None
@@ -183,7 +179,7 @@ async def backend():
 @pytest.mark.needs("kubectl")
 @pytest.mark.asyncio(loop_scope="class")
 class TestOnOneLab:
-    @carries_out("diagnosis.alarms.way_to_end_corrupt_alarm")
+    @carries_out("diagnosis.alarms.way_to_end_corrupt_alarm", "diagnosis.alarms.way_without_run")
     async def test_alarms_that_no_member_explains(self, backend, tmp_path):
         kubeconfig = backend.lab.kubeconfig
         for alarm, problem in (("NOSPACE", "database_full"), ("CORRUPT", "corrupt_alarm")):
@@ -221,20 +217,18 @@ class TestOnOneLab:
         await own.when(is_healthy)
         assert (await own.etcdctl("get", "kept")).split() == ["kept", "value"]
 
-    @carries_out("diagnosis.repairs.way_to_apply")
     async def test_a_cluster_that_never_formed_for_its_flag_and_its_probe(self, backend, tmp_path):
         own = OwnEtcd(backend, "ordered", tmp_path)
         own.set_flag("initial-cluster-state", "existing")
         own.stateful_set["spec"]["podManagementPolicy"] = "OrderedReady"
         own.container["readinessProbe"]["httpGet"]["path"] = "/health"
         await own.create()
-        await own.carry_out(await own.when(has_problem("never_formed", "set --initial-cluster-state to new")))
-        etcd = await own.when(has_problem("never_formed", "remove the readinessProbe"))
+        etcd = await own.when(has_problem("never_formed", "set --initial-cluster-state to new"))
         await assert_all_agree(backend, etcd)
         await own.carry_out(etcd)
-        await own.when(is_healthy)
+        assert (await own.when(is_healthy))["next"] is None
+        assert "readinessProbe" in await own.kubectl("get", "pod", REPLICAS[0], "--output=json")
 
-    @carries_out("diagnosis.alarms.way_for_live_data")
     async def test_live_data_on_volumes_without_room_for_a_higher_quota(self, backend, tmp_path):
         own = OwnEtcd(backend, "small", tmp_path)
         own.set_flag("quota-backend-bytes", QUOTA)
@@ -243,16 +237,16 @@ class TestOnOneLab:
         )
         await own.create()
         await own.when(is_healthy)
-        with pytest.raises(KubectlError, match="alarm disarm\nbytes: "):
-            await fill_with_live_data(own)
-        await own.carry_out(await own.when(has_problem("database_full", "expand the volumes")))
+        await fill(own, "/registry/events/$i")
+        with pytest.raises(KubectlError, match="expand the volumes"):
+            await own.carry_out(await own.when(has_problem("database_full")))
+        await own.when(has_problem("database_full", "expand the volumes"))
         await own.etcdctl("del", "--prefix", "/registry/events/")
-        await own.carry_out(await own.when(has_problem("database_full", "Discard its history")))
+        await own.carry_out(await own.when(has_problem("database_full", "discard the history")))
         await own.etcdctl("put", "again", "value")
 
     @pytest.mark.tier("ci")
-    @carries_out("diagnosis.safe_start.way_to_turn_off", "diagnosis.safe_start.way_to_renew_pods")
-    async def test_disaster_recovery_is_turned_off_before_any_pod_is_deleted(self, backend, tmp_path):
+    async def test_disaster_recovery_is_suspended_for_the_restarts(self, backend, tmp_path):
         own = OwnEtcd(backend, "disaster", tmp_path)
         own.container["env"].append({"name": "ETCD_DISASTER_RECOVERY", "value": "yes"})
         own.stateful_set["spec"]["updateStrategy"] = {"type": "OnDelete"}
@@ -264,15 +258,12 @@ class TestOnOneLab:
         etcd = await own.when(lambda etcd: etcd["summary"].count("-wrong") == len(REPLICAS))
         plan = await ActivityHarness.in_lab(backend).plan(user_cluster=own.namespace)
         assert [each.commands for each in plan.refusals] == [etcd["next"]["commands"]]
-        before = (await own.restarts()).keys()
         await own.carry_out(etcd)
-        assert (await own.restarts()).keys() == before
-        await own.carry_out(await own.when(advises("first create kube-etcd-0, kube-etcd-1 and kube-etcd-2")))
-        await own.carry_out(await own.when(lambda etcd: etcd["summary"].count("-wrong") == len(REPLICAS)))
-        assert "deletes its data" not in str(await own.when(is_healthy))
+        assert "deletes its data" in (await own.when(is_healthy))["cautions"][0]
+        revisions = await own.kube.list("controllerrevisions", own.namespace)
+        assert ["'value': 'no'" in str(each) for each in revisions].count(True) == 1
         assert (await own.etcdctl("get", "kept")).split() == ["kept", "value"]
 
-    @carries_out("diagnosis.update_strategy.way_back")
     async def test_rollout_of_a_wrong_option_is_rolled_back_to_the_update_strategy(self, backend, tmp_path):
         own = OwnEtcd(backend, "rollout", tmp_path)
         await own.create()
@@ -281,14 +272,59 @@ class TestOnOneLab:
         etcd = await own.when(advises("roll back to revision 1"))
         survivors = await own.restarts(but=REPLICAS[2])
         await own.carry_out(etcd)
-        await own.carry_out(await own.when(lambda etcd: is_healthy(etcd) and etcd["next"]))
         assert (await own.update_strategy())["type"] == "RollingUpdate"
         assert (await own.when(is_healthy))["next"] is None
         assert await own.restarts(but=REPLICAS[2]) == survivors
 
+    @carries_out("diagnosis.judge.way_to_regain_quorum", "diagnosis.repairs.joined")
+    async def test_two_cordoned_nodes_are_uncordoned(self, backend, tmp_path):
+        own = OwnEtcd(backend, "cordoned", tmp_path)
+        await own.create()
+        await own.when(is_healthy)
+        await own.kubectl("cordon", *map(node_of, REPLICAS[1:]))
+        await own.kubectl("delete", "pod", *REPLICAS[1:])
+        await own.carry_out(await own.when(lambda etcd: str(etcd["next"]["commands"]).count("uncordon") == 2))
+        await own.when(is_healthy)
+
     @carries_out(
-        "diagnosis.repairs.way_to_restart", "diagnosis.repairs.joined", "diagnosis.repairs.by_recovery"
+        "diagnosis.repairs.way_to_change",
+        "diagnosis.repairs.way_to_change_by_hand",
+        "diagnosis.safe_start.way_to_turn_off",
+        "recovery.target.refuse_rights",
     )
+    async def test_edits_by_hand_start_no_rollout_and_a_repair_finishes_them(self, backend, tmp_path):
+        own = OwnEtcd(backend, "by-hand", tmp_path)
+        own.container["env"].append({"name": "ETCD_DISASTER_RECOVERY", "value": "yes"})
+        await own.create()
+        await own.when(is_healthy)
+        name, path = own.container["name"], ["spec", "containers", own.container["name"], "resources"]
+        member = MemberEvidence(REPLICAS[2], name, None, claims=[{"metadata": {}}])
+        survivors = await own.restarts(but=member.name)
+
+        def more_memory(found):
+            edits = setting(found["spec"]["template"], path, {"limits": {"memory": "2Gi"}})
+            return way_to_change(found, Change("raise the limit", edits), member)
+
+        for remedy in (
+            lambda found: way_to_change_by_hand(found, Change("correct the limit", is_unknown=True)),
+            lambda found: way_to_turn_off(found, name),
+            more_memory,
+        ):
+            found = await own.kube.get("statefulsets", "kube-etcd", own.namespace)
+            await paste(remedy(found).commands, own.kubeconfig, tmp_path, KUBE_EDITOR="true")
+        await own.when(lambda etcd: is_healthy(etcd) and etcd["next"])
+        assert await own.restarts(but=member.name) == survivors
+
+        (local,) = refuse_rights(own.namespace, "kube-etcd", ["patch pods"]).commands
+        await paste([f"{local} --confirm kube-etcd"], own.kubeconfig, tmp_path)
+        assert (await own.update_strategy())["type"] == "RollingUpdate"
+        for pod in await own.kube.list("pods", own.namespace):
+            (container,) = pod["spec"]["containers"]
+            assert (container["env"][-1]["value"], container["resources"]["limits"]) == (
+                "yes",
+                {"memory": "2Gi"},
+            )
+
     async def test_first_pod_that_cannot_start_holds_back_the_others(self, backend, tmp_path):
         own = OwnEtcd(backend, "held", tmp_path)
         await own.create()

@@ -25,7 +25,7 @@ from tests.support.recoveries.root_password import (
     ChartWithPassword,
 )
 from tests.support.remedies.diagnosing import advises, diagnosed_when
-from tests.support.remedies.way_out import carries_out, carry_out, check_of, paste
+from tests.support.remedies.way_out import carries_out, check_of, paste
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.needs("namespaces"), pytest.mark.timeout(900)]
@@ -158,9 +158,8 @@ async def test_an_image_without_a_shell_gets_the_password_too(tmp_path):
         assert (await chart.accepts(chart.password), await chart.content()) == (True, content)
 
 
-@pytest.mark.tier("all")
+@pytest.mark.tier("ci")
 @pytest.mark.needs("kubernetes")
-@carries_out("diagnosis.as_root.with_client_pod")
 async def test_alarm_in_an_image_without_a_shell_is_disarmed_from_a_client_pod(tmp_path):
     async with lab(tmp_path, "3.6", kubernetes="real") as product:
         chart, _ = await filled(product)
@@ -169,12 +168,12 @@ async def test_alarm_in_an_image_without_a_shell_is_disarmed_from_a_client_pod(t
         alarm = {"action": "ACTIVATE", "alarm": "NOSPACE", "memberID": "7"}
         await product.lab.call_etcd(chart.pods[0], "maintenance/alarm", alarm)
         plan = (await product.result(await product.start())).plan
-        await carry_out(plan, "cause of the failure", product.lab.kubeconfig, tmp_path)
+        (command,) = check_of(plan, "cause of the failure").commands
+        code, *said = await product.run_cli(*shlex.split(command)[1:], "--confirm", NAME)
+        assert code == 0, said
         assert "alarms" not in await product.lab.call_etcd(
             chart.pods[0], "maintenance/alarm", {"action": "GET"}
         )
-        pods = [each["metadata"]["name"] for each in await product.kube.list("pods", NAMESPACE)]
-        assert not any(each.endswith("by-hand") for each in pods)
 
 
 @pytest.mark.tier("all")
@@ -208,8 +207,7 @@ async def test_an_uncertain_password_is_refused(tmp_path):
 
 @pytest.mark.tier("all")
 @pytest.mark.needs("kubernetes")
-@carries_out("recovery.procedures.password_change.way_to_restart")
-async def test_a_secret_that_works_again_is_not_set_and_its_pods_are_restarted_by_hand(tmp_path):
+async def test_a_secret_that_works_again_is_not_set_and_its_pods_are_restarted(tmp_path):
     """Somebody puts the old password back while the run waits for its approval."""
     async with lab(tmp_path, kubernetes="real") as product:
         chart, content = await filled(product)
@@ -223,7 +221,7 @@ async def test_a_secret_that_works_again_is_not_set_and_its_pods_are_restarted_b
         result = await product.result(handle)
         assert (result.outcome, await chart.starts()) == ("refused", starts), result.reason
 
-        await carry_out((await recover(product, NAME)).plan, CHECK, product.lab.kubeconfig, tmp_path)
+        assert (await recover(product, NAME)).outcome == "recovered"
         assert await chart.own_logins() == dict.fromkeys(chart.pods, "accepted")
         assert await chart.content() == content
 

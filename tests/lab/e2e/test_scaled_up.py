@@ -8,7 +8,7 @@ from tests.support.product import product_in_lab, until
 from tests.support.recoveries.members_left import listed
 from tests.support.recoveries.recovery import recover, write
 from tests.support.recoveries.split import keys_of, set_arguments, split_off, typed
-from tests.support.remedies.diagnosing import diagnosed_when, is_healthy
+from tests.support.remedies.diagnosing import advises, diagnosed_when, is_healthy
 from tests.support.remedies.way_out import carries_out, paste
 
 pytestmark = [pytest.mark.needs("namespaces"), pytest.mark.timeout(900)]
@@ -61,7 +61,7 @@ async def test_the_second_cluster_gives_way_although_it_has_more_members_and_mor
 
 @pytest.mark.tier("all")
 @pytest.mark.needs("kubectl")
-@carries_out("diagnosis.membership.way_to_be_reachable")
+@carries_out("diagnosis.membership.way_to_be_reachable", "diagnosis.repairs.by_recovery")
 async def test_the_only_member_leaves_localhost_and_the_new_pods_join(tmp_path):
     async with lab(tmp_path) as product:
         usual = (await product.stateful_set())["spec"]["template"]["spec"]["containers"][0]["args"]
@@ -81,11 +81,18 @@ async def test_the_only_member_leaves_localhost_and_the_new_pods_join(tmp_path):
         await product.lab.destroy(NEW[1], "hang")
         await restart_empty(product, NEW, usual, {"--initial-cluster-state": "existing"})
 
-        *first, recovery = (await scale_up_with(product, f"its data in {FIRST}."))["next"]["commands"]
+        (restart,) = (await scale_up_with(product, f"its data in {FIRST}."))["next"]["commands"]
+        assert "recover" in restart
+        assert (await recover(product, STATEFUL_SET)).outcome == "recovered"
         (refusal,) = (await recover(product, STATEFUL_SET)).plan.refusals
         assert refusal.name == "peer URL"
-        await paste(first, product.lab.kubeconfig, tmp_path)
+        etcd = await diagnosed_when(
+            product.lab.kubeconfig, NAMESPACE, advises("a peer URL that other pods reach")
+        )
+        await paste(etcd["next"]["commands"], product.lab.kubeconfig, tmp_path)
         assert (await listed(product, FIRST))[0]["peerURLs"] == [f"https://{FIRST}.{SERVICE}:2380"]
+        etcd = await diagnosed_when(product.lab.kubeconfig, NAMESPACE, advises("add the new members"))
+        (recovery,) = etcd["next"]["commands"]
         await assert_is_cured_without_restore(product, recovery)
 
 

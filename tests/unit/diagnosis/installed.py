@@ -7,7 +7,10 @@ from datetime import timedelta
 
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps
+from replace_etcd.kubernetes.shapes.template_edits import as_diff
+from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.observation.value import Logs, MajorityView, MemberEvidence, of_objects
+from replace_etcd.recovery.procedures.repair import advised_repair
 from tests.unit.diagnosis import examples as ex
 from tests.unit.diagnosis.observations import ACCESS
 
@@ -61,6 +64,19 @@ def serves(**status):
     return {"state": ex.running(), "status": status}
 
 
+def repair_for(observed):
+    """The repair that `recover` plans, which has to be the only command that `diagnose` prints."""
+    diagnosis = assess(observed)
+    assert diagnosis.next.way_out.commands == [RECOVER], diagnosis.next
+    repair = advised_repair(observed, diagnosis, RecoveryRequest(user_cluster="tenant"))
+    assert repair.sentence in diagnosis.next.way_out.sentence
+    return repair
+
+
+def diff(edits):
+    return [*map(as_diff, edits)]
+
+
 class Installed:
     """Edit `stateful_set`, `spec` and `container`, then ask for the `diagnosis` of some members' states."""
 
@@ -108,9 +124,12 @@ class Installed:
     def diagnosis(self, *states, majority=None):
         return assess(self.observation(*states, majority=majority))
 
+    def repair(self, *states, majority=None):
+        return repair_for(self.observation(*states, majority=majority))
+
     def _remember(self):
         number = len(self.revisions) + 1
-        data = {"spec": {"template": {"spec": deepcopy(self.spec)}}}
+        data = {"spec": {"template": deepcopy(self.stateful_set["spec"]["template"]) | {"$patch": "replace"}}}
         self.revisions.insert(0, {"metadata": {"name": f"r{number}"}, "revision": number, "data": data})
         return f"r{number}"
 

@@ -1,18 +1,33 @@
-"""Each cause in the pod template has a patch with real values, and says what to change where the object comes from."""
+"""Each cause in the pod template has one command, whose repair has real values, and says what its owner needs."""
 
 import json
 from dataclasses import replace
 
 import pytest
 
-from replace_etcd.diagnosis.alarms import way_to_free_space
+from replace_etcd.diagnosis.cautions import cautions_about
 from replace_etcd.diagnosis.next_action import assess
-from replace_etcd.diagnosis.update_strategy import FORMER, way_back
+from replace_etcd.diagnosis.repair import repair_of
+from replace_etcd.diagnosis.repairs import way_for_healthy_etcd
 from replace_etcd.etcd.client_pod import TrialClient
 from replace_etcd.etcd.etcdctl import Alarm, HashKv
+from replace_etcd.kubernetes.edits.halted_rollout import FORMER, SUSPENDED, resuming
+from replace_etcd.kubernetes.shapes.template_edits import applied
+from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.observation.value import MajorityView, NodeEvidence
+from replace_etcd.recovery.procedures.repair import advised_repair
 from tests.unit.diagnosis import examples as ex
-from tests.unit.diagnosis.installed import CONTAINER, NEEDS_QUORUM, Installed, crashes, serves
+from tests.unit.diagnosis.installed import (
+    CONTAINER,
+    KILLED,
+    NEEDS_QUORUM,
+    RECOVER,
+    Installed,
+    crashes,
+    diff,
+    repair_for,
+    serves,
+)
 
 NO_IMAGE = {"state": {"waiting": {"reason": "ImagePullBackOff"}}}
 DOWNGRADE = json.dumps(
@@ -27,20 +42,31 @@ UNKNOWN_FLAG = "flag provided but not defined: -enable-v2\nUsage:\n"
 QUOTA = 2**24
 
 
-def patched(way_out):
-    """The spec that the first command merges into the pod template."""
-    return way_out.typed_commands[0].change["spec"]["template"]["spec"]
+def not_pulled(error):
+    return NO_IMAGE | {"events": [ex.event("Failed", f"Failed to pull image: {error}")]}
 
 
-@pytest.mark.parametrize("registry", ["", "docker.io/", "mirror.example:5000/hub/"])
-def test_images_that_have_left_their_registry_get_their_new_place(registry):
+@pytest.mark.parametrize(
+    ("registry", "error", "successor"),
+    [
+        ("", "i/o timeout", "docker.io/"),
+        ("docker.io/", "not found", "docker.io/"),
+        ("public.ecr.aws/", "not found", "docker.io/"),
+        ("mirror.example:5000/hub/", "manifest unknown", "mirror.example:5000/hub/"),
+    ],
+)
+def test_images_that_have_left_their_registry_get_their_new_place(registry, error, successor):
     etcd = Installed()
     etcd.spec["initContainers"] = [{"name": "permissions", "image": f"{registry}bitnami/os-shell:12"}]
     etcd.change(image=f"{registry}bitnami/etcd:3.5.21", is_rolled_out=True)
-    assert patched(etcd.diagnosis(serves(), NO_IMAGE, serves()).next.way_out) == {
-        "containers": [{"name": "etcd", "image": f"{registry}bitnamilegacy/etcd:3.5.21"}],
-        "initContainers": [{"name": "permissions", "image": f"{registry}bitnamilegacy/os-shell:12"}],
-    }
+    images = [each.after for each in etcd.repair(serves(), not_pulled(error), serves()).edits]
+    assert images == [f"{successor}bitnamilegacy/etcd:3.5.21", f"{successor}bitnamilegacy/os-shell:12"]
+
+
+@pytest.mark.parametrize("error", ["401 Unauthorized", "i/o timeout"])
+def test_image_of_a_private_registry_is_not_renamed_without_evidence(error):
+    etcd = Installed(image="own.example/bitnami/etcd:3.5.21")
+    assert "bitnamilegacy" not in str(etcd.diagnosis(serves(), not_pulled(error), serves()).next)
 
 
 @pytest.mark.parametrize("log", [DOWNGRADE, UNSUPPORTED])
@@ -55,17 +81,14 @@ def test_older_etcd_over_newer_data_gets_the_release_of_the_data(log, source):
         failed["node"] = NodeEvidence(
             "node", images=("registry.example/etcd:3.7.0", "other/etcd:3.6.1", newer)
         )
-    way_out = etcd.diagnosis(*states).next.way_out
-    assert patched(way_out) == {"containers": [{"name": "etcd", "image": newer}]}
+    assert diff(etcd.repair(*states).edits) == [f"containers.etcd.image: - {CONTAINER['image']} + {newer}"]
 
 
 def test_image_that_is_not_known_is_not_guessed():
     way_out = Installed().diagnosis(crashes(DOWNGRADE)).next.way_out
     assert "set an image of etcd 3.6" in way_out.sentence
-    assert way_out.commands[1:] == [
-        "kubectl -n tenant edit statefulset etcd",
-        "kubectl -n tenant delete pod etcd-0",
-    ]
+    halt, edit = way_out.commands
+    assert (FORMER in halt, edit) == (True, "kubectl -n tenant edit statefulset etcd")
 
 
 @pytest.mark.parametrize(
@@ -78,46 +101,55 @@ def test_image_that_is_not_known_is_not_guessed():
     ],
 )
 def test_template_that_has_never_worked_is_rolled_back(change, state, is_rolled_out):
-    stop, undo, *_ = (
-        Installed().change(**change, is_rolled_out=is_rolled_out).diagnosis(state).next.way_out.commands
-    )
-    assert ('"OnDelete"' in stop, undo) == (
-        True,
-        "kubectl -n tenant rollout undo statefulset etcd --to-revision=1",
-    )
+    etcd = Installed().change(**change, is_rolled_out=is_rolled_out)
+    repair = etcd.repair(state)
+    assert "roll back to revision 1" in repair.sentence
+    assert applied(etcd.stateful_set["spec"]["template"], repair.edits)["spec"] == {"containers": [CONTAINER]}
 
 
-def test_pod_of_a_template_that_has_been_corrected_is_only_deleted():
+def test_pod_of_a_template_that_has_been_corrected_is_only_restarted():
     etcd = Installed(args=[*CONTAINER["args"], "--enable-v2"]).change(args=CONTAINER["args"])
-    stop, delete, _ = etcd.diagnosis(crashes(UNKNOWN_FLAG) | {"revision": 1}).next.way_out.typed_commands
-    assert ("template" in stop.change["spec"], str(delete)) == (False, "kubectl -n tenant delete pod etcd-0")
+    repair = etcd.repair(crashes(UNKNOWN_FLAG) | {"revision": 1})
+    assert (repair.edits, repair.failed) == ([], ["etcd-0"])
 
 
 def test_flag_that_the_release_lacks_is_removed_if_no_earlier_template_exists():
-    way_out = (
-        Installed(args=["--enable-v2=true", *CONTAINER["args"]]).diagnosis(crashes(UNKNOWN_FLAG)).next.way_out
-    )
-    assert way_out.typed_commands[1].change[-1] == {
-        "op": "remove",
-        "path": "/spec/template/spec/containers/0/args/0",
-    }
+    etcd = Installed(args=["--enable-v2=true", "--initial-cluster-token=a", *CONTAINER["args"]])
+    assert diff(etcd.repair(crashes(UNKNOWN_FLAG)).edits) == ["containers.etcd.args: - --enable-v2=true"]
 
 
 def test_higher_memory_limit_does_not_raise_the_request():
-    way_out = (
-        Installed(resources={"limits": {"memory": "96Mi"}})
-        .diagnosis(crashes(reason="OOMKilled"))
-        .next.way_out
-    )
-    resources = {"limits": {"memory": "1024Mi"}, "requests": {"memory": "96Mi"}}
-    assert patched(way_out) == {"containers": [{"name": "etcd", "resources": resources}]}
+    repair = Installed(resources={"limits": {"memory": "96Mi"}}).repair(crashes(reason="OOMKilled"))
+    assert diff(repair.edits) == [
+        "containers.etcd.resources.limits.memory: - 96Mi + 1Gi",
+        'containers.etcd.resources.requests: + {"memory":"96Mi"}',
+    ]
+
+
+TCP = {"tcpSocket": {"port": 2379}, "periodSeconds": 2}
+
+
+@pytest.mark.parametrize(
+    ("probes", "change"),
+    [
+        (
+            {"livenessProbe": TCP},
+            'startupProbe: + {"tcpSocket":{"port":2379},"periodSeconds":2,"failureThreshold":900}',
+        ),
+        ({"livenessProbe": NEEDS_QUORUM}, "livenessProbe.initialDelaySeconds: + 1800"),
+        ({"livenessProbe": TCP, "startupProbe": {**TCP}}, "livenessProbe.initialDelaySeconds: + 1800"),
+    ],
+)
+def test_slow_start_gets_time_and_no_probe_is_removed(probes, change):
+    repair = Installed(**probes).repair(crashes(ex.OPENING, events=KILLED))
+    assert diff(repair.edits) == [f"containers.etcd.{change}"]
 
 
 @pytest.mark.parametrize(
     ("taint", "words"),
     [
         ("node.kubernetes.io/unschedulable:NoSchedule", "kubectl uncordon node-2"),
-        ("dedicated:NoSchedule", '{"key":"dedicated","operator":"Exists","effect":"NoSchedule"}'),
+        ("dedicated:NoSchedule", "tolerate the taint dedicated: replace-etcd recover"),
         ("node.kubernetes.io/disk-pressure:NoSchedule", "describe pod etcd-1"),
     ],
 )
@@ -128,14 +160,16 @@ def test_pod_that_its_node_does_not_take(taint, words):
     pod = observed.members[1].pod
     pod["spec"]["nodeName"] = ""
     pod["status"]["conditions"] = [{"type": "PodScheduled", "status": "False", "message": "0/3 nodes"}]
-    assert words in assess(observed).next.way_out.commands[0]
+    assert words in str(assess(observed).next.way_out)
 
 
-def full_of_live_data(etcd, *failed):
+def full(etcd, *failed, compact_revision=5, hook=""):
+    """By default, nothing but live data is left."""
     status = {"db_size": QUOTA, "db_size_in_use": QUOTA, "db_size_quota": QUOTA, "leader_id": "a1"}
-    hashes = dict.fromkeys(ex.NAMES, HashKv(hash=1, compact_revision=5))
+    hashes = dict.fromkeys(ex.NAMES, HashKv(hash=1, compact_revision=compact_revision))
     majority = MajorityView(ex.LISTED, [Alarm(member_id="a0", alarm="NOSPACE")], hashes)
-    return etcd.diagnosis(*[serves(**status)] * (3 - len(failed)), *failed, majority=majority).next.way_out
+    observed = etcd.observation(*[serves(**status)] * (3 - len(failed)), *failed, majority=majority)
+    return replace(observed, hooks={"/spec/template/spec/containers/0/lifecycle": hook})
 
 
 def with_config_file(text):
@@ -149,77 +183,81 @@ def with_config_file(text):
 @pytest.mark.parametrize(
     ("etcd", "words"),
     [
-        (Installed(), f'{{"name":"ETCD_QUOTA_BACKEND_BYTES","value":"{2 * QUOTA}"'),
-        (Installed(args=[f"--quota-backend-bytes={QUOTA}"]), f'"value":"--quota-backend-bytes={2 * QUOTA}"'),
-        (Installed(args=["--quota-backend-bytes", str(QUOTA)]), f'args/1","value":"{2 * QUOTA}"'),
+        (Installed(), f'+ {{"name":"ETCD_QUOTA_BACKEND_BYTES","value":"{2 * QUOTA}"}}'),
+        (Installed(args=[f"--quota-backend-bytes={QUOTA}"]), f"args: + --quota-backend-bytes={2 * QUOTA}"),
+        (Installed(args=["--quota-backend-bytes", str(QUOTA)]), f"args: + {2 * QUOTA}"),
         (Installed(args=["--quota-backend-bytes=$(SIZE)"]), f'{{"name":"SIZE","value":"{2 * QUOTA}"'),
         (
             Installed(args=[f"exec etcd --quota-backend-bytes {QUOTA} --name a"]),
             f"-bytes {2 * QUOTA} --name a",
         ),
-        (with_config_file(f"quota-backend-bytes: {QUOTA}\n"), rf"quota-backend-bytes: {2 * QUOTA}\n"),
         (
-            with_config_file("listen-client-urls: http://a:2379\n"),
-            rf"quota-backend-bytes: {2 * QUOTA}\nlisten-client",
+            with_config_file(f"quota-backend-bytes: {QUOTA}\n"),
+            f"options: - quota-backend-bytes: {QUOTA} + quota",
         ),
+        (with_config_file("listen-client-urls: http://a:2379\n"), f"+ quota-backend-bytes: {2 * QUOTA}"),
     ],
 )
 def test_quota_is_raised_where_the_members_read_it(etcd, words):
-    *edits, restarts = full_of_live_data(etcd).commands
-    assert (words in edits[-1], '"OnDelete"' in edits[0]) == (True, True), edits
-    steps = [each.split(" -c ")[0].removeprefix("until ") for each in restarts.split(" && ")[:-1]]
-    assert steps == [
-        *(f"kubectl -n tenant {verb} etcd-{n}" for n in (0, 2, 1) for verb in ("delete pod", "exec")),
-        "kubectl -n tenant exec etcd-1",
+    at_once, if_needed = repair_for(full(etcd)), repair_for(full(etcd, compact_revision=1))
+    assert words in diff(at_once.edits)[-1]
+    assert (at_once.restarted, at_once.together) == (ex.NAMES, False)
+    assert (if_needed.edits, if_needed.space.edits, if_needed.restarted) == ([], at_once.edits, [])
+
+
+def test_quota_that_its_owner_has_raised_only_needs_the_restarts():
+    repair = repair_for(full(Installed(args=[f"--quota-backend-bytes={3 * QUOTA}"])))
+    assert (repair.edits, repair.restarted, repair.space.quota) == ([], ex.NAMES, 3 * QUOTA)
+
+
+def test_survivors_that_cannot_overlap_restart_together():
+    repair = repair_for(full(Installed(), crashes(ex.DAMAGED)))
+    assert (repair.together, repair.down) == (True, ["etcd-2"])
+
+
+def test_script_with_a_password_is_neither_printed_nor_stored():
+    observed = full(Installed(args=[f"PASSWORD=hunter2 exec etcd --quota-backend-bytes={QUOTA}"]))
+    assert "hunter2" not in f"{assess(observed)} {repair_of(observed)}"
+    assert "raise --quota-backend-bytes where it is set" in assess(observed).next.way_out.sentence
+
+
+def test_probe_that_fails_during_the_alarm_is_only_suspended():
+    repair = repair_for(
+        full(Installed(livenessProbe=NEEDS_QUORUM, readinessProbe=NEEDS_QUORUM), compact_revision=1)
+    )
+    assert [(each.field, each.after) for each in repair.to_put_back] == [
+        ("containers.etcd.livenessProbe", NEEDS_QUORUM)
     ]
 
 
-def test_no_survivor_is_restarted_for_the_quota_while_a_member_is_down():
-    (only,) = full_of_live_data(Installed(), crashes(ex.DAMAGED)).commands
+def test_alarm_of_a_database_with_room_needs_a_run_only_for_a_client_pod():
+    alarm = MajorityView(alarms=[Alarm(member_id="a0", alarm="NOSPACE")])
+    observed = Installed().observation(*[serves()] * 3, majority=alarm)
+    (only,) = assess(observed).next.way_out.commands
     assert only.endswith("alarm disarm")
+    assert repair_for(replace(observed, trial_client=TrialClient("client", observed.etcdctl))).space
 
 
-def test_script_with_a_password_is_not_printed():
-    etcd = Installed(args=[f"PASSWORD=hunter2 exec etcd --quota-backend-bytes={QUOTA}"])
-    assert "hunter2" not in str(full_of_live_data(etcd))
-
-
-def test_alarm_neither_holds_back_nor_hides_the_pods_that_are_restarted():
-    etcd = Installed("OrderedReady", readinessProbe=NEEDS_QUORUM)
-    del etcd.service["spec"]["publishNotReadyAddresses"]
-    publish, edit, restarts = full_of_live_data(etcd).commands
-    assert ("patch service" in publish, "/health?exclude=NOSPACE" in edit) == (True, True)
-    assert restarts.index("etcd-0") < restarts.index("etcd-1") < restarts.index("etcd-2")
-
-
-@pytest.mark.parametrize("members", [1, 3])
-@pytest.mark.parametrize(("publishes", "ready"), [(False, "False"), (False, "True"), (True, "False")])
-def test_service_publishes_unready_pods_before_a_client_pod_asks_for_their_names(members, publishes, ready):
-    etcd = Installed()
-    etcd.service["spec"]["publishNotReadyAddresses"] = publishes
-    states = [serves(leader_id="a0")] * members
-    observed = etcd.observation(
-        *states, majority=MajorityView(alarms=[Alarm(member_id="a0", alarm="NOSPACE")])
-    )
-    observed.members[0].pod["status"]["conditions"][0]["status"] = ready
-    observed = replace(observed, trial_client=TrialClient("client", observed.etcdctl))
-    first, *_, before_disarm, disarm, _ = way_to_free_space(observed, observed.statuses).commands
-    is_hidden = not publishes and ready == "False"
-    assert disarm.endswith("alarm disarm")
-    assert ("patch service" in first, before_disarm.startswith("until ")) == (is_hidden, is_hidden)
+def test_unless_quorum_leaves_a_quorum_alone():
+    request = RecoveryRequest(user_cluster="tenant", unless_quorum=True)
+    with_quorum = full(Installed())
+    without = Installed(resources={"limits": {"memory": "96Mi"}}).observation(crashes(reason="OOMKilled"))
+    assert [bool(advised_repair(each, assess(each), request)) for each in (with_quorum, without)] == [
+        False,
+        True,
+    ]
 
 
 HOOK = {"lifecycle": {"preStop": {"exec": {"command": ["/prestop.sh"]}}}}
 
 
-def test_no_pasted_command_runs_the_hook_of_a_member_that_serves():
-    etcd = Installed(**HOOK)
-    assert not any("delete" in each for each in full_of_live_data(etcd).commands)
-    etcd.stateful_set["metadata"]["annotations"] = {FORMER: '{"type":"RollingUpdate"}'}
-    etcd.stateful_set["spec"]["updateStrategy"] = {"type": "OnDelete"}
-    for updated, commands in ((1, 0), (3, 1)):
-        etcd.stateful_set["status"] |= {"replicas": 3, "updatedReplicas": updated}
-        assert len(way_back(etcd.stateful_set).commands) == commands
+@pytest.mark.parametrize(
+    ("script", "harm"), [("", ""), ("sleep 5", ""), ("etcdctl member remove 1", "runs `member remove`")]
+)
+def test_hook_is_judged_by_its_script_and_is_no_dead_end(script, harm):
+    observed = full(Installed(**HOOK, env=[*CONTAINER["env"], *SCRIPTS["env"]]), hook=script)
+    assert repair_for(observed).hook == harm
+    assert any("preStop hook" in each for each in cautions_about(observed)) is bool(harm)
 
 
 HELM = {"annotations": {"meta.helm.sh/release-name": "shop"}}
@@ -229,33 +267,65 @@ SCRIPTS = {"env": [{"name": "ETCD_ON_K8S", "value": "yes"}]}
 @pytest.mark.parametrize(
     ("metadata", "container", "words"),
     [
+        (HELM, SCRIPTS, '{"resources":{"limits":{"memory":"1Gi"},"requests":{"cpu":"1","memory":"96Mi"}}}'),
+        (HELM, {}, "only if the Helm release shop gets the same change"),
+        ({"labels": {"argocd.argoproj.io/instance": "shop"}}, {}, "pause Argo CD (argocd app set shop"),
+        ({"labels": {"kustomize.toolkit.fluxcd.io/name": "shop"}}, SCRIPTS, "first pause Flux"),
         (
-            HELM,
-            SCRIPTS,
-            "Helm release shop would undo this: set resources.limits.memory=1024Mi in its values",
+            {"ownerReferences": [{"apiVersion": "a/v1", "kind": "Store", "name": "b"}]},
+            {},
+            "controller of Store b",
         ),
-        (HELM, {}, "Helm release shop would undo this: make the same change in its values"),
-        ({"labels": {"argocd.argoproj.io/instance": "shop"}}, {}, "(argocd app set shop --sync-policy none)"),
-        ({"labels": {"kustomize.toolkit.fluxcd.io/name": "shop"}}, SCRIPTS, "Flux applies the StatefulSet"),
-        ({"ownerReferences": [{"apiVersion": "a/v1", "kind": "Store", "name": "b"}]}, {}, "Store b owns"),
     ],
 )
-def test_owner_of_the_stateful_set_is_named(metadata, container, words):
-    etcd = Installed(resources={"limits": {"memory": "96Mi"}}, **container)
+def test_owner_of_the_stateful_set_comes_first(metadata, container, words):
+    etcd = Installed(resources={"limits": {"memory": "96Mi"}, "requests": {"cpu": "1"}}, **container)
     etcd.stateful_set["metadata"] |= metadata
-    assert words in etcd.diagnosis(crashes(reason="OOMKilled")).next.way_out.afterwards
+    assert words in etcd.repair(crashes(reason="OOMKilled")).owner[0]
+
+
+def test_values_for_the_quota_keep_the_other_variables_of_the_list():
+    extra = [
+        {"name": "ETCD_QUOTA_BACKEND_BYTES", "value": str(QUOTA)},
+        {"name": "ETCD_HEARTBEAT_INTERVAL", "value": "500"},
+    ]
+    etcd = Installed(env=[*SCRIPTS["env"], {"name": "ETCD_CLUSTER_DOMAIN", "value": "a"}, *extra])
+    etcd.stateful_set["metadata"] |= HELM
+    (clause,) = repair_for(full(etcd)).owner
+    assert json.loads(clause[clause.index("{") :]) == {
+        "extraEnvVars": [extra[0] | {"value": str(2 * QUOTA)}, extra[1]]
+    }
 
 
 @pytest.mark.parametrize(
     "stored", ['{"type":"RollingUpdate","rollingUpdate":{"partition":1}}', "[", "[]", "{}"]
 )
-def test_way_back_has_the_stored_strategy_and_nothing_else(stored):
-    stateful_set = Installed().stateful_set
-    stateful_set["metadata"]["annotations"] = {FORMER: stored}
-    assert way_back(stateful_set) is None
-    stateful_set["spec"]["updateStrategy"] = {"type": "OnDelete"}
-    strategies = [
-        each.change["spec"]["updateStrategy"]
-        for each in getattr(way_back(stateful_set), "typed_commands", [])
-    ]
-    assert strategies == ([json.loads(stored)] if "RollingUpdate" in stored else [])
+def test_strategy_that_the_commands_of_release_0_5_have_noted_is_restored(stored):
+    etcd = Installed()
+    etcd.stateful_set["metadata"]["annotations"] = {FORMER: stored}
+    assert way_for_healthy_etcd(etcd.observation(*[serves()] * 3)) is None
+    etcd.stateful_set["spec"]["updateStrategy"] = {"type": "OnDelete"}
+    observed = etcd.observation(*[serves()] * 3)
+    if "RollingUpdate" in stored:
+        assert way_for_healthy_etcd(observed).commands == [RECOVER]
+        assert advised_repair(observed, assess(observed), RecoveryRequest(user_cluster="tenant"))
+        assert resuming(etcd.stateful_set)[-1]["value"] == json.loads(stored)
+    else:
+        assert way_for_healthy_etcd(observed) is None
+
+
+@pytest.mark.parametrize(
+    ("noted", "comes_back"),
+    [
+        ([{"path": ["spec", "containers", "etcd", "livenessProbe"], "before": TCP}], True),
+        ([{"path": ["spec", "containers", "etcd", "readinessProbe"], "before": TCP}], False),
+        ([{"path": ["spec", "containers", "gone", "livenessProbe"], "before": TCP}], False),
+        ([{"path": ["spec", "hostPID"], "before": True}], False),
+        ([{"path": []}, 1], False),
+        ({"path": 1}, False),
+    ],
+)
+def test_only_a_suspension_that_is_still_in_effect_comes_back(noted, comes_back):
+    etcd = Installed(readinessProbe=NEEDS_QUORUM)
+    etcd.stateful_set["metadata"]["annotations"] = {SUSPENDED: json.dumps(noted)}
+    assert bool(way_for_healthy_etcd(etcd.observation(*[serves()] * 3))) is comes_back

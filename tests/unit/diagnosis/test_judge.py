@@ -9,6 +9,7 @@ import pytest
 
 from replace_etcd.diagnosis.etcd_log import read_log
 from replace_etcd.diagnosis.etcd_messages import CURED_BY_REPLACEMENT, Trouble
+from replace_etcd.diagnosis.judge import diagnose_member
 from replace_etcd.diagnosis.pod import IMAGE_REASONS, Finding
 from replace_etcd.diagnosis.process import TROUBLES
 from replace_etcd.diagnosis.waiting import LASTING_SECONDS, needs_a_person
@@ -35,6 +36,7 @@ from tests.unit.diagnosis.examples import (
     running,
     silent,
 )
+from tests.unit.diagnosis.installed import Installed
 
 
 def test_summary_states_the_cause_the_healthy_members_and_the_cure():
@@ -288,14 +290,15 @@ def test_repair_is_advised_before_a_restore_if_the_pods_only_lack_their_image():
     assert "so try this repair first" in diagnosis.way_out.sentence
 
 
-def test_remedy_does_not_delete_a_pod_whose_claim_is_terminating():
+def test_remedy_of_a_held_replacement_does_not_delete_a_pod_whose_claim_is_terminating():
     member = silent(pod(BACK_OFF, OOM), claims=[{"metadata": {}}])
-    edit, delete = diagnosed(member).way_out.commands
-    assert '"OnDelete"' in edit
-    assert '"memory":"2048Mi"' in edit
+    etcd = Installed(resources={"limits": {"memory": "1Gi"}}).stateful_set
+    finding = Finding(Cause.OUT_OF_MEMORY, "runs out of memory")
+    edit, delete = diagnose_member(finding, member, etcd).way_out.commands
+    assert ('"OnDelete"' in edit, '"value":"2Gi"' in edit) == (True, True)
     assert delete == "kubectl -n tenant delete pod etcd-1"
     terminating = replace(member, claims=[{"metadata": {"deletionTimestamp": "now"}}])
-    assert diagnosed(terminating).way_out.commands == [edit]
+    assert diagnose_member(finding, terminating, etcd).way_out.commands == [edit]
 
 
 @pytest.mark.parametrize(

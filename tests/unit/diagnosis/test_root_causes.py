@@ -3,8 +3,6 @@
 import pytest
 
 from replace_etcd.diagnosis.cautions import cautions_about
-from replace_etcd.diagnosis.changes import Change
-from replace_etcd.diagnosis.repairs import way_to_roll
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cause, Cure, RootCause
 from replace_etcd.models.plan import Member
 from replace_etcd.observation.value import Logs, MajorityView
@@ -57,15 +55,8 @@ def test_pod_whose_probe_has_not_had_its_turn_holds_nothing_back_for_good():
 
 def test_cause_of_the_first_pod_is_cured_before_the_others_are_started_from_the_same_template():
     etcd = Installed("OrderedReady", readinessProbe=NEEDS_QUORUM, resources={"limits": {"memory": "64Mi"}})
-    edit, delete, back, recover = etcd.diagnosis(
-        crashes(reason="OOMKilled"), None, None
-    ).next.way_out.commands
-    assert ("1024Mi" in edit, delete, "RollingUpdate" in back) == (
-        True,
-        "kubectl -n tenant delete pod etcd-0",
-        True,
-    )
-    assert recover.endswith(f"&& {RECOVER}")
+    repair = etcd.repair(crashes(reason="OOMKilled"), None, None)
+    assert ("to 1Gi" in repair.sentence, repair.failed) == (True, ex.NAMES)
 
 
 @pytest.mark.parametrize(
@@ -111,11 +102,11 @@ def test_member_that_is_turned_away_beside_a_damaged_member_is_not_replaced():
     assert (diagnosis.root_cause, diagnosis.next.kind) == ("unpublished_names", ActionKind.REPAIR)
 
 
-@pytest.mark.parametrize(("scheme", "is_corrected"), [("https", True), ("http", False)])
-def test_member_that_serves_is_restarted_only_with_a_name_for_its_certificate(scheme, is_corrected):
-    observed = with_hiding_service(scheme).observation(serves(), serves(), serves())
-    first, *_ = way_to_roll(observed, Change("raise the quota"), ["etcd-0"]).commands
-    assert ("patch service etcd" in first) is is_corrected
+def test_service_is_corrected_by_a_run_if_pods_are_stuck():
+    etcd = with_hiding_service("http")
+    etcd.change(livenessProbe=NEEDS_QUORUM, is_rolled_out=True)
+    repair = etcd.repair(waits(unresolved(OWN_NAME)), *[crashes(unresolved(OWN_NAME), events=KILLED)] * 2)
+    assert (repair.service, repair.edits) == ({"publishNotReadyAddresses": True}, [])
 
 
 def with_hiding_service(scheme):
@@ -174,26 +165,25 @@ def test_network_is_named_only_if_the_peer_runs():
         [crashes(events=KILLED), *[serves(leader_id="a1", errors=["memberID:160 alarm:NOSPACE "])] * 2],
     ],
 )
-def test_probe_that_kills_the_members_during_an_alarm_is_removed_first(states):
-    diagnosis = Installed(livenessProbe=NEEDS_QUORUM).diagnosis(*states)
-    edit, *deletions, _ = diagnosis.next.way_out.commands
-    assert (diagnosis.root_cause, '"livenessProbe":null' in edit) == (RootCause.PROBE_DURING_ALARM, True)
-    assert (len(deletions), "network" in said(diagnosis)) == (len(states), False)
+def test_probe_that_kills_the_members_during_an_alarm_is_suspended(states):
+    etcd = Installed(livenessProbe=NEEDS_QUORUM)
+    diagnosis, repair = etcd.diagnosis(*states), etcd.repair(*states)
+    assert (diagnosis.root_cause, "network" in said(diagnosis)) == (RootCause.PROBE_DURING_ALARM, False)
+    assert [each.field for each in repair.suspended] == ["containers.etcd.livenessProbe"]
+    assert (repair.edits, repair.together, bool(repair.space)) == ([], True, True)
 
 
 def test_probe_that_needs_the_quorum_stays_if_other_members_are_the_cause():
     etcd = Installed(livenessProbe=NEEDS_QUORUM, resources={"limits": {"memory": "64Mi"}})
-    diagnosis = etcd.diagnosis(
-        crashes(unresolved(OWN_NAME), events=KILLED), *[crashes(reason="OOMKilled")] * 2
-    )
-    assert "livenessProbe" not in str(diagnosis.next.way_out)
-    assert "kubectl -n tenant delete pod etcd-0" in diagnosis.next.way_out.commands  # to end its back-off
+    repair = etcd.repair(crashes(unresolved(OWN_NAME), events=KILLED), *[crashes(reason="OOMKilled")] * 2)
+    assert "Probe" not in str(repair)
+    assert "etcd-0" in repair.failed  # to end its back-off
 
 
 def test_probe_that_kills_etcd_before_it_looks_for_its_peers_is_the_cause():
     etcd = Installed("OrderedReady", livenessProbe=NEEDS_QUORUM)
     diagnosis = etcd.diagnosis(crashes(ex.OPENING, events=KILLED), None, None)
-    assert (diagnosis.root_cause, "remove the livenessProbe" in said(diagnosis)) == (None, True)
+    assert (diagnosis.root_cause, "the livenessProbe begin after" in said(diagnosis)) == (None, True)
 
 
 @pytest.mark.parametrize(("seconds", "kind"), [(20, ActionKind.WAIT), (300, ActionKind.RESTORE)])
@@ -207,7 +197,7 @@ def test_known_cause_is_not_hidden_by_members_that_could_not_be_asked():
     refused = {"state": ex.running(), "answer": ex.REFUSED_EXEC}
     diagnosis = etcd.diagnosis(refused, refused, crashes(reason="OOMKilled"))
     assert (diagnosis.cure, diagnosis.summary.startswith("etcd-2 is killed")) == (Cure.UNKNOWN, True)
-    assert diagnosis.next.way_out.commands[-1] == "kubectl -n tenant delete pod etcd-2"
+    assert etcd.repair(refused, refused, crashes(reason="OOMKilled")).failed == ["etcd-2"]
 
 
 def test_crash_loop_has_its_cause_while_the_container_has_just_been_started_again():

@@ -5,12 +5,13 @@ from dataclasses import replace
 import pytest
 
 from replace_etcd.diagnosis.cautions import cautions_about
-from replace_etcd.diagnosis.changes import Change
 from replace_etcd.diagnosis.next_action import assess
-from replace_etcd.diagnosis.repairs import way_to_roll
+from replace_etcd.diagnosis.repair import suspension_of_option
 from replace_etcd.etcd.etcdctl import Alarm
 from replace_etcd.kubernetes.shapes.disaster_recovery import VARIABLE, may_be_on, turned_off
+from replace_etcd.kubernetes.shapes.template_edits import applied
 from replace_etcd.models.etcd_diagnosis import ActionKind
+from replace_etcd.models.plan import Impact
 from replace_etcd.observation.value import MajorityView, NodeEvidence
 from replace_etcd.recovery.target import _check_start
 from tests.unit.diagnosis import examples as ex
@@ -18,6 +19,7 @@ from tests.unit.diagnosis.installed import (
     CONTAINER,
     KILLED,
     NEEDS_QUORUM,
+    RECOVER,
     Installed,
     crashes,
     serves,
@@ -32,7 +34,6 @@ OUT_OF_MEMORY = crashes(reason="OOMKilled")
 WRONG_FLAG = crashes("flag provided but not defined: -wrong\nUsage:\n")
 WAITS = waits(unresolved("etcd-1.etcd.tenant.svc.cluster.local"))
 LOST = {"state": ex.running(), "answer": None, "node": NodeEvidence("node-1", is_ready=False)}
-OFF = f'{{"name":"{VARIABLE}","value":"no","valueFrom":null}}'
 
 
 def variable(*values):
@@ -46,8 +47,9 @@ def patched(installed):
     return installed.change(**variable("no"))
 
 
-def only_turns_off(way_out):
-    return [OFF in each and '"type":"OnDelete"' in each for each in way_out.commands] == [True]
+def starts_without_option(installed, *edits):
+    template = applied(installed.stateful_set["spec"]["template"], [edit for each in edits for edit in each])
+    return not may_be_on(template["spec"]["containers"][0])
 
 
 @pytest.mark.parametrize(
@@ -58,40 +60,36 @@ def only_turns_off(way_out):
         pytest.param([WRONG_FLAG] * 3, None, id="flag"),
         pytest.param([WAITS] * 3, None, id="names"),
         pytest.param([WAITS, None, None], None, id="held back"),
-        pytest.param([WAITS, LOST, LOST], None, id="nodes"),
-        pytest.param([crashes(ex.DAMAGED)] * 3, None, id="restore"),
         pytest.param([serves(db_size=2**31)] * 3, FULL, id="alarm"),
         pytest.param([serves(), serves(), OUT_OF_MEMORY], FULL, id="one member during an alarm"),
     ],
 )
-def test_the_only_advice_is_to_turn_the_option_off(states, majority):
+def test_the_advice_suspends_the_option_before_any_pod_starts(states, majority):
     installed = Installed("OrderedReady", readinessProbe=NEEDS_QUORUM, **variable("yes"))
-    found = installed.diagnosis(*states, majority=majority)
-    remedies = [found.next.way_out, found.way_out, *(each.way_out for each in found.failed if each.way_out)]
-    assert found.next.kind is ActionKind.REPAIR
-    assert all(map(only_turns_off, remedies)), remedies
+    repair = installed.repair(*states, majority=majority)
+    before_restarts = repair.suspended if repair.begins_with_restarts else repair.space.suspended
+    assert starts_without_option(installed, repair.edits, before_restarts)
 
 
-def test_recovery_is_refused_while_it_would_start_etcd_with_the_option():
-    def refusals(installed):
-        checks = _check_start(installed.observation(*[crashes(ex.DAMAGED)] * 3), target())
-        return [each for each in checks if each.verdict == "refuse"]
-
+@pytest.mark.parametrize("states", [[crashes(ex.DAMAGED)] * 3, [WAITS, LOST, LOST]])
+def test_a_restore_suspends_the_option_and_no_other_procedure_starts_a_pod_with_it(states):
     installed = Installed(**variable("yes"))
-    assert [*map(only_turns_off, refusals(installed))] == [True]
-    assert refusals(Installed(**variable("no"))) == []
+    observed = installed.observation(*states)
+    action = assess(observed).next
+    assert (action.kind, action.way_out.commands) == (ActionKind.RESTORE, [RECOVER])
+    suspension = suspension_of_option(observed)
+    assert starts_without_option(installed, suspension.suspended)
+    assert not starts_without_option(installed, suspension.suspended, suspension.to_put_back)
+    refusals = [each for each in _check_start(observed, target()) if each.verdict == "refuse"]
+    assert [each.typed_impact for each in refusals] == [Impact.KEEPS_TEMPLATE]
 
 
 @pytest.mark.parametrize("replicas", [0, 1])
 def test_no_scale_up_is_advised(replicas):
     observed = Installed(**variable("yes")).observation(*[WAITS] * replicas, *[None] * (3 - replicas))
     scaled = replace(observed, members=observed.members[:replicas], former=observed.members[replicas:])
-    assert only_turns_off(assess(scaled).next.way_out)
-
-
-def test_no_member_that_serves_is_restarted():
-    observed = Installed(**variable("yes")).observation(*[serves()] * 3)
-    assert only_turns_off(way_to_roll(observed, Change("raise the quota"), ["etcd-0"]))
+    way_out = assess(scaled).next.way_out
+    assert (VARIABLE in way_out.sentence, "scale" in "".join(way_out.commands)) == (True, False)
 
 
 @pytest.mark.parametrize(
@@ -115,30 +113,22 @@ def test_each_source_and_spelling_counts(container, is_on):
     installed = Installed(resources={"limits": {"memory": "1Gi"}}, **container)
     installed.config_maps.found |= {each: {"data": {VARIABLE: each}} for each in ("yes", "no")}
     assert (VARIABLE in str(cautions_about(installed.observation(*[serves()] * 3)))) is is_on
-    assert ("delete pod" in str(installed.diagnosis(*[OUT_OF_MEMORY] * 3).next.way_out)) is not is_on
+    assert bool(installed.repair(*[OUT_OF_MEMORY] * 3).suspended) is is_on
     assert not may_be_on(turned_off({"spec": installed.spec})["spec"]["containers"][0])
 
 
 def test_failed_pods_are_created_again_before_the_repair():
     installed = patched(Installed(**variable("yes")))
     old = [each | {"revision": 1} for each in (serves(leader_id="0"), OUT_OF_MEMORY, LOST)]
-    assert installed.diagnosis(*old).next.way_out.commands == [
-        "kubectl -n tenant delete pod etcd-1",
-        "kubectl -n tenant delete pod etcd-2 --wait=false",
-    ]
-    assert "memory" in installed.diagnosis(old[0], OUT_OF_MEMORY, OUT_OF_MEMORY).next.way_out.sentence
+    assert installed.repair(*old).restarted == ["etcd-1", "etcd-2"]
     assert VARIABLE in str(cautions_about(installed.observation(*[serves() | {"revision": 1}] * 3)))
-
-
-def test_a_rollout_is_stopped_because_it_may_create_a_pod_from_the_old_template():
-    installed = Installed(**variable("yes")).change(**variable("no"))
-    assert only_turns_off(installed.diagnosis(*[OUT_OF_MEMORY | {"revision": 1}] * 3).next.way_out)
 
 
 def test_a_rollback_keeps_the_option_off():
     installed = patched(Installed(**variable("yes")).change(args=[*CONTAINER["args"], "--wrong"]))
-    _, undo, off, delete, *_ = installed.diagnosis(*[WRONG_FLAG] * 3).next.way_out.commands
-    assert ("--to-revision=1" in undo, OFF in off, "delete pod" in delete) == (True, True, True)
+    repair = installed.repair(*[WRONG_FLAG] * 3)
+    assert "revision 1" in repair.sentence
+    assert starts_without_option(installed, repair.edits, repair.suspended)
 
 
 def test_turning_the_option_off_is_not_taken_for_the_cause():

@@ -1,5 +1,6 @@
 """A scale-up without `member add` is named as such, and is cured with the original data and without a restore."""
 
+from copy import deepcopy
 from dataclasses import replace
 
 import pytest
@@ -11,6 +12,7 @@ from replace_etcd.etcd.histories import Relation
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cause, RootCause
 from replace_etcd.observation.value import Logs, MajorityView
 from tests.unit.diagnosis import examples as ex
+from tests.unit.diagnosis.installed import repair_for
 from tests.unit.diagnosis.observations import DOWN, observation
 
 RECOVER = "replace-etcd recover --user-cluster tenant --stateful-set etcd"
@@ -81,7 +83,7 @@ def test_one_replacement_also_cures_a_damaged_member():
 
 @pytest.mark.parametrize(("listens", "restarts"), [("http://0.0.0.0:2380", False), (None, True)])
 def test_the_only_member_first_leaves_localhost(listens, restarts):
-    observed = grown(["healthy"], 2)
+    observed = deepcopy(grown(["healthy"], 2))
     only = observed.majority.members[0].model_copy(update={"peer_urls": ["http://localhost:2380"]})
     first = with_status(observed.members[0], cluster_id="cdf818194e3a8c32")
     first = replace(first, claims=[{"metadata": {"name": "data-etcd-0"}}])
@@ -89,9 +91,12 @@ def test_the_only_member_first_leaves_localhost(listens, restarts):
         "containers": [{"name": "etcd", "args": [f"--listen-peer-urls={listens}"] * bool(listens)}]
     }
     observed = replace(observed, members=[first, *observed.members[1:]], majority=MajorityView([only]))
-    update, *restart, last = assess(observed).next.way_out.commands
-    assert (update.endswith("member update a0 --peer-urls=http://etcd-0.etcd:2380"), last) == (True, RECOVER)
-    assert ["delete pod etcd-0" in each for each in restart] == [True] * restarts
+    observed.stateful_set["status"] = {"updateRevision": "new"}
+    first.pod["metadata"]["labels"] = {"controller-revision-hash": "old"}
+    observed.container["args"].append("--listen-peer-urls=http://0.0.0.0:2380")
+    (only,) = assess(observed).next.way_out.commands
+    assert only.endswith(RECOVER if restarts else "member update a0 --peer-urls=http://etcd-0.etcd:2380")
+    assert not restarts or repair_for(observed).restarted == ["etcd-0"]
 
 
 def split(revision, *, has_served=False):

@@ -22,6 +22,7 @@ from tests.unit.diagnosis.examples import (
     running,
     silent,
 )
+from tests.unit.diagnosis.installed import Installed, serves
 
 FULL = MajorityView(alarms=[Alarm(member_id="a0", alarm="NOSPACE")])
 
@@ -63,11 +64,10 @@ def test_an_expired_certificate_does_not_hide_that_a_majority_is_damaged():
 
 
 def test_nothing_is_defragmented_while_a_member_joins():
-    members = [answering(n, db_size=2**31, leader_id="a1") for n in range(3)]
-    commands = diagnosed(members, majority=FULL).way_out.commands
-    assert [each.split()[4] for each in commands if each.endswith("defrag")] == ["etcd-0", "etcd-2", "etcd-1"]
-    members[2] = answering(2, leader_id="a1", learner=True)
-    assert diagnosed(members, majority=FULL).way_out.commands == []
+    full = serves(db_size=2**31, leader_id="a1")
+    assert Installed().repair(full, full, full, majority=FULL).space
+    joining = Installed().diagnosis(full, full, serves(leader_id="a1", learner=True), majority=FULL)
+    assert joining.way_out.commands == []
 
 
 def test_a_status_shows_a_full_database_if_the_alarms_may_not_be_listed():

@@ -79,7 +79,7 @@ def test_a_function_is_a_builder_only_if_its_remedy_has_commands(remedy, has_com
 def test_remedies_with_commands_have_public_names():
     """The marks `carries_out` name these functions."""
     names = ways_out.builders()
-    assert "diagnosis.alarms.way_to_free_space" in names
+    assert "diagnosis.repairs.way_to_run_repair" in names
     assert {name for name in names if "._" in name} == set()
 
 

@@ -50,6 +50,14 @@ class Path(StrEnum):
     """The pods still have root's password."""
     PASSWORD_BACK = "rollback of a password"
     """The maintenance Pods are forbidden."""
+    CHANGE = "change of the template"
+    """A rollout of a wrong option stands at the last pod, and a serving pod has a still earlier template."""
+    CHANGE_BACK = "rollback of a change"
+    """The restart of the failed pod is forbidden."""
+    HOOK = "hook that removes"
+    """A rollout is halted, and the pod that is left has a preStop hook that removes its member."""
+    SPACE = "full database"
+    """The history fills the quota, and the liveness probe fails during an alarm."""
 
 
 SWITCH, LAST_BEFORE_THE_SWITCH, COPY = "switch_data", "confirm_source", "copy_snapshot"
@@ -59,10 +67,12 @@ FORBIDDEN = {
     Path.PASSWORD_BACK: "set_root_password",
     Path.START_BACK: "start_held_back_pods",
     Path.RENAME_BACK: "stop_members",
+    Path.CHANGE_BACK: "restart_stuck_members",
 }
 STARTS, RENAMES = (Path.START, Path.START_BACK), (Path.RENAME, Path.RENAME_BACK)
 WITH_SOUND_DATA = (*STARTS, Path.UPDATE, *RENAMES)
 OF_PASSWORD = (Path.PASSWORD, Path.CHANGED_SECRET, Path.PASSWORD_BACK)
+OF_REPAIR = (Path.CHANGE_BACK, Path.CHANGE, Path.SPACE, Path.HOOK)
 READ, PATCH_SET = "GET .*/statefulsets", "PATCH .*/statefulsets"
 CREATE_POD, PATCH_POD, DELETE_POD = "POST .*/pods", "PATCH .*/pods", "DELETE .*/pods"
 START_MEMBERS = (CREATE_POD, PATCH_SET, PATCH_POD)
@@ -135,6 +145,21 @@ STEPS = {
         "restart_with_password": (PATCH_POD,),
     },
     Path.PASSWORD_BACK: {"delete_removal_markers": ("removed from cluster",)},
+    Path.CHANGE: {
+        "change_template": (PATCH_SET,),
+        "restart_stuck_members": (DELETE_POD,),
+        "restart_member": (DELETE_POD,),
+        "resume_rollouts": (PATCH_SET,),
+        "verify_repair": (READ,),
+    },
+    Path.CHANGE_BACK: {"take_change_back": (PATCH_SET,)},
+    Path.HOOK: {"plan_return_of_members": (READ,)},
+    Path.SPACE: {
+        "keep_history": ("snapshot save",),
+        "compact_history": (" compact ",),
+        "defragment_member": (" defrag",),
+        "disarm_space_alarm": ("alarm disarm",),
+    },
     Way.INTERRUPTED: {"take_over_recovery": ("PUT .*/configmaps",)},
 }
 OF_A_STEP = (Fault.LOST, Fault.TWIN, Fault.FAILS)
@@ -182,6 +207,9 @@ STAGES = {
         (Path.DELETE, "delete_kept_data"): (Fault.JANITOR,),
         (Path.PASSWORD, "set_root_password"): (Fault.KILLED, Fault.JANITOR),
         (Path.CHANGED_SECRET, "restart_with_password"): (Fault.CANCELLED, Fault.JANITOR),
+        (Path.CHANGE, "change_template"): (Fault.TWIN,),
+        (Path.CHANGE, "restart_member"): (Fault.KILLED, Fault.JANITOR),
+        (Path.SPACE, "defragment_member"): (Fault.TERMINATED,),
     },
 }
 """The steps in which each stage gets the faults that not every step gets."""
@@ -217,6 +245,7 @@ def _step(path, name):
         Path.RENAME,
         Path.PASSWORD,
         Path.CHANGED_SECRET,
+        *(Path.CHANGE, Path.HOOK, Path.SPACE),
     ) or (SWITCH in names and names.index(name) < names.index(SWITCH))
     is_after_the_switch = SWITCH in names[: names.index(name)]
     return Step(

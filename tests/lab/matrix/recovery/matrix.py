@@ -15,6 +15,7 @@ from tests.lab.matrix.recovery.cells import (
     FAULTS,
     OF_A_STEP,
     OF_PASSWORD,
+    OF_REPAIR,
     RENAMES,
     ROWS,
     STARTS,
@@ -24,14 +25,18 @@ from tests.lab.matrix.recovery.cells import (
 )
 from tests.lab.matrix.recovery.password import password_recoveries_in_lab
 from tests.lab.matrix.recovery.recoveries import recoveries_in_lab
+from tests.lab.matrix.recovery.repair import repairs_in_lab
 
 IN_TURN = (
     *(Path.UNDO, Path.DELETE, Path.BACK, Way.INTERRUPTED, Path.HELD),
     *(Path.LOST_NODE, Path.RESTORE, Path.ADD_BACK, Path.ADD),
     *(Path.START_BACK, Path.START, Path.UPDATE, Path.RENAME_BACK, Path.RENAME),
     *OF_PASSWORD,
+    *OF_REPAIR,
 )
 """The paths in the order of preference. The first two need what another run has just left."""
+LABS = ((password_recoveries_in_lab, OF_PASSWORD), (repairs_in_lab, OF_REPAIR))
+"""The paths that need another lab than a restore."""
 TRIES = 2
 """How many runs may pass without the request that a cell is meant for."""
 
@@ -51,6 +56,7 @@ PARTS = {
     ),
     "sound data": (_cells(*STARTS, Path.UPDATE), _cells(*RENAMES)),
     "password": (_cells(Path.PASSWORD), _cells(Path.CHANGED_SECRET, Path.PASSWORD_BACK)),
+    "repair": (_cells(Path.CHANGE, Path.CHANGE_BACK, Path.HOOK), _cells(Path.SPACE)),
 }
 """The wanted cells of each test, by lab. The labs of a test run concurrently, since a run mostly waits for leases."""
 
@@ -99,10 +105,13 @@ class Matrix:
         while self._left(cells):
             directory = self._directory / f"lab-{next(self._labs)}"
             directory.mkdir()
-            of_password = [cell for cell in self._left(cells) if cell.row.way in OF_PASSWORD]
-            in_lab = password_recoveries_in_lab if of_password else recoveries_in_lab
+            own = {
+                in_lab: [cell for cell in self._left(cells) if cell.row.way in paths]
+                for in_lab, paths in LABS
+            }
+            in_lab = next((each for each in own if own[each]), recoveries_in_lab)
             async with in_lab(directory, self._kubernetes) as recoveries:
-                await self._run_on(recoveries, of_password or cells)
+                await self._run_on(recoveries, own.get(in_lab, cells))
 
     async def _run_on(self, recoveries, cells):
         """Run cells until none is left, or until a run breaks the lab."""

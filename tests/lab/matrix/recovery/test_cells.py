@@ -19,8 +19,11 @@ from tests.support.scripted.declared import DECLARED, OF_RECOVERY
 
 
 def test_every_step_of_a_recovery_has_a_row():
-    """On the matrix's paths no data is given up, so the snapshot is copied by the step that a replacement has, too."""
-    steps = (OF_RECOVERY - {"keep_source_snapshot"}) | {"copy_snapshot"}
+    """On the matrix's paths no data is given up, so the snapshot is copied by the step that a replacement has, too.
+
+    No path denies the status to the pods, which alone makes a repair ask as root.
+    """
+    steps = (OF_RECOVERY - {"keep_source_snapshot", "examine_repair"}) | {"copy_snapshot"}
     assert {row.activity for row in ROWS} == steps, "add the step to STEPS in cells.py"
 
 

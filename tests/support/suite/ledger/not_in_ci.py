@@ -15,36 +15,36 @@ HARMLESS = {
 OWN_COMMANDS = {
     "activities.recovery_cluster.check_replacement",
     "activities.recovery_cluster.check_unfinished",
-    "diagnosis.judge.recover_instead",
+    "diagnosis.repairs.recover_instead",
     "diagnosis.membership.add_by_recovery",
     "diagnosis.move.with_offer",
     "diagnosis.password.untried_password",
     "diagnosis.repairs.by_recovery",
+    "kubernetes.edits.halted_rollout.way_to_resume",
     "preflight.members.failed_member.way_without_failed_member",
     "preflight.objects.refuse_stateful_set",
     "record.unfinished_recovery.how_to_continue",
     "recovery.choice.findings.way_to_choose",
     "recovery.choice.findings.way_to_kept_data",
     "recovery.procedures.password_change.way_to_restore_with_password",
+    "recovery.target.refuse_rights",
 }
 """These start, watch or stop a run. The run has its own plan and guards, and CI executes its steps."""
-REPAIRS_BY_HAND = {
-    "diagnosis.alarms.way_for_live_data",
+BY_HAND = {
     "diagnosis.alarms.way_to_end_corrupt_alarm",
-    "diagnosis.as_root.with_client_pod",
+    "diagnosis.alarms.way_without_run",
     "diagnosis.expiry.way_to_renew",
     "diagnosis.judge.way_to_regain_quorum",
     "diagnosis.membership.way_to_be_reachable",
     "diagnosis.next_action.advise",
     "diagnosis.repairs.joined",
-    "diagnosis.repairs.way_to_restart",
+    "diagnosis.repairs.way_to_change",
+    "diagnosis.repairs.way_to_change_by_hand",
     "diagnosis.root_causes.unpublished_names",
-    "diagnosis.update_strategy.way_back",
-    "kubernetes.edits.stateful_set.way_to_roll_out",
-    "recovery.procedures.password_change.way_to_restart",
+    "diagnosis.safe_start.way_to_turn_off",
 }
-"""Sequences that free space, or change the template and restart members. A run is the place for these: add none."""
-LISTED = HARMLESS | OWN_COMMANDS | REPAIRS_BY_HAND
+"""These stop no member that serves."""
+LISTED = HARMLESS | OWN_COMMANDS | BY_HAND
 
 
 def problems(builders, carried_out, declared):
