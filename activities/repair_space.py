@@ -17,6 +17,7 @@ from replace_etcd.etcd.administration import administer
 from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.command_results import answer_of, denial_in
 from replace_etcd.etcd.etcdctl import CORRUPT, MemberStatus, alarms_in
+from replace_etcd.etcd.progress import Progress, wait_until
 from replace_etcd.etcd.serving import read_serving
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods
 from replace_etcd.kubernetes.pods.utility_pod import DATA
@@ -36,6 +37,8 @@ from replace_etcd.snapshot.file import free_bytes, mebibytes, space_needed
 from replace_etcd.step import HOUR, MONTH, reporting, step
 
 COMPACTED = "required revision has been compacted"
+NAME_SECONDS = 120.0
+"""For a while, the DNS repeats the old address of a restarted pod, or that the pod had no name."""
 QUIET_SECONDS = 1.0
 """A compaction commits a batch far more often than this."""
 
@@ -60,7 +63,12 @@ class RepairSpaceActivities(RecoveryActivities):
             await publish_all_pods(tools, attempt, target)  # the alarm makes the pods unready
             pod, status = next(iter((await self._leader_last(target)).items()))
             volume = await mount(tools, attempt, target, pod, before_stop=True)
-            await volume.save_snapshot_of_member(RUNNING, status.db_size)
+
+            async def is_saved(_: Progress) -> bool:
+                await volume.save_snapshot_of_member(RUNNING, status.db_size)
+                return True
+
+            await wait_until(is_saved, f"the snapshot of {pod}", tools=tools, seconds=NAME_SECONDS)
             snapshot = await fetch_snapshot(tools, target, volume, RUNNING, status.revision)
         note = f"{mebibytes(snapshot.size)} at {snapshot.host}:{snapshot.path}"
         return TargetUpdated(target=target, snapshot=snapshot, note=note)

@@ -34,7 +34,7 @@ from replace_etcd.kubernetes.edits.stateful_set import (
 )
 from replace_etcd.kubernetes.ordinals import ordinal_of
 from replace_etcd.kubernetes.shapes.disaster_recovery import VARIABLE
-from replace_etcd.kubernetes.shapes.template_edits import applied, as_diff, is_applied
+from replace_etcd.kubernetes.shapes.template_edits import applied, diff_of, is_applied
 from replace_etcd.kubernetes.waits import until_observed, wait_for
 from replace_etcd.membership.restarts import Look, Restarts, look_at, reverted
 from replace_etcd.models.failure import Failure
@@ -77,7 +77,7 @@ class RepairTemplateActivities(RecoveryActivities):
         reached = [name for name in outdated if repair.rolls_out or name in repair.failed]
         names = {*input.restarted, *(name for name in reached if name not in repair.down)} & pods.keys()
         stale = {name: pods[name]["metadata"]["uid"] for name in _in_order(names, input.edits)}
-        note = ", ".join(map(as_diff, input.edits)) or "only updateStrategy"
+        note = ", ".join(diff_of(input.edits)) or "only updateStrategy"
         return TemplateChanged(
             edits=input.edits, revision=found["status"]["updateRevision"], stale=stale, note=note
         )
@@ -112,7 +112,7 @@ class RepairTemplateActivities(RecoveryActivities):
             await self._edit(attempt, target, undoing, noted, is_strict=False)
             if not repair.is_part_of_restore:
                 await self._renew_stuck_pods(attempt, target)
-            kept = [f"the change has helped, and stays: {', '.join(map(as_diff, stays))}"] if stays else []
+            kept = [f"the change has helped, and stays: {', '.join(diff_of(stays))}"] if stays else []
             return (await self._resume(attempt, target, *kept)).model_copy(update={"edits": undoing})
 
     async def _edit(

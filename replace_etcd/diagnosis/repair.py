@@ -6,10 +6,9 @@ Each cause contributes its changes and its pods. The precautions follow from the
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from replace_etcd.cluster import Object
 from replace_etcd.diagnosis import service
 from replace_etcd.diagnosis.alarms import killed_for_alarm, repair_of_space
-from replace_etcd.diagnosis.changes import Change, Templates, change_for
+from replace_etcd.diagnosis.changes import MEBIBYTE, Change, Templates, change_for
 from replace_etcd.diagnosis.doubts import doubts_about
 from replace_etcd.diagnosis.expiry import repair_of_authority
 from replace_etcd.diagnosis.hooks import harm_of_hook
@@ -32,6 +31,11 @@ from replace_etcd.observation.value import Observation
 
 Findings = Mapping[str, Finding]
 NOTHING = Repair(sentence="")
+ONLY_THE_OPTION = (
+    f"start and delete no pod yet: {DELETES}. First turn that variable off until etcd is healthy"
+)
+QUICKLY_FREED = 256 * MEBIBYTE
+"""A smaller database is defragmented between two restarts by a probe, which therefore need not be suspended first."""
 
 
 def templates_of(observed: Observation) -> Templates:
@@ -136,62 +140,65 @@ def _sum_of(observed: Observation, parts: Sequence[Repair]) -> Repair:
 
 def _with_precautions(observed: Observation, repair: Repair, findings: Findings) -> Repair:
     """Add what has to be suspended, and how the members restart."""
-    found, name = observed.stateful_set, observed.container["name"]
-    template = applied(found["spec"]["template"], [each for each in repair.edits if not each.config_map])
-    may_restart = not any(why_not_deleted(each) for each in observed.members if each.status)
+    found, space = observed.stateful_set, repair.space
     hook = "" if has_never_formed(observed) else harm_of_hook(observed)
-    of_probes = _probes_that_kill(template, name) if repair.space and may_restart else []
+    may_restart = not any(why_not_deleted(each) for each in observed.members if each.status)
     down = [pod for pod in findings if pod not in repair.failed]
-    must_reach_all = bool(of_probes or (repair.restarted and not repair.together))
-    together = repair.together or bool(killed_for_alarm(observed))
-    together |= must_reach_all and not has_spare_voter(observed.voters, down)
-    suspended, renewed, space = [*repair.suspended, *of_probes], list[str](), repair.space
-    changed = replace(
-        observed, container=value_at(template, ["spec", "containers", name])
-    )  # a rollback may add it
-    is_exposed = (has_option(observed) or has_option(changed)) and (
-        together or not has_healthy_peers(observed)
-    )
-    of_option = turning_off(template, observed.container) if is_exposed else []
-    if is_exposed and (of_probes or repair.begins_with_restarts or not space):
-        suspended += of_option
-        renewed = pods_to_renew(observed)
-    if suspended and hook and observed.has_majority:  # or the restarts that end the suspension run it again
-        suspended += setting(template, ["spec", "containers", name, "lifecycle", "preStop"], None)
+    of_probes = _probes_that_kill(observed, repair) if space and may_restart else []
+    # While such a probe may kill any member, the members cannot be relied on to overlap.
+    cannot_overlap = not has_spare_voter(observed.voters, down) or bool(of_probes and not hook)
+    is_killed = bool(killed_for_alarm(observed))
+    may_be_killed = bool(of_probes) and (is_killed or observed.health.database_size > QUICKLY_FREED)
+    begins_with_restarts = repair.begins_with_restarts or may_be_killed or not space
+    must_reach_all = bool(repair.restarted or (of_probes and begins_with_restarts))
+    together = repair.together or is_killed or (must_reach_all and cannot_overlap)
+    is_exposed = together or not has_healthy_peers(observed)
+    suspended = _suspensions(observed, repair, of_probes, hook=hook, is_exposed=is_exposed)
+    renewed = pods_to_renew(observed) if is_exposed and begins_with_restarts and has_option(observed) else []
     if space:
-        later = [each for each in of_option if each not in suspended]
-        space = space.model_copy(
-            update={"suspended": later, "together": not has_spare_voter(observed.voters, down)}
-        )
-    sentence = repair.sentence
-    if not sentence and (suspended or renewed):
-        sentence = (
-            f"start and delete no pod yet: {DELETES}. First turn that variable off until etcd is healthy"
-        )
-    owner = [
-        what_to_pause(found),
-        what_makes_it_last(found, observed.container, repair.edits, "the change"),
-        what_makes_it_last(
-            found, observed.container, repair.space.edits if repair.space else [], "a higher quota"
-        ),
-    ]
+        later = [] if begins_with_restarts else suspended
+        space = space.model_copy(update={"suspended": later, "together": cannot_overlap})
     update = {
-        "sentence": sentence,
-        "suspended": suspended,
-        "space": space,
-        "pod_uids": {name: pod["metadata"].get("uid", "") for name, pod in observed.pods.items()},
+        "sentence": repair.sentence or (ONLY_THE_OPTION if suspended or renewed else ""),
+        "suspended": suspended if begins_with_restarts else [],
         "suspended_earlier": suspended_in(found),
+        "space": space,
         "service": repair.service or service.correction_before_a_restart(observed),
         "down": down,
         "restarted": [*dict.fromkeys([*repair.restarted, *renewed])],
+        "pod_uids": {name: pod["metadata"].get("uid", "") for name, pod in observed.pods.items()},
         "rolls_out": may_restart
         and bool(repair.edits or suspended or suspended_in(found) or former_strategy(found)),
         "together": together,
         "hook": hook,
         "has_no_data": has_never_formed(observed),
-        "owner": [*filter(None, owner)],
+        "owner": _for_the_owner(observed, repair),
     }
     return repair.model_copy(update=update)
+
+
+def _suspensions(
+    observed: Observation, repair: Repair, of_probes: list[Edit], *, hook: str, is_exposed: bool
+) -> list[Edit]:
+    """`is_exposed` means that a pod may start without enough healthy peers."""
+    changed = as_changed(observed, repair)
+    template, name = changed.stateful_set["spec"]["template"], observed.container["name"]
+    suspended = [*repair.suspended, *of_probes]
+    if is_exposed and (has_option(observed) or has_option(changed)):  # a rollback may add the option
+        suspended += turning_off(template, observed.container)
+    if suspended and hook and observed.has_majority:  # or the restarts that end the suspension run it again
+        suspended += setting(template, ["spec", "containers", name, "lifecycle", "preStop"], None)
+    return suspended
+
+
+def _for_the_owner(observed: Observation, repair: Repair) -> list[str]:
+    found, etcd = observed.stateful_set, observed.container
+    clauses = [
+        what_to_pause(found),
+        what_makes_it_last(found, etcd, repair.edits, "the change"),
+        what_makes_it_last(found, etcd, repair.space.edits if repair.space else [], "a higher quota"),
+    ]
+    return [*filter(None, clauses)]
 
 
 def has_spare_voter(voters: int, down: Sequence[str]) -> bool:
@@ -199,9 +206,9 @@ def has_spare_voter(voters: int, down: Sequence[str]) -> bool:
     return voters <= 2 or voters - len(down) > quorum(voters)
 
 
-def _probes_that_kill(template: Object, name: str) -> list[Edit]:
-    path = ["spec", "containers", name]
-    container = value_at(template, path)
+def _probes_that_kill(observed: Observation, repair: Repair) -> list[Edit]:
+    container = as_changed(observed, repair).container
+    path = ["spec", "containers", container["name"]]
     killing = [
         each for each in (probes.LIVENESS, probes.STARTUP) if probes.fails_during_alarm(container, each)
     ]
@@ -233,8 +240,11 @@ def _obstacles_to(observed: Observation, repair: Repair) -> Iterator[str]:
 
 
 def as_changed(observed: Observation, repair: Repair) -> Observation:
-    """Return the observation with the template that the repair writes."""
+    """Return the observation with the template that the repair writes, without the options of ConfigMaps."""
     edits = [each for each in repair.edits if not each.config_map]
     found = observed.stateful_set
     template = applied(found["spec"]["template"], edits)
-    return replace(observed, stateful_set=found | {"spec": found["spec"] | {"template": template}})
+    container = value_at(template, ["spec", "containers", observed.container["name"]])
+    return replace(
+        observed, stateful_set=found | {"spec": found["spec"] | {"template": template}}, container=container
+    )

@@ -114,11 +114,16 @@ def pointer_to(document: Object, edit: Edit) -> str:
     return pointer
 
 
-def as_diff(edit: Edit) -> str:
-    """Return an edit as one line. Of a list or a text, only the items or the lines that differ are shown."""
-    before, after = _items(edit.before), _items(edit.after)
-    removed = [f"- {each}" for each in before if each not in after]
-    return f"{edit.field}: {' '.join([*removed, *(f'+ {each}' for each in after if each not in before)])}"
+def diff_of(edits: Iterable[Edit]) -> list[str]:
+    """Return one line for each field. Of a list or a text, only the items or the lines that differ are shown."""
+    changes: dict[str, list[str]] = {}
+    for edit in edits:
+        before, after = _items(edit.before), _items(edit.after)
+        removed = [f"- {each}" for each in before if each not in after]
+        changes.setdefault(edit.field, []).extend(
+            [*removed, *(f"+ {each}" for each in after if each not in before)]
+        )
+    return [f"{field}: {' '.join(lines)}" for field, lines in changes.items()]
 
 
 def _items(value: Any) -> list[str]:

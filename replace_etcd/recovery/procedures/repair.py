@@ -1,11 +1,13 @@
 """The checks and the plan of a repair. `diagnosis/repair.py` has decided what changes, and which pods restart."""
 
+from dataclasses import replace
+
 from replace_etcd.diagnosis.etcd_start import check_force_new_cluster
 from replace_etcd.diagnosis.quota import in_mebibytes
 from replace_etcd.diagnosis.repair import as_changed, has_spare_voter, repair_of
 from replace_etcd.diagnosis.repairs import advises_repair
 from replace_etcd.errors import PreconditionFailed
-from replace_etcd.kubernetes.shapes.template_edits import as_diff
+from replace_etcd.kubernetes.shapes.template_edits import diff_of
 from replace_etcd.models.etcd_diagnosis import ActionKind, EtcdDiagnosis
 from replace_etcd.models.in_words import enumerated
 from replace_etcd.models.plan import SNAPSHOT, Check
@@ -56,7 +58,8 @@ async def check_repair(tools: Toolbox, observed: Observation, repair: Repair) ->
     ]
     checks = [refuse_rights(observed.namespace, observed.name, missing)] if missing else []
     if repair.begins_with_restarts or repair.rolls_out:
-        checks.append(check_force_new_cluster(as_changed(observed, repair)))
+        changed = replace(as_changed(observed, repair), container=observed.container)
+        checks.append(check_force_new_cluster(changed))
     if repair.space and tools.settings.snapshot_dir is None:
         evidence = "REPLACE_ETCD_SNAPSHOT_DIR is not set, so the history is discarded without a snapshot"
         checks.append(Check.warn(SNAPSHOT, evidence, "set it to a directory with room"))
@@ -72,7 +75,7 @@ def of_repair(target: RecoveryTarget) -> list[str]:
     return [
         *repair.owner,
         *service,
-        *(f"change {as_diff(each)}" for each in repair.edits),
+        *(f"change {each}" for each in diff_of(repair.edits)),
         *of_suspension(repair),
         *(_of_restarts(target, repair) if repair.begins_with_restarts or not repair.space else []),
         *(_of_space(target, repair, repair.space) if repair.space else []),
@@ -84,7 +87,7 @@ def of_repair(target: RecoveryTarget) -> list[str]:
 
 def of_suspension(repair: Repair) -> list[str]:
     """Return the clauses about the fields that are set aside."""
-    return [f"until every member serves, change {as_diff(each)}" for each in repair.suspended]
+    return [f"until every member serves, change {each}" for each in diff_of(repair.suspended)]
 
 
 def of_return(repair: Repair) -> list[str]:
@@ -120,12 +123,16 @@ def _of_space(target: RecoveryTarget, repair: Repair, space: Space) -> list[str]
         f"defragment one member at a time if its volume has room, the leader last{pause}",
     ]
     if space.higher_quota:
-        changes = ", ".join(map(as_diff, [*space.edits, *space.suspended])) or "the template has it already"
+        changes = ", ".join(diff_of(space.edits)) or "the template has it already"
         how = "together, with a pause" if space.together else "one at a time"
         clauses.append(
             f"raise the quota to {in_mebibytes(space.higher_quota)} if live data fills it ({changes}), and restart"
             f" the members {how}"
         )
+        fields = ", ".join(each.field for each in space.suspended)
+        clauses += [
+            f"suspend {fields} for those restarts, and end that with one more restart of each"
+        ] * bool(fields)
     prevention = "shorten" if space.compacts_by_itself else "set"
     return [
         *clauses,

@@ -7,7 +7,6 @@ from datetime import timedelta
 
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps
-from replace_etcd.kubernetes.shapes.template_edits import as_diff
 from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.observation.value import Logs, MajorityView, MemberEvidence, of_objects
 from replace_etcd.recovery.procedures.repair import advised_repair
@@ -71,10 +70,6 @@ def repair_for(observed):
     repair = advised_repair(observed, diagnosis, RecoveryRequest(user_cluster="tenant"))
     assert repair.sentence in diagnosis.next.way_out.sentence
     return repair
-
-
-def diff(edits):
-    return [*map(as_diff, edits)]
 
 
 class Installed:

@@ -12,7 +12,7 @@ from replace_etcd.diagnosis.repairs import way_for_healthy_etcd
 from replace_etcd.etcd.client_pod import TrialClient
 from replace_etcd.etcd.etcdctl import Alarm, HashKv
 from replace_etcd.kubernetes.edits.halted_rollout import FORMER, SUSPENDED, resuming
-from replace_etcd.kubernetes.shapes.template_edits import applied
+from replace_etcd.kubernetes.shapes.template_edits import applied, diff_of
 from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.observation.value import MajorityView, NodeEvidence
 from replace_etcd.recovery.procedures.repair import advised_repair
@@ -24,7 +24,6 @@ from tests.unit.diagnosis.installed import (
     RECOVER,
     Installed,
     crashes,
-    diff,
     repair_for,
     serves,
 )
@@ -81,7 +80,7 @@ def test_older_etcd_over_newer_data_gets_the_release_of_the_data(log, source):
         failed["node"] = NodeEvidence(
             "node", images=("registry.example/etcd:3.7.0", "other/etcd:3.6.1", newer)
         )
-    assert diff(etcd.repair(*states).edits) == [f"containers.etcd.image: - {CONTAINER['image']} + {newer}"]
+    assert diff_of(etcd.repair(*states).edits) == [f"containers.etcd.image: - {CONTAINER['image']} + {newer}"]
 
 
 def test_image_that_is_not_known_is_not_guessed():
@@ -115,12 +114,12 @@ def test_pod_of_a_template_that_has_been_corrected_is_only_restarted():
 
 def test_flag_that_the_release_lacks_is_removed_if_no_earlier_template_exists():
     etcd = Installed(args=["--enable-v2=true", "--initial-cluster-token=a", *CONTAINER["args"]])
-    assert diff(etcd.repair(crashes(UNKNOWN_FLAG)).edits) == ["containers.etcd.args: - --enable-v2=true"]
+    assert diff_of(etcd.repair(crashes(UNKNOWN_FLAG)).edits) == ["containers.etcd.args: - --enable-v2=true"]
 
 
 def test_higher_memory_limit_does_not_raise_the_request():
     repair = Installed(resources={"limits": {"memory": "96Mi"}}).repair(crashes(reason="OOMKilled"))
-    assert diff(repair.edits) == [
+    assert diff_of(repair.edits) == [
         "containers.etcd.resources.limits.memory: - 96Mi + 1Gi",
         'containers.etcd.resources.requests: + {"memory":"96Mi"}',
     ]
@@ -142,7 +141,7 @@ TCP = {"tcpSocket": {"port": 2379}, "periodSeconds": 2}
 )
 def test_slow_start_gets_time_and_no_probe_is_removed(probes, change):
     repair = Installed(**probes).repair(crashes(ex.OPENING, events=KILLED))
-    assert diff(repair.edits) == [f"containers.etcd.{change}"]
+    assert diff_of(repair.edits) == [f"containers.etcd.{change}"]
 
 
 @pytest.mark.parametrize(
@@ -184,8 +183,8 @@ def with_config_file(text):
     ("etcd", "words"),
     [
         (Installed(), f'+ {{"name":"ETCD_QUOTA_BACKEND_BYTES","value":"{2 * QUOTA}"}}'),
-        (Installed(args=[f"--quota-backend-bytes={QUOTA}"]), f"args: + --quota-backend-bytes={2 * QUOTA}"),
-        (Installed(args=["--quota-backend-bytes", str(QUOTA)]), f"args: + {2 * QUOTA}"),
+        (Installed(args=[f"--quota-backend-bytes={QUOTA}"]), f"+ --quota-backend-bytes={2 * QUOTA}"),
+        (Installed(args=["--quota-backend-bytes", str(QUOTA)]), f"args: - {QUOTA} + {2 * QUOTA}"),
         (Installed(args=["--quota-backend-bytes=$(SIZE)"]), f'{{"name":"SIZE","value":"{2 * QUOTA}"'),
         (
             Installed(args=[f"exec etcd --quota-backend-bytes {QUOTA} --name a"]),
@@ -200,7 +199,7 @@ def with_config_file(text):
 )
 def test_quota_is_raised_where_the_members_read_it(etcd, words):
     at_once, if_needed = repair_for(full(etcd)), repair_for(full(etcd, compact_revision=1))
-    assert words in diff(at_once.edits)[-1]
+    assert words in diff_of(at_once.edits)[-1]
     assert (at_once.restarted, at_once.together) == (ex.NAMES, False)
     assert (if_needed.edits, if_needed.space.edits, if_needed.restarted) == ([], at_once.edits, [])
 
@@ -221,13 +220,14 @@ def test_script_with_a_password_is_neither_printed_nor_stored():
     assert "raise --quota-backend-bytes where it is set" in assess(observed).next.way_out.sentence
 
 
-def test_probe_that_fails_during_the_alarm_is_only_suspended():
-    repair = repair_for(
-        full(Installed(livenessProbe=NEEDS_QUORUM, readinessProbe=NEEDS_QUORUM), compact_revision=1)
-    )
-    assert [(each.field, each.after) for each in repair.to_put_back] == [
+def test_probe_that_fails_during_the_alarm_is_suspended_only_for_restarts():
+    etcd = Installed(livenessProbe=NEEDS_QUORUM, readinessProbe=NEEDS_QUORUM)
+    at_once, if_needed = repair_for(full(etcd)), repair_for(full(etcd, compact_revision=1))
+    assert [(each.field, each.after) for each in at_once.to_put_back] == [
         ("containers.etcd.livenessProbe", NEEDS_QUORUM)
     ]
+    assert (if_needed.suspended, if_needed.space.suspended) == ([], at_once.suspended)
+    assert (at_once.together, if_needed.space.together) == (True, True)
 
 
 def test_alarm_of_a_database_with_room_needs_a_run_only_for_a_client_pod():

@@ -57,7 +57,7 @@ class Path(StrEnum):
     HOOK = "hook that removes"
     """A rollout is halted, and the pod that is left has a preStop hook that removes its member."""
     SPACE = "full database"
-    """The history fills the quota, and the liveness probe fails during an alarm."""
+    """The history fills the quota."""
 
 
 SWITCH, LAST_BEFORE_THE_SWITCH, COPY = "switch_data", "confirm_source", "copy_snapshot"

@@ -100,9 +100,8 @@ class Repairs:
     async def _produce(self, path, container):
         troubles = self._troubles
         if path is Path.SPACE:
-            if "livenessProbe" not in container or "quota" not in str(container["args"]):
-                request = container["readinessProbe"]["httpGet"] | {"path": "/health"}
-                await troubles.lower_quota(livenessProbe={"httpGet": request, "failureThreshold": 1000})
+            if "quota" not in str(container["args"]):
+                await troubles.lower_quota()
             await troubles.fill()
         elif path is Path.HOOK:
             if "lifecycle" not in container:
