@@ -184,7 +184,8 @@ def _suspensions(
     changed = as_changed(observed, repair)
     template, name = changed.stateful_set["spec"]["template"], observed.container["name"]
     suspended = [*repair.suspended, *of_probes]
-    if is_exposed and (has_option(observed) or has_option(changed)):  # a rollback may add the option
+    sets_variables = any({"env", "envFrom"} & {*each.path} for each in repair.edits)  # as a rollback may
+    if is_exposed and (has_option(observed) or (sets_variables and has_option(changed))):
         suspended += turning_off(template, observed.container)
     if suspended and hook and observed.has_majority:  # or the restarts that end the suspension run it again
         suspended += setting(template, ["spec", "containers", name, "lifecycle", "preStop"], None)

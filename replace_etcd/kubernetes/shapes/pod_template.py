@@ -250,15 +250,19 @@ def script_with_etcd(container: Object) -> tuple[str, int] | None:
 
 
 def option(container: Object, name: str) -> str | None:
-    """Return the value of an etcd option, from the command line or its variable."""
+    """Return the value of an etcd option, from the command line or its variable.
+
+    Of a repeated flag or variable, the last counts. A script may have several commands, so there the first flag counts.
+    """
     tokens = [token.lstrip("\"'") for token in " ".join(arguments(container)).split()]
-    for position, token in enumerate(tokens):
+    is_script = len(tokens) > len(arguments(container))
+    for position, token in sorted(enumerate(tokens), reverse=not is_script):
         key, _, value = token.lstrip("-").rstrip("\"'").partition("=")
         if token.startswith("-") and key == name:
             after = tokens[position + 1] if position + 1 < len(tokens) else None
             return value.strip("\"'") or (after and after.strip("\"'"))
     variable = "ETCD_" + name.upper().replace("-", "_")
-    return next((v.get("value") for v in container.get("env") or [] if v["name"] == variable), None)
+    return {each["name"]: each.get("value") for each in container.get("env") or []}.get(variable)
 
 
 def mount_of_file(container: Object, file: str) -> Object | None:

@@ -32,7 +32,7 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Backup, Member
 from replace_etcd.models.record import TAKEN_BY_HAND, Record
 from replace_etcd.models.result import Outcome
-from replace_etcd.models.steps import StepInput, UncordonInput
+from replace_etcd.models.steps import RemovalInput, StepInput, UncordonInput
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.temporal.runs import Chain
 from replace_etcd.toolbox import TemporalIdentity, Toolbox
@@ -819,4 +819,4 @@ async def test_each_final_check_can_prevent_the_removal(
     for where, name in zip((etcd_members, activities._survivors), LAST_LOOKS, strict=True):
         monkeypatch.setattr(where, name, look(name))
     with pytest.raises(RemovalDidNotStart, match=f"{refusing} refuses"):
-        await harness.run(activities.remove_member, harness.input(StepInput, Phase.SNAPSHOTTING))
+        await harness.run(activities.remove_member, harness.input(RemovalInput, Phase.SNAPSHOTTING))

@@ -12,7 +12,7 @@ DECLARED: dict[str, StepOptions] = {
 OF_RECOVERY = {"take_over_recovery"} | {
     name
     for kind in worker.STEPS
-    if kind.__name__.startswith("Recovery")
+    if kind.__name__.startswith(("Recovery", "Repair"))
     for name in DECLARED
     if hasattr(kind, name)
 }

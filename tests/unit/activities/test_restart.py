@@ -40,11 +40,12 @@ class FakeAdminCluster(ScriptedEtcd):
     def of(self, kind: Kind, name: str) -> Object:
         return self.objects[kind.plural, name]
 
-    async def wait_for(self, kind: Kind, name: str, *_: Any, **__: Any) -> None:
+    async def wait_for(self, kind: Kind, name: str, *_: Any, **__: Any) -> Object:
         """Time out at once if the condition is false, since nothing changes by itself in this fake."""
         holds = _[-1]
         if not holds(self.of(kind, name)):
             raise TimeoutError
+        return self.of(kind, name)
 
     async def patch(self, kind: Kind, name: str, namespace: str | None, operations: Patch) -> Object:
         found = self.of(kind, name)
@@ -160,8 +161,9 @@ async def test_pod_is_not_deleted_if_it_could_not_be_rescheduled() -> None:
 async def test_update_strategy_is_not_restored_if_it_would_restart_the_serving_member() -> None:
     cluster = serving()
     template = {
+        "metadata": STATEFUL_SET["metadata"] | {"name": "kube-etcd", "resourceVersion": "1", "generation": 1},
         "spec": {"selector": {}, "updateStrategy": {"type": "OnDelete"}},
-        "status": {"updateRevision": "2"},
+        "status": {"updateRevision": "2", "observedGeneration": 1},
     }
     cluster.objects[STATEFUL_SETS.plural, "kube-etcd"] = STATEFUL_SET | template
     for name in NAMES:

@@ -83,7 +83,10 @@ def test_one_replacement_also_cures_a_damaged_member():
 
 @pytest.mark.parametrize(("listens", "restarts"), [("http://0.0.0.0:2380", False), (None, True)])
 def test_the_only_member_first_leaves_localhost(listens, restarts):
-    observed = deepcopy(grown(["healthy"], 2))
+    observed = grown(["healthy"], 2)
+    observed = replace(
+        observed, stateful_set=deepcopy(observed.stateful_set), container=deepcopy(observed.container)
+    )
     only = observed.majority.members[0].model_copy(update={"peer_urls": ["http://localhost:2380"]})
     first = with_status(observed.members[0], cluster_id="cdf818194e3a8c32")
     first = replace(first, claims=[{"metadata": {"name": "data-etcd-0"}}])

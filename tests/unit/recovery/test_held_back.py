@@ -67,9 +67,10 @@ def refusal_for(*fates):
     return diagnosis, refusal
 
 
-def test_a_refusal_for_sound_data_has_the_commands_of_the_diagnosis():
+def test_a_refusal_for_sound_data_has_the_remedy_of_the_diagnosis():
     diagnosis, refusal = refusal_for("healthy", "out of memory", "damaged")
-    assert refusal.commands == diagnosis.next.way_out.commands != []
+    assert diagnosis.next.way_out.sentence in refusal.way_out
+    assert "raise the memory limit" in refusal.way_out
     assert "replace-etcd recover" not in refusal.way_out
 
 

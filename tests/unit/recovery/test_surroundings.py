@@ -48,7 +48,7 @@ async def test_time_limit_of_a_copy_grows_with_the_data():
         limits.append(seconds)
         return CommandResult(f"{20 * 10**9}\n0\n\n", "", 0)
 
-    tools = SimpleNamespace(cluster=SimpleNamespace(execute=execute))
+    tools = SimpleNamespace(cluster=SimpleNamespace(execute=execute), settings=None)
     volume = MemberVolume(tools, target(), MEMBER, running_pod())
     await volume.inspect()
     await volume.copy_to(SCRATCH)
@@ -60,7 +60,7 @@ async def test_limit_of_ephemeral_storage_counts_although_the_disk_has_room():
         free = f"Filesystem 1024-blocks Used Available Capacity Mounted\ndisk {2**30} 0 {2**30} 0% /\n"
         return CommandResult(free if "df -Pk" in command[2] else "0\t.\n", "", 0)
 
-    tools, pod = SimpleNamespace(cluster=SimpleNamespace(execute=execute)), running_pod()
+    tools, pod = SimpleNamespace(cluster=SimpleNamespace(execute=execute), settings=None), running_pod()
     await MemberVolume(tools, target(), MEMBER, pod).must_have_room(SCRATCH, 2**31)
     for container in pod["spec"]["containers"]:
         container["resources"] = {"limits": {"ephemeral-storage": "1Gi"}}
