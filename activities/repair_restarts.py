@@ -97,7 +97,11 @@ class RepairRestartActivities(RecoveryActivities):
         serving = [pod for pod in look.still_has(input.stale) if may_go_on and pod not in repair.down]
         pods = [pod for pod in stale if pod not in look.still_has(stale)]
         return Restarted(
-            pods=pods, departed=departed, serving=serving, note=", ".join(pods) or "there is none"
+            pods=pods,
+            served=[*filter(look.serves, pods)],
+            departed=departed,
+            serving=serving,
+            note=", ".join(pods) or "there is none",
         )
 
     @step(
@@ -130,7 +134,8 @@ class RepairRestartActivities(RecoveryActivities):
                 raise NoProgress(
                     _with_diagnosis(f"{pod} has not come back", assess(await self._observe(target)))
                 )
-        return Restarted(pods=[pod], departed=[pod] if look.has_left(pod) else [], note=pod)
+        served, departed = ([pod], []) if look.serves(pod) else ([], [pod])
+        return Restarted(pods=[pod], served=served, departed=departed, note=pod)
 
     @step("plan the addition of the members that have left", attempt=120, total=300, only_reads=True)
     async def plan_return_of_members(self, input: RecoveryInput) -> TargetUpdated:

@@ -190,9 +190,12 @@ class RepairTemplateActivities(RecoveryActivities):
             for name, pod in look.pods.items()
             if has_other_revision(pod, look.stateful_set) and name not in repair.down and _is_new(pod, target)
         }
-        stuck = [name for name in look.still_has(stale) if look.is_down(name)]
+        stuck = [
+            name for name in look.still_has(stale) if look.is_down(name) and not _works(look, repair, name)
+        ]
         missing = [each.pod for each in target.members if each.has_pod and not look.serves(each.pod)]
-        awaited = [name for name in missing if name not in (*repair.failed, *repair.down)]
+        untouched = [name for name, pod in look.pods.items() if _is_untouched(pod, target)]
+        awaited = [name for name in missing if name not in (*repair.failed, *repair.down, *untouched)]
         await restarts.until_back({name: stale[name] for name in stuck}, awaited, RETURN_SECONDS)
 
     async def _resume(self, attempt: Attempt, target: RecoveryTarget, *kept: str) -> Resumed:
@@ -261,10 +264,17 @@ def _has_helped(look: Look, repair: Repair) -> bool:
     template = look.stateful_set["spec"]["template"]
     is_made = all(is_applied(template, each) for each in repair.edits if not each.config_map)
     changed = [name for name, pod in look.pods.items() if not has_other_revision(pod, look.stateful_set)]
-    broken = [
-        name for name in changed if not look.serves(name) and name not in (*repair.failed, *repair.down)
-    ]
-    return is_made and any(map(look.serves, changed)) and not broken
+    working = [name for name in changed if _works(look, repair, name)]
+    return is_made and bool(working) and {*changed} <= {*working, *repair.failed, *repair.down}
+
+
+def _works(look: Look, repair: Repair, pod: str) -> bool:
+    """A member that has served with the change, and still runs, may only be overloaded or lack its quorum."""
+    return look.serves(pod) or (pod in repair.served and look.runs(pod))
+
+
+def _is_untouched(pod: Object, target: RecoveryTarget) -> bool:
+    return not _is_new(pod, target) and "deletionTimestamp" not in pod["metadata"]
 
 
 def _is_new(pod: Object, target: RecoveryTarget) -> bool:

@@ -78,6 +78,12 @@ class ContainerWorker:
                 await self._until_end()
                 self._report()
 
+    async def run_pre_stop_hook(self) -> None:
+        """Run the hook if it is a command, whatever its exit code."""
+        hook = (self._spec.get("lifecycle") or {}).get("preStop") or {}
+        if "exec" in hook:
+            await self._execute(hook["exec"]["command"])
+
     async def _pull(self) -> None:
         """Simulate an image pull: every pull succeeds, except that the tag `missing` always fails."""
         if self._spec.get("image", "").endswith(MISSING_IMAGE):

@@ -10,6 +10,7 @@ import asyncio
 import logging
 import signal
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from pathlib import Path
 
 import aiohttp
@@ -120,8 +121,12 @@ class PodWorker:
                 await asyncio.sleep(RETRY_MOUNT)
 
     async def _end_containers(self) -> None:
-        """Send SIGTERM to all containers, and SIGKILL to those still running after the grace period."""
+        """Run the preStop hooks, send SIGTERM, and SIGKILL to the containers that run after the grace period."""
         self.record.ending = True
+        with suppress(TimeoutError):
+            async with asyncio.timeout(self._grace):
+                for worker in self._workers.values():
+                    await worker.run_pre_stop_hook()
         for process in self.record.processes:
             process.signal(signal.SIGTERM)
         await self._wait_out_grace()

@@ -79,6 +79,8 @@ class Repair(Message):
     has_no_data: IfSet[bool] = False
     """Whether the cluster has never formed."""
     is_part_of_restore: IfSet[bool] = False
+    served: IfSet[list[str]] = []
+    """The pods whose members the run has seen serve with its latest change."""
     is_final: IfSet[bool] = False
     """Whether the change has helped, so that no rollback takes it back."""
 

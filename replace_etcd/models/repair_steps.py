@@ -46,6 +46,8 @@ class Restarted(StepResult):
     """What restarts have done, and what is left."""
 
     pods: list[str] = []
+    served: list[str] = []
+    """Those of the pods whose members have served afterwards."""
     departed: list[str] = []
     """The pods whose preStop hooks have removed their members."""
     serving: list[str] = []

@@ -28,7 +28,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.repair import Edit, Space
-    from replace_etcd.models.repair_steps import Defragmented
+    from replace_etcd.models.repair_steps import Defragmented, Restarted
     from replace_etcd.recovery.procedures.repair import repair_in
 
 
@@ -126,6 +126,7 @@ async def _roll_out(
     """Make the edits, and restart the failed members first, then each serving member."""
     repair = repair_in(run.target)
     suspended = [] if ends_suspension else [*repair.suspended_earlier, *repair.suspended]
+    _update(run, served=[])
     while True:
         try:
             changed = await run.step(
@@ -139,9 +140,9 @@ async def _roll_out(
                 return
             plan = {"revision": changed.revision, "stale": changed.stale}
             first = await run.step(Members.restart_stuck_members, failed=failed, together=together, **plan)
-            await _add_again(run, first.departed)
+            await _follow_up(run, first)
             for pod in first.serving:
-                await _add_again(run, (await run.step(Members.restart_member, pod=pod, **plan)).departed)
+                await _follow_up(run, await run.step(Members.restart_member, pod=pod, **plan))
         except StepFailed as error:
             if error.kind != ChangeReverted.type_name or not run.steps.can_roll_back:
                 raise
@@ -151,9 +152,10 @@ async def _roll_out(
             return
 
 
-async def _add_again(run: Run, departed: Sequence[str]) -> None:
-    """Add the members that their preStop hooks have removed."""
-    if not departed or not (await run.step(Members.plan_return_of_members)).target.addition:
+async def _follow_up(run: Run, restarted: Restarted) -> None:
+    """Remember the members that serve with the change, and add those that their preStop hooks have removed."""
+    _update(run, served=[*repair_in(run.target).served, *restarted.served])
+    if not restarted.departed or not (await run.step(Members.plan_return_of_members)).target.addition:
         return
     examined = await run.step(Departed.examine_departed_data)
     if run.plan.refusals or not examined.target.addition:

@@ -254,9 +254,10 @@ def option(container: Object, name: str) -> str | None:
 
     Of a repeated flag or variable, the last counts. A script may have several commands, so there the first flag counts.
     """
-    tokens = [token.lstrip("\"'") for token in " ".join(arguments(container)).split()]
-    is_script = len(tokens) > len(arguments(container))
-    for position, token in sorted(enumerate(tokens), reverse=not is_script):
+    words = arguments(container)
+    tokens = [token.lstrip("\"'") for token in " ".join(words).split()]
+    in_order = [*enumerate(tokens)]
+    for position, token in [*(each for each in reversed(in_order) if each[1] in words), *in_order]:
         key, _, value = token.lstrip("-").rstrip("\"'").partition("=")
         if token.startswith("-") and key == name:
             after = tokens[position + 1] if position + 1 < len(tokens) else None

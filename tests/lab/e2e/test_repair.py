@@ -18,7 +18,7 @@ OPTIONS = LabOptions(kubernetes="real", pod_management="Parallel")
 async def full_of_live_data(product):
     troubles = Troubles(product)
     await troubles.lower_quota()
-    await troubles.fill("/registry/events/$i")
+    await troubles.fill("/registry/events/$i", 100_000)
     await diagnosed_when(product.lab.kubeconfig, NAMESPACE, has_problem("database_full"))
     return troubles
 
@@ -34,9 +34,10 @@ async def test_a_reverted_change_stops_no_further_member_and_holds(tmp_path):
         await approve(handle, STATEFUL_SET)
 
         async def is_stopping_the_first():
+            assert not (await product.progress(handle)).outcome
             return FIRST not in await troubles.running()
 
-        await until(is_stopping_the_first, within=240)
+        await until(is_stopping_the_first)
         await product.kube.patch(
             "statefulsets", STATEFUL_SET, [{"op": "replace", "path": "/spec", "value": applied}], NAMESPACE
         )
@@ -64,7 +65,7 @@ async def test_a_change_with_which_a_member_does_not_start_is_taken_back(tmp_pat
         await troubles.lower_quota(
             command=["sh", "-c", check, "sh", *(await troubles.container())["command"]]
         )
-        await troubles.fill("/registry/events/$i")
+        await troubles.fill("/registry/events/$i", 100_000)
         await diagnosed_when(product.lab.kubeconfig, NAMESPACE, has_problem("database_full"))
         before = (await product.stateful_set())["spec"]
         starts = {pod: await start_of(product, pod) for pod in (SECOND, LAST)}

@@ -270,8 +270,8 @@ async def test_if_no_other_pod_can_have_the_peer_certificates_the_plan_offers_a_
 async def test_with_disaster_recovery_each_advice_is_accepted_and_nothing_is_about_a_restore(tmp_path):
     async with lab(tmp_path, kubernetes="real") as product:
         chart, content = await filled(product)
+        await chart.lose_password()  # with the option, that restart would delete the data
         await chart.edit(added(f"{ETCD}/env/-", {"name": "ETCD_DISASTER_RECOVERY", "value": "yes"}))
-        await chart.lose_password()
         kubeconfig = product.lab.kubeconfig
         etcd = await diagnosed_when(kubeconfig, NAMESPACE, advises("start and delete no pod yet"))
         await paste(etcd["next"]["commands"], kubeconfig, tmp_path)

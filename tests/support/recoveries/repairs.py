@@ -12,7 +12,8 @@ from tests.support.remedies.diagnosing import ETCDCTL
 FIRST, SECOND, LAST = REPLICAS
 ROLLING = {"type": "RollingUpdate", "rollingUpdate": {"partition": 0}}
 WRONG = "--no-such-option"
-QUOTA = 4 * 2**20
+QUOTA = 16 * 2**20
+LOW_QUOTA = f"--quota-backend-bytes={QUOTA}"
 _ETCDCTL = shlex.join(ETCDCTL)
 _REMOVAL = f'{_ETCDCTL} member remove "$({_ETCDCTL} member list | grep ", $(hostname)," | cut -d, -f1)"'
 REMOVING_HOOK = {"preStop": {"exec": {"command": ["sh", "-c", _REMOVAL]}}}
@@ -61,13 +62,12 @@ class Troubles:
         await until(crashes)
 
     async def lower_quota(self, **fields):
-        await self.edit(
-            *REPLICAS, args=[*(await self.container())["args"], f"--quota-backend-bytes={QUOTA}"], **fields
-        )
+        others = [each for each in (await self.container())["args"] if not each.startswith("--quota")]
+        await self.edit(*REPLICAS, args=[*others, LOW_QUOTA], **fields)
 
-    async def fill(self, key="one-key"):
-        """Write until the quota is exceeded; `$i` in the key counts."""
-        script = f"i=0; while head -c 150000 /dev/zero | tr '\\0' x | {_ETCDCTL} put \"{key}\"; do i=$((i+1)); done"
+    async def fill(self, key="one-key", size=1_000_000):
+        """Write until the quota is exceeded; `$i` in the key counts. Small values leave few pages unused."""
+        script = f"i=0; while head -c {size} /dev/zero | tr '\\0' x | {_ETCDCTL} put \"{key}\"; do i=$((i+1)); done"
 
         async def is_full():
             answer = await self._product.cluster.execute(

@@ -17,7 +17,7 @@ from tests.support.faults.killer import Mortal
 from tests.support.faults.workers import matrix_worker
 from tests.support.product import running_product
 from tests.support.recoveries.recovery import read, write
-from tests.support.recoveries.repairs import FIRST, REMOVING_HOOK, SECOND, WRONG, Troubles
+from tests.support.recoveries.repairs import FIRST, LOW_QUOTA, REMOVING_HOOK, SECOND, WRONG, Troubles
 
 POLL = 0.5
 
@@ -66,7 +66,8 @@ class RepairRun(RecoveryRun):
             "the record is left": await self._cluster.record(),
             f"it ended as {outcome.value}, but etcd is not cured: {notes}": not is_cured
             and (outcome is Outcome.RECOVERED or not (may_end or outcome is Outcome.INTERRUPTED)),
-            "the change was not taken back": self._path is Path.CHANGE_BACK and now != container,
+            "the rollback has put back an option that no member accepts": self._path is Path.CHANGE_BACK
+            and WRONG in now["args"],
         }
         return [promise for promise, is_broken in broken.items() if is_broken]
 
@@ -100,7 +101,7 @@ class Repairs:
     async def _produce(self, path, container):
         troubles = self._troubles
         if path is Path.SPACE:
-            if "quota" not in str(container["args"]):
+            if LOW_QUOTA not in container["args"]:
                 await troubles.lower_quota()
             await troubles.fill()
         elif path is Path.HOOK:
