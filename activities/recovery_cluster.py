@@ -96,6 +96,7 @@ from replace_etcd.recovery.procedures.repair import (
     advised_repair,
     asks_for_the_least,
     check_repair,
+    only_root_can_tell,
 )
 from replace_etcd.recovery.target import plan_target
 from replace_etcd.recovery.volumes.pod import is_over, recovery_pod_name
@@ -159,9 +160,7 @@ class RecoveryPlanActivities:
         of_action = [] if needs_no_cause else check_next_action(request, with_learner_pods, diagnosis)
         password, of_password = plan_password_change(observed, diagnosis, request, tools.settings)
         password = None if addition or renaming or observed.is_led_from_outside else password
-        may_ask_as_root = (
-            observed.health.denied and diagnosis.cure is Cure.UNKNOWN and not (password or of_password)
-        )
+        may_ask_as_root = only_root_can_tell(observed, diagnosis) and not (password or of_password)
         if may_ask_as_root and asks_for_the_least(request):
             return await self._plan_repair(observed, diagnosis, UNEXAMINED, request, checks)
         checks += of_password or ([] if password else of_action)  # its examination makes them if need be

@@ -50,6 +50,7 @@ from replace_etcd.recovery.procedures.password_change import (
     refuse_doubt,
     refuse_maintenance,
 )
+from replace_etcd.recovery.procedures.repair import UNEXAMINED, only_root_can_tell
 from replace_etcd.recovery.target import with_admitted_stop
 from replace_etcd.recovery.volumes import in_place
 from replace_etcd.recovery.volumes.files import read_databases
@@ -190,10 +191,12 @@ class RecoveryPasswordPlanActivities(_PasswordActivities):
     async def _without_change(
         self, target: RecoveryTarget, request: RecoveryRequest, objects: Observation, found: list[Check]
     ) -> Judged[RecoveryTarget]:
-        """Make the checks that the plan has put off. A refusal keeps the change, so that no other procedure follows."""
+        """Make the checks that the plan has put off. A refusal keeps the change, so that no procedure follows."""
         observed = await observe(self._tools, objects)
         diagnosis = assess(await with_unfinished_replacement(self._tools, observed))
         without = target.model_copy(update={"password_change": None})
+        if only_root_can_tell(observed, diagnosis):
+            return Judged(without.model_copy(update={"repair": UNEXAMINED, "clients": []}), found)
         checks = [*found, *check_next_action(request, observed, diagnosis)]
         return Judged(target if any_refusal(checks) else without, checks)
 

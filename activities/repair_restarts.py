@@ -18,6 +18,7 @@ from replace_etcd.models.plan import Check
 from replace_etcd.models.recovery import RecoveryRequest, RecoveryTarget
 from replace_etcd.models.recovery_steps import ExaminationInput, QuorumReached, RecoveryInput, TargetUpdated
 from replace_etcd.models.repair_steps import MemberRestartInput, Restarted, RestartInput
+from replace_etcd.observation.access import client_secrets
 from replace_etcd.observation.observe import observe, read_objects
 from replace_etcd.observation.value import Observation
 from replace_etcd.record.fence import fenced
@@ -48,6 +49,10 @@ class RepairRestartActivities(RecoveryActivities):
         """Derive the repair from what the members tell the client Pod, which the record owns."""
         target = input.target
         async with fenced(self._tools, input, changes=False):
+            if not target.client_secret:  # the pods have the password, but no shell that could pass it on
+                allowed, secret = client_secrets(await self._objects(target), self._tools.settings)
+                of_root = {"client_secret": secret, "client_password_key": allowed.get(secret, "")}
+                target = target.model_copy(update=of_root)
             observed = await self._observe(target)
         diagnosis = assess(observed)
         if repair := advised_repair(observed, diagnosis, input.request):
@@ -177,9 +182,12 @@ class RepairRestartActivities(RecoveryActivities):
         async def as_root(_: Observation) -> TrialClient:
             return await ClientPod(self._tools).started(target)
 
-        objects = await read_objects(self._tools, await read_stateful_set(self._tools, target))
-        objects = replace(objects, etcdctl=target.etcdctl)
+        objects = await self._objects(target)
         return await observe(self._tools, objects, as_root=as_root if target.client_secret else None)
+
+    async def _objects(self, target: RecoveryTarget) -> Observation:
+        objects = await read_objects(self._tools, await read_stateful_set(self._tools, target))
+        return replace(objects, etcdctl=target.etcdctl)
 
 
 def _with_diagnosis(cause: str, diagnosis: EtcdDiagnosis) -> Failure:

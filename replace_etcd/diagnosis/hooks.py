@@ -33,7 +33,18 @@ def harm_of_hook(observed: Observation) -> str:
     return next(filter(None, harms), "")
 
 
+def may_run_harmful_hook(observed: Observation) -> bool:
+    """Whether a hook of the template is harmful, or a pod has another hook, whose script was not read."""
+    read = _hooks_in(observed.stateful_set["spec"]["template"])
+    in_pods = [hook for pod in observed.pods.values() for hook in _hooks_in(pod)]
+    return bool(harm_of_hook(observed)) or any(hook not in read for hook in in_pods)
+
+
 def has_hook(pod: Object | None) -> bool:
     """Whether a pod has a preStop hook. The template may have lost it, or have it back."""
-    containers = pod["spec"].get("containers") or [] if pod else []
-    return any("preStop" in (each.get("lifecycle") or {}) for each in containers)
+    return bool(pod and _hooks_in(pod))
+
+
+def _hooks_in(pod: Object) -> list[Object]:
+    containers = [*(pod["spec"].get("containers") or []), *(pod["spec"].get("initContainers") or [])]
+    return [hook for each in containers if (hook := (each.get("lifecycle") or {}).get("preStop"))]

@@ -100,12 +100,6 @@ def return_to_template_of(stateful_set: Object, pod: Object) -> list[Command]:
     return [stop_rollouts(stateful_set), ShellLine(parts=[undo, ' --to-revision="$(', number, ')"'])]
 
 
-def roll_back(stateful_set: Object, revision: int) -> Command:
-    """Return the command that reverts the pod template to a revision. Rollouts must have been stopped."""
-    namespace, name = _names(stateful_set)
-    return kubectl(namespace, "rollout", "undo", "statefulset", name, f"--to-revision={revision}")
-
-
 def set_strategy(namespace: str, name: str, strategy: Object) -> Command:
     """Return the command that sets the update strategy. It may start a rollout, so all members must be healthy."""
     return patch(namespace, "statefulset", name, [_replace_strategy(strategy)])

@@ -5,7 +5,6 @@ IDs: a status cannot tell the two clusters apart, and a request to a copy may ch
 is used only where the listed URLs show that the quorum is that of these pods. Everywhere else the data is restored.
 """
 
-import posixpath
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Self
@@ -150,15 +149,6 @@ def check_advertised(target: RecoveryTarget, stateful_set: Object) -> list[Check
         f" as in {names.moved_to(member.peer_url, member.pod)}; delete no pod"
     )
     return [Check.refuse("peer URLs", evidence, way_out.then_start_again())]
-
-
-def has_pre_stop_hook(observed: Observation) -> bool:
-    """Whether a pod runs a command before it stops, which may ask etcd to remove the member."""
-    specs = [pod["spec"] for pod in (observed.stateful_set["spec"]["template"], *observed.pods.values())]
-    containers = [each for spec in specs for each in (*spec["containers"], *spec.get("initContainers", []))]
-    hooks = [(each.get("lifecycle") or {}).get("preStop") or {} for each in containers]
-    commands = [(hook.get("exec") or {}).get("command") for hook in hooks]
-    return any(command and posixpath.basename(command[0]) != "sleep" for command in commands)
 
 
 def check_hooks(target: RecoveryTarget, running: list[str]) -> list[Check]:

@@ -7,6 +7,7 @@ from urllib.parse import urlsplit
 from replace_etcd.cluster import CONFIG_MAP, POD, SERVICE, Object
 from replace_etcd.diagnosis.cautions import reasons_against_restart
 from replace_etcd.diagnosis.etcd_start import check_force_new_cluster
+from replace_etcd.diagnosis.hooks import may_run_harmful_hook
 from replace_etcd.diagnosis.safe_start import before_a_start, has_option, pods_with_option
 from replace_etcd.errors import Conflict, Forbidden, Invalid
 from replace_etcd.etcd.etcdctl import CLIENT_PORT
@@ -39,7 +40,7 @@ from replace_etcd.observation.value import Observation
 from replace_etcd.recovery.choice.findings import check_v2_keys
 from replace_etcd.recovery.clients import find_clients
 from replace_etcd.recovery.members import describe_members
-from replace_etcd.recovery.peer_urls import check_advertised, has_pre_stop_hook
+from replace_etcd.recovery.peer_urls import check_advertised
 from replace_etcd.recovery.volumes.in_place import UNKNOWN_DIGEST, stopped_pod
 from replace_etcd.recovery.volumes.pod import recovery_pod
 from replace_etcd.settings import PUBLIC_UTILITY_IMAGE, Settings
@@ -80,7 +81,7 @@ async def plan_target(
         members=members,
         token=new_token(run_id),
         has_start_scripts=has_start_scripts(container),
-        has_pre_stop_hook=has_pre_stop_hook(observed),
+        has_pre_stop_hook=may_run_harmful_hook(observed),
         has_network_policy=bool(policies),
         restart_obstacles=[*reasons_against_restart(observed)],
         keeps_pods=_keeps_pods(observed, members),

@@ -8,7 +8,7 @@ from replace_etcd.diagnosis.repair import as_changed, has_spare_voter, repair_of
 from replace_etcd.diagnosis.repairs import advises_repair
 from replace_etcd.errors import PreconditionFailed
 from replace_etcd.kubernetes.shapes.template_edits import diff_of
-from replace_etcd.models.etcd_diagnosis import ActionKind, EtcdDiagnosis
+from replace_etcd.models.etcd_diagnosis import ActionKind, Cure, EtcdDiagnosis
 from replace_etcd.models.in_words import enumerated
 from replace_etcd.models.plan import SNAPSHOT, Check
 from replace_etcd.models.recovery import Action, RecoveryRequest, RecoveryTarget
@@ -30,6 +30,11 @@ def repair_in(target: RecoveryTarget) -> Repair:
 def asks_for_the_least(request: RecoveryRequest) -> bool:
     """Whether the request names no data and no other action."""
     return request.action is Action.RESTORE and not (request.source or request.from_snapshot)
+
+
+def only_root_can_tell(observed: Observation, diagnosis: EtcdDiagnosis) -> bool:
+    """Whether the members deny their status, so that a client Pod has to find out what etcd needs."""
+    return bool(observed.health.denied) and diagnosis.cure is Cure.UNKNOWN
 
 
 def advised_repair(

@@ -24,7 +24,8 @@ ETCDCTL = (
     *(f"--cert={CERTIFICATES}/cert.pem", f"--key={CERTIFICATES}/key.pem"),
 )
 MARKER = "/bitnami/etcd/member_removal.log"
-WITH_HOOK = added(f"{ETCD}/lifecycle", {"preStop": {"exec": {"command": ["true"]}}})
+WITH_HOOK = added(f"{ETCD}/lifecycle", {"preStop": {"exec": {"command": ["etcdctl", "version"]}}})
+"""Nothing shows that this hook is harmless."""
 WITHOUT_LIVENESS = {"op": "remove", "path": f"{ETCD}/livenessProbe"}
 ALL_KEYS = {"key": "AA==", "range_end": "AA=="}
 WITHIN = 240
