@@ -93,6 +93,7 @@ class EtcdMemberActivities(Activities):
         list that all survivors confirm decides the outcome. All checks are repeated before the command is sent again,
         and a deviation then raises `OutcomeUnknown`.
         """
+        input = RemovalInput.model_validate(dict(input))  # a caller of release 0.5.0 passes a `StepInput`
         target = input.target
         attempt = Attempt(self._tools, input)
         try:
