@@ -45,6 +45,7 @@ from tests.support.faults.proxy import (
 )
 from tests.support.product import Handle, ProductHarness
 from tests.support.temporal.resets import reset_to, tasks_that_scheduled
+from workflows.engine.errors import GIVES_UP
 
 STANDSTILL = 600.0
 """So long may a story meet neither a fault nor an activity that it has not met before, on the slowest machine."""
@@ -308,10 +309,15 @@ class FaultyRun(ABC):
         self._started_anew.set()
         return True
 
+    def _may_have_lost_record(self, outcome: Outcome | None) -> bool:
+        """Such a run ends at once, and so observes nothing more."""
+        is_reset = any(cell.fault is Fault.RESET for cell in self._scenario.cells)
+        return outcome is Outcome.LEFT_INCOMPLETE and (is_reset or GIVES_UP in self.verdict.reason)
+
     async def _end(self) -> Outcome:
         while True:
             outcome, self.verdict.reason, health = await _ending(self._handle)
-            if outcome in STATE_THE_HEALTH and health is None:
+            if outcome in STATE_THE_HEALTH and health is None and not self._may_have_lost_record(outcome):
                 self.verdict.wrong.append(f"the outcome {outcome.value} does not state etcd's health")
             if outcome is None:  # ended from outside: by us
                 await self._started_anew.wait()
