@@ -19,6 +19,9 @@ from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.value import MemberEvidence, Observation
 
 Explanation = tuple[str, WayOut]
+STARTS_HELD_BACK = (
+    "a recovery starts the pods that OrderedReady holds back, each with its own data, and restores nothing"
+)
 """The evidence in whole sentences, and the remedy."""
 
 
@@ -44,10 +47,13 @@ def probe_during_alarm(observed: Observation) -> Explanation | None:
 
 def unpublished_names(observed: Observation) -> Explanation | None:
     """The members find each other by the names of the headless Service, so those names must not wait for a quorum."""
-    if not (why := service.why_unresolved(observed, findings_of(observed))):
+    findings = findings_of(observed)
+    if not (why := service.why_unresolved(observed, findings)):
         return None
-    by_itself = WayOut.of(service.PUBLISH, service.correction(observed))
-    return f"The members cannot resolve each other's names: {why}.", way_to_run_repair(observed) or by_itself
+    text = f"The members cannot resolve each other's names: {why}."
+    if service.only_lacks_held_back_pods(observed, findings):
+        return text, by_recovery(observed, STARTS_HELD_BACK)
+    return text, way_to_run_repair(observed) or WayOut.of(service.PUBLISH, service.correction(observed))
 
 
 def held_back(observed: Observation) -> Explanation | None:
@@ -71,8 +77,7 @@ def held_back(observed: Observation) -> Explanation | None:
         text = f"{are_held} But that pod does not become Ready without a quorum."
     else:
         return None
-    sentence = "a recovery starts the pods that OrderedReady holds back, each with its own data, and restores nothing"
-    return text, by_recovery(observed, sentence)
+    return text, by_recovery(observed, STARTS_HELD_BACK)
 
 
 def _would_stop_every_pod(finding: Finding, member: MemberEvidence, observed: Observation) -> bool:

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.etcd_log import peer_errors, unresolved_hosts
 from replace_etcd.diagnosis.etcd_messages import Trouble
-from replace_etcd.diagnosis.members import may_regain_quorum
+from replace_etcd.diagnosis.members import may_regain_quorum, pods_held_back
 from replace_etcd.diagnosis.pod import Finding, has_failed_probes
 from replace_etcd.diagnosis.process import failed_probe
 from replace_etcd.diagnosis.restarts import why_not_deleted
@@ -68,9 +68,16 @@ def _are_unready_for_good(observed: Observation) -> bool:
     )
 
 
+def only_lacks_held_back_pods(observed: Observation, findings: Mapping[str, Finding]) -> bool:
+    """Whether the start of those pods is enough, for which a recovery lets the Service publish them for a while."""
+    is_stuck = any(each.is_own_cause or observed.member(pod).is_in_back_off for pod, each in findings.items())
+    needs_more = observed.has_majority or is_stuck or why_no_names(observed) or has_option(observed)
+    return bool(pods_held_back(observed)) and not needs_more
+
+
 def repair_of_names(observed: Observation, findings: Mapping[str, Finding]) -> Repair | None:
     """Return the correction, with the pods that are stuck; None if the correction alone helps."""
-    if not why_unresolved(observed, findings):
+    if not why_unresolved(observed, findings) or only_lacks_held_back_pods(observed, findings):
         return None
     idle = [
         observed.member(pod)
