@@ -16,13 +16,14 @@ from replace_etcd.diagnosis.members import findings_of
 from replace_etcd.diagnosis.membership import recovery_adds_members, repair_of_listener
 from replace_etcd.diagnosis.never_formed import has_never_formed, repair_to_form
 from replace_etcd.diagnosis.owners import what_makes_it_last, what_to_pause
+from replace_etcd.diagnosis.password import wrong_password
 from replace_etcd.diagnosis.pod import Finding, last_termination
 from replace_etcd.diagnosis.restarts import is_outdated, why_not_deleted
 from replace_etcd.diagnosis.safe_start import has_healthy_peers, has_option, pods_to_renew, turning_off
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.edits.halted_rollout import former_strategy, is_halted, suspended_in
 from replace_etcd.kubernetes.shapes import probes
-from replace_etcd.kubernetes.shapes.disaster_recovery import DELETES
+from replace_etcd.kubernetes.shapes.disaster_recovery import DELETES, VARIABLE
 from replace_etcd.kubernetes.shapes.known_shapes import recognise
 from replace_etcd.kubernetes.shapes.template_edits import applied, differences, setting, value_at
 from replace_etcd.models.etcd_diagnosis import Cause
@@ -226,6 +227,8 @@ def _obstacles_to(observed: Observation, repair: Repair) -> Iterator[str]:
         yield f"{shape.name} manages the StatefulSet, and would undo an edit: make the change there"
     if Change("", [*repair.suspended, *(repair.space.suspended if repair.space else [])]).is_by_hand:
         yield "a field that would be suspended contains a password, which a run must not store"
+    if wrong_password(observed) and any(VARIABLE in each.field for each in repair.to_put_back):
+        yield f"with a wrong password no peer counts as healthy, and {DELETES}"
     outdated = [
         name for name, pod in observed.pods.items() if is_outdated(pod, found) and name not in repair.down
     ]
