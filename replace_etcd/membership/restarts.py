@@ -47,7 +47,7 @@ PAUSE_SECONDS = 1.0
 RESTARTS = 3
 """A new pod that fails again after this many restarts does not start with its template.
 
-Bitnami's start script exits until the pod's own name resolves, which was seen to take three restarts.
+A chart's start script may exit until the pod's own name resolves, which was seen to take three restarts.
 """
 STUCK_SECONDS = 45.0
 """For this long a pod may wait for its image or its node, and a start script may take to add its member again."""
