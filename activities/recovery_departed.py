@@ -22,6 +22,7 @@ from replace_etcd.errors import (
     PreconditionFailed,
     RecordGone,
 )
+from replace_etcd.etcd.administration import as_pods
 from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.command_results import denial_in, error_message
 from replace_etcd.etcd.etcdctl import USER_LIST, belongs_to
@@ -209,8 +210,7 @@ class RecoveryDepartedActivities(RecoveryActivities):
     async def _with_access(self, target: RecoveryTarget) -> Judged[RecoveryTarget]:
         """Return the target with root's Secret only if the etcd pods may not administer etcd themselves."""
         pod, said = addition_of(target).voters[0], ""
-        without_secret = target.model_copy(update={"client_secret": "", "client_password_key": ""})
-        for tried in (without_secret, *([target] if target.client_secret else [])):
+        for tried in (as_pods(target), *([target] if target.client_secret else [])):
             answer = await self._survivors.run(tried, pod, USER_LIST)
             if not denial_in(answer.stderr):
                 output_of("etcdctl user list", answer)

@@ -19,10 +19,10 @@ from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.value import MemberEvidence, Observation
 
 Explanation = tuple[str, WayOut]
+"""The evidence in whole sentences, and the remedy."""
 STARTS_HELD_BACK = (
     "a recovery starts the pods that OrderedReady holds back, each with its own data, and restores nothing"
 )
-"""The evidence in whole sentences, and the remedy."""
 
 
 def root_cause_of(observed: Observation) -> tuple[RootCause, str, WayOut] | None:
