@@ -13,6 +13,7 @@ from temporalio import activity
 
 from activities import RecoveryActivities
 from replace_etcd.cluster import CLAIM, POD, STATEFUL_SET, VOLUME, Object
+from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.etcd_log import logged_cluster_ids
 from replace_etcd.diagnosis.judge import diagnose
 from replace_etcd.diagnosis.next_action import assess
@@ -179,7 +180,7 @@ class RecoveryPlanActivities:
             checks += of_action
         target = target and target.model_copy(update={"password_change": password})
         if target and request.action is Action.RESTORE and before_a_start(observed):
-            target = target.model_copy(update={"repair": suspension_of_option(observed)})
+            target = target.model_copy(update={"repair": suspension_of_option(incident_of(observed))})
         if target and renaming:
             target = target.model_copy(update={"renaming": renaming})
         elif target and addition and all(isinstance(each.volume, Claim) for each in target.members):

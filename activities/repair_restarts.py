@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from activities import RecoveryActivities
-from replace_etcd.diagnosis.members import findings_of
+from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.diagnosis.repair import has_spare_voter
 from replace_etcd.errors import NoProgress
@@ -173,7 +173,7 @@ class RepairRestartActivities(RecoveryActivities):
     ) -> None:
         """The change has helped if a failed member serves, or if only data is left that a restart cannot cure."""
         observed = await self._observe(target)
-        findings = findings_of(observed)
+        findings = incident_of(observed).findings
         cures = {each.cause.cure for each in findings.values() if each.is_own_cause}
         has_broken = any(pod not in failed and Cure.REPLACE not in cures for pod in uncured)
         if has_broken or not (any(map(look.serves, failed)) or cures == {Cure.REPLACE}):

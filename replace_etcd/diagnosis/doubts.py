@@ -7,7 +7,9 @@ from datetime import datetime, timedelta
 from typing import NamedTuple
 
 from replace_etcd.diagnosis.etcd_log import slow_syncs
+from replace_etcd.diagnosis.pod import output_of_probe
 from replace_etcd.diagnosis.quoting import quoted
+from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.models.etcd_diagnosis import Doubt
 from replace_etcd.models.failure import Failure
 from replace_etcd.observation.replica import RECENTLY
@@ -70,7 +72,16 @@ def _not_ready(member: MemberEvidence, now: datetime) -> Sign:
     unready = (each for each in conditions if (each["type"], each["status"]) == ("Ready", "False"))
     since = next((each.get("lastTransitionTime") for each in unready), None)
     is_lasting = since and now - datetime.fromisoformat(since) > UNREADY_FOR
-    return (f"is not Ready since {since}", "") if is_lasting else None
+    if not is_lasting:
+        return None
+    if probe := failing_probe(member):
+        return f"fails its {probe} although it serves", quoted(output_of_probe(member, probe))
+    return f"is not Ready since {since}", ""
+
+
+def failing_probe(member: MemberEvidence) -> str:
+    """Return the probe that keeps a pod from being Ready; empty unless an Event shows that."""
+    return next((each for each in probes.BLOCKING if output_of_probe(member, each)), "")
 
 
 def _lags(member: MemberEvidence, newest: int) -> Sign:

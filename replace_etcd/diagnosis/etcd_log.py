@@ -74,6 +74,7 @@ class _Entry:
     cluster_id: str = ""
     time: str = ""
     took: str = ""
+    revision: int = 0
     stack: list[str] = field(default_factory=list)
     """The frames of the goroutine that crashed."""
     crash: bool = False
@@ -172,6 +173,18 @@ def logged_peer_urls(text: str) -> list[str]:
 def logged_cluster_ids(text: str) -> set[str]:
     """Return the cluster ID that etcd has logged as its own at each start."""
     return {entry.cluster_id for entry in _entries_starting_with(_parse(text), [messages.RESTART])} - {""}
+
+
+def logged_revision(text: str) -> int:
+    """Return the revision of the database that etcd has opened at its start; 0 if the log does not show that."""
+    opened = _entries_starting_with(_parse(text), [messages.OPENED])
+    return max((entry.revision for entry in opened), default=0)
+
+
+def client_rejections(text: str) -> list[str]:
+    """Return the errors with which etcd has last turned a client away in the TLS handshake."""
+    entries = _entries_starting_with(_parse(text)[-_CURRENT_ENTRIES:], messages.CLIENT_REJECTIONS)
+    return [_shorten(entry.error) for entry in entries if entry.error]
 
 
 def has_failed_for_alarm(text: str) -> bool:
@@ -372,6 +385,7 @@ def _zap_entry(fields: dict[str, str]) -> _Entry:
         fields.get("cluster-id", ""),
         fields.get("ts", ""),
         fields.get("took", ""),
+        int(revision) if (revision := fields.get("current-rev", "")).isdecimal() else 0,
     )
 
 
@@ -383,5 +397,5 @@ def _json_strings(text: str) -> dict[str, str]:
     if not isinstance(fields, dict):
         return {}
     lists = {name: ",".join(map(str, value)) for name, value in fields.items() if isinstance(value, list)}
-    strings = {name: value for name, value in fields.items() if isinstance(value, str)}
+    strings = {name: str(value) for name, value in fields.items() if isinstance(value, str | int)}
     return lists | strings

@@ -358,6 +358,9 @@ PEER_WARNINGS = (
 PEER_REJECTIONS = ("rejected connection on peer endpoint",)
 """Early releases log only "rejected connection", which is not listed because it may be about a client."""
 
+CLIENT_REJECTIONS = ("rejected connection",)
+"""Early releases do not say whether the connection was that of a client."""
+
 RUNNING = (
     *_etcd(Trouble.DATA_LOCKED, "db file is flocked by another process", "another etcd process is using"),
     *_etcd(
@@ -396,6 +399,7 @@ STARTS = ("Running: ", "etcd Version: ", "configuring peer listeners")
 """The first messages of a process. An entrypoint script may start etcd more than once in one container."""
 
 RESTART = "restarting local member"
+OPENED = "kvstore restored"
 
 SIGNALS = ("received signal; shutting down", "received %v signal, shutting down")
 """After one of these messages, etcd cancels its own connections and lookups, and logs a warning for each."""

@@ -9,7 +9,7 @@ from collections import defaultdict
 from collections.abc import Mapping
 from functools import partial
 
-from replace_etcd.diagnosis.members import finding_of
+from replace_etcd.diagnosis.causes.incident import Incident
 from replace_etcd.diagnosis.pod import Finding, seconds_running
 from replace_etcd.etcd.etcdctl import NOBODY
 from replace_etcd.kubernetes.kubectl_commands import kubectl
@@ -40,12 +40,14 @@ def says_expired(text: str) -> bool:
     return is_expired and " is before " not in text
 
 
-def expired_certificates(observed: Observation) -> tuple[str, WayOut] | None:
+def expired_certificates(incident: Incident) -> tuple[str, WayOut] | None:
     """Return which certificates have expired, and the remedy; None if no expired certificate is known."""
+    observed = incident.observed
     if files := [each for each in observed.certificates if each.certificate.not_after <= observed.now]:
         named = {f"{each.path} {time_left(each.certificate, observed.now)}": None for each in files}
         return f"Certificates have expired: {', '.join(named)}.", way_to_renew(observed, files)
-    said = next(filter(None, (_complaint(member, observed) for member in observed.members)), None)
+    findings = sorted((incident.without_leader | incident.findings).items())
+    said = next(filter(None, (_complaint(observed.member(pod), each) for pod, each in findings)), None)
     if said is None:
         return None
     sentence = (
@@ -77,11 +79,10 @@ def repair_of_authority(observed: Observation, findings: Mapping[str, Finding]) 
     return Repair(sentence=sentence, failed=[*findings], restarted=older, together=True)
 
 
-def _complaint(member: MemberEvidence, observed: Observation) -> str:
+def _complaint(member: MemberEvidence, finding: Finding) -> str:
     """Return the finding about a member if it quotes an expired certificate; otherwise ""."""
     if member.answer is None or (member.status and member.status.leader_id != NOBODY):
         return ""
-    finding = finding_of(member, observed)
     is_expired = finding.cause is Cause.CERTIFICATE and says_expired(f"{finding.said} {member.answer.words}")
     return f"{member.name} {finding.text}" if is_expired else ""
 

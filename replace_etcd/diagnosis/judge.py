@@ -4,19 +4,20 @@ Only a majority that follows one leader is authoritative. A member outside the m
 as failed even if it reports itself as healthy.
 """
 
-from collections import Counter
-from collections.abc import Hashable, Mapping
+from collections.abc import Hashable, Iterable, Mapping
 from datetime import timedelta
 
 from replace_etcd.cluster import Object
-from replace_etcd.diagnosis import membership, root_causes, unfinished
+from replace_etcd.diagnosis import unfinished
 from replace_etcd.diagnosis.account import account_of
-from replace_etcd.diagnosis.alarms import Statuses, way_to_end_corrupt_alarm
+from replace_etcd.diagnosis.causes import table
 from replace_etcd.diagnosis.causes.case import Case
-from replace_etcd.diagnosis.causes.table import SLOW_DISK
+from replace_etcd.diagnosis.causes.etcd_entry import EtcdEntry, Explains
+from replace_etcd.diagnosis.causes.incident import Incident
+from replace_etcd.diagnosis.causes.table import SLOW_DISK, incident_of
 from replace_etcd.diagnosis.clues import clues_about, what_has_changed
 from replace_etcd.diagnosis.doubts import doubts_about, suspicions_about
-from replace_etcd.diagnosis.members import findings_of, may_regain_quorum, why_without_leader
+from replace_etcd.diagnosis.members import may_regain_quorum
 from replace_etcd.diagnosis.pod import Finding, seconds_running
 from replace_etcd.diagnosis.quoting import quoted, without_passwords
 from replace_etcd.diagnosis.repairs import (
@@ -26,23 +27,18 @@ from replace_etcd.diagnosis.repairs import (
     first_step,
     recover_instead,
     way_out_of,
-    way_to_free_space,
     way_to_repair,
 )
 from replace_etcd.diagnosis.whose_data import way_to_decide
-from replace_etcd.etcd.etcdctl import ALL_MEMBERS, CORRUPT, NOBODY, Alarm, alarms_in
+from replace_etcd.etcd.etcdctl import NOBODY
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
-from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis, Problem, Trait
+from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis, Trait
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.value import MemberEvidence, Observation
 
 NOT_KNOWN = "The cause is not known."
 FORMING_SECONDS = 60.0
 """For this long after a member's start, its name may be missing from the DNS, so that the members find no leader."""
-WHOSE_DATA = (
-    "do not replace a member, because the new member could copy corrupt data. Decide whose data is right, and"
-    " recover with --source POD"
-)
 NUMBERS = ("no", "one", "two", "three", "four", "five", "six", "seven", "eight", "nine")
 CONCLUSIONS = {
     Cure.REPLACE: "A replacement cures this.",
@@ -64,23 +60,25 @@ CONCLUSIONS_BY_CAUSE = {
 
 def diagnose(observed: Observation) -> EtcdDiagnosis:
     """Return which members of an etcd cluster have failed, why, and whether a replacement cures the cluster."""
-    found = _with_causes(observed)
-    if not (first := first_step(observed, found)):
+    return diagnosis_of(incident_of(observed))
+
+
+def diagnosis_of(incident: Incident) -> EtcdDiagnosis:
+    """Return the same for an etcd whose findings the caller needs, too."""
+    of_etcd = [each for each in table.TABLE if isinstance(each, EtcdEntry)]
+    found = _by_members(incident)
+    found = _explained([each for each in of_etcd if each.explains is Explains.STATE], incident, found)
+    found = _explained([each for each in of_etcd if each.explains is not Explains.STATE], incident, found)
+    if found.clues or any(each.cause is Cause.CERTIFICATE for each in found.failed):
+        found = found.model_copy(update={"changes": what_has_changed(incident.observed)})
+    if not (first := first_step(incident, found)):
         return found
     failed = [each.model_copy(update={"way_out": each.way_out and first}) for each in found.failed]
     return found.model_copy(update={"way_out": first, "failed": failed})
 
 
-def _with_causes(observed: Observation) -> EtcdDiagnosis:
-    findings = findings_of(observed)
-    incident = root_causes.Incident(observed, findings, _by_members(observed, findings))
-    found = next(filter(None, (entry(incident) for entry in root_causes.TABLE.values())), incident.found)
-    has_certificate = any(each.cause is Cause.CERTIFICATE for each in found.failed)
-    return (
-        found.model_copy(update={"changes": what_has_changed(observed)})
-        if found.clues or has_certificate
-        else found
-    )
+def _explained(entries: Iterable[EtcdEntry], incident: Incident, found: EtcdDiagnosis) -> EtcdDiagnosis:
+    return next(filter(None, (each.diagnosis(incident, found) for each in entries)), found)
 
 
 def _accounted(
@@ -101,22 +99,13 @@ def _accounted(
     return account | {"clues": clues_about(observed) if is_unknown else None}
 
 
-def _by_members(observed: Observation, findings: Mapping[str, Finding]) -> EtcdDiagnosis:
-    if left := membership.pods_that_left(observed, observed.following):
-        return membership.after_members_left(observed, left)
+def _by_members(incident: Incident) -> EtcdDiagnosis:
+    """Return what the members' findings say, without a cause of the whole etcd."""
+    observed, findings = incident.observed, incident.findings
     if not observed.has_majority:
-        return _without_majority(observed, findings)
-    wrong = _members_with_wrong_data(observed)
-    both = {**findings, **wrong}
-    by_pod = {each.name: both[each.name] for each in observed.members if each.name in both}
-    failed = _with_choices(observed, _diagnoses(observed, by_pod))
-    if problem := _problem_of_survivors(observed, wrong):
-        kind, text, way_out = problem
-        return _repair(kind, by_pod, text, way_out, failed)
-    if observed.members_without_pod:
-        text, way_out = membership.after_pods_left(observed)
-        return _repair(None, by_pod, f"{text[0].upper()}{text[1:]}.", way_out, failed)
-    diagnosis = _with_majority(observed, by_pod, failed)
+        return _without_majority(incident)
+    failed = _with_choices(observed, _diagnoses(incident))
+    diagnosis = _with_majority(observed, findings, failed)
     if (
         any(each.cause is Cause.NEWER_DATA for each in failed)
         or observed.unfinished_replacement
@@ -129,15 +118,15 @@ def _by_members(observed: Observation, findings: Mapping[str, Finding]) -> EtcdD
     if any(each.entry is SLOW_DISK for each in repairs.values()):  # a slow member answers at times
         slow = {each.name: SLOW_DISK.finding(Case(each, observed.now)) for each in observed.members}
         repairs = {pod: each for pod, each in slow.items() if each} | repairs
-    return diagnosis.model_copy(update={"way_out": way_to_repair(observed, repairs) or diagnosis.way_out})
+    return diagnosis.model_copy(update={"way_out": way_to_repair(incident, repairs) or diagnosis.way_out})
 
 
 def diagnose_member(finding: Finding, member: MemberEvidence, stateful_set: Object) -> MemberDiagnosis:
     """Return the diagnosis of one member of a cluster that has a quorum: the finding, with the remedy for its cause."""
-    return _diagnosis_of(member.name, finding, way_out_of(finding, member, stateful_set))
+    return _of_member(member.name, finding, way_out_of(finding, member, stateful_set))
 
 
-def _diagnosis_of(pod: str, finding: Finding, way_out: WayOut | None) -> MemberDiagnosis:
+def _of_member(pod: str, finding: Finding, way_out: WayOut | None) -> MemberDiagnosis:
     log = [without_passwords(line) for line in finding.log]
     return MemberDiagnosis(
         pod=pod,
@@ -149,19 +138,18 @@ def _diagnosis_of(pod: str, finding: Finding, way_out: WayOut | None) -> MemberD
     )
 
 
-def _diagnoses(observed: Observation, findings: Mapping[str, Finding]) -> list[MemberDiagnosis]:
+def _diagnoses(incident: Incident) -> list[MemberDiagnosis]:
     return [
-        _diagnosis_of(member.name, findings[member.name], _remedy_in(observed, findings[member.name], member))
-        for member in observed.members
-        if member.name in findings
+        _of_member(pod, each, _remedy_in(incident, each, incident.observed.member(pod)))
+        for pod, each in incident.findings.items()
     ]
 
 
-def _remedy_in(observed: Observation, finding: Finding, member: MemberEvidence) -> WayOut | None:
+def _remedy_in(incident: Incident, finding: Finding, member: MemberEvidence) -> WayOut | None:
     """The usual remedy does not apply to a pod that a replacement has stopped, holds back, or has just started."""
-    record = observed.unfinished_replacement
-    way_out = way_to_repair(observed, {member.name: finding})
-    if way_out and unfinished.why_stopped(member, observed):
+    observed, record = incident.observed, incident.observed.unfinished_replacement
+    way_out = way_to_repair(incident, {member.name: finding})
+    if way_out and unfinished.has_stopped(observed, member):
         return unfinished.continuation(observed)
     if member.is_held or (record and record.replica == member.name and record.new_member_id):
         return unfinished.way_past_stale_dns(finding.cause) or way_out
@@ -198,19 +186,19 @@ def _with_majority(
     return EtcdDiagnosis(cure=cure, failed=failed, way_out=worst.way_out, doubts=doubts, **account)
 
 
-def _without_majority(observed: Observation, findings: Mapping[str, Finding]) -> EtcdDiagnosis:
+def _without_majority(incident: Incident) -> EtcdDiagnosis:
     """Diagnose a cluster in which no majority was seen to follow one leader.
 
     The quorum counts as lost only if the members that could not be queried are too few to complete a majority.
     """
-    failed = _diagnoses(observed, findings)
-    explaining = _explaining(observed, findings)
+    observed, findings = incident.observed, incident.findings
+    failed, explaining = _diagnoses(incident), _explaining(incident)
     not_asked = sum(_may_serve(member, findings.get(member.name)) for member in observed.members)
     if len(observed.following) + not_asked >= observed.quorum or observed.is_led_from_outside:
         account = _accounted(observed, explaining, "It is not known whether a majority follows one leader.")
         known = {pod: each for pod, each in explaining.items() if each.is_own_cause}
         return EtcdDiagnosis(
-            cure=Cure.UNKNOWN, failed=failed, way_out=way_to_repair(observed, known), **account
+            cure=Cure.UNKNOWN, failed=failed, way_out=way_to_repair(incident, known), **account
         )
     lost = f"No majority of the {_number(observed.voters)} members follows one leader: the quorum is lost."
     if observed.voters == 1:
@@ -223,15 +211,16 @@ def _without_majority(observed: Observation, findings: Mapping[str, Finding]) ->
     account = _accounted(observed, explaining, lost, *released, is_unknown=only_wait)
     way_out = recover_instead(observed.stateful_set)
     if may_regain_quorum(observed, findings):
-        way_out = way_to_regain_quorum(observed, explaining)
+        way_out = way_to_regain_quorum(incident, explaining)
     return EtcdDiagnosis(cure=Cure.RESTORE, failed=failed, way_out=way_out, **account)
 
 
-def _explaining(observed: Observation, findings: Mapping[str, Finding]) -> dict[str, Finding]:
+def _explaining(incident: Incident) -> dict[str, Finding]:
     """Return the findings, the causes first. A member that answers counts if it has a cause, or no other has."""
+    observed, findings = incident.observed, incident.findings
     only_wait = all(each.is_waiting for each in findings.values()) and not _seconds_to_form(observed)
     answering = {
-        pod: each for pod, each in why_without_leader(observed).items() if only_wait or not each.is_symptom
+        pod: each for pod, each in incident.without_leader.items() if only_wait or not each.is_symptom
     }
     return dict(
         sorted((answering | dict(findings)).items(), key=lambda each: (not each[1].is_own_cause, each[0]))
@@ -251,15 +240,16 @@ def _may_serve(member: MemberEvidence, finding: Finding | None) -> bool:
     return member.is_only_ready or (member.could_not_be_asked and not is_crashing)
 
 
-def way_to_regain_quorum(observed: Observation, findings: Mapping[str, Finding]) -> WayOut:
+def way_to_regain_quorum(incident: Incident, findings: Mapping[str, Finding]) -> WayOut:
     """Return the remedies of the failed members. The recovery is only quoted, because a repair loses less."""
+    observed = incident.observed
     only_wait = all(each.is_waiting for each in findings.values())
     if only_wait and (seconds := _seconds_to_form(observed)):
         deadline = observed.now + timedelta(seconds=seconds)
         return WayOut.of(
             f"wait until the members have found each other, at most until {deadline:%H:%M:%S} UTC"
         )
-    repair = (not only_wait and way_to_repair(observed, findings)) or WayOut.of(
+    repair = (not only_wait and way_to_repair(incident, findings)) or WayOut.of(
         "read the members' logs, and compare them with what has changed"
     )
     is_waiting = not only_wait and all(
@@ -286,54 +276,6 @@ def _may_need_recovery(observed: Observation, findings: Mapping[str, Finding]) -
     )
 
 
-def _problem_of_survivors(
-    observed: Observation, wrong: Mapping[str, Finding]
-) -> tuple[Problem, str, WayOut] | None:
-    """Return the problem of the members that a replacement would keep, and its remedy; None if they are healthy."""
-    survivors = {pod: status for pod, status in observed.following.items() if pod not in wrong}
-    if _have_different_data(observed, survivors):
-        text = f"The data of {' and '.join(survivors)} differs, and no majority shows which data is correct."
-        return Problem.DATA_DIFFERS, text, WayOut.of(WHOSE_DATA)
-    pods = {status.member_id: pod for pod, status in survivors.items()} | {ALL_MEMBERS: "all members"}
-    # An alarm outlives its member, even through a restore. A replacement disarms only that of the failed member.
-    has_learner = any(each.learner for each in survivors.values())
-    none_has_failed = len(survivors) == len(observed.members) and not has_learner
-    # A member with wrong data explains a CORRUPT alarm, whichever member the alarm names: the leader raises the alarm
-    # for every member whose hash differs from its own, even if the leader's data is wrong.
-    explains_alarm = bool(wrong) and _have_different_data(observed, observed.following)
-    alarms = [
-        alarm
-        for alarm in _alarms(observed, survivors)
-        if (alarm.member_id in pods or none_has_failed) and not (alarm.alarm == CORRUPT and explains_alarm)
-    ]
-    if not alarms:
-        return None
-    named = ", ".join(f"{alarm.alarm} of {pods.get(alarm.member_id, 'a former member')}" for alarm in alarms)
-    text = f"etcd refuses writes because of an alarm: {named}."
-    if any(alarm.alarm == CORRUPT for alarm in alarms):
-        return Problem.CORRUPT_ALARM, text, way_to_end_corrupt_alarm(observed, survivors)
-    return Problem.DATABASE_FULL, text, way_to_free_space(observed, survivors)
-
-
-def _alarms(observed: Observation, survivors: Statuses) -> list[Alarm]:
-    """Return the listed alarms; without that list, the NOSPACE alarms in a status. CORRUPT needs the hashes, too."""
-    if observed.majority.alarms is not None or not survivors:
-        return observed.majority.alarms or []
-    reported = alarms_in(next(iter(survivors.values())))
-    return [] if any(alarm.alarm == CORRUPT for alarm in reported) else reported
-
-
-def _repair(
-    problem: Problem | None,
-    findings: Mapping[str, Finding],
-    text: str,
-    way_out: WayOut,
-    failed: list[MemberDiagnosis],
-) -> EtcdDiagnosis:
-    account = account_of(findings, text, state=[NO_CURE])
-    return EtcdDiagnosis(cure=Cure.REPAIR, failed=failed, way_out=way_out, problem=problem, **account)
-
-
 def _number(count: int) -> str:
     return NUMBERS[count] if count < len(NUMBERS) else str(count)
 
@@ -358,48 +300,3 @@ def _with_choices(observed: Observation, failed: list[MemberDiagnosis]) -> list[
         each.model_copy(update={"way_out": way_out}) if each.cause is Cause.NEWER_DATA else each
         for each in failed
     ]
-
-
-def _members_with_wrong_data(observed: Observation) -> dict[str, Finding]:
-    """Return, by pod, the voters whose data differs from the majority's data, or that have a CORRUPT alarm."""
-    majority, needed = observed.following, observed.quorum
-    fingerprints, measure = _fingerprints(observed, majority)
-    alarmed = {alarm.member_id for alarm in observed.majority.alarms or [] if alarm.alarm == CORRUPT}
-    if len(set(fingerprints.values())) > 1:
-        usual, count = Counter(fingerprints.values()).most_common(1)[0]
-        versions = {majority[pod].version for pod, own in fingerprints.items() if own == usual}
-        alarm = ", alarm CORRUPT" if alarmed else ""
-        return {
-            pod: Finding(
-                Cause.DIFFERENT_DATA,
-                f"has other data than the majority ({measure} {own}, not {usual}{alarm})",
-            )
-            for pod, own in fingerprints.items()
-            # Hashes are comparable only within one etcd version, because releases differ in which data they hash.
-            if own != usual and count >= needed and majority[pod].version in versions
-        }
-    named = [pod for pod, status in majority.items() if status.member_id in alarmed]
-    if len(named) != 1 or len(majority) - 1 < needed:
-        return {}
-    text = "has a CORRUPT alarm, which makes etcd refuse reads and writes"
-    return {named[0]: Finding(Cause.DIFFERENT_DATA, text)}
-
-
-def _have_different_data(observed: Observation, pods: Statuses) -> bool:
-    """Whether these members are known to disagree about the data."""
-    return len(set(_fingerprints(observed, pods)[0].values())) > 1
-
-
-def _fingerprints(observed: Observation, statuses: Statuses) -> tuple[dict[str, Hashable], str]:
-    """Return, by pod, a value that is equal for equal data, and the name of that value: "hashkv" or "revision".
-
-    A member that has lost its newest writes cannot compute a hash at the other members' revision. The revisions are
-    compared in that case, because members that have applied the same Raft entries must have the same revision.
-    """
-    if hashes := observed.majority.hashes:
-        return {pod: f"{hashes[pod].hash:x}" for pod in statuses if pod in hashes}, "hashkv"
-    voters = {pod: status for pod, status in statuses.items() if not status.learner}
-    was_tried = bool(observed.majority.why_no_hashes)
-    if was_tried and len({status.raft_applied_index for status in voters.values()}) == 1:
-        return {pod: status.revision for pod, status in voters.items()}, "revision"
-    return {}, ""

@@ -10,7 +10,6 @@ from collections.abc import Mapping
 from urllib.parse import urlsplit
 
 from replace_etcd.cluster import Object
-from replace_etcd.diagnosis.account import account_of
 from replace_etcd.diagnosis.restarts import in_pod, is_outdated
 from replace_etcd.diagnosis.safe_start import before_a_start
 from replace_etcd.etcd.etcdctl import NOBODY, MemberStatus, belongs_to
@@ -22,7 +21,6 @@ from replace_etcd.kubernetes.shapes.etcdctl_access import LOOPBACK
 from replace_etcd.kubernetes.shapes.known_shapes import accepts_learners
 from replace_etcd.kubernetes.shapes.pod_template import container_in, option
 from replace_etcd.models.commands import ours
-from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis, Problem
 from replace_etcd.models.plan import Member
 from replace_etcd.models.repair import Repair
 from replace_etcd.models.way_out import RESOLVE_RETRY, START_AGAIN, Sentence, WayOut
@@ -75,24 +73,11 @@ def add_by_recovery(stateful_set: Object) -> WayOut:
     )
 
 
-def after_members_left(observed: Observation, left: list[str]) -> EtcdDiagnosis:
-    """Return the diagnosis of a cluster that these pods' members have left."""
-    rest = ", ".join(member.name for member in observed.members if member.name not in left)
-    cause = f"etcd has a quorum in {rest}, and accepts writes, but has no voting member in {', '.join(left)}."
-    account = account_of(
-        cause, state=["A replacement needs a majority of the pods, so it does not cure this yet."]
-    )
-    finding = "has no voting member in the cluster"
-    failed = [MemberDiagnosis(pod=pod, cause=Cause.REMOVED, finding=finding) for pod in left]
+def way_to_add_again(observed: Observation) -> WayOut:
+    """Return the remedy for members that have left."""
     container = observed.container or {"name": observed.members[0].container}
     by_recovery = recovery_adds_members(observed.stateful_set, container)
-    return EtcdDiagnosis(
-        cure=Cure.REPAIR,
-        failed=failed,
-        way_out=add_by_recovery(observed.stateful_set) if by_recovery else ADD_AGAIN,
-        problem=Problem.MEMBERS_LEFT,
-        **account,
-    )
+    return add_by_recovery(observed.stateful_set) if by_recovery else ADD_AGAIN
 
 
 def way_to_scale_back(observed: Observation) -> tuple[str, WayOut]:

@@ -5,8 +5,11 @@ The command that is advised accepts the same observation, and every other comman
 
 from collections.abc import Mapping
 
-from replace_etcd.diagnosis.judge import diagnose
-from replace_etcd.diagnosis.members import findings_of, may_regain_quorum
+from replace_etcd.diagnosis.causes.incident import Incident
+from replace_etcd.diagnosis.causes.table import incident_of
+from replace_etcd.diagnosis.doubts import failing_probe, has_slow_disk
+from replace_etcd.diagnosis.judge import diagnosis_of
+from replace_etcd.diagnosis.members import may_regain_quorum
 from replace_etcd.diagnosis.membership import (
     add_by_recovery,
     initial_cluster_of,
@@ -17,7 +20,13 @@ from replace_etcd.diagnosis.membership import (
 from replace_etcd.diagnosis.move import with_offer
 from replace_etcd.diagnosis.password import untried_password
 from replace_etcd.diagnosis.remedies import NEEDS_ROOT, way_to_ask, way_to_create
-from replace_etcd.diagnosis.repairs import first_step, way_to_free_space, way_to_repair, way_to_run_repair
+from replace_etcd.diagnosis.repairs import (
+    first_step,
+    way_to_free_space,
+    way_to_prove_template,
+    way_to_repair,
+    way_to_run_repair,
+)
 from replace_etcd.diagnosis.unfinished import continuation, held_back_by_replacement, voters_to_hand_over
 from replace_etcd.etcd.etcdctl import belongs_to
 from replace_etcd.etcd.health import CLOSE_RAFT_INDEXES, ClusterHealth
@@ -47,6 +56,9 @@ from replace_etcd.observation.value import STATUS, Observation
 from replace_etcd.runs.situations import way_to_let_go
 
 Advice = tuple[ActionKind, WayOut]
+NO_MEMBER_LIST = (
+    "only root may read the member list; a run reads that list from a client Pod, and names the cure"
+)
 
 
 def assess(
@@ -61,12 +73,13 @@ def assess(
     `obstacle` is why the StatefulSet allows no replacement. A command names the StatefulSet unless it `is_alone`.
     `procedure` is that of a plan; by default the procedure that the manifest suggests.
     """
-    diagnosis = diagnose(observed)
+    incident = incident_of(observed)
+    diagnosis = diagnosis_of(incident)
     which = {"user_cluster": observed.namespace, "stateful_set": "" if is_alone else observed.name}
     procedure = procedure or _suggested_procedure(observed)
-    kind, way_out = next_action(observed, diagnosis, which, obstacle, procedure)
+    kind, way_out = next_action(incident, diagnosis, which, obstacle, procedure)
     has_other_advice = observed.unfinished_recovery or observed.deletion or kind is ActionKind.NOTHING
-    if not has_other_advice and (first := first_step(observed, diagnosis)):
+    if not has_other_advice and (first := first_step(incident, diagnosis)):
         kind, way_out = ActionKind.REPAIR, first
     elif not obstacle:
         way_out = with_offer(way_out, observed, diagnosis, which)
@@ -88,14 +101,14 @@ def _suggested_procedure(observed: Observation) -> ReplacementProcedure:
 
 
 def next_action(  # noqa: PLR0911
-    observed: Observation,
+    incident: Incident,
     diagnosis: EtcdDiagnosis,
     which: Mapping[str, str],
     obstacle: str,
     procedure: ReplacementProcedure,
 ) -> Advice:
     """Return the first action that applies. `which` has the options that name this etcd to a command."""
-    way_out = diagnosis.way_out
+    observed, way_out = incident.observed, diagnosis.way_out
     if observed.unfinished_recovery:  # any other advice could disturb the recovery
         return ActionKind.RESTORE, observed.unfinished_recovery
     if observed.deletion:
@@ -116,19 +129,21 @@ def next_action(  # noqa: PLR0911
     if go_on and (held_back_by_replacement(observed) or voters_to_hand_over(observed)):
         return ActionKind.REPAIR, go_on
     if diagnosis.cure is Cure.RESTORE and way_out:  # no replacement can continue
-        return _after_lost_quorum(observed, diagnosis, way_out)
+        return _after_lost_quorum(incident, diagnosis, way_out)
     if go_on:
         return ActionKind.WAIT, go_on
+    if diagnosis.cure is Cure.REPLACE and (rollback := way_to_prove_template(incident)):
+        return ActionKind.REPAIR, rollback
     if diagnosis.cure is Cure.REPLACE:
         by_learner = procedure.runs_learner_pod and runs_learners(observed)
-        return _replacement(observed, diagnosis, which, obstacle, by_learner)
+        return _replacement(incident, diagnosis, which, obstacle, by_learner)
     if diagnosis.problem is Problem.MEMBERS_LEFT and way_out:
         by_plan = advise(way_out.sentence_parts, ours("plan", **which))
         return ActionKind.ADD_MEMBERS, way_out if way_out.commands else by_plan
     if way_out:
         return _remedy(observed, diagnosis, way_out)
     if diagnosis.cure is Cure.NONE_NEEDED and diagnosis.doubts:
-        return ActionKind.REPAIR, _after_doubts(observed, [each.pod for each in diagnosis.doubts])
+        return ActionKind.REPAIR, _after_doubts(incident, [each.pod for each in diagnosis.doubts])
     return _without_failure(observed, diagnosis, which)
 
 
@@ -147,8 +162,8 @@ def _without_failure(observed: Observation, diagnosis: EtcdDiagnosis, which: Map
     return ActionKind.REPAIR, _then_diagnose_again(way_out, observed)
 
 
-def _after_lost_quorum(observed: Observation, diagnosis: EtcdDiagnosis, way_out: WayOut) -> Advice:
-    findings = findings_of(observed)
+def _after_lost_quorum(incident: Incident, diagnosis: EtcdDiagnosis, way_out: WayOut) -> Advice:
+    observed, findings = incident.observed, incident.findings
     if may_regain_quorum(observed, findings):
         is_starting = findings and all(
             each.cause.cure is Cure.WAIT or each.is_waiting for each in findings.values()
@@ -156,18 +171,24 @@ def _after_lost_quorum(observed: Observation, diagnosis: EtcdDiagnosis, way_out:
         return ActionKind.WAIT if is_starting and not diagnosis.clues else ActionKind.REPAIR, way_out
     lasting = {pod: each for pod, each in findings.items() if each.cause.has(Trait.OUTLASTS_RESTORE)}
     if len(observed.members) - len(lasting) < observed.quorum and (
-        repair := way_to_repair(observed, lasting)
+        repair := way_to_repair(incident, lasting)
     ):
         return _remedy(observed, diagnosis, repair)
     return ActionKind.RESTORE, way_out
 
 
-def _after_doubts(observed: Observation, pods: list[str]) -> WayOut:
+def _after_doubts(incident: Incident, pods: list[str]) -> WayOut:
     """Every member answers. A member that is killed again and again for lack of memory needs a higher limit, too."""
-    if repair := way_to_run_repair(observed):
+    if repair := way_to_run_repair(incident):
         return repair
     sentence = f"replace nothing; check the disk, the node and the limits of {enumerated(pods)}"
-    return advise(sentence, kubectl(observed.namespace, "describe", "pod", pods[0]))
+    first = incident.observed.member(pods[0])
+    if (probe := failing_probe(first)) and not has_slow_disk(first):
+        sentence = (
+            f"replace nothing; compare the {probe} of container {first.container} with etcd's ports, TLS and login."
+            " The kubelet has no client certificate, so its requests need a plain URL of --listen-metrics-urls"
+        )
+    return advise(sentence, kubectl(incident.observed.namespace, "describe", "pod", pods[0]))
 
 
 def _remedy(observed: Observation, diagnosis: EtcdDiagnosis, way_out: WayOut) -> Advice:
@@ -185,10 +206,10 @@ def _remedy(observed: Observation, diagnosis: EtcdDiagnosis, way_out: WayOut) ->
 
 
 def _replacement(
-    observed: Observation, diagnosis: EtcdDiagnosis, which: Mapping[str, str], obstacle: str, by_learner: bool
+    incident: Incident, diagnosis: EtcdDiagnosis, which: Mapping[str, str], obstacle: str, by_learner: bool
 ) -> Advice:
     """A new member cures every failed member. Return the replacement, or else what has to come first."""
-    failed = [each.pod for each in diagnosis.failed]
+    observed, failed = incident.observed, [each.pod for each in diagnosis.failed]
     listed = observed.majority.members
     survivors = {pod: status for pod, status in observed.following.items() if pod not in failed}
     staying = {status.member_id for status in survivors.values()}
@@ -196,7 +217,7 @@ def _replacement(
     # A pod that was deleted with its lost node is about to be created again.
     if missing := [pod for pod in failed if not (observed.member(pod).pod or observed.member(pod).node)]:
         return ActionKind.REPAIR, way_to_create(observed.namespace, missing[0])
-    if listed and (first_of_all := _unsettled(observed, ClusterHealth(survivors), failed)):
+    if listed and (first_of_all := _unsettled(incident, ClusterHealth(survivors), failed)):
         return first_of_all
     if listed and by_learner and not obstacle and are_replaced_together(observed, diagnosis, leaving):
         return ActionKind.REPLACE, advise(f"replace {' and '.join(failed)}", ours("start", **which))
@@ -208,7 +229,9 @@ def _replacement(
         obstacle = obstacle or f"--initial-cluster does not name the members that {pod} would join"
     if obstacle or (not listed and len(failed) > 1):
         why = obstacle or f"{len(failed)} members have failed"
-        return ActionKind.REPAIR, advise(f"{why}; the plan has the details", ours("plan", **which))
+        by_plan = advise(f"{why}; the plan has the details", ours("plan", **which))
+        needs_root = observed.majority.is_list_denied and not obstacle
+        return ActionKind.REPAIR, advise(NO_MEMBER_LIST, ours("start", **which)) if needs_root else by_plan
     return ActionKind.REPLACE, advise(f"replace {pod}", ours("start", **which))
 
 
@@ -252,8 +275,9 @@ def _several(
     return (ActionKind.REPAIR, way_to_remove(observed, first, sentence, afterwards)) if first else None
 
 
-def _unsettled(observed: Observation, survivors: ClusterHealth, failed: list[str]) -> Advice | None:
+def _unsettled(incident: Incident, survivors: ClusterHealth, failed: list[str]) -> Advice | None:
     """Return what the survivors need before they can let a member go: a leader, the same log, and no older alarm."""
+    observed = incident.observed
     listed = {member.id for member in observed.majority.members or []}
     why = ""
     if survivors.leader is None and not any(pod in observed.following for pod in failed):
@@ -268,7 +292,7 @@ def _unsettled(observed: Observation, survivors: ClusterHealth, failed: list[str
     # If a member was removed, the alarm may be that of the removed member.
     is_complete = len(listed) == len(observed.members)
     if is_complete and any(alarm.is_left_behind(listed) for alarm in observed.majority.alarms or []):
-        return ActionKind.REPAIR, way_to_free_space(observed, survivors.statuses)
+        return ActionKind.REPAIR, way_to_free_space(incident, survivors.statuses)
     return None
 
 

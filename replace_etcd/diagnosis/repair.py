@@ -9,13 +9,12 @@ from dataclasses import replace
 from replace_etcd.diagnosis import service
 from replace_etcd.diagnosis.alarms import killed_for_alarm, repair_of_space
 from replace_etcd.diagnosis.causes.case import Case, Stage
+from replace_etcd.diagnosis.causes.incident import Incident
 from replace_etcd.diagnosis.causes.process_signs import script
-from replace_etcd.diagnosis.causes.table import finding_about
 from replace_etcd.diagnosis.changes import MEBIBYTE, Change, Templates, change_for, more_memory
 from replace_etcd.diagnosis.doubts import doubts_about
 from replace_etcd.diagnosis.expiry import repair_of_authority
 from replace_etcd.diagnosis.hooks import harm_of_hook
-from replace_etcd.diagnosis.members import findings_of
 from replace_etcd.diagnosis.membership import recovery_adds_members, repair_of_listener
 from replace_etcd.diagnosis.never_formed import has_never_formed, repair_to_form
 from replace_etcd.diagnosis.owners import what_makes_it_last, what_to_pause
@@ -23,6 +22,7 @@ from replace_etcd.diagnosis.password import wrong_password
 from replace_etcd.diagnosis.pod import Finding, last_termination
 from replace_etcd.diagnosis.restarts import is_outdated, why_not_deleted
 from replace_etcd.diagnosis.safe_start import has_healthy_peers, has_option, pods_to_renew, turning_off
+from replace_etcd.diagnosis.template_proof import repair_of_unproved_template
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.edits.halted_rollout import former_strategy, is_halted, suspended_in
 from replace_etcd.kubernetes.shapes import probes
@@ -48,24 +48,25 @@ def templates_of(observed: Observation) -> Templates:
     return Templates(observed.stateful_set, observed.revisions, serving)
 
 
-def repair_of(observed: Observation) -> Repair | None:
+def repair_of(incident: Incident) -> Repair | None:
     """Return what a run can do for this etcd; None if there is nothing, or if that is not safe."""
-    repair, obstacle = _judged(observed)
+    repair, obstacle = _judged(incident)
     return None if obstacle else repair
 
 
-def why_not_repaired(observed: Observation) -> str:
+def why_not_repaired(incident: Incident) -> str:
     """Return why no run makes the change that the etcd needs; empty if nothing stands against that."""
-    return _judged(observed)[1]
+    return _judged(incident)[1]
 
 
-def suspension_of_option(observed: Observation) -> Repair:
+def suspension_of_option(incident: Incident) -> Repair:
     """Return the repair that keeps the pods of a restore from deleting the restored data when they start.
 
     The cause that has made the pods restart may lie in the template, too, and would stop the restored members.
     """
-    findings, templates = findings_of(observed), templates_of(observed)
-    alone = {pod: finding_about(Case(observed.member(pod), observed.now)) for pod in findings}
+    observed, findings = incident.observed, incident.findings
+    templates = templates_of(observed)
+    alone = {pod: incident.alone(observed.member(pod)) for pod in findings}
     found = [
         change_for(each, observed.member(pod), templates)
         for pod, each in alone.items()
@@ -76,18 +77,19 @@ def suspension_of_option(observed: Observation) -> Repair:
     return repair.model_copy(update={"down": [], "crashing": [], "restarted": [], "is_part_of_restore": True})
 
 
-def _judged(observed: Observation) -> tuple[Repair | None, str]:
+def _judged(incident: Incident) -> tuple[Repair | None, str]:
+    observed, findings = incident.observed, incident.findings
     if observed.unfinished_replacement or observed.held or not observed.container:
         return None, ""
-    findings = findings_of(observed)
     formation = repair_to_form(observed)
     parts = [formation] if formation else [each for need in NEEDS if (each := need(observed, findings))]
+    parts = parts or [*filter(None, [repair_of_unproved_template(observed, findings)])]
     repair = _with_precautions(observed, _sum_of(observed, parts), findings)
     return (repair, next(_obstacles_to(observed, repair), "")) if repair.sentence else (None, "")
 
 
 def _of_failed_members(observed: Observation, findings: Findings) -> Repair | None:
-    """A member that waits for the others in a back-off, or in its start script, restarts with them."""
+    """A member that only waits for the others restarts with them, so that no pod is left with the earlier template."""
     templates, killed = templates_of(observed), killed_for_alarm(observed)
     symptoms = [Cause.PROBE] if killed or service.why_unresolved(observed, findings) else []
     symptoms += [Cause.CERTIFICATE] if repair_of_authority(observed, findings) else []
@@ -99,6 +101,9 @@ def _of_failed_members(observed: Observation, findings: Findings) -> Repair | No
     idle += [
         pod for pod in own if pod not in (*changes, *idle) and _is_in_script(observed.member(pod), observed)
     ]
+    if any(each.edits for each in changes.values()) and not observed.has_majority:
+        silent = [pod for pod, each in own.items() if each.cause is Cause.STARTING and pod not in idle]
+        idle += [pod for pod in silent if not why_not_deleted(observed.member(pod))]
     return _by_changes([*changes.values()], failed=[*changes, *idle]) if changes else None
 
 

@@ -5,6 +5,7 @@ from dataclasses import replace
 
 from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.alarms import Statuses, way_without_run
+from replace_etcd.diagnosis.causes.incident import Incident
 from replace_etcd.diagnosis.changes import Change, Templates, change_for
 from replace_etcd.diagnosis.expiry import repair_of_authority
 from replace_etcd.diagnosis.owners import healers_of
@@ -13,6 +14,7 @@ from replace_etcd.diagnosis.remedies import way_outside_template
 from replace_etcd.diagnosis.repair import repair_of, templates_of, why_not_repaired
 from replace_etcd.diagnosis.restarts import why_not_deleted
 from replace_etcd.diagnosis.safe_start import before_a_start, has_healthy_peers, has_option, pods_to_renew
+from replace_etcd.diagnosis.template_proof import repair_of_unproved_template
 from replace_etcd.kubernetes import kubectl_commands as kubectl
 from replace_etcd.kubernetes.edits.halted_rollout import halting
 from replace_etcd.kubernetes.edits.patches import as_patch
@@ -28,11 +30,11 @@ NO_QUORUM = "a member cannot be replaced without a quorum"
 RECOVER = "If no failed member can be brought back, recover the cluster"
 
 
-def way_to_run_repair(observed: Observation) -> WayOut | None:
+def way_to_run_repair(incident: Incident) -> WayOut | None:
     """Return the command that carries out the etcd's repair; None if the etcd has none."""
-    if (repair := repair_of(observed)) is None:
+    if (repair := repair_of(incident)) is None:
         return None
-    command = ours("recover", user_cluster=observed.namespace, stateful_set=observed.name)
+    command = ours("recover", user_cluster=incident.observed.namespace, stateful_set=incident.observed.name)
     return WayOut.of(repair.sentence, command.model_copy(update={"repairs": True}))
 
 
@@ -42,30 +44,37 @@ def advises_repair(way_out: WayOut | None) -> bool:
     return any(isinstance(each, OurCommand) and each.repairs for each in commands)
 
 
-def repair_or(observed: Observation, sentence: str) -> WayOut:
+def repair_or(incident: Incident, sentence: str) -> WayOut:
     """Return the repair; if no run may make it, what is needed and why."""
-    obstacle = why_not_repaired(observed)
-    return way_to_run_repair(observed) or WayOut.of(f"{sentence}; but {obstacle}" if obstacle else sentence)
+    obstacle = why_not_repaired(incident)
+    return way_to_run_repair(incident) or WayOut.of(f"{sentence}; but {obstacle}" if obstacle else sentence)
 
 
-def way_to_free_space(observed: Observation, members: Statuses) -> WayOut:
+def way_to_free_space(incident: Incident, members: Statuses) -> WayOut:
     """Return the remedy for NOSPACE. `members` are those that follow the leader."""
     in_words = "the database is full: compact it, defragment one member at a time, then disarm the alarm"
-    return way_without_run(observed, members) or repair_or(observed, in_words)
+    return way_without_run(incident.observed, members) or repair_or(incident, in_words)
 
 
-def way_for_healthy_etcd(observed: Observation) -> WayOut | None:
+def way_for_healthy_etcd(incident: Incident) -> WayOut | None:
     """Return what is left to do although every member serves, such as a rollout that a run has halted."""
-    if obstacle := why_not_repaired(observed):
+    if obstacle := why_not_repaired(incident):
         return WayOut.of(f"keep updateStrategy OnDelete: {obstacle}")
-    return way_to_run_repair(observed)
+    return way_to_run_repair(incident)
 
 
-def first_step(observed: Observation, diagnosis: EtcdDiagnosis) -> WayOut | None:
+def way_to_prove_template(incident: Incident) -> WayOut | None:
+    """Return the rollback that has to come before a replacement; None if there is none, or no run may make it."""
+    is_needed = repair_of_unproved_template(incident.observed, incident.findings)
+    return way_to_run_repair(incident) if is_needed else None
+
+
+def first_step(incident: Incident, diagnosis: EtcdDiagnosis) -> WayOut | None:
     """Return what takes the place of every other remedy while a pod that starts could delete its data.
 
     Almost any remedy starts a pod, if only by letting the kubelet succeed. A repair and a restore need no such step.
     """
+    observed = incident.observed
     is_replacing = observed.held or observed.unfinished_replacement
     if is_replacing or (diagnosis.cure is Cure.REPLACE and observed.has_majority):
         is_safe = observed.has_majority and has_healthy_peers(observed)
@@ -77,7 +86,7 @@ def first_step(observed: Observation, diagnosis: EtcdDiagnosis) -> WayOut | None
         return None
     if has_healthy_peers(observed) or not (before_a_start(observed) or pods_to_renew(observed)):
         return None
-    return way_to_run_repair(observed) or before_a_start(observed)
+    return way_to_run_repair(incident) or before_a_start(observed)
 
 
 def recover_instead(stateful_set: Object) -> WayOut:
@@ -121,27 +130,31 @@ def way_to_change_by_hand(stateful_set: Object, change: Change) -> WayOut:
     )
 
 
-def way_to_repair(observed: Observation, findings: Mapping[str, Finding]) -> WayOut | None:
+def way_to_repair(incident: Incident, findings: Mapping[str, Finding]) -> WayOut | None:
     """Return the remedies of these members as one; None if none has a remedy."""
+    observed = incident.observed
     templates, has_quorum = templates_of(observed), observed.has_majority
     changes: list[WayOut] = []
     others: dict[str, WayOut] = {}
     for pod, finding in _with_shared_names(findings).items():
         member = observed.member(pod)
         if finding.cause is Cause.CERTIFICATE and (authority := repair_of_authority(observed, findings)):
-            changes.append(repair_or(observed, authority.sentence))
+            changes.append(repair_or(incident, authority.sentence))
         elif change := change_for(finding, member, templates):
-            changes.append(_way_to_make(change, member, observed))
+            changes.append(_way_to_make(change, member, incident))
         elif way_out := way_outside_template(finding, member, observed.stateful_set, has_quorum=has_quorum):
             others[pod] = way_out
     if repair := next(filter(advises_repair, changes), None):  # the next diagnosis has what is left
         return repair
-    # A member that only waits for the others needs no advice of its own.
-    needed = {pod: each for pod, each in others.items() if not findings[pod].is_waiting}
-    remedies = [
-        *_by_sentence(needed if changes or needed else others, among=len(findings)),
-        *changes,
-    ]
+    # A member that only waits for the others needs no advice of its own. Without a quorum, it may show any symptom.
+    needed = {
+        pod: each
+        for pod, each in others.items()
+        if not findings[pod].is_waiting and (has_quorum or not findings[pod].is_symptom)
+    }
+    if not (changes or needed):
+        needed = {pod: each for pod, each in others.items() if not findings[pod].is_waiting} or others
+    remedies = [*_by_sentence(needed, among=len(findings)), *changes]
     return joined(remedies) if remedies else None
 
 
@@ -159,12 +172,13 @@ def _with_shared_names(findings: Mapping[str, Finding]) -> dict[str, Finding]:
     return {pod: shared(each) for pod, each in findings.items()}
 
 
-def _way_to_make(change: Change, member: MemberEvidence, observed: Observation) -> WayOut:
+def _way_to_make(change: Change, member: MemberEvidence, incident: Incident) -> WayOut:
+    observed = incident.observed
     if observed.unfinished_replacement or observed.held:
         return way_to_change(observed.stateful_set, change, member)
     if change.is_by_hand:
         return way_to_change_by_hand(observed.stateful_set, change)
-    return repair_or(observed, change.sentence)
+    return repair_or(incident, change.sentence)
 
 
 def by_recovery(observed: Observation, sentence: str) -> WayOut:

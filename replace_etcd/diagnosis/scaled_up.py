@@ -12,7 +12,8 @@ from itertools import takewhile
 
 from replace_etcd.diagnosis.account import account_of
 from replace_etcd.diagnosis.causes.case import Case, Stage
-from replace_etcd.diagnosis.causes.table import finding_about
+from replace_etcd.diagnosis.causes.incident import Incident
+from replace_etcd.diagnosis.etcd_log import logged_revision
 from replace_etcd.diagnosis.membership import (
     pods_without_vote,
     recovery_adds_members,
@@ -35,8 +36,6 @@ from replace_etcd.models.etcd_diagnosis import (
     EtcdDiagnosis,
     MemberDiagnosis,
     Problem,
-    RootCause,
-    Statement,
 )
 from replace_etcd.models.in_words import enumerated
 from replace_etcd.models.plan import Member
@@ -62,41 +61,29 @@ class ScaleUp:
         return _has_data(self.second)
 
 
-def scale_up_of(observed: Observation) -> ScaleUp | None:
+def scale_up_of(incident: Incident) -> ScaleUp | None:
     """Return the scale-up that the members show; None if nothing proves one."""
+    observed = incident.observed
     listed = observed.majority.members or []
     is_listed = {each.member_id for each in observed.following.values()} <= {each.id for each in listed}
     if not (observed.following and is_listed and observed.has_majority) or observed.unfinished_replacement:
         return None
-    return _with_second_cluster(observed, listed) or _without_members(observed, listed)
+    return _with_second_cluster(observed, listed) or _without_members(incident, listed)
 
 
-def explain(
-    observed: Observation, scale_up: ScaleUp, found: EtcdDiagnosis, findings: Mapping[str, Finding]
-) -> EtcdDiagnosis:
-    """Return the diagnosis with the scale-up as its cause. What else has failed is cured first, as `found` says."""
-    size = len(observed.members)
-    cause = (
-        f"StatefulSet {observed.name} was scaled up from {size - len(scale_up.added)} to {size} replicas, but nobody"
-        f" added {enumerated(scale_up.added)} to etcd's members."
-    )
+def diagnosis_after(scale_up: ScaleUp, incident: Incident, found: EtcdDiagnosis) -> EtcdDiagnosis:
+    """Return the state of the members after the scale-up. What else has failed is cured first, as `found` says."""
     if scale_up.second:
-        found = _of_second_cluster(observed, scale_up, found)
-    else:
-        found = _of_missing_members(observed, scale_up, found, findings)
-    update = {
-        "summary": f"{cause} {found.summary}",
-        "causes": [Statement(text=cause), *found.causes],
-        "clues": None,
-    }
-    return found.model_copy(update=update | {"root_cause": RootCause.SCALED_UP})
+        return _of_second_cluster(incident, scale_up, found)
+    return _of_missing_members(incident, scale_up, found)
 
 
-def way_to_add(observed: Observation) -> WayOut:
+def way_to_add(incident: Incident) -> WayOut:
     """Return the remedy if the new pods have no data."""
+    observed = incident.observed
     addition = by_recovery(observed, "add the new members as learners, one at a time; nothing is restored")
     if restart := repair_of_listener(observed):
-        return repair_or(observed, restart.sentence)
+        return repair_or(incident, restart.sentence)
     return way_to_be_reachable(observed, observed.majority.members or []) or addition
 
 
@@ -116,11 +103,10 @@ def way_to_keep_original(observed: Observation, scale_up: ScaleUp) -> WayOut:
     )
 
 
-def _of_missing_members(
-    observed: Observation, scale_up: ScaleUp, found: EtcdDiagnosis, of_members: Mapping[str, Finding]
-) -> EtcdDiagnosis:
+def _of_missing_members(incident: Incident, scale_up: ScaleUp, found: EtcdDiagnosis) -> EtcdDiagnosis:
+    observed, of_members = incident.observed, incident.findings
     obstacles = {
-        pod: each for pod in scale_up.added if (each := _obstacle_of(observed, observed.member(pod)))
+        pod: each for pod in scale_up.added if (each := _obstacle_of(incident, observed.member(pod)))
     }
     findings = {pod: obstacles.get(pod, NEVER_ADDED) for pod in scale_up.added}
     others = [each for each in found.failed if each.pod not in findings]
@@ -135,18 +121,19 @@ def _of_missing_members(
     if obstacles:
         cure = next(iter(obstacles.values())).cause.cure
         return found.model_copy(
-            update={"cure": cure, "problem": None, "way_out": way_to_repair(observed, obstacles)}
+            update={"cure": cure, "problem": None, "way_out": way_to_repair(incident, obstacles)}
         )
     have_all_answered = pods_without_vote(observed, scale_up.original, observed.majority.members or [])
     if not (have_all_answered and recovery_adds_members(observed.stateful_set, observed.container)):
         return found
     return found.model_copy(
-        update={"cure": Cure.REPAIR, "problem": Problem.MEMBERS_LEFT, "way_out": way_to_add(observed)}
+        update={"cure": Cure.REPAIR, "problem": Problem.MEMBERS_LEFT, "way_out": way_to_add(incident)}
     )
 
 
-def _of_second_cluster(observed: Observation, scale_up: ScaleUp, found: EtcdDiagnosis) -> EtcdDiagnosis:
+def _of_second_cluster(incident: Incident, scale_up: ScaleUp, found: EtcdDiagnosis) -> EtcdDiagnosis:
     """The members' findings stay relative to the majority, as a replacement needs them if a person chooses its data."""
+    observed = incident.observed
     compared = observed.member(min(scale_up.original)).compared
     sides = f" Compare {compared.own} with {compared.majority}." if compared and compared.own else ""
     writes = "Clients have written to it" if scale_up.second_has_writes else "Nothing was written to it yet"
@@ -156,16 +143,16 @@ def _of_second_cluster(observed: Observation, scale_up: ScaleUp, found: EtcdDiag
     )
     if not recovery_adds_members(observed.stateful_set, observed.container):
         return found.model_copy(update=account)
-    way_out = way_to_keep_original(observed, scale_up) if scale_up.second_has_writes else way_to_add(observed)
+    way_out = way_to_keep_original(observed, scale_up) if scale_up.second_has_writes else way_to_add(incident)
     return found.model_copy(update={**account, "way_out": way_out, "problem": Problem.MEMBERS_LEFT})
 
 
-def _obstacle_of(observed: Observation, member: MemberEvidence) -> Finding | None:
+def _obstacle_of(incident: Incident, member: MemberEvidence) -> Finding | None:
     """Adding the member does not help a pod that Kubernetes cannot start, and an image may be about to add it."""
     if member.pod is None and not member.events:  # OrderedReady holds it back
         return None
-    case = Case(member, observed.now)
-    finding, has_started = finding_about(case), case.stage in Stage.STARTED | Stage.LOCKED
+    observed, finding = incident.observed, incident.alone(member)
+    has_started = Case(member, observed.now).stage in Stage.STARTED | Stage.LOCKED
     return (
         finding if not has_started or (_adds_itself(observed) and finding.cause.cure is Cure.WAIT) else None
     )
@@ -198,21 +185,26 @@ def _with_second_cluster(observed: Observation, listed: list[Member]) -> ScaleUp
     return ScaleUp(original, pods[last + 1 :], second)
 
 
-def _without_members(observed: Observation, listed: list[Member]) -> ScaleUp | None:
+def _without_members(incident: Incident, listed: list[Member]) -> ScaleUp | None:
+    observed = incident.observed
+
     def has_no_member(member: MemberEvidence) -> bool:
         has_leader = member.status is not None and member.status.leader_id != NOBODY
         return not has_leader and not any(belongs_to(each, member.name) for each in listed)
 
     new = [*takewhile(has_no_member, reversed(observed.members))][::-1]
     old = observed.members[: len(observed.members) - len(new)]
-    if not new or len(listed) > len(old) or any(_logs_its_removal(each, observed) for each in new):
+    if not new or len(listed) > len(old) or any(_has_been_a_member(each, incident) for each in new):
         return None
     is_proved = _are_the_founders(observed, listed) or _has_started_without(observed, new)
     return ScaleUp(observed.following, [each.name for each in new]) if is_proved else None
 
 
-def _logs_its_removal(member: MemberEvidence, observed: Observation) -> bool:
-    return finding_about(Case(member, observed.now)).cause is Cause.REMOVED
+def _has_been_a_member(member: MemberEvidence, incident: Incident) -> bool:
+    """A new replica starts empty. A pod that has keys, as after a restore, or that logs its removal, is not new."""
+    revisions = [logged_revision(member.logs.current), logged_revision(member.logs.previous)]
+    has_keys = max(*revisions, member.status.revision if member.status else 0) > EMPTY_REVISION
+    return has_keys or incident.alone(member).cause is Cause.REMOVED
 
 
 def _are_the_founders(observed: Observation, listed: list[Member]) -> bool:

@@ -1,7 +1,5 @@
 """Explains what an unfinished replacement does to the pods, and how anybody continues it on any machine. No I/O."""
 
-from replace_etcd.diagnosis.pod import Finding
-from replace_etcd.kubernetes.edits.held_pod import FINALIZER
 from replace_etcd.kubernetes.held_back_pods import held_back
 from replace_etcd.kubernetes.pods.member_pods import claim_names
 from replace_etcd.models.commands import ours
@@ -76,19 +74,9 @@ def has_removed(observed: Observation, member: MemberEvidence) -> bool:
     return bool(is_stopped and record and record.replica == member.name and record.furthest in REMOVED)
 
 
-def why_stopped(member: MemberEvidence, observed: Observation) -> Finding | None:
-    """Return the finding if the replacement itself is why a member does not answer."""
-    if member.is_held and member.learner_pod:
-        return Finding(
-            Cause.STARTING, f"runs in Pod {member.runs_in} of its replacement, and does not answer yet"
-        )
-    if member.is_held:
-        text = f"is stopped for its replacement: the finalizer {FINALIZER} keeps the pod, and has to stay"
-        return Finding(Cause.TERMINATING, text)
-    if awaited := held_back_by_replacement(observed).get(member.name):
-        text = f"has no pod: with OrderedReady the StatefulSet waits for {awaited}, so the replacement creates the pod"
-        return Finding(Cause.NO_POD, text)
-    return None
+def has_stopped(observed: Observation, member: MemberEvidence) -> bool:
+    """Whether the replacement itself is why a member does not answer."""
+    return member.is_held or member.name in held_back_by_replacement(observed)
 
 
 def way_past_stale_dns(cause: Cause) -> WayOut | None:

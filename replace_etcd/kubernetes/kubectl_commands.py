@@ -88,18 +88,6 @@ def editor(stateful_set: Object) -> Command:
     return kubectl(namespace, "edit", "statefulset", name)
 
 
-def return_to_template_of(stateful_set: Object, pod: Object) -> list[Command]:
-    """Return the commands that revert the StatefulSet to the template from which this pod was created.
-
-    A plain `rollout undo` reverts to the previous revision, which no running pod may have, and starts a rollout.
-    """
-    namespace, name = _names(stateful_set)
-    revision = pod["metadata"]["labels"]["controller-revision-hash"]
-    number = kubectl(namespace, "get", "controllerrevision", revision, "-o", "jsonpath={.revision}")
-    undo = kubectl(namespace, "rollout", "undo", "statefulset", name)
-    return [stop_rollouts(stateful_set), ShellLine(parts=[undo, ' --to-revision="$(', number, ')"'])]
-
-
 def set_strategy(namespace: str, name: str, strategy: Object) -> Command:
     """Return the command that sets the update strategy. It may start a rollout, so all members must be healthy."""
     return patch(namespace, "statefulset", name, [_replace_strategy(strategy)])

@@ -23,6 +23,7 @@ from replace_etcd.etcd.keyspace import difference_of, read_hashes
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
 from replace_etcd.kubernetes.shapes.etcdctl_access import accesses
 from replace_etcd.kubernetes.shapes.hosted_etcd import container_name
+from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.plan import Check
 from replace_etcd.observation import replica
 from replace_etcd.observation.access import ReachedBy, try_other_accesses
@@ -113,7 +114,7 @@ async def observe(
     begun = time.monotonic()
     asked, read = await gather(_ask_first(tools, objects, None, limits), read_certificates(cluster, objects))
     asked = replace(read, members=asked.members, etcdctl=asked.etcdctl, asked_at=asked.asked_at)
-    is_first = True
+    is_first, hung = True, list[str]()
     while True:
         if as_root and asked.health.denied:
             client = await as_root(asked)
@@ -124,17 +125,25 @@ async def observe(
             else:
                 asked = await _ask(tools, replace(asked, trial_client=client), limits.answer)
         etcd = EtcdClient(tools, learner_pods=asked.learner_pods)
-        observed, trials = await gather(_ask_silent_again(etcd, asked, limits), try_peers(etcd, asked))
+        observed, trials = await gather(_ask_silent_again(etcd, asked, limits, hung), try_peers(etcd, asked))
         observed = await _with_causes(cluster, replace(observed, peer_trials=trials))
         if observed.health.leader is None:
             # Raises if the API server is unreachable, so that its outage is not reported as a lost quorum.
             await cluster.get(STATEFUL_SET, observed.name, observed.namespace)
         limit = patience(observed, limits)
-        if not limit or (not is_first and time.monotonic() - begun >= limit):
+        is_over = time.monotonic() - begun >= limit
+        if not limit or (is_over and not is_first):
             break
-        await asyncio.sleep(limits.pause)
-        members = [MemberEvidence(each.name, each.container, each.pod) for each in observed.members]
-        asked = await _ask(tools, replace(asked, members=members), limits.answer)
+        if (
+            is_over and limits.slow_answer
+        ):  # the silent members have had their time; the other answers are stale
+            hung = [each.name for each in observed.members if each.has_timed_out]
+            others = [each.name for each in observed.members if each.pod and each.name not in hung]
+            asked = await _ask(tools, observed, limits.answer, others)
+        else:
+            await asyncio.sleep(limits.pause)
+            members = [MemberEvidence(each.name, each.container, each.pod) for each in observed.members]
+            asked = await _ask(tools, replace(asked, members=members), limits.answer)
         is_first = False
     majority, observed = await gather(
         _ask_majority_within(etcd, observed, limits.hashes), _with_the_rest(cluster, observed)
@@ -168,7 +177,9 @@ async def _ask(
     return replace(observed.with_answers(health), asked_at=asked_at)
 
 
-async def _ask_silent_again(etcd: EtcdClient, asked: Observation, limits: WaitLimits) -> Observation:
+async def _ask_silent_again(
+    etcd: EtcdClient, asked: Observation, limits: WaitLimits, hung: Collection[str]
+) -> Observation:
     """Ask running members that did not answer again, with a longer timeout, and find out if their database is locked.
 
     A defragmentation locks the database: `endpoint status`, `get`, `hashkv` and `alarm list` block until it ends, but
@@ -176,7 +187,7 @@ async def _ask_silent_again(etcd: EtcdClient, asked: Observation, limits: WaitLi
     """
     place = ReachedBy.of(asked)
     answered = {each.name for each in asked.members if each.status or each.denies_status}
-    silent = [each.name for each in asked.members if each.is_running and each.name not in answered]
+    silent = [each.name for each in asked.members if each.is_running and each.name not in {*answered, *hung}]
     if not silent or not limits.slow_answer:
         return asked
     listings = (partial(etcd.members_by, place, pod, seconds=limits.answer) for pod in silent)
@@ -187,7 +198,7 @@ async def _ask_silent_again(etcd: EtcdClient, asked: Observation, limits: WaitLi
     _raise_if_not_sent([*second.silent.values(), *lists])
     asked = asked.with_answers(replace(second, silent={pod: second.silent[pod] for pod in second.denied}))
     listing = {pod for pod, answer in zip(silent, lists, strict=True) if answer.value is not None}
-    locked = listing - {*second.statuses, *second.denied}
+    locked = (listing - {*second.statuses, *second.denied}) | ({*asked.locked} & {*hung})
     members = [replace(each, is_database_locked=each.name in locked) for each in asked.members]
     return replace(asked, members=members)
 
@@ -221,7 +232,10 @@ async def _with_the_rest(cluster: AdminCluster, observed: Observation) -> Observ
             replica.recent_log(cluster, observed.namespace, member),
             replica.with_storage(cluster, observed.namespace, member, observed.stateful_set),
         )
-        return replace(member, logs=logs)
+        member = replace(member, logs=logs)
+        return (
+            member if is_ready(member.pod) else await replica.with_events(cluster, observed.namespace, member)
+        )
 
     members, observed = await gather(
         gather(*map(completed, observed.members)), replica.with_unused_volumes(cluster, observed)

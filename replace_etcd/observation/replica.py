@@ -49,15 +49,19 @@ async def collect_member(
     cluster: AdminCluster, namespace: str, member: MemberEvidence, stateful_set: Object | None = None
 ) -> MemberEvidence:
     """Add the Events, the claims with their volumes, and the logs of a member that does not serve."""
-    events, logs, member = await gather(
-        _warning_events(cluster, namespace, member),
-        _logs(cluster, namespace, member),
-        with_storage(cluster, namespace, member, stateful_set),
+    logs, member = await gather(
+        _logs(cluster, namespace, member), with_storage(cluster, namespace, member, stateful_set)
     )
     member = await _with_causes_of_unbound_claims(cluster, namespace, member)
+    return await with_events(cluster, namespace, replace(member, logs=logs))
+
+
+async def with_events(cluster: AdminCluster, namespace: str, member: MemberEvidence) -> MemberEvidence:
+    """Add the warning Events, which have the output of a failed probe."""
+    events = await _warning_events(cluster, namespace, member)
     if isinstance(events, Unread):
-        return replace(member, logs=logs, unread=(*member.unread, events))
-    return replace(member, logs=logs, events=events)
+        return replace(member, unread=(*member.unread, events))
+    return replace(member, events=events)
 
 
 async def recent_log(
@@ -218,8 +222,10 @@ async def _logs(cluster: AdminCluster, namespace: str, member: MemberEvidence) -
     newest = f'$(stat -c "%Y %n" {HIDDEN_LOGS} | sort -n | tail -n 1 | cut -d " " -f 2-)'
     command = ["sh", "-c", f'tail -n {TAIL_LINES} "{newest}"']
     run = partial(cluster.execute, namespace, member.runs_in, status["name"], command, seconds=LOG_SECONDS)
-    answer = (await answer_of(run)).value
-    return replace(logs, hidden=answer.stdout if answer else "")  # without it, the cause is not known
+    answer = await answer_of(run)
+    if answer.value is None or answer.value.exit_code:
+        return replace(logs, hidden_unread=answer.value.stderr if answer.value else answer.words)
+    return replace(logs, hidden=answer.value.stdout)
 
 
 def _written_elsewhere(member: MemberEvidence) -> str:

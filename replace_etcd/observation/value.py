@@ -87,6 +87,8 @@ class Logs:
     """Whether the worker lacks the permission to read the log."""
     hidden: str = ""
     """The log of an etcd that a start script has tried, and whose output it has sent to a file."""
+    hidden_unread: str = ""
+    """The error that kept that file from being read."""
 
 
 @dataclass(frozen=True)
@@ -205,6 +207,11 @@ class MemberEvidence:
         return self.answer is not None and self.answer.is_denied
 
     @property
+    def has_timed_out(self) -> bool:
+        """Whether the container runs, and the member has not answered the request that has reached its pod."""
+        return self.is_running and self.answer is not None and self.answer.kind is OutcomeKind.NOT_REACHABLE
+
+    @property
     def could_not_be_asked(self) -> bool:
         """Whether the member may be healthy although it gave no status, for example because the exec was refused."""
         may_run = self.is_running and not (self.answer is None and self.node and not self.node.is_ready)
@@ -245,6 +252,11 @@ class MajorityView:
     why_no_members: ReplacementError | None = None
     is_agreed: bool = True
     """Whether every voter has the same member list."""
+
+    @property
+    def is_list_denied(self) -> bool:
+        """Whether etcd wants another identity for the member list."""
+        return CommandOutcome[None](error=self.why_no_members).is_denied
 
 
 @dataclass(frozen=True)

@@ -5,6 +5,7 @@ from contextlib import AsyncExitStack
 from datetime import UTC, datetime
 from typing import Any
 
+from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.repairs import first_step
 from replace_etcd.models.plan import Check, Plan, any_refusal
 from replace_etcd.models.target import ReplacementTarget
@@ -79,7 +80,7 @@ async def _refused(
     of_full_volume = await name_files_of_full_volume(attempt, objects, etcd, site)
     plan = _plan(etcd, checks, placement or Placement())
     checks = plan.checks + of_full_volume
-    if etcd.members and (first := first_step(etcd.members.observed, etcd.members.diagnosis)):
+    if etcd.members and (first := first_step(incident_of(etcd.members.observed), etcd.members.diagnosis)):
         checks = [
             Check.of(each.name, each.verdict, each.statements, first) if each.commands else each
             for each in checks

@@ -7,6 +7,7 @@ from datetime import UTC, datetime
 from typing import cast
 
 from replace_etcd.cluster import CONFIG_MAP, POD, STATEFUL_SET, Object
+from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.cautions import cautions_about
 from replace_etcd.diagnosis.quoting import quoted, without_passwords
 from replace_etcd.diagnosis.remedies import FIX_ACCESS
@@ -236,7 +237,7 @@ def _last_step(found: ExaminedEtcd, state: State, records: Sequence[Record]) -> 
     """Return what is left to do for a healthy etcd. An unfinished run comes first: it restores its own changes."""
     if (observed := found.evidence) is None or state is not State.HEALTHY:
         return None
-    return way_to_finish(observed.stateful_set, records) or way_for_healthy_etcd(observed)
+    return way_to_finish(observed.stateful_set, records) or way_for_healthy_etcd(incident_of(observed))
 
 
 def _summary(found: ExaminedEtcd, state: State) -> str:

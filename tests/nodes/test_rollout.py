@@ -107,7 +107,7 @@ async def test_a_rollback_leaves_the_rollout_stopped_and_the_next_run_replaces(p
         await eventually(has_ended, "the end of the rollback")
         reason = (await product.progress(handle)).reason
         assert "a rollout would restart kube-etcd-0" in reason
-        assert ["RollingUpdate" in command for command in command_lines(reason)] == [True]
+        assert ["replace-etcd recover" in command for command in command_lines(reason)] == [True]
         assert await strategy_of(product) == ON_DELETE
         await let_it_drain(product)
         await product.backend.until_waiting("CrashLoopBackOff")

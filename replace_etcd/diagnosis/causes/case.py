@@ -4,7 +4,8 @@ A crash loop has phases. A container that was started again a moment ago has log
 counts, and the member gets the same finding as during the back-off.
 """
 
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 from datetime import datetime
 from enum import Flag, auto
 from functools import cached_property
@@ -15,6 +16,7 @@ from replace_etcd.diagnosis.etcd_messages import CURED_BY_REPLACEMENT, OF_PEERS
 from replace_etcd.diagnosis.pod import (
     SIGNALS,
     STARTUP_SECONDS,
+    Finding,
     failed_probe,
     last_termination,
     seconds_running,
@@ -43,18 +45,23 @@ class Stage(Flag):
     SILENT = auto()
     OUTSIDE = auto()
     """The member answers, but does not follow the majority's leader."""
+    FOLLOWING = auto()
 
     STARTED = EXITED | SILENT | OUTSIDE
     RUNNING = SILENT | OUTSIDE
+    WITHOUT_PROCESS = LOST_NODE | NO_POD | DELETED | UNSCHEDULED | REJECTED | NOT_STARTED | INITIALIZING
+    NO_ANSWER = WITHOUT_PROCESS | EXITED | LOCKED | SILENT
 
 
 @dataclass(frozen=True)
 class Case:
-    """A member that does not serve. A step that waits for one pod knows nothing of the `etcd` around it."""
+    """A member that may have failed. A step that waits for one pod knows nothing of the `etcd` around it."""
 
     member: MemberEvidence
     now: datetime
     etcd: Observation | None = None
+    findings: Mapping[str, Finding] = field(default_factory=dict)
+    """For an entry that revises a finding: the findings about all failed members, by pod."""
 
     @cached_property
     def stage(self) -> Stage:
@@ -64,6 +71,7 @@ class Case:
         state = self.container.get("state") or {}
         has_started = "running" in state or "terminated" in state or self.waiting.get("reason") == BACK_OFF
         stages = {
+            Stage.FOLLOWING: self.etcd and member.name in self.etcd.following,
             Stage.OUTSIDE: member.status,
             Stage.LOST_NODE: member.node and not member.node.is_ready,
             Stage.NO_POD: not pod,

@@ -1,6 +1,6 @@
-"""The form of an entry in the table of causes. No I/O."""
+"""The form of an entry in the table of causes that is about one member. No I/O."""
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 
@@ -58,6 +58,8 @@ class Entry:
     is_symptom: bool = False
     """Whether the entry only describes the failure, whose cause is then not known."""
     is_waiting: bool = False
+    revises: bool = False
+    """Whether the sign needs the members' findings. Its finding then takes the place of the member's first finding."""
 
     def finding(self, case: Case) -> Finding | None:
         """Return the finding if the case has this cause's evidence."""
@@ -77,6 +79,11 @@ class Entry:
             self,
             names,
         )
+
+
+def findings_in(entries: Iterable[Entry], case: Case) -> Iterator[Finding]:
+    """Yield the finding of each entry whose evidence the case has. A member that follows the leader may have none."""
+    return filter(None, (each.finding(case) for each in entries if not each.revises))
 
 
 def _names_in(case: Case) -> dict[str, str]:

@@ -12,7 +12,9 @@ from replace_etcd.diagnosis.causes.case import Case, Stage
 from replace_etcd.diagnosis.causes.entry import Evidence
 from replace_etcd.diagnosis.etcd_log import peer_errors
 from replace_etcd.diagnosis.etcd_messages import OF_PEERS, Trouble
-from replace_etcd.diagnosis.pod import STARTUP_SECONDS, seconds_running, seconds_since_exit
+from replace_etcd.diagnosis.pod import STARTUP_SECONDS, failed_probe, seconds_running, seconds_since_exit
+from replace_etcd.kubernetes.shapes import probes
+from replace_etcd.models.etcd_diagnosis import Cause, Cure
 from replace_etcd.models.in_words import enumerated
 from replace_etcd.observation.value import MemberEvidence, PeerTrial, Reach
 
@@ -87,11 +89,22 @@ def missing_quorum(case: Case) -> Evidence | None:
     found, etcd = case.logged, case.etcd
     if not (found and found.trouble in OF_PEERS and etcd) or etcd.has_majority:
         return None
-    return down(case)
+    return _with_peers_that_are_down(case)
 
 
-def down(case: Case) -> Evidence:
-    """The end of a clause that names the peers that do not run."""
+def probe_without_quorum(case: Case) -> Evidence | None:
+    """A probe that needs the quorum is not the cause, if etcd has looked for peers that have causes of their own."""
+    etcd, member = case.etcd, case.member
+    if etcd is None or etcd.has_majority or case.findings[member.name].cause is not Cause.PROBE:
+        return None
+    causes = [each.cause for each in case.findings.values() if each.cause is not Cause.PROBE]
+    is_explained = any(each.cure in (Cure.REPAIR, Cure.REPLACE) for each in causes)
+    has_looked = peer_errors(member.logs.current) or peer_errors(member.logs.previous)
+    needs_quorum = probes.needs_quorum(etcd.container, failed_probe(member))
+    return _with_peers_that_are_down(case) if is_explained and has_looked and needs_quorum else None
+
+
+def _with_peers_that_are_down(case: Case) -> Evidence:
     pods = [each.name for each in _peers(case) if not _runs(each)]
     return Evidence(
         names={"down": f": {enumerated(pods)} {'does' if len(pods) == 1 else 'do'} not run" if pods else ""}

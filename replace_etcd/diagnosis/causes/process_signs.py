@@ -5,12 +5,20 @@ import re
 from dataclasses import replace
 from datetime import datetime, timedelta
 
+from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.causes.case import NOT_STARTED, SERVING, Case, Stage
 from replace_etcd.diagnosis.causes.entry import Evidence, Sign
 from replace_etcd.diagnosis.doubts import SLOW_SYNCS
-from replace_etcd.diagnosis.etcd_log import is_etcd_log, last_lines, slow_syncs, unfinished_defragmentation
+from replace_etcd.diagnosis.etcd_log import (
+    client_rejections,
+    is_etcd_log,
+    last_lines,
+    slow_syncs,
+    unfinished_defragmentation,
+)
 from replace_etcd.diagnosis.etcd_messages import OF_PEERS, Trouble
-from replace_etcd.diagnosis.pod import SIGNALS, STARTUP_SECONDS, describe_exit, failed_probe
+from replace_etcd.diagnosis.pod import SIGNALS, STARTUP_SECONDS, describe_exit, failed_probe, output_of_probe
+from replace_etcd.diagnosis.quoting import quoted
 from replace_etcd.diagnosis.safe_start import has_option, pods_with_option
 from replace_etcd.kubernetes.shapes.known_shapes import BEFORE_HIDDEN_START, has_start_scripts
 
@@ -21,6 +29,10 @@ SCRIPT_SECONDS, SCRIPT_WITHOUT_QUORUM_SECONDS = 300.0, 60.0
 BACK_OFF, DEFRAGMENTATION = timedelta(minutes=6), timedelta(minutes=15)
 KILLS = 5
 _CERTIFICATE_ERROR = re.compile(r"x509:|remote error: tls:")
+_OF_KUBELETS_REQUEST = re.compile(
+    r"tls: (certificate required|bad certificate|client didn't provide a certificate)"
+    r"|HTTP response to HTTPS client|does not look like a TLS handshake|HTTP request to an HTTPS server"
+)
 
 
 def logs(trouble: Trouble) -> Sign:
@@ -37,6 +49,34 @@ def rejected_certificate(case: Case) -> Evidence | None:
     """`etcdctl` and the member do not accept each other."""
     said = case.member.answer.words if case.member.answer else ""
     return Evidence(said) if case.stage is Stage.SILENT and _CERTIFICATE_ERROR.search(said) else None
+
+
+def certificate_of_probe(case: Case) -> Evidence | None:
+    """A probe that runs a client, and so has a certificate of its own, has failed in the handshake."""
+    return _handshake_of_probe(case, _CERTIFICATE_ERROR) if "exec" in _failed_probe_of(case) else None
+
+
+def probe_against_tls(case: Case) -> Evidence | None:
+    """The kubelet's own request has no client certificate, or the wrong scheme."""
+    return None if "exec" in _failed_probe_of(case) else _handshake_of_probe(case, _OF_KUBELETS_REQUEST)
+
+
+def _failed_probe_of(case: Case) -> Object:
+    return dict(case.member.own_container.get(failed_probe(case.member)) or {})
+
+
+def _handshake_of_probe(case: Case, error: re.Pattern[str]) -> Evidence | None:
+    """A probe that times out does not say why, but etcd logs whom it has turned away."""
+    if (killed := killed_by_probe(case)) is None:
+        return None
+    said = next((each for each in (killed.said, *client_rejections(case.log)[-1:]) if error.search(each)), "")
+    return Evidence(said) if said else None
+
+
+def slow_start(case: Case) -> Evidence | None:
+    """The probe has ended a run that did not serve yet, or has found the port still closed."""
+    killed = killed_by_probe(case)
+    return killed if killed and (SERVING not in case.log or "connection refused" in killed.said) else None
 
 
 def slow_disk(case: Case) -> Evidence | None:
@@ -101,9 +141,7 @@ def killed_by_probe(case: Case) -> Evidence | None:
         or (case.logged and case.stage is Stage.EXITED and not _misses_peers(case))
     ):
         return None
-    failures = [each["message"] for each in case.member.events if each.get("reason") == "Unhealthy"]
-    said = [each for each in failures if each.lower().startswith(probe.removesuffix("Probe"))]
-    return Evidence(said[-1] if said else "")
+    return Evidence(output_of_probe(case.member, probe))
 
 
 def _misses_peers(case: Case) -> bool:
@@ -181,7 +219,9 @@ def hidden_start(case: Case) -> Evidence | None:
     has_waited = (
         failed_probe(case.member) if case.stage is Stage.EXITED else case.seconds_running >= STARTUP_SECONDS
     )
-    return evidence if is_hidden and has_waited else None
+    unread = case.member.logs.hidden_unread
+    facts = [f"that log could not be read ({quoted(unread)})"] if unread else []
+    return replace(evidence, facts=facts) if evidence and is_hidden and has_waited else None
 
 
 def young_script(case: Case) -> Evidence | None:

@@ -1,29 +1,42 @@
-"""The causes for which one member fails: the evidence, the failures that each explains, and the cure. No I/O.
+"""The causes for which an etcd or one of its members fails: the evidence, what each explains, and the cure. No I/O.
 
-The first entry whose evidence holds is the finding. No cause is a default: each stage ends with a symptom, which says
-only what was seen. `Entry` describes the columns, and `Cause` what each kind does to the data.
+The first entry whose evidence holds is the finding. No cause is a default: each stage of a pod's life ends with a
+symptom, which says only what was seen. `EtcdEntry` and `Entry` describe the columns, and `Cause` what each kind does to
+the data.
 """
 
 from functools import partial
 from typing import Any
 
-from replace_etcd.diagnosis import changes, remedies
+from replace_etcd.diagnosis import changes, peer_urls, remedies
+from replace_etcd.diagnosis.causes import etcd_signs as etcd
+from replace_etcd.diagnosis.causes import member_signs as member
 from replace_etcd.diagnosis.causes import peer_signs as peers
 from replace_etcd.diagnosis.causes import pod_signs as pod
 from replace_etcd.diagnosis.causes import process_signs as process
 from replace_etcd.diagnosis.causes.case import Case, Stage
-from replace_etcd.diagnosis.causes.entry import Entry
+from replace_etcd.diagnosis.causes.entry import Entry, findings_in
+from replace_etcd.diagnosis.causes.etcd_entry import EtcdEntry, Explains
+from replace_etcd.diagnosis.causes.etcd_signs import shown_by
+from replace_etcd.diagnosis.causes.incident import Incident
 from replace_etcd.diagnosis.causes.pod_signs import always, any_of, saying
 from replace_etcd.diagnosis.causes.process_signs import logs
 from replace_etcd.diagnosis.etcd_messages import Trouble
+from replace_etcd.diagnosis.never_formed import NEVER_FORMED
+from replace_etcd.diagnosis.password import wrong_password
 from replace_etcd.diagnosis.pod import Finding
+from replace_etcd.kubernetes.edits.held_pod import FINALIZER
 from replace_etcd.kubernetes.shapes.known_shapes import AFTER_DELETION, UNKNOWN_MEMBER_ID, WITHOUT_MEMBER_ID
-from replace_etcd.models.etcd_diagnosis import Cause
+from replace_etcd.models.etcd_diagnosis import Cause, Problem, RootCause
+from replace_etcd.observation.value import Observation
 
 Symptom = partial(Entry, is_symptom=True)
+Revision = partial(Entry, revises=True)
 RETRIES = "; the kubelet retries automatically"
 WAITS_FOR_OTHERS = "cure the members for which it waits"
 READ_THE_LOG = "read the log of {pod}, and compare it with what has changed"
+TO_METRICS_PORT = "let the {probe} of container {container} ask a plain HTTP URL of --listen-metrics-urls"
+FINISH = "finish the replacement"
 THEN_RETRY: dict[str, Any] = {"commands": remedies.retry, "about_commands": remedies.THEN_RETRY}
 OF_A_SOURCE = r'(?P<kind>secret|configmap) "(?P<name>[\w.-]+)" not found'
 
@@ -31,7 +44,51 @@ OF_A_SOURCE = r'(?P<kind>secret|configmap) "(?P<name>[\w.-]+)" not found'
 SLOW_DISK = Entry("slow disk", Stage.STARTED | Stage.LOCKED, process.slow_disk, Cause.VOLUME, "has a slow disk",
                   "take other load off the disk of {claim}, or give that disk more IOPS; etcd needs a sync to take"
                   " about 10 ms")
-TABLE: list[Entry] = [
+TABLE: list[EtcdEntry | Entry] = [
+    # The whole etcd. The first two come first, because any other remedy could change that other cluster.
+    EtcdEntry("template of another etcd", Explains.SYMPTOMS, shown_by(peer_urls.template_of_other_etcd),
+              RootCause.OTHER_LEADER),
+    EtcdEntry("other leader", Explains.SYMPTOMS, shown_by(peer_urls.other_leader), RootCause.OTHER_LEADER,
+              in_replacement=True),
+    EtcdEntry("scale-down", Explains.OUTAGE, etcd.scaled_down, RootCause.SCALED_DOWN,
+              "etcd has no quorum without those members. Their data may be newer, so a restore could lose writes."),
+    EtcdEntry("expired certificate", Explains.OUTAGE, etcd.expired_certificate, Problem.EXPIRED_CERTIFICATE),
+    EtcdEntry("never formed", Explains.OUTAGE, etcd.never_formed, Problem.NEVER_FORMED, NEVER_FORMED),
+    EtcdEntry("former peer URLs", Explains.SYMPTOMS, shown_by(peer_urls.renamed), RootCause.RENAMED),
+    EtcdEntry("wrong password", Explains.SYMPTOMS, shown_by(wrong_password), RootCause.WRONG_PASSWORD),
+    EtcdEntry("probe during an alarm", Explains.SYMPTOMS, etcd.probe_during_alarm, RootCause.PROBE_DURING_ALARM),
+    EtcdEntry("unpublished names", Explains.SYMPTOMS, etcd.unpublished_names, RootCause.UNPUBLISHED_NAMES),
+    EtcdEntry("scale-up", Explains.FINDINGS, etcd.scale_up, RootCause.SCALED_UP),
+    EtcdEntry("held-back pods", Explains.SYMPTOMS, etcd.held_back, RootCause.HELD_BACK),
+    EtcdEntry("new authority", Explains.FINDINGS, etcd.new_authority, None),
+    EtcdEntry("members that left", Explains.STATE, etcd.members_left, Problem.MEMBERS_LEFT,
+              "A replacement needs a majority of the pods, so it does not cure this yet."),
+    EtcdEntry("survivors that differ", Explains.STATE, etcd.different_data, Problem.DATA_DIFFERS),
+    EtcdEntry("unexplained alarm", Explains.STATE, etcd.corrupt_alarm, Problem.CORRUPT_ALARM),
+    EtcdEntry("full database", Explains.STATE, etcd.full_database, Problem.DATABASE_FULL),
+    EtcdEntry("members without a pod", Explains.STATE, etcd.members_without_pod, None),
+
+    # The member answers.
+    Entry("other hash", Stage.FOLLOWING, member.other_hash, Cause.DIFFERENT_DATA,
+          "has other data than the majority ({difference})"),
+    Entry("corrupt alarm", Stage.FOLLOWING, member.corrupt_alarm, Cause.DIFFERENT_DATA,
+          "has a CORRUPT alarm, which makes etcd refuse reads and writes"),
+    Entry("learner", Stage.FOLLOWING, member.learner, Cause.NOT_PROMOTED, "is a learner{where} that was not promoted"),
+    Entry("data to decide on", Stage.OUTSIDE, member.own_history(needs_decision=True), Cause.NEWER_DATA,
+          "{how}{verdict}"),
+    Entry("own history", Stage.OUTSIDE, member.own_history(needs_decision=False), Cause.OTHER_CLUSTER,
+          "{how}{verdict}"),
+    Entry("denial", Stage.NO_ANSWER, member.denial, Cause.NOT_ASKED, "runs, but denies its status to etcdctl"),
+
+    # An unfinished replacement has stopped the member.
+    Entry("learner Pod", Stage.NO_ANSWER, member.in_learner_pod, Cause.STARTING,
+          "runs in Pod {learner_pod} of its replacement, and does not answer yet", FINISH),
+    Entry("held pod", Stage.NO_ANSWER, member.held, Cause.TERMINATING,
+          f"is stopped for its replacement: the finalizer {FINALIZER} keeps the pod, and has to stay", FINISH),
+    Entry("behind a held pod", Stage.NO_ANSWER, member.awaits_replacement, Cause.NO_POD,
+          "has no pod: with OrderedReady the StatefulSet waits for {awaited}, so the replacement creates the pod",
+          FINISH),
+
     Entry("lost node", Stage.LOST_NODE, pod.lost_node, Cause.NODE_DOWN,
           "is unavailable because its node is down: {node} {state}"),
 
@@ -203,8 +260,9 @@ TABLE: list[Entry] = [
           "{symptom}: it exceeds a limit of the operating system",
           "raise the quoted limit in the container runtime or the kernel of {node}" + RETRIES),
     Entry("certificate", Stage.STARTED,
-          any_of(process.rejected_certificate, logs(Trouble.CERTIFICATE), peers.untrusted_peer), Cause.CERTIFICATE,
-          "{symptom}: a certificate is not usable",
+          any_of(process.rejected_certificate, logs(Trouble.CERTIFICATE), peers.untrusted_peer,
+                 process.certificate_of_probe),
+          Cause.CERTIFICATE, "{symptom}: a certificate is not usable",
           "issue the certificate in the Secret that the pod mounts for the pod's names, by the authority that the"
           " other members trust; etcd reloads it for each connection", change=changes.rollback_of_spec),
     Entry("permission", Stage.STARTED, logs(Trouble.PERMISSION), Cause.VOLUME,
@@ -249,16 +307,24 @@ TABLE: list[Entry] = [
     # How the container has ended.
     Entry("command", Stage.EXITED, process.failed_command, Cause.CONTAINER, "does not start: its command cannot be run",
           "correct command or image of container {container}" + RETRIES, change=changes.rollback_of_start),
-    Entry("architecture", Stage.EXITED, saying(process.without_etcd, "exec format error|unsupported architecture"),
-          Cause.CONTAINER, "does not start: its image is for another processor architecture than {node}",
-          "use an image for the label kubernetes.io/arch of {node}, or keep the pods off such nodes with nodeSelector",
+    Entry("executable format", Stage.EXITED, saying(process.without_etcd, "exec format error|unsupported architecture"),
+          Cause.CONTAINER, "does not start: its command is no program that its node can run",
+          "check that the image is for the processor architecture in the label kubernetes.io/arch of {node}, and that a"
+          " start script begins with #!",
           change=changes.rollback_of_start),
     Entry("memory", Stage.EXITED | Stage.SILENT, process.killed_for_memory, Cause.OUT_OF_MEMORY,
           "is killed because it runs out of memory", "free memory on {node}" + RETRIES, change=changes.more_memory),
     Symptom("hidden start", Stage.EXITED | Stage.SILENT, process.hidden_start, Cause.UNKNOWN_ERROR,
             "hangs in a script that hides etcd's log"),
-    Entry("probe", Stage.EXITED | Stage.SILENT, process.killed_by_probe, Cause.PROBE, "is restarted by its {probe}",
+    Entry("probe against TLS", Stage.EXITED | Stage.SILENT, process.probe_against_tls, Cause.PROBE,
+          "is restarted by its {probe}, whose request fails in the TLS handshake",
+          "the kubelet has no client certificate: " + TO_METRICS_PORT, change=changes.rollback_of_spec),
+    Entry("slow start", Stage.EXITED | Stage.SILENT, process.slow_start, Cause.PROBE, "is restarted by its {probe}",
           "allow the {probe} more time", change=changes.time_to_start),
+    Symptom("probe", Stage.EXITED | Stage.SILENT, process.killed_by_probe, Cause.PROBE,
+            "is restarted by its {probe} although it has started",
+            "run the check of the {probe} in container {container} by hand, and compare its time with timeoutSeconds",
+            change=changes.rollback_of_spec),
     Symptom("unread log", Stage.EXITED, process.unread_log, Cause.UNEXPLAINED,
             "crashes, and its log could not be read"),
     Entry("signal", Stage.EXITED, process.single_signal, Cause.STARTING, "was killed, and waits for its restart",
@@ -297,25 +363,28 @@ TABLE: list[Entry] = [
     Entry("failed exec", Stage.SILENT, process.failed_exec, Cause.NOT_ASKED, "could not be asked"),
     Symptom("hang", Stage.SILENT, always, Cause.HANGS, "hangs: its process runs, but does not answer"),
     Symptom("no leader", Stage.OUTSIDE, always, Cause.NETWORK, "{symptom}", READ_THE_LOG),
+    Symptom("unexplained", ~Stage.FOLLOWING, always, Cause.CONTAINER, "does not serve", READ_THE_LOG),
+
+    # The member list, or the other members' findings, change what a member's finding means.
+    Revision("still listed", Stage.NO_ANSWER, member.still_listed, Cause.UNKNOWN_ERROR,
+             "{finding}, although it is still in the majority's member list"),
+    Revision("not listed", Stage.NO_ANSWER, member.not_listed, Cause.REMOVED,
+             "has no member: it was removed from the cluster{held}"),
+    Revision("probe without a quorum", Stage.STARTED, peers.probe_without_quorum, Cause.STARTING,
+             "is restarted by its {probe}, which needs a quorum{down}", WAITS_FOR_OTHERS, is_waiting=True),
 ]
 # fmt: on
 
-WAITS_FOR_QUORUM = Entry(
-    "probe without a quorum",
-    Stage.STARTED,
-    peers.down,
-    Cause.STARTING,
-    "is restarted by its {probe}, which needs a quorum{down}",
-    WAITS_FOR_OTHERS,
-    is_waiting=True,
-)
-"""Takes the place of the entry `probe` if the other members' findings explain why there is no quorum."""
-STOPPED_BY_REPLACEMENT = Entry(
-    "replacement", ~Stage(0), always, Cause.TERMINATING, "", "finish the replacement"
-)
-UNEXPLAINED = Symptom("unexplained", ~Stage(0), always, Cause.CONTAINER, "does not serve", READ_THE_LOG)
+
+def incident_of(observed: Observation) -> Incident:
+    """Return the etcd with what this table finds about its members."""
+    return Incident(observed, _of_members())
 
 
 def finding_about(case: Case) -> Finding:
-    """Return the finding of the first entry whose evidence the case has."""
-    return next(filter(None, (each.finding(case) for each in (*TABLE, UNEXPLAINED))))
+    """Return the finding about one member that does not follow a leader."""
+    return next(findings_in(_of_members(), case))
+
+
+def _of_members() -> list[Entry]:
+    return [each for each in TABLE if isinstance(each, Entry)]

@@ -4,7 +4,7 @@ from collections.abc import Collection
 from dataclasses import replace
 from pathlib import Path
 
-from replace_etcd.diagnosis.judge import WHOSE_DATA
+from replace_etcd.diagnosis.causes.etcd_signs import WHOSE_DATA
 from replace_etcd.diagnosis.repairs import NO_QUORUM
 from replace_etcd.etcd.etcdctl import (
     CORRUPT,

@@ -1,7 +1,10 @@
 """The fourth stage: whether a new member can start from the pod template, and be reached by its name."""
 
+from replace_etcd.diagnosis.causes.table import incident_of
+from replace_etcd.diagnosis.repairs import way_to_prove_template
 from replace_etcd.errors import ReplacementError
 from replace_etcd.models.etcd_diagnosis import Cure
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.permissions import HeadlessService, observe_service
 from replace_etcd.preflight.attempt import Attempt
 from replace_etcd.preflight.facts import Judged
@@ -26,7 +29,7 @@ async def examine_template(attempt: Attempt, procedure: PlannedProcedure, etcd: 
             etcd.resumption,
             cause=cause,
             original=original,
-            has_repair=_has_repair(etcd),
+            way_back=_way_back(etcd),
         )
     ]
     if not procedure.needs_service(etcd.resumption):
@@ -37,12 +40,15 @@ async def examine_template(attempt: Attempt, procedure: PlannedProcedure, etcd: 
     )
 
 
-def _has_repair(etcd: ExaminedEtcd) -> bool:
-    """Whether the plan is refused with commands that repair the member."""
+def _way_back(etcd: ExaminedEtcd) -> WayOut | None:
+    """A plan that is refused with commands that repair the member needs no second remedy."""
     found = etcd.members.diagnosis.of(etcd.replica)
-    if found is None or etcd.failure.may_move or etcd.resumption.is_half_done:
-        return False
-    return found.cause.cure is Cure.REPAIR and bool(found.way_out and found.way_out.commands)
+    if found is None or etcd.resumption.is_half_done:
+        return None
+    has_repair = found.cause.cure is Cure.REPAIR and found.way_out and found.way_out.commands
+    if has_repair and not etcd.failure.may_move:
+        return WayOut.of("repair the cause of the failure first")
+    return way_to_prove_template(incident_of(etcd.members.observed))
 
 
 async def examine_service(attempt: Attempt, procedure: PlannedProcedure, etcd: ExaminedEtcd) -> Judged[str]:

@@ -5,15 +5,13 @@ replacement sets `OnDelete` first, so the survivors keep their revisions. Two ca
 progressing, and a template from which no etcd is known to start, because the new member must start from that template.
 """
 
-import re
-
 from replace_etcd.cluster import Object
+from replace_etcd.diagnosis.template_proof import proof_of_template
 from replace_etcd.kubernetes import kubectl_commands
-from replace_etcd.kubernetes.edits.stateful_set import has_other_revision, revision_of, would_restart
+from replace_etcd.kubernetes.edits.stateful_set import has_other_revision, would_restart
 from replace_etcd.kubernetes.ordinals import is_below_partition, ordinal_of, partition_of
-from replace_etcd.kubernetes.shapes.disaster_recovery import may_be_on, off_in
-from replace_etcd.kubernetes.shapes.pod_template import arguments, is_ready, template_digest
-from replace_etcd.models.etcd_diagnosis import Cause, Cure, Trait
+from replace_etcd.kubernetes.shapes.pod_template import is_ready, template_digest
+from replace_etcd.models.etcd_diagnosis import Cause, Cure
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.plan import Check
 from replace_etcd.models.variants import ON_DELETE
@@ -23,12 +21,6 @@ from replace_etcd.preflight.members.resume import only_the_flag_differs
 from replace_etcd.preflight.procedure import PlannedProcedure
 
 NAME = "no rollout"
-REPAIR_FIRST = "repair the cause of the failure first"
-_START_FLAGS = re.compile(r"--?(initial-cluster(-state)?[=\s]+\S+|force-new-cluster(=\S+)?)")
-_START_VARIABLES = (
-    *("ETCD_INITIAL_CLUSTER", "ETCD_INITIAL_CLUSTER_STATE"),
-    *("ETCD_FORCE_NEW_CLUSTER", "ETCD_START_FROM_SNAPSHOT", "ETCD_DISASTER_RECOVERY"),
-)
 
 
 def check_rollout(
@@ -39,11 +31,11 @@ def check_rollout(
     *,
     cause: Cause | None,
     original: FlagPlace,
-    has_repair: bool = False,
+    way_back: WayOut | None = None,
 ) -> Check:
     """Refuse while a rollout can restart a survivor, or if nothing shows that etcd starts from the template.
 
-    If the plan `has_repair` commands, this check prints none: a rollback renumbers the revision that they name.
+    `way_back` is the remedy for such a template, if the diagnosis has one.
     """
     behind = _pods_behind(manifest)
     if not behind:
@@ -56,7 +48,7 @@ def check_rollout(
         return Check.refuse(NAME, [evidence, doubt], "wait until the rollout has ended")
     if behind == [failure.replica]:
         return Check.warn(NAME, [evidence, "it is re-created with the template's revision"])
-    return check_outdated_survivors(manifest, procedure, failure, cause, evidence, has_repair=has_repair)
+    return check_outdated_survivors(manifest, procedure, failure, cause, evidence, way_back=way_back)
 
 
 def _pods_behind(manifest: Manifest) -> list[str]:
@@ -93,7 +85,7 @@ def check_outdated_survivors(
     cause: Cause | None,
     evidence: str,
     *,
-    has_repair: bool = False,
+    way_back: WayOut | None = None,
 ) -> Check:
     """Judge the case that at least one survivor has an older revision than the template."""
     replica = failure.replica
@@ -110,13 +102,14 @@ def check_outdated_survivors(
         return Check.refuse(
             NAME, [evidence, danger], edit.with_hold(sentence=f"{sentence}, then {RESOLVE_RETRY}")
         )
-    proof = _proof_of_template(manifest, failure, cause)
+    survivors = manifest.pods_of(failure.survivors)
+    proof = proof_of_template(manifest.stateful_set, survivors, manifest.pods[replica], cause)
     if not proof:
         doubt = "no pod has started from the template, which the new member needs"
         if replica not in _pods_behind(manifest):
             doubt = f"only {replica} has the template, which may be why it fails"
-        remedy = REPAIR_FIRST if has_repair else way_back_to_template(manifest, failure, cause)
-        return Check.refuse(NAME, [evidence, doubt], remedy)
+        by_hand = f"under updateStrategy OnDelete, return the template to that of {failure.survivors[0].pod}"
+        return Check.refuse(NAME, [evidence, doubt], way_back or by_hand)
     if waiting:
         statements = [evidence, f"the rollout stands at {replica}", proof]
         return Check.warn(NAME, statements, procedure.after_stuck_rollout(waiting))
@@ -153,56 +146,3 @@ def _is_stuck_at_failed_pod(manifest: Manifest, replica: str, waiting: list[str]
         return True
     at_once = (spec["updateStrategy"].get("rollingUpdate") or {}).get("maxUnavailable", 1)
     return at_once == 1 and all(ordinal_of(name) < ordinal_of(replica) for name in waiting)
-
-
-def _proof_of_template(manifest: Manifest, failure: Failure, cause: Cause | None) -> str:
-    """Return the evidence that a new member can start from the template; empty if there is no such evidence."""
-    spec = manifest.stateful_set["spec"]
-    survivors = manifest.pods_of(failure.survivors)
-    behind = _pods_behind(manifest)
-    if ahead := [name for name in survivors if name not in behind]:
-        return f"the template is proved by {', '.join(ahead)}"
-    differs_only_at_start = any(
-        _same_for_a_running_member(pod, spec["template"]) for pod in survivors.values()
-    )
-    has_failed_with_it = failure.replica not in behind
-    if has_failed_with_it and cause and cause.has(Trait.UNSOUND_DATA):
-        return f"etcd starts from the template in {failure.replica}, and fails because of its data"
-    # An edit that follows one of our remedies sets OnDelete. Otherwise the rollout itself may have broken the pod.
-    if differs_only_at_start and not (has_failed_with_it and spec["updateStrategy"] != ON_DELETE):
-        return "the templates differ only in what matters when a member starts"
-    return ""
-
-
-def way_back_to_template(manifest: Manifest, failure: Failure, cause: Cause | None) -> WayOut:
-    """Return the remedy that reverts to a survivor's template. Only the failed pod is restarted, and only if needed."""
-    name = failure.survivors[0].pod
-    survivor = manifest.pods[name]
-    commands = kubectl_commands.return_to_template_of(manifest.stateful_set, survivor)
-    if any(map(may_be_on, survivor["spec"]["containers"])):
-        commands.append(kubectl_commands.edit_pod_spec(manifest.stateful_set, **off_in(manifest.container)))
-    # The deletion of a pod on a dead node would never end.
-    has_claims = not kubectl_commands.is_without_claims(manifest.stateful_set)
-    may_delete = cause is not Cause.NODE_DOWN and has_claims
-    if revision_of(manifest.pods[failure.replica]) != revision_of(survivor) and may_delete:
-        commands.append(kubectl_commands.delete_pod(manifest.namespace, failure.replica))
-    sentence = f"go back to the template of {name}, and see whether {failure.replica} still fails"
-    return manifest.way_to_edit(sentence, *commands)
-
-
-def _same_for_a_running_member(pod: Object, template: Object) -> bool:
-    """Whether pod and template are equal apart from init containers, hooks, probes and etcd's bootstrap options."""
-    wanted = template["metadata"].get("annotations") or {}
-    has = pod["metadata"].get("annotations") or {}
-    mine = {container["name"]: _running_part(container) for container in pod["spec"]["containers"]}
-    return wanted.items() <= has.items() and all(
-        mine.get(container["name"]) == _running_part(container)
-        for container in template["spec"]["containers"]
-    )
-
-
-def _running_part(container: Object) -> Object:
-    """Return the container's image, command line and variables, without etcd's bootstrap options."""
-    variables = [entry for entry in container.get("env") or [] if entry["name"] not in _START_VARIABLES]
-    words = _START_FLAGS.sub("", " ".join(arguments(container))).split()
-    return {"image": container.get("image"), "words": words, "env": variables}

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 from replace_etcd.cluster import NODE, Object
 from replace_etcd.diagnosis import membership
+from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.etcd_start import check_etcd_start
 from replace_etcd.diagnosis.scaled_up import scale_up_of
 from replace_etcd.diagnosis.unfinished import voters_to_hand_over
@@ -73,7 +74,7 @@ async def plan_addition(tools: Toolbox, observed: Observation, request: Recovery
 def _without_new_clusters(observed: Observation, source: str | None) -> Observation:
     """Pods without members can form a cluster that outnumbers the voters. Ignore it if it is empty, or is given up."""
     staying = {pod for pod, status in observed.statuses.items() if status.revision > EMPTY_REVISION}
-    if (scale_up := scale_up_of(observed)) and source in scale_up.original:
+    if (scale_up := scale_up_of(incident_of(observed))) and source in scale_up.original:
         staying -= scale_up.second.keys()
     if not staying:
         return observed

@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 
+from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.etcd_start import check_force_new_cluster
 from replace_etcd.diagnosis.quota import in_mebibytes
 from replace_etcd.diagnosis.repair import as_changed, has_spare_voter, repair_of
@@ -64,7 +65,11 @@ def advised_repair(
     action = diagnosis.next
     is_advised = action and (action.kind is ActionKind.NOTHING or advises_repair(action.way_out))
     is_excluded = request.unless_quorum and observed.has_majority
-    return repair_of(observed) if is_advised and asks_for_the_least(request) and not is_excluded else None
+    return (
+        repair_of(incident_of(observed))
+        if is_advised and asks_for_the_least(request) and not is_excluded
+        else None
+    )
 
 
 async def check_repair(tools: Toolbox, observed: Observation, repair: Repair) -> list[Check]:
@@ -128,11 +133,11 @@ def of_return(repair: Repair) -> list[str]:
 
 def _of_restarts(target: RecoveryTarget, repair: Repair) -> list[str]:
     clauses = ["keep updateStrategy OnDelete until no pod has an earlier template"]
-    if repair.together:
-        return [*clauses, "restart the members together: etcd pauses until they have started"]
-    clauses += [f"restart {enumerated(repair.failed)} first"] if repair.failed else []
+    clauses += [f"restart {enumerated(repair.failed)} first"] if repair.failed and not repair.together else []
     if repair.crashing and repair.rolls_out:
         clauses.append(f"create the pod of {enumerated(repair.crashing)} again, with its data as it is")
+    if repair.together:
+        return [*clauses, "restart the members together: etcd pauses until they have started"]
     if not has_spare_voter(target.voters, repair.down):
         return [*clauses, f"restart no member that serves while {enumerated(repair.down)} is down"]
     if repair.rolls_out or repair.restarted:

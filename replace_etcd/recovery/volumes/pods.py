@@ -17,6 +17,7 @@ from replace_etcd.errors import (
 from replace_etcd.kubernetes.placement.scheduling import labels_of
 from replace_etcd.kubernetes.pods import lifecycle
 from replace_etcd.kubernetes.pods.utility_pod import has_started
+from replace_etcd.kubernetes.shapes.charts import MOVED, successor_of
 from replace_etcd.kubernetes.shapes.pod_template import container_in
 from replace_etcd.models.data_volume import Claim
 from replace_etcd.models.failure import Failure
@@ -94,9 +95,16 @@ async def mount(
         except _NotPulled as error:
             found = await _with_image_of_etcd(tools, attempt, member, error.pod, create)
             if found is None:
-                raise
+                raise NoProgress(_with_successor(error)) from error
     member = member.model_copy(update={"node": found["spec"]["nodeName"]})
     return MemberVolume(tools, target, member, found, has_data="emptyDir" not in source)
+
+
+def _with_successor(error: _NotPulled) -> Failure:
+    """No member's pod has met the missing image yet, so no diagnosis offers the repair."""
+    successor = successor_of(container_in(error.pod["spec"], ETCD)["image"], str(error))
+    sentence = f"{MOVED}: under updateStrategy OnDelete, set the image to {successor}; then diagnose again"
+    return error.failure.with_remedies(WayOut.of(sentence)) if successor else error.failure
 
 
 async def _with_present_addresses(cluster: AdminCluster, target: RecoveryTarget) -> RecoveryTarget:

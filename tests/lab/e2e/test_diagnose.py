@@ -340,7 +340,7 @@ class TestOnOneLab:
         assert (await own.etcdctl("get", "kept")).split() == ["kept", "value"]
         assert "with OrderedReady the other pods wait" in etcd["cautions"][0]
 
-    @carries_out("diagnosis.root_causes.unpublished_names")
+    @carries_out("diagnosis.causes.etcd_signs.unpublished_names")
     async def test_a_cluster_that_never_formed_for_its_service(self, backend, tmp_path):
         own = OwnEtcd(backend, "new", tmp_path)
         own.service["spec"]["publishNotReadyAddresses"] = False

@@ -7,7 +7,7 @@ import shlex
 import pytest
 
 from lab.binaries import temporal_program
-from replace_etcd.diagnosis.judge import WHOSE_DATA
+from replace_etcd.diagnosis.causes.etcd_signs import WHOSE_DATA
 from replace_etcd.models.result import Outcome, ReplacementResult
 from tests.support.faults.proxy import Held, Rule, answers, on
 from tests.support.product import NAMESPACE, WITHIN, product_behind_proxy, product_in_lab, until

@@ -158,3 +158,18 @@ async def test_repair_needs_the_permissions_of_a_recovery_and_works_from_the_api
             await incident.notice("recovered")
         assert WRONG not in (await troubles.container())["args"]
         await diagnosed_when(who.lab.kubeconfig, NAMESPACE, is_healthy)
+
+
+@pytest.mark.tier("all")
+async def test_template_that_no_pod_has_is_rolled_back_so_that_a_member_can_be_replaced(tmp_path):
+    async with product_in_lab(OPTIONS, tmp_path) as product:
+        troubles, before = Troubles(product), (await product.stateful_set())["spec"]
+        await product.lab.destroy(SECOND, "corrupt-wal")
+        await troubles.halt_rollout()
+        variable = [{"op": "add", "path": "/spec/template/spec/containers/0/env", "value": [{"name": "A"}]}]
+        await product.kube.patch("statefulsets", STATEFUL_SET, variable, NAMESPACE)
+        await diagnosed_when(product.lab.kubeconfig, NAMESPACE, advises("roll back to revision"))
+        async with keeps_running(product, LAST, writes_to=FIRST):
+            result = await recover(product, STATEFUL_SET)
+        assert (result.outcome, f"replace {SECOND}" in result.reason) == ("recovered", True), result.reason
+        assert (await product.stateful_set())["spec"]["template"] == before["template"]

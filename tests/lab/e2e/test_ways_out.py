@@ -168,13 +168,6 @@ async def record_of_a_deleted_etcd(context):
     )
 
 
-async def template_that_no_pod_has(context):
-    """The previous revision is the failed pod's, and not the survivors'."""
-    await context.edit(env=[{"name": "TRIED", "value": "first"}])
-    await context.recreate_failed_pod()
-    await context.edit(env=[{"name": "TRIED", "value": "second"}])
-
-
 async def unknown_option(context):
     await context.edit(args=[*await context.arguments(), "--no-such-option"])
     await context.recreate_failed_pod()
@@ -216,7 +209,6 @@ async def claim_is_being_deleted(context):
 
 WITH_FLAGS = [
     Row("diagnosis.etcd_start.check_force_new_cluster", "--force-new-cluster", force_new_cluster),
-    Row("preflight.stateful_set.rollout.way_back_to_template", "no rollout", template_that_no_pod_has),
     Row("diagnosis.etcd_start.way_to_set_once", "etcd options", flag_and_variable),
     Row("diagnosis.etcd_start.way_to_set_once", "etcd options", flag_and_config_map),
     Row(

@@ -153,7 +153,7 @@ CASES = [
     ),
     ("slow disk", ex.silent(ex.pod(ex.running()), logs=Logs(ex.SERVED + SLOW + ex.NO_PEERS)), "more IOPS"),
     (
-        "architecture",
+        "executable format",
         ex.crashed("exec /usr/local/bin/etcd: exec format error\n"),
         "kubernetes.io/arch of node",
     ),
@@ -315,3 +315,58 @@ def test_probe_that_ends_a_hanging_script_is_not_the_cause(state, hidden, name):
     member = ex.silent(pod, logs=Logs(script, script, hidden=hidden), events=KILLED)
     assert table.finding_about(Case(member, ex.NOW)).entry.name == name
     assert hidden or "damaged" not in str(ex.diagnosed(member).clues)
+
+
+BY_KUBELET = {"httpGet": {"path": "/health", "port": 2379, "scheme": "HTTPS"}}
+BY_ETCDCTL = {"exec": {"command": ["etcdctl", "get", "foo"]}}
+EXPIRED = "tls: failed to verify certificate: x509: certificate has expired or is not yet valid"
+
+
+@pytest.mark.parametrize(
+    ("probe", "log", "output", "name"),
+    [
+        (BY_KUBELET, ex.OPENING, "connection refused", "slow start"),
+        (BY_KUBELET, ex.SERVED, "connection refused", "slow start"),
+        (BY_KUBELET, ex.SERVED, "remote error: tls: certificate required", "probe against TLS"),
+        (BY_KUBELET, ex.SERVED, "server gave HTTP response to HTTPS client", "probe against TLS"),
+        (BY_ETCDCTL, ex.SERVED, EXPIRED, "certificate"),
+        (BY_ETCDCTL, ex.SERVED + ex.line("warn", "rejected connection", EXPIRED), "timed out", "certificate"),
+        (BY_ETCDCTL, ex.SERVED, "timed out", "probe"),
+        (BY_KUBELET, ex.SERVED, "HTTP probe failed with statuscode: 404", "probe"),
+    ],
+)
+def test_only_a_member_that_has_not_started_gets_more_time_from_its_probe(probe, log, output, name):
+    events = [ex.event("Unhealthy", f"Liveness probe failed: {output}"), *KILLED]
+    observed = Installed(livenessProbe=probe).observation(serves(), serves(), crashes(log, events=events))
+    assert table.incident_of(observed).findings["etcd-2"].entry.name == name
+    assert ("for its start" in str(assess(observed).next) or "begin after" in str(assess(observed).next)) == (
+        name == "slow start"
+    )
+
+
+def test_member_that_serves_and_is_not_ready_gets_the_output_of_its_probe():
+    failure = ex.event("Unhealthy", "Readiness probe failed: remote error: tls: certificate required")
+    observed = Installed(readinessProbe=BY_KUBELET).observation(*[serves() | {"events": [failure]}] * 3)
+    for pod in observed.pods.values():
+        pod["status"]["conditions"] = [
+            {"type": "Ready", "status": "False", "lastTransitionTime": ago(minutes=2)}
+        ]
+    diagnosis = assess(observed)
+    assert diagnosis.lines[:2] == [
+        "Each of etcd-0, etcd-1 and etcd-2 fails its readinessProbe although it serves.",
+        f"`{failure['message']}`",
+    ]
+    assert "the readinessProbe of container etcd" in diagnosis.next.way_out.sentence
+
+
+def test_symptom_gets_no_advice_while_a_known_cause_keeps_the_quorum_away():
+    observed = Installed().observation(crashes("not every pod has an address\n"), None, None)
+    pending = [replace(unscheduled("didn't match pod anti-affinity rules"), name=f"etcd-{n}") for n in (1, 2)]
+    advice = str(assess(replace(observed, members=[observed.members[0], *pending])).next.way_out)
+    assert ("podAntiAffinity" in advice, "start script" in advice) == (True, False), advice
+
+
+def test_hidden_log_that_could_not_be_read_is_reported():
+    script = "etcd 14:03:06.89 INFO ==> Cluster is healthy\n"
+    member = ex.silent(ex.pod(ex.running(100)), logs=Logs(script, hidden_unread="exec was refused"))
+    assert "could not be read (`exec was refused`)" in ex.diagnosed(member).summary

@@ -6,6 +6,7 @@ from dataclasses import replace
 import pytest
 
 from replace_etcd.diagnosis.alarms import killed_for_alarm
+from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.cautions import cautions_about
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.diagnosis.repair import repair_of
@@ -232,7 +233,7 @@ def test_survivors_that_cannot_overlap_restart_together():
 
 def test_script_with_a_password_is_neither_printed_nor_stored():
     observed = full(Installed(args=[f"PASSWORD=hunter2 exec etcd --quota-backend-bytes={QUOTA}"]))
-    assert "hunter2" not in f"{assess(observed)} {repair_of(observed)}"
+    assert "hunter2" not in f"{assess(observed)} {repair_of(incident_of(observed))}"
     assert "raise --quota-backend-bytes where it is set" in assess(observed).next.way_out.sentence
 
 
@@ -344,15 +345,15 @@ def test_no_values_are_given_for_a_variable_that_the_chart_has_not_taken_from_th
 def test_strategy_that_the_commands_of_release_0_5_have_noted_is_restored(stored):
     etcd = Installed()
     etcd.stateful_set["metadata"]["annotations"] = {FORMER: stored}
-    assert way_for_healthy_etcd(etcd.observation(*[serves()] * 3)) is None
+    assert way_for_healthy_etcd(incident_of(etcd.observation(*[serves()] * 3))) is None
     etcd.stateful_set["spec"]["updateStrategy"] = {"type": "OnDelete"}
     observed = etcd.observation(*[serves()] * 3)
     if "RollingUpdate" in stored:
-        assert way_for_healthy_etcd(observed).commands == [RECOVER]
+        assert way_for_healthy_etcd(incident_of(observed)).commands == [RECOVER]
         assert advised_repair(observed, assess(observed), RecoveryRequest(user_cluster="tenant"))
         assert resuming(etcd.stateful_set)[-1]["value"] == json.loads(stored)
     else:
-        assert way_for_healthy_etcd(observed) is None
+        assert way_for_healthy_etcd(incident_of(observed)) is None
 
 
 @pytest.mark.parametrize(
@@ -370,7 +371,7 @@ def test_strategy_that_the_commands_of_release_0_5_have_noted_is_restored(stored
 def test_only_a_suspension_that_is_still_in_effect_comes_back(noted, comes_back):
     etcd = Installed(readinessProbe=NEEDS_QUORUM)
     etcd.stateful_set["metadata"]["annotations"] = {SUSPENDED: json.dumps(noted)}
-    assert bool(way_for_healthy_etcd(etcd.observation(*[serves()] * 3))) is comes_back
+    assert bool(way_for_healthy_etcd(incident_of(etcd.observation(*[serves()] * 3)))) is comes_back
 
 
 @pytest.mark.parametrize(
@@ -401,3 +402,19 @@ def test_member_whose_start_script_waits_restarts_with_those_that_the_change_cur
     installed = Installed(resources={"limits": {"memory": "64Mi"}})
     repair = installed.repair(waits("") | in_script, out_of_memory, out_of_memory)
     assert (sorted(repair.failed), repair.down) == (["etcd-0", "etcd-1", "etcd-2"], [])
+
+
+def test_member_that_only_waits_for_the_others_gets_the_change_with_them():
+    etcd = Installed(resources={"limits": {"memory": "32Mi"}})
+    killed = crashes(reason="OOMKilled")
+    repair = etcd.repair(killed, killed, waits(ex.NO_PEERS))
+    assert (repair.failed, repair.down) == (["etcd-0", "etcd-1", "etcd-2"], [])
+
+
+@pytest.mark.parametrize(("revision", "restarted"), [(1, []), (2, ["etcd-2"])])
+def test_template_that_no_member_has_run_is_rolled_back_before_a_replacement(revision, restarted):
+    etcd, older = Installed().change(image="registry.example/etcd:3.6.4"), serves() | {"revision": 1}
+    failed = crashes(ex.line("fatal", "the moon is full")) | {"revision": revision}
+    repair = etcd.repair(older, older, failed)
+    assert ([each.after for each in repair.edits], repair.failed) == ([CONTAINER["image"]], restarted)
+    assert "replace etcd-2" in str(etcd.diagnosis(older, serves(), failed).next.way_out)

@@ -6,10 +6,9 @@ import textwrap
 import pytest
 
 from replace_etcd.cli.render.diagnose import WIDEST, lines_about
-from replace_etcd.diagnosis import root_causes
 from replace_etcd.diagnosis.causes import table
+from replace_etcd.diagnosis.causes.etcd_entry import EtcdEntry
 from replace_etcd.diagnosis.cautions import cautions_about
-from replace_etcd.diagnosis.members import findings_of
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.models.etcd_diagnosis import Cure
 from tests.unit.diagnosis import recording
@@ -49,18 +48,22 @@ def test_phases_agree_on_the_next_step(name):
 
 @each_incident
 def test_member_gets_no_other_cause_without_the_entry_of_its_own(name, monkeypatch):
-    """An entry of the same kind may be true as well, and quotes the same words."""
+    """An entry of the same kind may be true as well, and quotes the same words.
+
+    Without a revision, a member has the finding that its own evidence gives.
+    """
     entries = table.TABLE
     for observed in recording.load(name):
         monkeypatch.setattr(table, "TABLE", entries)
-        for pod, true in findings_of(observed).items():
-            if true.entry in entries and not true.is_symptom:
+        for pod, true in table.incident_of(observed).findings.items():
+            if not (true.is_symptom or true.entry.revises):
                 monkeypatch.setattr(table, "TABLE", [each for each in entries if each is not true.entry])
-                other = findings_of(observed)[pod]
+                other = table.incident_of(observed).findings[pod]
                 is_general = other.cause is true.cause and other.entry.name in (
                     "scheduler",
                     "kubelet",
                     "mount",
+                    "failed exec",
                     "disaster recovery",
                 )
                 assert other.is_symptom or other.cause.cure is Cure.WAIT or is_general, (true, other)
@@ -68,11 +71,14 @@ def test_member_gets_no_other_cause_without_the_entry_of_its_own(name, monkeypat
 
 @each_incident
 def test_etcd_gets_no_other_cause_without_the_entry_of_its_own(name, monkeypatch):
-    """The entries are taken out from the first, until the diagnosis changes."""
-    observed = recording.load(name)[0]
-    true = other = assess(observed)
-    while (true.root_cause or true.problem) and other == true and root_causes.TABLE:
-        monkeypatch.setattr(root_causes, "TABLE", dict([*root_causes.TABLE.items()][1:]))
-        other = assess(observed)
-    assert other.root_cause in (true.root_cause, None)
-    assert "network" not in str(other.next.way_out)
+    observed, entries = recording.load(name)[0], table.TABLE
+    true = assess(observed)
+    for entry in (each for each in entries if isinstance(each, EtcdEntry) and each.kind):
+        if entry.kind in (true.root_cause, true.problem):
+            monkeypatch.setattr(table, "TABLE", [each for each in entries if each is not entry])
+            other = assess(observed)
+            assert (other.root_cause in (true.root_cause, None), other.problem in (true.problem, None)) == (
+                True,
+                True,
+            )
+            assert "network" not in str(other.next.way_out)

@@ -126,7 +126,7 @@ OOM = {"exitCode": 137, "reason": "OOMKilled"}
             Cause.CONTAINER,
             "no etcd",
         ),
-        (crashed("sh: exec format error\n", 126), Cause.CONTAINER, "another processor architecture"),
+        (crashed("sh: exec format error\n", 126), Cause.CONTAINER, "no program that its node can run"),
         (crashed("sh: etcd: not found\n", 127), Cause.CONTAINER, "exits before etcd starts"),
         (crashed("", 1), Cause.CONTAINER, "without a log"),
         (

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.cautions import cautions_about
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.diagnosis.repair import suspension_of_option
@@ -89,7 +90,7 @@ def test_that_restore_also_cures_what_has_made_the_pods_restart(crash, cured):
     installed = Installed(
         env=with_scripts, resources={"limits": {"memory": "64Mi"}}, livenessProbe={"tcpSocket": {}}
     )
-    edits = suspension_of_option(installed.observation(crash, crash, WAITS)).edits
+    edits = suspension_of_option(incident_of(installed.observation(crash, crash, WAITS))).edits
     assert (bool(edits), all(cured in each.field for each in edits[:1])) == (bool(cured), True), edits
 
 
@@ -99,7 +100,7 @@ def test_a_restore_suspends_the_option_and_no_other_procedure_starts_a_pod_with_
     observed = installed.observation(*states)
     action = assess(observed).next
     assert (action.kind, action.way_out.commands) == (ActionKind.RESTORE, [RECOVER])
-    suspension = suspension_of_option(observed)
+    suspension = suspension_of_option(incident_of(observed))
     assert starts_without_option(installed, suspension.suspended)
     assert not starts_without_option(installed, suspension.suspended, suspension.to_put_back)
     refusals = [each for each in _check_start(observed, target()) if each.verdict == "refuse"]

@@ -18,6 +18,7 @@ from tests.unit.diagnosis.observations import DOWN, observation
 RECOVER = "replace-etcd recover --user-cluster tenant --stateful-set etcd"
 NOT_LISTED = Logs(ex.line("fatal", "discovery failed", "error validating peerURLs: member count is unequal"))
 REMOVED = Logs(ex.line("warn", "server error", "the member has been permanently removed from the cluster"))
+RESTORED = Logs('{"level":"info","caller":"mvcc/kvstore.go:415","msg":"kvstore restored","current-rev":31}\n')
 
 
 def cluster_of(founders):
@@ -56,8 +57,8 @@ def test_the_recovery_adds_the_new_members(old, size, new_pods):
     assert (diagnosis.next.kind, diagnosis.next.way_out.commands) == (ActionKind.ADD_MEMBERS, [RECOVER])
 
 
-@pytest.mark.parametrize("evidence", [{"founders": 5}, {"logs": REMOVED}])
-def test_members_that_were_removed_are_no_scale_up(evidence):
+@pytest.mark.parametrize("evidence", [{"founders": 5}, {"logs": REMOVED}, {"logs": RESTORED}])
+def test_members_that_were_removed_or_restored_are_no_scale_up(evidence):
     assert assess(grown(["healthy"] * 3, 2, **evidence)).root_cause is None
 
 

@@ -130,10 +130,10 @@ def test_a_pod_that_the_rollout_is_restarting_is_waited_for() -> None:
 def test_template_that_may_cause_the_failure_must_be_reverted(strategy: Object, cause: Cause) -> None:
     check = judged(*in_rollout(UPGRADE, strategy, "ooN"), cause)
     assert check.verdict is Verdict.REFUSE
-    stop, undo, delete = check.commands
-    assert '"OnDelete"' in stop
-    assert "get controllerrevision o " in undo
-    assert delete.endswith("delete pod kube-etcd-2")
+    assert (check.way_out.endswith("return the template to that of kube-etcd-0"), check.commands) == (
+        True,
+        [],
+    )
 
 
 def test_a_template_that_a_survivor_runs_is_not_suspected() -> None:
@@ -195,13 +195,3 @@ def test_partition_counts_from_the_first_ordinal() -> None:
     check = judged(*in_rollout(UPGRADE, partition(2), "Oon", first=5))
     assert check.verdict is Verdict.WARN
     assert check.evidence.startswith("partition: 2 keeps kube-etcd-5, kube-etcd-6 at an older template")
-
-
-@pytest.mark.parametrize("has_repair", [False, True])
-def test_a_plan_has_one_return_to_the_earlier_template(has_repair):
-    manifest, failure = in_rollout(UPGRADE, ROLLING, "ooN")
-    procedure = PlannedRunbook(Product(), FLAG)
-    check = check_rollout(
-        manifest, procedure, failure, Resumption(), cause=Cause.IMAGE, original=FLAG, has_repair=has_repair
-    )
-    assert (check.verdict, bool(check.commands)) == ("refuse", not has_repair)

@@ -33,7 +33,7 @@ OWN_COMMANDS = {
 BY_HAND = {
     "diagnosis.alarms.way_to_end_corrupt_alarm",
     "diagnosis.alarms.way_without_run",
-    "diagnosis.root_causes.unpublished_names",
+    "diagnosis.causes.etcd_signs.unpublished_names",
     "diagnosis.expiry.way_to_renew",
     "diagnosis.membership.way_to_be_reachable",
     "diagnosis.next_action.advise",

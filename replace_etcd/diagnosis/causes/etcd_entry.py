@@ -1,0 +1,100 @@
+"""The form of an entry in the table of causes that is about the whole etcd, and not about one member. No I/O."""
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from enum import Enum, auto
+
+from replace_etcd.diagnosis.account import account_of
+from replace_etcd.diagnosis.causes.incident import Incident
+from replace_etcd.diagnosis.pod import Finding
+from replace_etcd.diagnosis.repairs import NO_CURE
+from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis, MemberDiagnosis, Problem, RootCause
+from replace_etcd.models.way_out import WayOut
+
+UNTIL_CURED = "Until this is cured, etcd has no quorum."
+
+
+class Explains(Enum):
+    """What a cause of the whole etcd accounts for."""
+
+    STATE = auto()
+    """A state of the cluster, such as an alarm. Any other cause of the whole etcd may lie behind that state."""
+    OUTAGE = auto()
+    """Why the members do not serve, although no restore is needed."""
+    SYMPTOMS = auto()
+    """The failure of each member that has no cause of its own. Those members get this cause's remedy."""
+    FINDINGS = auto()
+    """Why the members have their findings. What the sign does not replace stays as it was found."""
+
+
+@dataclass(frozen=True)
+class Explanation:
+    """What the sign of a cause has found, and the remedy for this etcd."""
+
+    causes: Sequence[str | Mapping[str, Finding]]
+    """The evidence in whole sentences, and the findings that are shown beside it."""
+    way_out: WayOut | None
+    failed: list[MemberDiagnosis] | None = None
+    """Takes the place of the members' own diagnoses."""
+    basis: EtcdDiagnosis | None = None
+    """For `FINDINGS`: the diagnosis before which the causes stand."""
+
+
+@dataclass(frozen=True)
+class EtcdEntry:
+    """One cause of the whole etcd. Its sign also gets the diagnosis that holds without this cause."""
+
+    name: str
+    explains: Explains
+    sign: Callable[[Incident, EtcdDiagnosis], Explanation | None]
+    kind: RootCause | Problem | None
+    """The released value in JSON."""
+    consequence: str = NO_CURE
+    """What the cause does to the data and the service."""
+    in_replacement: bool = False
+    """Whether the cause counts during an unfinished replacement, which otherwise explains the `SYMPTOMS` itself."""
+
+    def diagnosis(self, incident: Incident, found: EtcdDiagnosis) -> EtcdDiagnosis | None:
+        """Return the diagnosis with this cause, if the incident has its evidence."""
+        is_replacing = incident.observed.unfinished_replacement or incident.observed.held
+        if is_replacing and self.explains is Explains.SYMPTOMS and not self.in_replacement:
+            return None
+        if (explained := self.sign(incident, found)) is None:
+            return None
+        kind = (
+            {"root_cause" if isinstance(self.kind, RootCause) else "problem": self.kind} if self.kind else {}
+        )
+        if self.explains is Explains.FINDINGS:
+            return _introduced(explained.basis or found, explained).model_copy(update=kind)
+        if self.explains is Explains.SYMPTOMS:
+            return self._of_symptoms(incident, found, explained).model_copy(update=kind)
+        account = account_of(*explained.causes, state=[self.consequence])
+        failed = found.failed if explained.failed is None else explained.failed
+        diagnosis = EtcdDiagnosis(cure=Cure.REPAIR, failed=failed, way_out=explained.way_out, **account)
+        return diagnosis.model_copy(update=kind)
+
+    def _of_symptoms(self, incident: Incident, found: EtcdDiagnosis, explained: Explanation) -> EtcdDiagnosis:
+        own, way_out = incident.own_causes, explained.way_out
+        symptoms = incident.findings.keys() - own.keys()
+        is_lost = found.cure is Cure.RESTORE and self.kind is not RootCause.OTHER_LEADER
+        return EtcdDiagnosis(
+            cure=Cure.RESTORE if is_lost else Cure.REPAIR,
+            failed=[
+                each.model_copy(update={"way_out": way_out}) if each.pod in symptoms else each
+                for each in found.failed
+            ],
+            way_out=way_out,
+            problem=found.problem,
+            **account_of(*explained.causes, own, state=[UNTIL_CURED if is_lost else self.consequence]),
+        )
+
+
+def _introduced(basis: EtcdDiagnosis, explained: Explanation) -> EtcdDiagnosis:
+    first = account_of(*explained.causes, state=[])
+    update = {
+        "summary": f"{first['summary']} {basis.summary}",
+        "causes": [*first["causes"], *basis.causes],
+        "way_out": explained.way_out,
+        "clues": None,
+    }
+    return basis.model_copy(update=update)

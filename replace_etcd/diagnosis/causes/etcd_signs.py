@@ -1,0 +1,252 @@
+"""The evidence for the causes of the whole etcd, each with its remedy. No I/O."""
+
+from collections.abc import Callable
+
+from replace_etcd.diagnosis import membership, scaled_up, service
+from replace_etcd.diagnosis.account import account_of
+from replace_etcd.diagnosis.alarms import Statuses, killed_for_alarm, way_to_end_corrupt_alarm
+from replace_etcd.diagnosis.causes.etcd_entry import Explanation
+from replace_etcd.diagnosis.causes.incident import Incident
+from replace_etcd.diagnosis.causes.member_signs import have_different_data
+from replace_etcd.diagnosis.changes import change_for
+from replace_etcd.diagnosis.expiry import expired_certificates, repair_of_authority
+from replace_etcd.diagnosis.members import pods_held_back
+from replace_etcd.diagnosis.never_formed import change_to_form, has_never_formed
+from replace_etcd.diagnosis.pod import Finding, has_failed_probes
+from replace_etcd.diagnosis.repair import templates_of
+from replace_etcd.diagnosis.repairs import (
+    by_recovery,
+    repair_or,
+    way_to_change_by_hand,
+    way_to_free_space,
+    way_to_repair,
+    way_to_run_repair,
+)
+from replace_etcd.etcd.etcdctl import ALL_MEMBERS, CORRUPT, NOSPACE, Alarm, alarms_in
+from replace_etcd.kubernetes.shapes import probes
+from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis, Trait
+from replace_etcd.models.in_words import enumerated
+from replace_etcd.models.way_out import WayOut
+from replace_etcd.observation.value import MemberEvidence, Observation
+
+STARTS_HELD_BACK = (
+    "a recovery starts the pods that OrderedReady holds back, each with its own data, and restores nothing"
+)
+WHOSE_DATA = (
+    "do not replace a member, because the new member could copy corrupt data. Decide whose data is right, and"
+    " recover with --source POD"
+)
+
+
+def shown_by(
+    read: Callable[[Observation], tuple[str, WayOut] | None],
+) -> Callable[[Incident, EtcdDiagnosis], Explanation | None]:
+    """Return the sign of a function that needs only the observation."""
+
+    def sign(incident: Incident, _: EtcdDiagnosis) -> Explanation | None:
+        found = read(incident.observed)
+        return Explanation([found[0]], found[1]) if found else None
+
+    return sign
+
+
+def scaled_down(incident: Incident, found: EtcdDiagnosis) -> Explanation | None:
+    """The StatefulSet has too few replicas for a quorum of the members."""
+    if found.cure is not Cure.RESTORE or not incident.observed.claims_without_replica:
+        return None
+    text, way_out = membership.way_to_scale_back(incident.observed)
+    return Explanation([f"StatefulSet {text}.", incident.own_causes], way_out)
+
+
+def expired_certificate(incident: Incident, _: EtcdDiagnosis) -> Explanation | None:
+    """The members reject each other, and would have a quorum with a new certificate."""
+    observed = incident.observed
+    lost = {pod: each for pod, each in incident.findings.items() if each.cause.has(Trait.NO_VOTE)}
+    if observed.voters - len(lost) < observed.quorum or not (expired := expired_certificates(incident)):
+        return None
+    text, way_out = expired
+    return Explanation([text, lost], way_out)
+
+
+def never_formed(incident: Incident, found: EtcdDiagnosis) -> Explanation | None:
+    """No member has data, so there is nothing to restore. The next diagnosis shows any further obstacle."""
+    observed = incident.observed
+    if found.cure is not Cure.RESTORE or not has_never_formed(observed):
+        return None
+    findings = {
+        pod: each for pod, each in incident.findings.items() if pod in observed.pods
+    } or incident.findings
+    repair = way_to_run_repair(incident)
+    if change := change_to_form(observed):
+        text = "The members have --initial-cluster-state=existing, and look for a cluster to join."
+        return Explanation([text], repair or way_to_change_by_hand(observed.stateful_set, change))
+    if not repair and (unpublished := unpublished_names(incident, found)):
+        return unpublished
+    way_out = repair or way_to_repair(incident, findings)
+    return Explanation([findings], way_out or WayOut.of("compare --initial-cluster with the pods' names"))
+
+
+def new_authority(incident: Incident, found: EtcdDiagnosis) -> Explanation | None:
+    """The members that have started since the change of the authority are turned away by the others."""
+    is_advised = found.way_out and any(each.cause is Cause.CERTIFICATE for each in found.failed)
+    if not (is_advised and repair_of_authority(incident.observed, incident.findings)):
+        return None
+    text = "The certificate authority has changed, and a running etcd trusts only the authority of its start."
+    basis = found.model_copy(update=account_of(incident.findings, state=[found.state]))
+    return Explanation([text], found.way_out, basis=basis)
+
+
+def scale_up(incident: Incident, found: EtcdDiagnosis) -> Explanation | None:
+    """The StatefulSet has more replicas, and nobody has added their members."""
+    observed = incident.observed
+    if (pods := scaled_up.scale_up_of(incident)) is None:
+        return None
+    size, basis = len(observed.members), scaled_up.diagnosis_after(pods, incident, found)
+    text = (
+        f"StatefulSet {observed.name} was scaled up from {size - len(pods.added)} to {size} replicas, but nobody"
+        f" added {enumerated(pods.added)} to etcd's members."
+    )
+    return Explanation([text], basis.way_out, basis=basis)
+
+
+def probe_during_alarm(incident: Incident, _: EtcdDiagnosis) -> Explanation | None:
+    """A probe that asks for etcd's health fails during an alarm. The kubelet then restarts every member, for ever."""
+    if not (killed := killed_for_alarm(incident.observed)):
+        return None
+    text = (
+        f"The database is full (alarm {NOSPACE}), and the {probes.LIVENESS} fails during an alarm, so the kubelet"
+        f" restarts {enumerated(killed)} again and again."
+    )
+    return Explanation([text], repair_or(incident, f"suspend the {probes.LIVENESS}, and free space"))
+
+
+def unpublished_names(incident: Incident, _: EtcdDiagnosis) -> Explanation | None:
+    """The members find each other by the names of the headless Service, so those names must not wait for a quorum."""
+    observed = incident.observed
+    if not (why := service.why_unresolved(observed, incident.findings)):
+        return None
+    causes = [f"The members cannot resolve each other's names: {why}."]
+    if service.only_lacks_held_back_pods(observed, incident.findings):
+        return Explanation(causes, by_recovery(observed, STARTS_HELD_BACK))
+    way_out = way_to_run_repair(incident) or WayOut.of(service.PUBLISH, service.correction(observed))
+    return Explanation(causes, way_out)
+
+
+def held_back(incident: Incident, _: EtcdDiagnosis) -> Explanation | None:
+    """With OrderedReady, a pod that never becomes Ready keeps away the pods whose data would give it a quorum."""
+    observed = incident.observed
+    if not (waiting := pods_held_back(observed)):
+        return None
+    awaited = observed.member(next(iter(waiting.values())))
+    finding = incident.findings.get(awaited.name)
+    pods = enumerated(waiting)
+    are_held = f"The StatefulSet has OrderedReady, and holds back {pods} until {awaited.name} is Ready."
+    if finding and finding.is_own_cause:
+        is_repaired_first = observed.has_majority and finding.cause.cure is Cure.REPAIR
+        if is_repaired_first or _would_stop_every_pod(finding, awaited, observed):
+            return None
+        text = are_held
+    elif observed.has_majority:
+        return None
+    elif names := probes.that_wait_for_quorum(observed.container):
+        text = f"{are_held} But the {names[0]} of that pod passes only with a quorum."
+    elif has_failed_probes(awaited, observed.now):
+        text = f"{are_held} But that pod does not become Ready without a quorum."
+    else:
+        return None
+    return Explanation([text], by_recovery(observed, STARTS_HELD_BACK))
+
+
+def _would_stop_every_pod(finding: Finding, member: MemberEvidence, observed: Observation) -> bool:
+    """Whether the cause is in what all pods share, so that it has to be cured before further pods are started."""
+    is_shared = finding.cause in (Cause.NO_POD, Cause.IMAGE)
+    return is_shared or change_for(finding, member, templates_of(observed)) is not None
+
+
+def members_left(incident: Incident, _: EtcdDiagnosis) -> Explanation | None:
+    """So many pods have no voter that the remaining members are no majority of the pods."""
+    observed = incident.observed
+    if not (left := membership.pods_that_left(observed, observed.following)):
+        return None
+    rest = ", ".join(member.name for member in observed.members if member.name not in left)
+    text = f"etcd has a quorum in {rest}, and accepts writes, but has no voting member in {', '.join(left)}."
+    finding = "has no voting member in the cluster"
+    failed = [MemberDiagnosis(pod=pod, cause=Cause.REMOVED, finding=finding) for pod in left]
+    return Explanation([text], membership.way_to_add_again(observed), failed)
+
+
+def members_without_pod(incident: Incident, _: EtcdDiagnosis) -> Explanation | None:
+    """The member list has members that no replica runs."""
+    if not (incident.observed.has_majority and incident.observed.members_without_pod):
+        return None
+    text, way_out = membership.after_pods_left(incident.observed)
+    return Explanation([incident.findings, f"{text[0].upper()}{text[1:]}."], way_out)
+
+
+def different_data(incident: Incident, _: EtcdDiagnosis) -> Explanation | None:
+    """The members that a replacement would keep disagree about the data."""
+    survivors = _survivors(incident)
+    if not have_different_data(incident.observed, survivors):
+        return None
+    text = f"The data of {' and '.join(survivors)} differs, and no majority shows which data is correct."
+    return Explanation([incident.findings, text], WayOut.of(WHOSE_DATA))
+
+
+def corrupt_alarm(incident: Incident, _: EtcdDiagnosis) -> Explanation | None:
+    """etcd has a CORRUPT alarm that no member's data explains."""
+    alarms = _unexplained_alarms(incident)
+    if all(alarm.alarm != CORRUPT for alarm in alarms):
+        return None
+    way_out = way_to_end_corrupt_alarm(incident.observed, _survivors(incident))
+    return Explanation([incident.findings, _in_words(alarms, incident)], way_out)
+
+
+def full_database(incident: Incident, _: EtcdDiagnosis) -> Explanation | None:
+    """etcd has the alarm NOSPACE."""
+    alarms = _unexplained_alarms(incident)
+    if all(alarm.alarm == CORRUPT for alarm in alarms):
+        return None
+    way_out = way_to_free_space(incident, _survivors(incident))
+    return Explanation([incident.findings, _in_words(alarms, incident)], way_out)
+
+
+def _survivors(incident: Incident) -> Statuses:
+    """Return the members of the majority, except those with wrong data."""
+    following = incident.observed.following if incident.observed.has_majority else {}
+    wrong = [pod for pod, each in incident.findings.items() if each.cause is Cause.DIFFERENT_DATA]
+    return {pod: status for pod, status in following.items() if pod not in wrong}
+
+
+def _unexplained_alarms(incident: Incident) -> list[Alarm]:
+    """An alarm outlives its member, even through a restore. A replacement disarms only that of the failed member."""
+    observed, survivors = incident.observed, _survivors(incident)
+    ids = {ALL_MEMBERS, *(status.member_id for status in survivors.values())}
+    has_learner = any(each.learner for each in survivors.values())
+    none_has_failed = len(survivors) == len(observed.members) and not has_learner
+    # A member with wrong data explains a CORRUPT alarm, whichever member the alarm names: the leader raises the alarm
+    # for every member whose hash differs from its own, even if the leader's data is wrong.
+    has_wrong_member = len(survivors) < len(observed.following)
+    explains_alarm = has_wrong_member and have_different_data(observed, observed.following)
+    return [
+        alarm
+        for alarm in _alarms(observed, survivors)
+        if (alarm.member_id in ids or none_has_failed) and not (alarm.alarm == CORRUPT and explains_alarm)
+    ]
+
+
+def _alarms(observed: Observation, survivors: Statuses) -> list[Alarm]:
+    """Return the listed alarms; without that list, the NOSPACE alarms in a status. CORRUPT needs the hashes, too."""
+    if not survivors:
+        return []
+    if observed.majority.alarms is not None:
+        return observed.majority.alarms
+    reported = alarms_in(next(iter(survivors.values())))
+    return [] if any(alarm.alarm == CORRUPT for alarm in reported) else reported
+
+
+def _in_words(alarms: list[Alarm], incident: Incident) -> str:
+    pods = {status.member_id: pod for pod, status in _survivors(incident).items()} | {
+        ALL_MEMBERS: "all members"
+    }
+    named = ", ".join(f"{alarm.alarm} of {pods.get(alarm.member_id, 'a former member')}" for alarm in alarms)
+    return f"etcd refuses writes because of an alarm: {named}."

@@ -1,0 +1,64 @@
+"""An etcd, and what the table of causes finds about its members. No I/O."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from functools import cached_property
+
+from replace_etcd.diagnosis.causes.case import Case
+from replace_etcd.diagnosis.causes.entry import Entry, findings_in
+from replace_etcd.diagnosis.pod import Finding
+from replace_etcd.models.etcd_diagnosis import Trait
+from replace_etcd.observation.value import MemberEvidence, Observation
+
+
+@dataclass(frozen=True)
+class Incident:
+    """The cures of the table need the findings, so they get the table's entries through this value."""
+
+    observed: Observation
+    entries: Sequence[Entry]
+
+    @cached_property
+    def findings(self) -> dict[str, Finding]:
+        """The finding about each failed member, by pod.
+
+        Without a majority there is no reference, so a member that answers is not counted as failed.
+        """
+        observed = self.observed
+        cases = [
+            Case(each, observed.now, observed)
+            for each in observed.members
+            if not each.is_only_ready and (observed.has_majority or not each.status)
+        ]
+        first = {case.member.name: next(findings_in(self.entries, case), None) for case in cases}
+        found = {pod: each for pod, each in first.items() if each}
+        failed = [case for case in cases if case.member.name in found]
+        for entry in (each for each in self.entries if each.revises):
+            revised = {case.member.name: entry.finding(replace(case, findings=found)) for case in failed}
+            found = {pod: revised[pod] or each for pod, each in found.items()}
+        return found
+
+    @property
+    def own_causes(self) -> dict[str, Finding]:
+        """The findings that no cause of the whole etcd explains."""
+        return {
+            pod: each
+            for pod, each in self.findings.items()
+            if each.is_own_cause and not each.cause.has(Trait.OF_NO_QUORUM)
+        }
+
+    @property
+    def without_leader(self) -> dict[str, Finding]:
+        """What is known against the members that answer, and follow no leader, while there is no majority."""
+        observed = self.observed
+        if observed.has_majority:
+            return {}
+        members = [each for each in observed.members if each.status and each.name not in observed.following]
+        return {each.name: self._about(Case(each, observed.now, observed)) for each in members}
+
+    def alone(self, member: MemberEvidence) -> Finding:
+        """Return the finding that a member's own evidence gives, whatever the other members show."""
+        return self._about(Case(member, self.observed.now))
+
+    def _about(self, case: Case) -> Finding:
+        return next(findings_in(self.entries, case))

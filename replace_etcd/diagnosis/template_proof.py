@@ -1,0 +1,92 @@
+"""Says whether a new member can start from a pod template that the survivors do not run. No I/O.
+
+A new member has to start from the template. If no etcd is known to do so, the template is rolled back first.
+"""
+
+import re
+from collections.abc import Mapping
+
+from replace_etcd.cluster import Object
+from replace_etcd.diagnosis.changes import template_of
+from replace_etcd.diagnosis.pod import Finding
+from replace_etcd.diagnosis.restarts import why_not_deleted
+from replace_etcd.kubernetes.edits.stateful_set import has_other_revision, revision_of
+from replace_etcd.kubernetes.shapes.pod_template import arguments
+from replace_etcd.kubernetes.shapes.template_edits import differences
+from replace_etcd.models.etcd_diagnosis import Cause, Cure, Trait
+from replace_etcd.models.repair import Repair
+from replace_etcd.models.variants import ON_DELETE
+from replace_etcd.observation.value import Observation
+
+_START_FLAGS = re.compile(r"--?(initial-cluster(-state)?[=\s]+\S+|force-new-cluster(=\S+)?)")
+_START_VARIABLES = (
+    *("ETCD_INITIAL_CLUSTER", "ETCD_INITIAL_CLUSTER_STATE"),
+    *("ETCD_FORCE_NEW_CLUSTER", "ETCD_START_FROM_SNAPSHOT", "ETCD_DISASTER_RECOVERY"),
+)
+
+
+def proof_of_template(
+    stateful_set: Object, survivors: Mapping[str, Object], failed: Object, cause: Cause | None
+) -> str:
+    """Return the evidence that a new member can start from the template; empty if there is no such evidence."""
+    spec = stateful_set["spec"]
+    if ahead := [name for name, pod in survivors.items() if not has_other_revision(pod, stateful_set)]:
+        return f"the template is proved by {', '.join(ahead)}"
+    differs_only_at_start = any(
+        _same_for_a_running_member(pod, spec["template"]) for pod in survivors.values()
+    )
+    has_failed_with_it = not has_other_revision(failed, stateful_set)
+    if has_failed_with_it and cause and cause.has(Trait.UNSOUND_DATA):
+        return f"etcd starts from the template in {failed['metadata']['name']}, and fails because of its data"
+    # An edit that follows one of our remedies sets OnDelete. Otherwise the rollout itself may have broken the pod.
+    if differs_only_at_start and not (has_failed_with_it and spec["updateStrategy"] != ON_DELETE):
+        return "the templates differ only in what matters when a member starts"
+    return ""
+
+
+def repair_of_unproved_template(observed: Observation, findings: Mapping[str, Finding]) -> Repair | None:
+    """Return the rollback to the survivors' template, if a replacement would be refused for lack of that proof."""
+    found = observed.stateful_set
+    survivors = {name: observed.pods[name] for name in observed.following if name not in findings}
+    failed = {name: observed.pods[name] for name in findings if name in observed.pods}
+    needs_new_members = failed and all(each.cause.cure is Cure.REPLACE for each in findings.values())
+    if not (needs_new_members and survivors and observed.has_majority and observed.revisions):
+        return None
+    if any(proof_of_template(found, survivors, pod, findings[name].cause) for name, pod in failed.items()):
+        return None
+    own = revision_of(next(iter(survivors.values())))
+    earlier = next((each for each in observed.revisions if each["metadata"]["name"] == own), None)
+    if earlier is None:
+        return None
+    # The deletion of a pod on a lost node would never end.
+    renewed = [
+        name
+        for name, pod in failed.items()
+        if revision_of(pod) != own
+        and findings[name].cause is not Cause.NODE_DOWN
+        and not why_not_deleted(observed.member(name))
+    ]
+    return Repair(
+        sentence=f"no member has run with the pod template, which a new member would need: roll back to revision"
+        f" {earlier['revision']}",
+        edits=differences(found["spec"]["template"], template_of(earlier)),
+        failed=renewed,
+    )
+
+
+def _same_for_a_running_member(pod: Object, template: Object) -> bool:
+    """Whether pod and template are equal apart from init containers, hooks, probes and etcd's bootstrap options."""
+    wanted = template["metadata"].get("annotations") or {}
+    has = pod["metadata"].get("annotations") or {}
+    mine = {container["name"]: _running_part(container) for container in pod["spec"]["containers"]}
+    return wanted.items() <= has.items() and all(
+        mine.get(container["name"]) == _running_part(container)
+        for container in template["spec"]["containers"]
+    )
+
+
+def _running_part(container: Object) -> Object:
+    """Return the container's image, command line and variables, without etcd's bootstrap options."""
+    variables = [entry for entry in container.get("env") or [] if entry["name"] not in _START_VARIABLES]
+    words = _START_FLAGS.sub("", " ".join(arguments(container))).split()
+    return {"image": container.get("image"), "words": words, "env": variables}
