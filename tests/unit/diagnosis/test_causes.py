@@ -360,9 +360,11 @@ def test_member_that_serves_and_is_not_ready_gets_the_output_of_its_probe():
 
 
 def test_symptom_gets_no_advice_while_a_known_cause_keeps_the_quorum_away():
-    observed = Installed().observation(crashes("not every pod has an address\n"), None, None)
-    pending = [replace(unscheduled("didn't match pod anti-affinity rules"), name=f"etcd-{n}") for n in (1, 2)]
-    advice = str(assess(replace(observed, members=[observed.members[0], *pending])).next.way_out)
+    observed = Installed().observation(crashes("not every pod has an address\n"), crashes(), crashes())
+    for member in observed.members[1:]:
+        pending = unscheduled("didn't match pod anti-affinity rules").pod
+        member.pod["spec"]["nodeName"], member.pod["status"] = "", pending["status"]
+    advice = str(assess(observed).next.way_out)
     assert ("podAntiAffinity" in advice, "start script" in advice) == (True, False), advice
 
 
