@@ -28,6 +28,7 @@ from replace_etcd.diagnosis.repairs import (
     way_to_run_repair,
 )
 from replace_etcd.diagnosis.unfinished import continuation, held_back_by_replacement, voters_to_hand_over
+from replace_etcd.etcd.command_results import denial_in
 from replace_etcd.etcd.etcdctl import belongs_to
 from replace_etcd.etcd.health import CLOSE_RAFT_INDEXES, ClusterHealth
 from replace_etcd.kubernetes.kubectl_commands import kubectl
@@ -230,9 +231,15 @@ def _replacement(
     if obstacle or (not listed and len(failed) > 1):
         why = obstacle or f"{len(failed)} members have failed"
         by_plan = advise(f"{why}; the plan has the details", ours("plan", **which))
-        needs_root = observed.majority.is_list_denied and not obstacle
+        needs_root = _is_denied(observed) and not obstacle
         return ActionKind.REPAIR, advise(NO_MEMBER_LIST, ours("start", **which)) if needs_root else by_plan
     return ActionKind.REPLACE, advise(f"replace {pod}", ours("start", **which))
+
+
+def _is_denied(observed: Observation) -> bool:
+    """Whether etcd wants another identity for a status or for the member list."""
+    said = [fact.why for fact in observed.unread if fact.what == STATUS]
+    return any(map(denial_in, (*said, str(observed.majority.why_no_members))))
 
 
 def runs_learners(observed: Observation) -> bool:

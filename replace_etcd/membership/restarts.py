@@ -26,8 +26,9 @@ from replace_etcd.kubernetes.edits.patches import guarded_delete
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
 from replace_etcd.kubernetes.held_back_pods import create_held_back_pods, held_back, must_have_claims
 from replace_etcd.kubernetes.pods.utility_pod import statuses_of
+from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
-from replace_etcd.kubernetes.shapes.pod_template import is_ready
+from replace_etcd.kubernetes.shapes.pod_template import container_in, is_ready
 from replace_etcd.membership.restart import OTHERS_SECONDS
 from replace_etcd.membership.stop_guard import Stop, until_safe_to_stop
 from replace_etcd.models.recovery import RecoveryTarget
@@ -81,6 +82,12 @@ class Look:
         has_no_leader = status is not None and status.leader_id == NOBODY
         is_silent = silence is not None and silence.kind is OutcomeKind.NOT_REACHABLE
         return not self.serves(pod) and (not self.runs(pod) or has_no_leader or is_silent)
+
+    def is_doomed(self, pod: str) -> bool:
+        """Whether an alarm makes the pod's liveness probe fail, so that the kubelet is about to stop the member."""
+        container = container_in(self.pods[pod]["spec"], self.container)
+        has_alarm = any(map(alarms_in, self.serving.statuses.values()))
+        return has_alarm and probes.fails_during_alarm(container, probes.LIVENESS)
 
     def has_left(self, pod: str) -> bool:
         """Whether the quorum lists no voter for the pod."""
@@ -178,9 +185,9 @@ class Restarts:
                 for pod in awaited
                 if not (look.serves(pod) or (pod not in old and self._is_stuck(look, pod)))
             ]
-            waiting = [
-                *dict.fromkeys([*missing, *starting, *(pod for pod in staying if not look.serves(pod))])
-            ]
+            # The kubelet would run the hook of such a pod later, while the run counts on its vote.
+            unsettled = [pod for pod in staying if not look.serves(pod) or (together and look.is_doomed(pod))]
+            waiting = [*dict.fromkeys([*missing, *starting, *unsettled])]
             waiting = [pod for pod in waiting if not self.target.member(pod).lost_node]
             if is_reverted:
                 waiting = [pod for pod in waiting if pod not in look.still_has(stale)]

@@ -253,11 +253,6 @@ class MajorityView:
     is_agreed: bool = True
     """Whether every voter has the same member list."""
 
-    @property
-    def is_list_denied(self) -> bool:
-        """Whether etcd wants another identity for the member list."""
-        return CommandOutcome[None](error=self.why_no_members).is_denied
-
 
 @dataclass(frozen=True)
 class CertificateFile:
