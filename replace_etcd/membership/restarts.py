@@ -66,6 +66,11 @@ class Look:
     serving: Serving
     container: str
 
+    @property
+    def has_alarm(self) -> bool:
+        """Whether a member that serves reports an alarm."""
+        return any(map(alarms_in, self.serving.statuses.values()))
+
     def serves(self, pod: str) -> bool:
         """Whether the pod's voter follows the leader. A Ready member that denies its status counts."""
         is_ending = "deletionTimestamp" in self.pods.get(pod, {}).get("metadata", {})
@@ -86,8 +91,7 @@ class Look:
     def is_doomed(self, pod: str) -> bool:
         """Whether an alarm makes the pod's liveness probe fail, so that the kubelet is about to stop the member."""
         container = container_in(self.pods[pod]["spec"], self.container)
-        has_alarm = any(map(alarms_in, self.serving.statuses.values()))
-        return has_alarm and probes.fails_during_alarm(container, probes.LIVENESS)
+        return self.has_alarm and probes.fails_during_alarm(container, probes.LIVENESS)
 
     def has_left(self, pod: str) -> bool:
         """Whether the quorum lists no voter for the pod."""
@@ -163,12 +167,16 @@ class Restarts:
     ) -> Look:
         """Delete the stale pods that are down, or all `together`.
 
-        Return once waiting helps none of the awaited pods.
+        Return once waiting helps none of the awaited pods. During an alarm, a pod whose member has left is not
+        restarted: its start script would find no healthy peer, and several such pods would form an empty cluster.
         """
         began = time.monotonic()
         deadline = began + seconds + self.tools.seconds_to_read(self.target.user_cluster)
         while True:
             look = await look_at(self.tools, self.target)
+            left = [pod for pod in look.still_has(stale) if look.has_alarm and look.has_left(pod)]
+            stale = {pod: uid for pod, uid in stale.items() if pod not in left}
+            awaited = [pod for pod in awaited if pod not in left]
             is_reverted = self._is_reverted or not _is_as_changed(look.stateful_set, self._revision)
             staying = (
                 []
@@ -202,7 +210,7 @@ class Restarts:
         while time.monotonic() - began < seconds:
             look = await look_at(self.tools, self.target)
             unready = [name for name, pod in look.pods.items() if look.serves(name) and not is_ready(pod)]
-            if not unready or any(map(alarms_in, look.serving.statuses.values())):
+            if not unready or look.has_alarm:
                 return
             report_progress(f"waiting until {', '.join(unready)} is Ready")
             await asyncio.sleep(max(PAUSE_SECONDS, pause_after(time.monotonic() - began)))
