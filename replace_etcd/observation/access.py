@@ -84,8 +84,9 @@ async def try_other_accesses(
         found = ClusterHealth({})
         for access in search:
             found = await ask(access, running)
-            if found.statuses or found.denied:
-                asked = replace(asked.with_answers(found), etcdctl=access)
+            tried = replace(asked.with_answers(found), etcdctl=access)
+            if found.statuses or found.denied or _is_listening(tried, running):
+                asked = tried
                 break
             search.failed_with(answer.words for answer in found.silent.values())
         else:

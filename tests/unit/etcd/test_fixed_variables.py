@@ -1,6 +1,7 @@
 """`etcdctl` in an image without `env` and `sh` uses the container's variables. Tested against a real etcd."""
 
 import asyncio
+import socket
 import subprocess
 from collections.abc import Iterator
 from contextlib import ExitStack
@@ -13,6 +14,7 @@ from lab.binaries import etcd_folder
 from replace_etcd.cluster import CommandResult, Kind, Object
 from replace_etcd.diagnosis.remedies import way_to_ask
 from replace_etcd.errors import CommandFailed, NotYet, OutcomeUnknown
+from replace_etcd.etcd.command_results import OutcomeKind
 from replace_etcd.etcd.health import ClusterHealth, read_statuses
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.shapes.etcdctl_access import accesses
@@ -106,7 +108,7 @@ def declared(variables: dict[str, str], source: str) -> dict[str, Any]:
 
 
 async def searched(
-    members: Members, variables: dict[str, str], source: str = "env"
+    members: Members, variables: dict[str, str], source: str = "env", seconds: float = SECONDS
 ) -> tuple[Survivors, ReachedBy, ClusterHealth]:
     """Look for working options as the preflight does."""
     cluster = Distroless(members, variables)
@@ -116,9 +118,9 @@ async def searched(
     pods = {pod: await cluster.get(Kind("v1", "pods", "Pod"), pod) for pod in SURVIVORS}
     objects = Manifest(made, "etcd", pods=pods).objects
     objects = replace(objects, etcdctl=accesses(objects.container, tools.settings, "tenant")[0])
-    first = await read_statuses(Survivors(tools), ReachedBy.of(objects), SURVIVORS, seconds=SECONDS)
+    first = await read_statuses(Survivors(tools), ReachedBy.of(objects), SURVIVORS, seconds=seconds)
     assert first.statuses == {}
-    asked = await try_other_accesses(tools, objects.with_answers(first), SECONDS)
+    asked = await try_other_accesses(tools, objects.with_answers(first), seconds)
     return Survivors(tools), ReachedBy.of(asked), asked.health
 
 
@@ -137,6 +139,13 @@ async def test_a_variable_that_names_other_members_is_not_used(members: Members,
     assert health.statuses == {}
     assert "not only the member of db-0" in health.why_silent
     assert "must not be restarted" in way_to_ask([health.why_silent]).sentence
+
+
+async def test_member_without_a_quorum_is_silent_and_its_image_is_not_blamed() -> None:
+    """Such a member accepts connections, and answers none."""
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        *_, health = await searched(Members(silent.getsockname()[1]), {"ETCD_ROOT_PASSWORD": "a"}, seconds=1)
+    assert [each.kind for each in health.silent.values()] == [OutcomeKind.NOT_REACHABLE] * 2
 
 
 async def test_one_member_cannot_answer_for_another_pod(members: Members) -> None:
