@@ -16,6 +16,7 @@ from replace_etcd.cluster import CLAIM, POD, STATEFUL_SET, VOLUME, Object
 from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.etcd_log import logged_cluster_ids
 from replace_etcd.diagnosis.judge import diagnose
+from replace_etcd.diagnosis.membership import former_size, is_scaled_back_by_recovery
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.diagnosis.repair import suspension_of_option
 from replace_etcd.diagnosis.safe_start import before_a_start
@@ -25,7 +26,7 @@ from replace_etcd.etcd.command_results import denial_in
 from replace_etcd.etcd.health import ClusterHealth, read_statuses
 from replace_etcd.etcd.keyspace import hash_difference
 from replace_etcd.etcd.quorum import quorum
-from replace_etcd.kubernetes.edits.scale import size_of
+from replace_etcd.kubernetes.edits.scale import size_of, with_size
 from replace_etcd.kubernetes.fleet_stop import stop_reason
 from replace_etcd.kubernetes.placement.nodes import node_is_ready
 from replace_etcd.kubernetes.placement.scheduling import volume_fits
@@ -146,8 +147,12 @@ class RecoveryPlanActivities:
             evidence = "it is scaled to 0, and has no claims"
             return Judged(None, [Check.refuse("StatefulSet", evidence, "scale it to its former size")])
         is_replacing, checks = await self.check_replacement(namespace)
-        at_full_size = found.stateful_set | {"spec": found.stateful_set["spec"] | {"replicas": size}}
-        observed = await observe(tools, await read_objects(tools, at_full_size), LIMITS)
+        observed = await observe(
+            tools, await read_objects(tools, with_size(found.stateful_set, size)), LIMITS
+        )
+        if is_scaled_back_by_recovery(observed) and asks_for_the_least(request):
+            as_before = with_size(found.stateful_set, former_size(observed))
+            observed = await observe(tools, await read_objects(tools, as_before), LIMITS)
         with_learner_pods = await with_unfinished_replacement(tools, observed)
         diagnosis = assess(with_learner_pods)
         if repair := advised_repair(with_learner_pods, diagnosis, request):

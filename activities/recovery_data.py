@@ -10,6 +10,7 @@ from typing import Any
 
 from activities import RecoveryActivities
 from replace_etcd.cluster import POD, Object
+from replace_etcd.diagnosis.membership import way_to_scale
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.errors import (
     NoProgress,
@@ -20,6 +21,7 @@ from replace_etcd.errors import (
 )
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.etcd.histories import EMPTY_REVISION
+from replace_etcd.kubernetes.edits.scale import size_of, with_size
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
 from replace_etcd.kubernetes.pods.kept_data import recoveries_of
 from replace_etcd.models.etcd_diagnosis import NextAction
@@ -236,10 +238,23 @@ class RecoverySourceActivities(RecoveryActivities):
         return target.model_copy(update={"renaming": renaming}), found
 
     async def _with_held_back(self, target: RecoveryTarget, unsound: Sequence[str]) -> RecoveryTarget | None:
-        """Return the target that only starts held-back pods; None if that does not help."""
+        """Return the target that only starts held-back pods; None if that does not help.
+
+        Only that procedure undoes a scale-down, so a restore is refused until somebody has scaled etcd back.
+        """
         stateful_set = await read_stateful_set(self._tools, target)
         pods = {pod["metadata"]["name"]: pod for pod in await pods_of(self._tools, stateful_set)}
-        held_back = pods_to_start(target, stateful_set, pods, unsound)
+        size = len(target.members)
+        is_scaled_down = 0 < size_of(stateful_set) < size
+        at_full_size = with_size(stateful_set, size) if is_scaled_down else stateful_set
+        held_back = pods_to_start(target, at_full_size, pods, unsound)
+        if is_scaled_down and held_back is None:
+            raise PreconditionFailed(
+                "the pods of the scale-down lack the sound data for a quorum",
+                remedies=[way_to_scale(target.user_cluster, target.stateful_set, size)],
+            )
+        if is_scaled_down and held_back:
+            held_back = held_back.model_copy(update={"replicas": size})
         without_restore: Object = {"source": None, "loss": None, "clients": [], "is_provisional": False}
         return target.model_copy(update={"held_back": held_back, **without_restore}) if held_back else None
 

@@ -3,12 +3,17 @@
 import asyncio
 import time
 from dataclasses import replace
+from functools import partial
 
 from activities import RecoveryActivities
+from replace_etcd.cluster import STATEFUL_SET
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.errors import NoProgress, PreconditionFailed
 from replace_etcd.etcd.etcdctl import alarms_in
+from replace_etcd.kubernetes.edits.halted_rollout import disowning
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods, restore_headless_service
+from replace_etcd.kubernetes.edits.patches import guarded_patch
+from replace_etcd.kubernetes.edits.scale import scaled_up
 from replace_etcd.kubernetes.held_back_pods import create_held_back_pods
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.failure import Failure
@@ -52,6 +57,10 @@ class RecoveryHeldBackActivities(RecoveryActivities):
         async with fenced(self._tools, input) as attempt:
             planned = _held_back_of(target)
             await publish_all_pods(self._tools, attempt, target)
+            if planned.replicas:
+                place = (STATEFUL_SET, target.stateful_set, target.user_cluster)
+                for change in (partial(scaled_up, planned.replicas), disowning):
+                    await guarded_patch(self._tools, attempt, *place, change=change)
             for pod in planned.pods:
                 await self._create(attempt, target, pod)
                 if planned.doubtful_voters and pod != planned.pods[-1]:

@@ -202,13 +202,13 @@ class AdminCluster(Protocol):
         pod: str,
         container: str,
         *,
-        lines: int,
+        lines: int | None,
         previous: bool = False,
         since_seconds: int | None = None,
     ) -> str:
         """Return the last lines of a container's log, or of the log of its `previous` run.
 
-        `since_seconds` is measured by the node's clock.
+        Without `lines`, return the log's beginning. `since_seconds` is measured by the node's clock.
         """
 
     async def permitted(

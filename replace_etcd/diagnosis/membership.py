@@ -10,12 +10,13 @@ from collections.abc import Mapping
 from urllib.parse import urlsplit
 
 from replace_etcd.cluster import Object
-from replace_etcd.diagnosis.restarts import in_pod, is_outdated
+from replace_etcd.diagnosis.restarts import in_pod, is_ordered, is_outdated
 from replace_etcd.diagnosis.safe_start import before_a_start
 from replace_etcd.etcd.etcdctl import NOBODY, MemberStatus, belongs_to
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.kubectl_commands import kubectl
 from replace_etcd.kubernetes.ordinals import first_ordinal, ordinal_of
+from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.config_maps import spec_as_started
 from replace_etcd.kubernetes.shapes.etcdctl_access import LOOPBACK
 from replace_etcd.kubernetes.shapes.known_shapes import accepts_learners
@@ -84,10 +85,27 @@ def way_to_scale_back(observed: Observation) -> tuple[str, WayOut]:
     """Return the evidence of a scale-down below the membership, and its remedy."""
     namespace, replicas, claims = observed.namespace, len(observed.members), observed.claims_without_replica
     evidence = f"{namespace}/{observed.name} was scaled down to {replicas}: no pod uses the data in"
-    size = max(ordinal_of(pod) for pod in claims) - first_ordinal(observed.stateful_set) + 1
-    scale = kubectl(namespace, "scale", "statefulset", observed.name, f"--replicas={size}")
-    way_out = before_a_start(observed) or WayOut.of("scale it back, which restarts no pod", scale)
+    way_out = before_a_start(observed) or way_to_scale(namespace, observed.name, former_size(observed))
     return f"{evidence} {', '.join(claims.values())}", way_out
+
+
+def way_to_scale(namespace: str, stateful_set: str, size: int) -> WayOut:
+    """Return the command that undoes a scale-down."""
+    scale = kubectl(namespace, "scale", "statefulset", stateful_set, f"--replicas={size}")
+    return WayOut.of("scale it back, which restarts no pod", scale)
+
+
+def former_size(observed: Observation) -> int:
+    """Return the replicas before a scale-down, which their claims show."""
+    last = max(map(ordinal_of, observed.claims_without_replica))
+    return last - first_ordinal(observed.stateful_set) + 1
+
+
+def is_scaled_back_by_recovery(observed: Observation) -> bool:
+    """Whether scaling alone would not help, because OrderedReady would wait for a pod that waits for the quorum."""
+    is_scaled_down = observed.members and observed.claims_without_replica and not observed.has_majority
+    waits = is_ordered(observed.stateful_set) and probes.that_wait_for_quorum(observed.container)
+    return bool(is_scaled_down and waits and not before_a_start(observed))
 
 
 def after_pods_left(observed: Observation) -> tuple[str, WayOut]:

@@ -15,7 +15,7 @@ from replace_etcd.diagnosis.repairs import by_recovery, way_to_change_by_hand
 from replace_etcd.etcd.etcdctl import NOBODY, belongs_to, is_address
 from replace_etcd.models.in_words import enumerated
 from replace_etcd.models.way_out import WayOut
-from replace_etcd.observation.value import Observation
+from replace_etcd.observation.value import MemberEvidence, Observation
 
 _POD = re.compile(r"(.+)-\d+")
 NEW_URLS = "A recovery gives the members new peer URLs, and keeps every write that their volumes have"
@@ -31,11 +31,7 @@ def other_leader(observed: Observation) -> tuple[str, WayOut] | None:
     listed = observed.majority.members or []
     own_ids = {observed.statuses[pod].member_id for pod in led}
     own_urls = [url for each in listed if each.id in own_ids for url in each.peer_urls]
-    urls = (
-        own_urls
-        if listed
-        else [url for pod in led for url in logged_peer_urls(observed.member(pod).logs.current)]
-    )
+    urls = own_urls if listed else [url for pod in led for url in _logged_urls(observed.member(pod))]
     follow = f"{enumerated(led)} {'follows' if len(led) == 1 else 'follow'} a leader outside this StatefulSet"
     if elsewhere := [url for url in urls if _is_elsewhere(url, observed)]:
         text = (
@@ -64,9 +60,8 @@ def renamed(observed: Observation) -> tuple[str, WayOut] | None:
     if (found := _former_addresses(observed)) or observed.has_majority:
         return found
     for member in observed.members:
-        log = member.logs.current + member.logs.recent
-        unresolved = unresolved_hosts(log)
-        known = logged_peer_urls(log) or [f"//{host}" for host in unresolved]
+        unresolved = unresolved_hosts(member.logs.current + member.logs.recent)
+        known = _logged_urls(member) or [f"//{host}" for host in unresolved]
         if former := [url for url in known if _is_former(url, observed, unresolved)]:
             present = _advertised(observed, _label(former[0])) or _advertised(observed, member.name)
             now = (
@@ -108,7 +103,7 @@ def _former_addresses(observed: Observation) -> tuple[str, WayOut] | None:
         each for each in observed.members if each.is_running and each.name not in observed.following
     ):
         errors = " ".join(peer_errors(member.logs.current))
-        for url in filter(is_address, listed or logged_peer_urls(member.logs.current)):
+        for url in filter(is_address, listed or _logged_urls(member)):
             if all(present) and urlsplit(url).hostname not in present and urlsplit(url).netloc in errors:
                 now = observed.advertised_peer_url(member.name)
                 text = f"The peer URLs have changed: the member list has {url}, and no pod has that address any more."
@@ -123,6 +118,11 @@ def _former_addresses(observed: Observation) -> tuple[str, WayOut] | None:
                 )
                 return text, way_to_change_by_hand(observed.stateful_set, Change(sentence, is_unknown=True))
     return None
+
+
+def _logged_urls(member: MemberEvidence) -> list[str]:
+    """The beginning of a log may end within a line."""
+    return logged_peer_urls(f"{member.logs.beginning}\n{member.logs.current}{member.logs.recent}")
 
 
 def _is_former(url: str, observed: Observation, unresolved: list[str]) -> bool:

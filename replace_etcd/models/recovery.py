@@ -87,6 +87,8 @@ class HeldBack(Message):
     """The pods with sound data, whether they exist or not."""
     doubtful_voters: list[str] = []
     """The pods that run without sound data, if their votes could elect a member that lacks writes."""
+    replicas: IfSet[int] = 0
+    """The size before a scale-down that has removed the pods."""
 
 
 class PeerUrlChange(Message):

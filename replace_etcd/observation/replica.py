@@ -216,6 +216,8 @@ async def _logs(cluster: AdminCluster, namespace: str, member: MemberEvidence) -
     is_forbidden = bool(unread) and isinstance(current.error, Forbidden)
     unread = unread or ("" if member.unfinished_init_container else _written_elsewhere(member))
     logs = Logs(current.value or "", previous.value or "", recent.value or "", unread, is_forbidden)
+    if logs.current.count("\n") >= TAIL_LINES:
+        logs = replace(logs, beginning=(await _log(partial(read, lines=None))).value or "")
     is_hidden = any(each.rstrip().endswith(BEFORE_HIDDEN_START) for each in (logs.current, logs.previous))
     if not (is_hidden and "running" in state):
         return logs

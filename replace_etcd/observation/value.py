@@ -87,8 +87,10 @@ class Logs:
     """Whether the worker lacks the permission to read the log."""
     hidden: str = ""
     """The log of an etcd that a start script has tried, and whose output it has sent to a file."""
+    beginning: str = ""
+    """The first lines, with the member list. They are read only if later lines have pushed them out of `current`."""
     hidden_unread: str = ""
-    """The error that kept that file from being read."""
+    """The error that kept `hidden` from being read."""
 
 
 @dataclass(frozen=True)

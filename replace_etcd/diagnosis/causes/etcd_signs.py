@@ -55,6 +55,8 @@ def scaled_down(incident: Incident, found: EtcdDiagnosis) -> Explanation | None:
     if found.cure is not Cure.RESTORE or not incident.observed.claims_without_replica:
         return None
     text, way_out = membership.way_to_scale_back(incident.observed)
+    if membership.is_scaled_back_by_recovery(incident.observed):
+        way_out = by_recovery(incident.observed, f"scale it back; {STARTS_HELD_BACK}")
     return Explanation([f"StatefulSet {text}.", incident.own_causes], way_out)
 
 

@@ -45,6 +45,7 @@ MANAGER = {"fieldManager": FIELD_MANAGER}
 PAGE_SIZE = 500
 LOG_BYTES = 8 * 2**20
 """The API server truncates a longer log at its end, which is where the cause of a crash is logged."""
+FIRST_LOG_BYTES = 2**17
 ANONYMOUS = '"system:anonymous"'
 # The channels of an exec. Only a Status on the last one says that the command has ended
 # (https://github.com/kubernetes/kubernetes/blob/master/staging/src/k8s.io/kubelet/pkg/cri/streaming/remotecommand/websocket.go).
@@ -248,11 +249,12 @@ class KubernetesCluster:
         pod: str,
         container: str,
         *,
-        lines: int,
+        lines: int | None,
         previous: bool = False,
         since_seconds: int | None = None,
     ) -> str:
-        query = {"container": container, "tailLines": str(lines), "limitBytes": str(LOG_BYTES)}
+        query = {"container": container, "limitBytes": str(LOG_BYTES if lines else FIRST_LOG_BYTES)}
+        query |= {"tailLines": str(lines)} if lines else {}
         query |= {"previous": "true"} if previous else {}
         query |= {"sinceSeconds": str(since_seconds)} if since_seconds else {}
         log = await self._server.request_bytes("GET", POD.path(namespace, pod, "log"), query)

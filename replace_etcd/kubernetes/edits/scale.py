@@ -17,6 +17,16 @@ def size_of(workload: Object) -> int:
     return int(workload["spec"].get("replicas", 1) or annotations_of(workload).get(REPLICAS, 0))
 
 
+def with_size(workload: Object, size: int) -> Object:
+    """Return the workload as it would be with this number of replicas."""
+    return workload | {"spec": workload["spec"] | {"replicas": size}}
+
+
+def scaled_up(size: int, workload: Object | None) -> Patch:
+    """Return the patch after which the workload has at least this number of replicas."""
+    return [added("/spec/replicas", size)] if workload and workload["spec"].get("replicas", 1) < size else []
+
+
 def is_stopped_by_recovery(workload: Object) -> bool:
     """Whether a recovery has stopped the workload and not started it again, even if somebody else has scaled it up."""
     return REPLICAS in annotations_of(workload)

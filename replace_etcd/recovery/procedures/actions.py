@@ -82,6 +82,7 @@ def of_start(target: RecoveryTarget) -> list[str]:
     doubtful, service = ", ".join(held.doubtful_voters), target.service_to_widen
     others = [each for each in target.candidates if each.name not in held.sound and each.problem]
     return [
+        *([f"scale {target.stateful_set} back to {held.replicas} replicas"] if held.replicas else []),
         f"start the pods that OrderedReady holds back until {held.awaited} is Ready: {', '.join(held.pods)}",
         f"restore nothing, wipe nothing, and lose no write: the data of {', '.join(held.sound)} is sound",
         *([f"start the newest data first, because {doubtful} may vote without its data"] if doubtful else []),

@@ -140,7 +140,7 @@ async def test_restore_that_was_never_verified_is_undone_and_the_old_data_outliv
 
 
 @pytest.mark.needs("kubectl")
-@carries_out("diagnosis.membership.way_to_scale_back")
+@carries_out("diagnosis.membership.way_to_scale")
 async def test_newer_volumes_without_a_pod_are_scaled_back_and_nothing_is_restored(tmp_path):
     async with in_lab(tmp_path) as product:
         for other in REPLICAS[1:]:

@@ -238,7 +238,7 @@ WITH_FLAGS = [
         "no other manager",
         controller_applies_the_strategy,
     ),
-    Row("diagnosis.membership.way_to_scale_back", "StatefulSet", scaled_to_two),
+    Row("diagnosis.membership.way_to_scale", "StatefulSet", scaled_to_two),
     Row("preflight.objects.way_to_delete_config_map", "fleet-wide stop", fleet_is_stopped),
     Row("preflight.objects.way_to_delete_config_map", "StatefulSet", record_of_a_deleted_etcd),
     Row("preflight.members.resume.check_record", "no other replacement", record_is_taken_by_hand),

@@ -13,7 +13,7 @@ from replace_etcd.errors import Forbidden
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cause
 from replace_etcd.observation.value import FailedRead, Logs, NodeEvidence, PeerTrial, Reach
 from tests.unit.diagnosis import examples as ex
-from tests.unit.diagnosis.installed import KILLED, Installed, crashes, serves, unreachable, waits
+from tests.unit.diagnosis.installed import KILLED, Installed, crashes, peer_added, serves, unreachable, waits
 
 CREATING = {"waiting": {"reason": "ContainerCreating"}}
 INITIALIZING = {"waiting": {"reason": "PodInitializing"}}
@@ -372,3 +372,12 @@ def test_hidden_log_that_could_not_be_read_is_reported():
     script = "etcd 14:03:06.89 INFO ==> Cluster is healthy\n"
     member = ex.silent(ex.pod(ex.running(100)), logs=Logs(script, hidden_unread="exec was refused"))
     assert "could not be read (`exec was refused`)" in ex.diagnosed(member).summary
+
+
+def test_member_list_is_found_in_the_beginning_of_a_flooded_log():
+    flood = ex.line("warn", "lost TCP streaming connection with remote peer") * 3
+    logs = Logs(
+        flood, recent=flood, beginning=peer_added(1, "http://etcd-1.etcd.original.svc:2380") + '{"lev'
+    )
+    diagnosis = Installed("OrderedReady").diagnosis(waits("") | {"logs": logs}, None, None)
+    assert "the member list has http://etcd-1.etcd.original.svc:2380" in diagnosis.summary

@@ -8,6 +8,7 @@ from replace_etcd.diagnosis.judge import diagnose
 from replace_etcd.models.etcd_diagnosis import Cure, RootCause
 from replace_etcd.observation.value import Logs, MemberEvidence, Observation
 from tests.unit.diagnosis.examples import DAMAGED, NOW, STATEFUL_SET, answering, crashed, line
+from tests.unit.diagnosis.installed import NEEDS_QUORUM, Installed, serves
 
 CLAIMS = {"etcd-1": "data-etcd-1", "etcd-2": "data-etcd-2"}
 FORMER = [
@@ -52,3 +53,12 @@ def test_a_member_that_looks_for_a_former_pod_shows_the_scale_down_in_spite_of_i
     diagnosis = diagnose(Observation(OF_ONE, [member], NOW, container=container, former=FORMER))
     scales_back = "kubectl -n tenant scale statefulset etcd --replicas=3" in diagnosis.way_out.commands
     assert (diagnosis.root_cause, scales_back) == (cause, looks_for_peer)
+
+
+@pytest.mark.parametrize(
+    ("policy", "command"), [("Parallel", "kubectl -n"), ("OrderedReady", "replace-etcd recover")]
+)
+def test_recovery_scales_back_if_the_pods_would_be_held_back(policy, command):
+    observed = Installed(policy, readinessProbe=NEEDS_QUORUM).observation(serves(leader_id="0"))
+    (printed,) = diagnose(replace(observed, former=FORMER)).way_out.commands
+    assert printed.startswith(command)
