@@ -239,7 +239,7 @@ def test_rbac_yaml_has_gained_only_what_the_upgrade_page_names() -> None:
     now = list(yaml.safe_load_all((DEPLOY / "kubernetes/rbac.yaml").read_text()))
     gained = granted(now) - granted(released("user-cluster-1"))
     assert gained == set().union(*(switches("user-cluster-1")[name] for name in SINCE_0_2_0))
-    new, _ = section(page("install"), "From 0.2.0").split("| you installed")
+    new, _ = section((ROOT / "CHANGELOG.md").read_text(), "New permissions").split("| you installed")
     assert [quoted(row[1]) for row in rows(new)] == [[name] for name in SINCE_0_2_0]
 
 
