@@ -56,8 +56,9 @@ Pdb = Annotated[
     PdbModeName | None,
     typer.Option(
         "--pdb",
-        help="Runbook: delete the failed pod in spite of the PodDisruptionBudget, or keep to the budget.",
-        show_default="delete",
+        help="For the runbook. keep: evict the failed pod only if the PodDisruptionBudget allows it. delete: delete the"
+        " pod in spite of the budget, as the runbook does by default; naming this value also selects the runbook.",
+        show_default=False,
     ),
 ]
 Drain = Annotated[

@@ -36,6 +36,7 @@ from replace_etcd.temporal.sdk_errors import TRANSIENT_STATUSES, in_words
 from replace_etcd.temporal.text_limits import TextLimits
 
 REFUSED = (RPCStatusCode.PERMISSION_DENIED, RPCStatusCode.UNAUTHENTICATED, RPCStatusCode.UNIMPLEMENTED)
+IN_CLOUD = "in Temporal Cloud, add them as Keyword with tcld instead"
 SCHEDULE = "restore-interrupted-replacements"
 # The SDK reports these statuses only in the text of its error.
 REFUSED_IDENTITY = ("code: Unauthenticated", "code: PermissionDenied")
@@ -131,6 +132,7 @@ async def register_search_attributes(client: Client) -> None:
         register = command_to_register(client.namespace, [key.name for key in search_attributes.ALL])
         raise NotReady(
             f"cannot register the search attributes: {error.message}; let an operator run: {register}"
+            f" ({IN_CLOUD})"
         ) from error
 
 

@@ -75,7 +75,9 @@ async def _check_search_attributes(client: Client) -> Check:
         return Check(name=name, verdict=Verdict.OK, evidence=f"all {len(names)} are registered")
     register = service.command_to_register(client.namespace, missing)
     way_out = WayOut.of(
-        "a worker registers them when it starts, if it has permission; otherwise run", register
+        "a worker registers them when it starts, if it has permission; otherwise run",
+        register,
+        afterwards=service.IN_CLOUD,
     )
     return Check.refuse(name, f"not registered: {', '.join(missing)}", way_out)
 

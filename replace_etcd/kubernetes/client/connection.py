@@ -24,7 +24,8 @@ from replace_etcd.runtime.sessions import create_session, proxy_for
 HEARTBEAT_SECONDS = 5.0
 UPLOAD_HEARTBEAT_SECONDS = 120.0
 """A ping queues behind the input on a slow link. aiohttp waits half of this for the pong, about as long as kubectl."""
-EXEC_PROTOCOL = "v4.channel.k8s.io"
+EXEC_PROTOCOL, NEWER_PROTOCOL = "v4.channel.k8s.io", "v5.channel.k8s.io"
+"""Some proxies accept only v5. It is not offered first, because the API server then translates the stream."""
 LONGEST_REFUSAL = 8192
 WATCH_BUFFER = 2**21  # an event of a watch is one line, and longer than aiohttp's default allows
 
@@ -89,12 +90,14 @@ class Connection:
         """Open a WebSocket for a command; raise `ExecRefused` if the server rejects the handshake."""
         session = self._session("commands", middlewares=(send_once,))
 
-        async def open_socket(credential: Credential) -> aiohttp.ClientWebSocketResponse:
+        async def open_socket(
+            credential: Credential, protocol: str = EXEC_PROTOCOL
+        ) -> aiohttp.ClientWebSocketResponse:
             options: Any = self._to_server | {"ssl": self._tls_for(credential)}
             with explain_connection_errors():
                 opened: aiohttp.ClientWebSocketResponse = await session.ws_connect(
                     f"{self._server}{path}",
-                    protocols=(EXEC_PROTOCOL,),
+                    protocols=(protocol,),
                     headers=credential.headers,
                     heartbeat=UPLOAD_HEARTBEAT_SECONDS if has_input else HEARTBEAT_SECONDS,
                     **options,
@@ -105,6 +108,8 @@ class Connection:
         try:
             return await open_socket(credential)
         except ExecRefused as error:
+            if error.may_be_of_protocol:  # a refused handshake has started no command
+                return await open_socket(credential, NEWER_PROTOCOL)
             other = await self._renewed_credential(credential) if error.status == 401 else None
             if other is None:
                 raise
@@ -141,6 +146,8 @@ class ExecRefused(aiohttp.ClientError):
         message = " ".join(cluster_error(status, body).message.split())
         super().__init__(f"exec was refused with {status}{': ' if message else ''}{message}")
         self.status = status
+        # Kubernetes answers a request that it understands, and rejects, with a Status.
+        self.may_be_of_protocol = status == HTTPStatus.BAD_REQUEST and not body.startswith(b"{")
 
 
 async def send_once(

@@ -215,11 +215,15 @@ def common_container_fields(target: Target, settings: Settings) -> Object:
 
 
 def where_to_copy(image: str) -> str:
-    """Return the remedy for an admin cluster that cannot reach the image's registry."""
-    return (
+    """Return the remedy for an image that cannot be pulled. GKE on-prem tags its image with the cluster's version."""
+    copy = (
         f"if the cluster cannot reach {image.partition('/')[0]}, copy {image} into a registry that it can reach,"
         " and set REPLACE_ETCD_UTILITY_IMAGE to the copy"
     )
+    if not image.endswith("/etcd-util:latest"):
+        return copy
+    tagged = image.replace(":latest", ":VERSION")
+    return f"if the tag does not exist, set REPLACE_ETCD_UTILITY_IMAGE to {tagged} of your cluster; {copy}"
 
 
 def node_affinity(name: str) -> Object:

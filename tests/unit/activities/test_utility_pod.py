@@ -17,7 +17,7 @@ from activities import utility_pod as steps
 from replace_etcd.errors import NotYet
 from replace_etcd.kubernetes.pods.lifecycle import obstacle_of
 from replace_etcd.kubernetes.pods.utility_image import security_contexts
-from replace_etcd.kubernetes.pods.utility_pod import SLEEP_UNTIL_TERM, utility_pod
+from replace_etcd.kubernetes.pods.utility_pod import SLEEP_UNTIL_TERM, utility_pod, where_to_copy
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Verdict
 from replace_etcd.models.steps import Fence, StepInput
@@ -146,3 +146,8 @@ async def test_create_utility_pod_fails_with_the_image_to_mirror(monkeypatch: py
 def test_a_pod_that_waits_for_its_volumes_names_its_secrets() -> None:
     status = {"containerStatuses": [{"state": {"waiting": {"reason": "ContainerCreating"}}}]}
     assert "among them Secret kube-etcd-certs-x" in why_not_ready({"spec": spec_of(), "status": status})
+
+
+def test_remedy_for_the_vendors_default_image_names_the_tag_first() -> None:
+    remedy = where_to_copy(Settings().utility_image)
+    assert remedy.partition(";")[0].endswith("gcr.io/gke-on-prem-release/etcd-util:VERSION of your cluster")
