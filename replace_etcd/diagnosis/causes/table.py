@@ -38,6 +38,8 @@ READ_THE_LOG = "read the log of {pod}, and compare it with what has changed"
 TO_METRICS_PORT = "let the {probe} of container {container} ask a plain HTTP URL of --listen-metrics-urls"
 FINISH = "finish the replacement"
 THEN_RETRY: dict[str, Any] = {"commands": remedies.retry, "about_commands": remedies.THEN_RETRY}
+ONLY_THE_SELECTOR = r"0/(\d+) nodes are available: \1 node\(s\) didn't match Pod's node affinity"
+"""A selector is meant to exclude nodes, so it is the cause only if it excludes them all."""
 OF_A_SOURCE = r'(?P<kind>secret|configmap) "(?P<name>[\w.-]+)" not found'
 
 # fmt: off
@@ -157,7 +159,7 @@ TABLE: list[EtcdEntry | Entry] = [
     Entry("host port", Stage.UNSCHEDULED, saying(pod.scheduler, "didn't have free ports"),
           Cause.UNSCHEDULABLE, "cannot be scheduled: another pod has its port on the node",
           "move that other pod, or change hostPort or hostNetwork in the pod template", change=changes.rollback),
-    Entry("node selector", Stage.UNSCHEDULED, saying(pod.scheduler, "didn't match Pod's node affinity"),
+    Entry("node selector", Stage.UNSCHEDULED, saying(pod.scheduler, ONLY_THE_SELECTOR),
           Cause.UNSCHEDULABLE, "cannot be scheduled: a node lacks the labels that the pod wants",
           "label a node that can use its volume, or correct nodeSelector and affinity.nodeAffinity in the pod template",
           change=changes.rollback),
@@ -251,11 +253,14 @@ TABLE: list[EtcdEntry | Entry] = [
     Entry("version", Stage.STARTED, logs(Trouble.VERSION), Cause.CONFIGURATION,
           "{symptom}: its etcd version is incompatible with the cluster or the data",
           "set the image that has run before", change=changes.release_for_data),
-    Entry("address", Stage.STARTED, logs(Trouble.ADDRESS), Cause.CONFIGURATION,
-          "{symptom}: etcd cannot listen on its address",
-          "end the process that has the quoted port in {pod}, or on its node with hostNetwork. If the pod lacks that"
-          " address, correct --listen-client-urls, --listen-peer-urls or --listen-metrics-urls",
+    Entry("port in use", Stage.STARTED, saying(logs(Trouble.ADDRESS), "already in use"), Cause.CONFIGURATION,
+          "{symptom}: another process has its port",
+          "end the process that has the quoted port in {pod}, or on its node with hostNetwork",
           change=changes.rollback_of_options),
+    Entry("address", Stage.STARTED, saying(logs(Trouble.ADDRESS), "^(?!.*already in use)"), Cause.CONFIGURATION,
+          "{symptom}: etcd cannot listen on its address",
+          "the pod lacks the quoted address: put 0.0.0.0 in its place in --listen-client-urls, --listen-peer-urls or"
+          " --listen-metrics-urls", change=changes.rollback_of_options),
     Entry("limit of the system", Stage.STARTED, logs(Trouble.RESOURCE_LIMIT), Cause.CONFIGURATION,
           "{symptom}: it exceeds a limit of the operating system",
           "raise the quoted limit in the container runtime or the kernel of {node}" + RETRIES),

@@ -139,7 +139,7 @@ CASES = [
     ),
     ("attached elsewhere", creating("FailedAttachVolume", "Multi-Attach error for volume"), "out-of-service"),
     (
-        "address",
+        "port in use",
         fatal("listen tcp 0.0.0.0:2380: bind: address already in use"),
         "end the process that has the quoted port",
     ),
