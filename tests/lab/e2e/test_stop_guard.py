@@ -156,8 +156,9 @@ async def has_ended(handle):
 
 @CI
 async def test_a_quota_on_pod_objects_and_a_lasting_lock_are_found_before_the_removal(tmp_path):
+    """The member hangs, and keeps its lock until it is stopped. A crashing member could log the other's lock."""
     async with product_in_lab(LabOptions(kubernetes="real"), tmp_path) as product:
-        await product.destroy()
+        await product.destroy(fault="hang")
         members = await product.members()
         count = len(await product.kube.list("pods", NAMESPACE))
         hard = {"count/pods": str(count)}
@@ -172,7 +173,7 @@ async def test_a_quota_on_pod_objects_and_a_lasting_lock_are_found_before_the_re
         await kubectl("delete", "quota", "tight")
 
         holder = pod_on(NODE, "holds-the-lock")
-        script = "flock /disk/member/snap/db sh -c 'touch /disk/locked; exec sleep 3000'"
+        script = "touch /disk/waits; exec flock /disk/member/snap/db sleep 3000"
         mounts = [{"name": "disk", "mountPath": "/disk"}]
         container = {"name": "flock", "image": PUBLIC_UTILITY_IMAGE, "command": ["sh", "-c", script]}
         holder["spec"]["containers"] = [
@@ -181,9 +182,9 @@ async def test_a_quota_on_pod_objects_and_a_lasting_lock_are_found_before_the_re
         holder["spec"]["volumes"] = [{"name": "disk", "hostPath": {"path": disk_of(FAILED)}}]
         holder = await product.cluster.create(POD, holder, "default")
 
-        async def is_locked():
+        async def waits_for_the_lock():
             found = await product.cluster.get(POD, "holds-the-lock", "default")
-            test = ["test", "-e", "/disk/locked"]
+            test = ["test", "-e", "/disk/waits"]
             is_running = found["status"]["phase"] == "Running"
             return (
                 is_running
@@ -192,7 +193,7 @@ async def test_a_quota_on_pod_objects_and_a_lasting_lock_are_found_before_the_re
                 ).exit_code
             )
 
-        await until(is_locked)
+        await until(waits_for_the_lock)
         result = await product.result(await product.start(procedure="in-place"))
         assert (result.outcome, "is still locked" in result.reason) == ("rolled_back", True), result.reason
         assert await product.members() == members
