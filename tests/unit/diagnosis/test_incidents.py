@@ -2,15 +2,19 @@
 
 import os
 import textwrap
+from dataclasses import replace
 
 import pytest
 
 from replace_etcd.cli.render.diagnose import WIDEST, lines_about
 from replace_etcd.diagnosis.causes import table
+from replace_etcd.diagnosis.causes.case import LOOPING_RESTARTS, NOT_STARTED
 from replace_etcd.diagnosis.causes.etcd_entry import EtcdEntry
 from replace_etcd.diagnosis.cautions import cautions_about
 from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.diagnosis.pod import last_termination
 from replace_etcd.models.etcd_diagnosis import Cure
+from replace_etcd.observation.value import Logs
 from tests.unit.diagnosis import recording
 
 each_incident = pytest.mark.parametrize("name", recording.names())
@@ -40,9 +44,29 @@ def test_output_is_as_reviewed_and_fits_one_screen(name):
     )
 
 
+def in_phase(member, now, *, is_running):
+    """Return a member of a crash loop as the kubelet shows it right after its next start, or after that run's end."""
+    status = member.container_status
+    if status.get("restartCount", 0) < LOOPING_RESTARTS or not member.is_in_back_off:
+        return member
+    ended, log = last_termination(status), member.logs.current or member.logs.previous
+    is_running &= ended.get("reason") not in NOT_STARTED  # such a container never runs
+    state = {"running": {"startedAt": now.isoformat()}} if is_running else {"terminated": ended}
+    statuses = [status | {"state": state, "lastState": {"terminated": ended}}]
+    pod = member.pod | {"status": member.pod["status"] | {"containerStatuses": statuses}}
+    return replace(member, pod=pod, logs=Logs(previous=log) if is_running else Logs(log, log))
+
+
 @each_incident
 def test_phases_agree_on_the_next_step(name):
-    diagnoses = [assess(each) for each in recording.load(name)]
+    """A recording seldom meets the short phases, so those are also derived from the back-off."""
+    recorded = recording.load(name)
+    derived = [
+        replace(each, members=[in_phase(one, each.now, is_running=is_running) for one in each.members])
+        for each in recorded
+        for is_running in (True, False)
+    ]
+    diagnoses = [assess(each) for each in (*recorded, *derived)]
     assert len({(each.root_cause, each.problem, bool(each.clues), each.next.kind) for each in diagnoses}) == 1
 
 
