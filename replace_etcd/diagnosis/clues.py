@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Iterator
 from datetime import datetime
 
-from replace_etcd.diagnosis.causes.case import Case
+from replace_etcd.diagnosis.case import Case
 from replace_etcd.diagnosis.changes import template_of
 from replace_etcd.diagnosis.etcd_log import is_etcd_log, read_log, slow_syncs, warnings_in
 from replace_etcd.diagnosis.etcd_messages import CURED_BY_REPLACEMENT

@@ -9,7 +9,7 @@ from collections import defaultdict
 from collections.abc import Mapping
 from functools import partial
 
-from replace_etcd.diagnosis.causes.incident import Incident
+from replace_etcd.diagnosis.incident import Incident
 from replace_etcd.diagnosis.pod import Finding, seconds_running
 from replace_etcd.etcd.etcdctl import NOBODY
 from replace_etcd.kubernetes.kubectl_commands import kubectl

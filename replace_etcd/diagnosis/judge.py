@@ -10,13 +10,13 @@ from datetime import timedelta
 from replace_etcd.cluster import Object
 from replace_etcd.diagnosis import unfinished
 from replace_etcd.diagnosis.account import account_of
+from replace_etcd.diagnosis.case import Case
 from replace_etcd.diagnosis.causes import table
-from replace_etcd.diagnosis.causes.case import Case
 from replace_etcd.diagnosis.causes.etcd_entry import EtcdEntry, Explains
-from replace_etcd.diagnosis.causes.incident import Incident
 from replace_etcd.diagnosis.causes.table import SLOW_DISK, incident_of
 from replace_etcd.diagnosis.clues import clues_about, what_has_changed
 from replace_etcd.diagnosis.doubts import doubts_about, suspicions_about
+from replace_etcd.diagnosis.incident import Incident
 from replace_etcd.diagnosis.members import may_regain_quorum
 from replace_etcd.diagnosis.pod import Finding, seconds_running
 from replace_etcd.diagnosis.quoting import quoted, without_passwords

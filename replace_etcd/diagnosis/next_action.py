@@ -5,9 +5,9 @@ The command that is advised accepts the same observation, and every other comman
 
 from collections.abc import Mapping
 
-from replace_etcd.diagnosis.causes.incident import Incident
 from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.doubts import failing_probe, has_slow_disk
+from replace_etcd.diagnosis.incident import Incident
 from replace_etcd.diagnosis.judge import diagnosis_of
 from replace_etcd.diagnosis.members import may_regain_quorum
 from replace_etcd.diagnosis.membership import (

@@ -1,10 +1,10 @@
 """The finding about a member, and what Kubernetes reports about its container. Does no I/O."""
 
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import TYPE_CHECKING
+from typing import Any, Protocol
 
 from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.etcd_messages import OF_PEERS, Trouble
@@ -13,9 +13,6 @@ from replace_etcd.kubernetes.shapes.probes import seconds_until_ready
 from replace_etcd.models.etcd_diagnosis import Cause, Cure
 from replace_etcd.models.failure import Failure
 from replace_etcd.observation.value import MemberEvidence
-
-if TYPE_CHECKING:
-    from replace_etcd.diagnosis.causes.entry import Entry
 
 IMAGE_REASONS = (
     *("ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName", "ImageInspectError"),
@@ -28,6 +25,30 @@ SIGNALS = (137, 143)
 STARTUP_SECONDS = 30.0
 """For this long after its start, a container that does not answer may still be opening its data."""
 _FAILED_PROBE = re.compile(r"failed (liveness|startup) probe")
+
+
+class Explanation(Protocol):
+    """What the remedies need of an entry of the table of causes (`entry.py`), which imports them."""
+
+    @property
+    def remedy(self) -> str:
+        """The advice, with the finding's names still to be filled in."""
+
+    @property
+    def change(self) -> Callable[..., Any] | None:
+        """Derives the change of the pod template."""
+
+    @property
+    def commands(self) -> Callable[..., Any] | None:
+        """Derives the commands of the advice."""
+
+    @property
+    def about_commands(self) -> str:
+        """Follows advice that has commands."""
+
+    @property
+    def is_symptom(self) -> bool:
+        """Whether the entry only describes the failure."""
 
 
 @dataclass(frozen=True)
@@ -43,7 +64,7 @@ class Finding:
     """The message of etcd's log that has shown the cause."""
     is_waiting: bool = False
     """Whether nothing is known against the member itself, which only waits for other members."""
-    entry: "Entry | None" = field(default=None, compare=False)
+    entry: Explanation | None = field(default=None, compare=False)
     """The entry of the table of causes, which has the cure."""
     names: Mapping[str, str] = field(default_factory=dict, compare=False)
     """What the entry's remedy refers to."""

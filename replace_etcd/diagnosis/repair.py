@@ -8,13 +8,12 @@ from dataclasses import replace
 
 from replace_etcd.diagnosis import service
 from replace_etcd.diagnosis.alarms import killed_for_alarm, repair_of_space
-from replace_etcd.diagnosis.causes.case import Case, Stage
-from replace_etcd.diagnosis.causes.incident import Incident
-from replace_etcd.diagnosis.causes.process_signs import script
+from replace_etcd.diagnosis.case import Case, Stage
 from replace_etcd.diagnosis.changes import MEBIBYTE, Change, Templates, change_for, more_memory
 from replace_etcd.diagnosis.doubts import doubts_about
 from replace_etcd.diagnosis.expiry import repair_of_authority
 from replace_etcd.diagnosis.hooks import harm_of_hook
+from replace_etcd.diagnosis.incident import Incident
 from replace_etcd.diagnosis.membership import recovery_adds_members, repair_of_listener
 from replace_etcd.diagnosis.never_formed import has_never_formed, repair_to_form
 from replace_etcd.diagnosis.owners import what_makes_it_last, what_to_pause
@@ -111,7 +110,7 @@ def _is_in_script(member: MemberEvidence, observed: Observation) -> bool:
     """Whether the container has failed before, and its start script has not come as far as etcd since."""
     case = Case(member, observed.now)
     has_failed = member.container_status.get("restartCount") and not why_not_deleted(member)
-    return bool(has_failed and case.stage is Stage.SILENT and script(case))
+    return bool(has_failed and case.stage is Stage.SILENT and case.has_only_script_log)
 
 
 def _of_restarting_members(observed: Observation, _: Findings) -> Repair | None:

@@ -5,9 +5,9 @@ from dataclasses import replace
 
 from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.alarms import Statuses, way_without_run
-from replace_etcd.diagnosis.causes.incident import Incident
 from replace_etcd.diagnosis.changes import Change, Templates, change_for
 from replace_etcd.diagnosis.expiry import repair_of_authority
+from replace_etcd.diagnosis.incident import Incident
 from replace_etcd.diagnosis.owners import healers_of
 from replace_etcd.diagnosis.pod import Finding
 from replace_etcd.diagnosis.remedies import way_outside_template

@@ -11,9 +11,9 @@ from dataclasses import dataclass, field
 from itertools import takewhile
 
 from replace_etcd.diagnosis.account import account_of
-from replace_etcd.diagnosis.causes.case import Case, Stage
-from replace_etcd.diagnosis.causes.incident import Incident
+from replace_etcd.diagnosis.case import Case, Stage
 from replace_etcd.diagnosis.etcd_log import logged_revision
+from replace_etcd.diagnosis.incident import Incident
 from replace_etcd.diagnosis.membership import (
     pods_without_vote,
     recovery_adds_members,

@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
 from replace_etcd.cluster import NODE, POD, STATEFUL_SET, Object
-from replace_etcd.diagnosis.causes.case import Case
+from replace_etcd.diagnosis.case import Case
 from replace_etcd.diagnosis.causes.table import finding_about
 from replace_etcd.diagnosis.judge import diagnose_member
 from replace_etcd.diagnosis.pod import Finding

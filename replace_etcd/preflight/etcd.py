@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from replace_etcd.diagnosis.causes.case import Case
+from replace_etcd.diagnosis.case import Case
 from replace_etcd.diagnosis.judge import diagnose
 from replace_etcd.diagnosis.membership import after_pods_left
 from replace_etcd.diagnosis.remedies import way_to_ask, way_to_create

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from enum import Enum, auto
 
 from replace_etcd.diagnosis.account import account_of
-from replace_etcd.diagnosis.causes.incident import Incident
+from replace_etcd.diagnosis.incident import Incident
 from replace_etcd.diagnosis.pod import Finding
 from replace_etcd.diagnosis.repairs import NO_CURE
 from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis, MemberDiagnosis, Problem, RootCause

@@ -6,10 +6,10 @@ from replace_etcd.diagnosis import membership, scaled_up, service
 from replace_etcd.diagnosis.account import account_of
 from replace_etcd.diagnosis.alarms import Statuses, killed_for_alarm, way_to_end_corrupt_alarm
 from replace_etcd.diagnosis.causes.etcd_entry import Explanation
-from replace_etcd.diagnosis.causes.incident import Incident
 from replace_etcd.diagnosis.causes.member_signs import have_different_data
 from replace_etcd.diagnosis.changes import change_for
 from replace_etcd.diagnosis.expiry import expired_certificates, repair_of_authority
+from replace_etcd.diagnosis.incident import Incident
 from replace_etcd.diagnosis.members import pods_held_back
 from replace_etcd.diagnosis.never_formed import change_to_form, has_never_formed
 from replace_etcd.diagnosis.pod import Finding, has_failed_probes

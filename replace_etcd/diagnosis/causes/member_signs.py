@@ -4,8 +4,8 @@ from collections import Counter
 from collections.abc import Hashable, Mapping
 
 from replace_etcd.diagnosis import unfinished
-from replace_etcd.diagnosis.causes.case import Case
-from replace_etcd.diagnosis.causes.entry import Evidence, Sign
+from replace_etcd.diagnosis.case import Case
+from replace_etcd.diagnosis.entry import Evidence, Sign
 from replace_etcd.etcd.etcdctl import CORRUPT, MemberStatus, belongs_to
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, Trait
 from replace_etcd.observation.value import MemberEvidence, Observation

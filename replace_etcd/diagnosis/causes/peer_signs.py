@@ -8,8 +8,8 @@ refutes the log.
 import math
 import re
 
-from replace_etcd.diagnosis.causes.case import Case, Stage
-from replace_etcd.diagnosis.causes.entry import Evidence
+from replace_etcd.diagnosis.case import Case, Stage
+from replace_etcd.diagnosis.entry import Evidence
 from replace_etcd.diagnosis.etcd_log import peer_errors
 from replace_etcd.diagnosis.etcd_messages import OF_PEERS, Trouble
 from replace_etcd.diagnosis.pod import STARTUP_SECONDS, failed_probe, seconds_running, seconds_since_exit

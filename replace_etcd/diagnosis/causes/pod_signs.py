@@ -6,8 +6,8 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 
 from replace_etcd.cluster import Object
-from replace_etcd.diagnosis.causes.case import Case
-from replace_etcd.diagnosis.causes.entry import Evidence, Sign
+from replace_etcd.diagnosis.case import Case
+from replace_etcd.diagnosis.entry import Evidence, Sign
 from replace_etcd.diagnosis.etcd_log import last_lines
 from replace_etcd.diagnosis.pod import BEING_CREATED, IMAGE_REASONS, describe_exit, has_failed_probes
 from replace_etcd.kubernetes.held_back_pods import held_back

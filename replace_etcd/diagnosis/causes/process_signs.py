@@ -6,9 +6,9 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 
 from replace_etcd.cluster import Object
-from replace_etcd.diagnosis.causes.case import NOT_STARTED, SERVING, Case, Stage
-from replace_etcd.diagnosis.causes.entry import Evidence, Sign
+from replace_etcd.diagnosis.case import NOT_STARTED, SERVING, Case, Stage
 from replace_etcd.diagnosis.doubts import SLOW_SYNCS
+from replace_etcd.diagnosis.entry import Evidence, Sign
 from replace_etcd.diagnosis.etcd_log import (
     client_rejections,
     is_etcd_log,
@@ -209,7 +209,7 @@ def script_error(words: str) -> Sign:
 def script(case: Case) -> Evidence | None:
     """Only a start script has logged anything."""
     lines = last_lines(case.log)
-    return Evidence(lines[-1], log=lines) if lines and not is_etcd_log(case.log) else None
+    return Evidence(lines[-1], log=lines) if case.has_only_script_log else None
 
 
 def hidden_start(case: Case) -> Evidence | None:

@@ -9,19 +9,19 @@ from functools import partial
 from typing import Any
 
 from replace_etcd.diagnosis import changes, peer_urls, remedies
+from replace_etcd.diagnosis.case import Case, Stage
 from replace_etcd.diagnosis.causes import etcd_signs as etcd
 from replace_etcd.diagnosis.causes import member_signs as member
 from replace_etcd.diagnosis.causes import peer_signs as peers
 from replace_etcd.diagnosis.causes import pod_signs as pod
 from replace_etcd.diagnosis.causes import process_signs as process
-from replace_etcd.diagnosis.causes.case import Case, Stage
-from replace_etcd.diagnosis.causes.entry import Entry, findings_in
 from replace_etcd.diagnosis.causes.etcd_entry import EtcdEntry, Explains
 from replace_etcd.diagnosis.causes.etcd_signs import shown_by
-from replace_etcd.diagnosis.causes.incident import Incident
 from replace_etcd.diagnosis.causes.pod_signs import always, any_of, saying
 from replace_etcd.diagnosis.causes.process_signs import logs
+from replace_etcd.diagnosis.entry import Entry, findings_in
 from replace_etcd.diagnosis.etcd_messages import Trouble
+from replace_etcd.diagnosis.incident import Incident
 from replace_etcd.diagnosis.never_formed import NEVER_FORMED
 from replace_etcd.diagnosis.password import wrong_password
 from replace_etcd.diagnosis.pod import Finding

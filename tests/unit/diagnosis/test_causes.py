@@ -5,8 +5,8 @@ from datetime import timedelta
 
 import pytest
 
+from replace_etcd.diagnosis.case import Case
 from replace_etcd.diagnosis.causes import table
-from replace_etcd.diagnosis.causes.case import Case
 from replace_etcd.diagnosis.etcd_messages import Trouble
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.errors import Forbidden

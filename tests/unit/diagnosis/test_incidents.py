@@ -7,8 +7,8 @@ from dataclasses import replace
 import pytest
 
 from replace_etcd.cli.render.diagnose import WIDEST, lines_about
+from replace_etcd.diagnosis.case import LOOPING_RESTARTS, NOT_STARTED
 from replace_etcd.diagnosis.causes import table
-from replace_etcd.diagnosis.causes.case import LOOPING_RESTARTS, NOT_STARTED
 from replace_etcd.diagnosis.causes.etcd_entry import EtcdEntry
 from replace_etcd.diagnosis.cautions import cautions_about
 from replace_etcd.diagnosis.next_action import assess

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from replace_etcd.diagnosis.causes.case import Case
+from replace_etcd.diagnosis.case import Case
 from replace_etcd.diagnosis.causes.table import finding_about
 from replace_etcd.diagnosis.etcd_log import read_log
 from replace_etcd.diagnosis.etcd_messages import CURED_BY_REPLACEMENT

@@ -4,8 +4,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 
-from replace_etcd.diagnosis.causes.case import Case
-from replace_etcd.diagnosis.causes.entry import Entry, findings_in
+from replace_etcd.diagnosis.case import Case
+from replace_etcd.diagnosis.entry import Entry, findings_in
 from replace_etcd.diagnosis.pod import Finding
 from replace_etcd.models.etcd_diagnosis import Trait
 from replace_etcd.observation.value import MemberEvidence, Observation

@@ -11,7 +11,7 @@ from enum import Flag, auto
 from functools import cached_property
 
 from replace_etcd.cluster import Object
-from replace_etcd.diagnosis.etcd_log import LogFinding, is_etcd_log, last_error, read_log
+from replace_etcd.diagnosis.etcd_log import LogFinding, is_etcd_log, last_error, last_lines, read_log
 from replace_etcd.diagnosis.etcd_messages import CURED_BY_REPLACEMENT, OF_PEERS
 from replace_etcd.diagnosis.pod import (
     SIGNALS,
@@ -127,6 +127,11 @@ class Case:
             return logs.current
         says_more = last_error(logs.previous) or not (logs.current or is_etcd_log(logs.previous))
         return logs.previous if says_more else logs.current
+
+    @property
+    def has_only_script_log(self) -> bool:
+        """Whether only a start script has logged anything in that run."""
+        return bool(last_lines(self.log)) and not is_etcd_log(self.log)
 
     @cached_property
     def error(self) -> str | None:

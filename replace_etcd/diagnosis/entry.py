@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 
 from replace_etcd.cluster import Object
-from replace_etcd.diagnosis.causes.case import Case, Stage
+from replace_etcd.diagnosis.case import Case, Stage
 from replace_etcd.diagnosis.changes import Change, Templates
 from replace_etcd.diagnosis.etcd_messages import Trouble
 from replace_etcd.diagnosis.pod import Finding, failed_probe
