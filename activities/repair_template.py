@@ -13,7 +13,6 @@ from replace_etcd.cluster import CONFIG_MAP, SERVICE, STATEFUL_SET, Kind, Object
 from replace_etcd.diagnosis.owners import healers_of
 from replace_etcd.diagnosis.service import new_service
 from replace_etcd.errors import Conflict, NotYet, PreconditionFailed
-from replace_etcd.etcd.etcdctl import alarms_in
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.etcd.template import OBSERVED_SECONDS
 from replace_etcd.kubernetes.edits.halted_rollout import (
@@ -267,8 +266,7 @@ def _has_option(edits: Sequence[Edit]) -> bool:
 
 
 def _is_healthy(look: Look, target: RecoveryTarget) -> bool:
-    has_alarm = any(map(alarms_in, look.serving.statuses.values()))
-    return all(map(look.serves, target.member_pods)) and not has_alarm
+    return all(map(look.serves, target.member_pods)) and not look.has_alarm
 
 
 def _has_helped(look: Look, repair: Repair) -> bool:

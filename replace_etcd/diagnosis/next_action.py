@@ -150,7 +150,7 @@ def next_action(  # noqa: PLR0911
 
 def _without_failure(observed: Observation, diagnosis: EtcdDiagnosis, which: Mapping[str, str]) -> Advice:
     """Nothing is known against a member. Either all have confirmed their health, or some could not be asked."""
-    said = [fact.why for fact in observed.unread if fact.what == STATUS]
+    said = _why_unasked(observed)
     is_confirmed = not said and all(status.is_healthy_voter for status in observed.statuses.values())
     if diagnosis.cure is Cure.NONE_NEEDED and is_confirmed:
         return ActionKind.NOTHING, advise(NOTHING_TO_REPLACE)
@@ -238,8 +238,11 @@ def _replacement(
 
 def _is_denied(observed: Observation) -> bool:
     """Whether etcd wants another identity for a status or for the member list."""
-    said = [fact.why for fact in observed.unread if fact.what == STATUS]
-    return any(map(denial_in, (*said, str(observed.majority.why_no_members))))
+    return any(map(denial_in, (*_why_unasked(observed), str(observed.majority.why_no_members))))
+
+
+def _why_unasked(observed: Observation) -> list[str]:
+    return [fact.why for fact in observed.unread if fact.what == STATUS]
 
 
 def runs_learners(observed: Observation) -> bool:

@@ -134,9 +134,8 @@ async def observe(
         is_over = time.monotonic() - begun >= limit
         if not limit or (is_over and not is_first):
             break
-        if (
-            is_over and limits.slow_answer
-        ):  # the silent members have had their time; the other answers are stale
+        if is_over and limits.slow_answer:
+            # The silent members have had their time. Only the other answers are stale.
             hung = [each.name for each in observed.members if each.has_timed_out]
             others = [each.name for each in observed.members if each.pod and each.name not in hung]
             asked = await _ask(tools, observed, limits.answer, others)

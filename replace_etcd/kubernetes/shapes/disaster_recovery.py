@@ -26,11 +26,6 @@ def may_be_on(container: Object) -> bool:
     return bool(entries[-1].get("valueFrom")) or "$" in value or value.lower() in ("yes", "true", "1")
 
 
-def off_in(container: str) -> Object:
-    """Return the patch of a pod spec that turns the option off, whatever its source."""
-    return {"containers": [{"name": container, "env": [_OFF | {"valueFrom": None}]}]}
-
-
 def without_option(container: Object) -> Object:
     """Return the container without the variable."""
     return container | {"env": [each for each in container.get("env") or [] if each["name"] != VARIABLE]}

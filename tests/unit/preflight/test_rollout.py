@@ -6,11 +6,13 @@ import pytest
 
 from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.shapes.pod_template import template_digest
+from replace_etcd.models.commands import ours
 from replace_etcd.models.etcd_diagnosis import Cause
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.target import Survivor
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.facts import Failure, Manifest, Product, Resumption
 from replace_etcd.preflight.procedures.runbook import PlannedRunbook
 from replace_etcd.preflight.stateful_set.rollout import check_rollout
@@ -195,3 +197,18 @@ def test_partition_counts_from_the_first_ordinal() -> None:
     check = judged(*in_rollout(UPGRADE, partition(2), "Oon", first=5))
     assert check.verdict is Verdict.WARN
     assert check.evidence.startswith("partition: 2 keeps kube-etcd-5, kube-etcd-6 at an older template")
+
+
+def test_a_plan_has_one_return_to_the_earlier_template():
+    manifest, failure = in_rollout(UPGRADE, ROLLING, "ooN")
+    way_back = WayOut.of("roll back", ours("recover"))
+    check = check_rollout(
+        manifest,
+        PlannedRunbook(Product(), FLAG),
+        failure,
+        Resumption(),
+        cause=Cause.HANGS,
+        original=FLAG,
+        way_back=way_back,
+    )
+    assert (check.verdict, check.commands) == ("refuse", ["replace-etcd recover"])
