@@ -19,6 +19,8 @@ from tests.support.faults.etcdctl import Answer
 from tests.support.faults.membership import Etcd
 
 NAMES = ("kube-etcd-0", "kube-etcd-1", "kube-etcd-2")
+ADDRESS = "127.0.0.2"
+"""The same ports stay reserved on 127.0.0.1, so that no other test takes the port of a member that is down."""
 END_WITHIN = 30.0
 TIMEOUT = 3
 A_QUESTION = 0.3
@@ -129,8 +131,7 @@ class RealEtcd:
     async def start(
         self, name: str, state: str, initial: Sequence[str] = NAMES, quota: int | None = None
     ) -> None:
-        self._free(name)
-        client, peer = f"http://127.0.0.1:{self._clients[name]}", self.peer_url(name)
+        client, peer = f"http://{ADDRESS}:{self._clients[name]}", self.peer_url(name)
         flags: dict[str, object] = {
             "name": name,
             "data-dir": self._data(name),
@@ -178,7 +179,7 @@ class RealEtcd:
         return has_ended or "failed to find remote peer in cluster" in said
 
     async def ctl(self, name: str, *arguments: str) -> Answer:
-        endpoint = f"--endpoints=http://127.0.0.1:{self._clients[name]}"
+        endpoint = f"--endpoints=http://{ADDRESS}:{self._clients[name]}"
         limits = [f"--command-timeout={TIMEOUT}s", f"--dial-timeout={TIMEOUT}s"]
         process = await asyncio.create_subprocess_exec(
             self._binaries / "etcdctl",
@@ -192,7 +193,7 @@ class RealEtcd:
         return Answer(output.decode(), errors.decode(), process.returncode or 0)
 
     def peer_url(self, name: str) -> str:
-        return f"http://127.0.0.1:{self._peers[name]}"
+        return f"http://{ADDRESS}:{self._peers[name]}"
 
     async def close(self) -> None:
         for reserved in self._reserved:
@@ -201,10 +202,3 @@ class RealEtcd:
 
     def _data(self, name: str) -> Path:
         return self._directory / f"{name}.data"
-
-    def _free(self, name: str) -> None:
-        """Let go of the member's two ports, which were reserved so that all six differ."""
-        mine = (self._clients[name], self._peers[name])
-        for reserved in [one for one in self._reserved if one.getsockname()[1] in mine]:
-            self._reserved.remove(reserved)
-            reserved.close()

@@ -138,8 +138,13 @@ async def _unlisted(etcd: EtcdBackend, identity: str) -> bool:
 
 
 async def add(etcd: EtcdBackend, *flags: str) -> str:
-    """Add the failed member again; its new id."""
+    """Add the failed member again; its new id. The member exits if it asks a peer that does not list it yet."""
     await succeeds(etcd, FIRST, "member", "add", FAILED, f"--peer-urls={etcd.peer_url(FAILED)}", *flags)
+
+    async def is_listed_by_the_other() -> bool:
+        return etcd.peer_url(FAILED) in await members(etcd, LAST)
+
+    await eventually(etcd, is_listed_by_the_other)
     return await id_of(etcd, FAILED)
 
 
@@ -508,7 +513,8 @@ async def test_real_etcd_gives_the_answers_of_the_table(tmp_path: Path) -> None:
                 async with filled(RealEtcd(directory)) as etcd:
                     await ROWS_BY_NAME[name](etcd)
             except (AssertionError, TimeoutError):
-                return f"{name}: {traceback.format_exc()}"
+                logs = [f"{log.name}: {log.read_text()[-600:]}" for log in directory.glob("*.log")]
+                return "\n".join([f"{name}: {traceback.format_exc()}", *logs])
         await asyncio.to_thread(shutil.rmtree, directory)  # the logs of all rows would take 9 GB
         return ""
 
