@@ -22,7 +22,7 @@ from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
 from replace_etcd.kubernetes.pods.new_pod import as_admitted
 from replace_etcd.kubernetes.pods.utility_pod import utility_pod_name
 from replace_etcd.models.failure import Failure
-from replace_etcd.models.steps import LeftInPlace, StepInput, UtilityPodReady
+from replace_etcd.models.steps import LeftInPlace, SnapshotInput, StepInput, UtilityPodReady
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.storage.volume import ANOTHER_IMAGE
@@ -30,6 +30,7 @@ from replace_etcd.preflight.trials.learner_pod import differences_from_own_pod, 
 from replace_etcd.preflight.trials.utility_pod import missing_tools
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.runtime.gather import gather
+from replace_etcd.snapshot.in_pod import SnapshotInPod
 from replace_etcd.step import FIRST, MONTH, step
 from replace_etcd.utility.examination import Examination, final_error
 from replace_etcd.utility.pod_of_run import delete_pod_of_run, is_left_over, is_ours, note_history
@@ -77,7 +78,7 @@ class LearnerPodActivities(Activities):
             differences, ready, _ = await gather(
                 differences_from_own_pod(self._tools, target, pod, own=own, admitted=admitted, held=held),
                 Examination(self._tools).of(target, pod, input.fence.first_run_id),
-                must_reach_survivors(self._tools, target, pod),
+                self._reach_survivors(attempt, input, pod),
             )
             if differences:
                 differs = f"pod {pod['metadata']['name']} does not get what {target.replica} gets"
@@ -92,6 +93,14 @@ class LearnerPodActivities(Activities):
     async def delete_learner_pod(self, input: StepInput) -> LeftInPlace:
         """Undo `create_learner_pod`. Idempotent: the Pod is deleted by UID, and a missing Pod counts as deleted."""
         return await delete_pod_of_run(self._tools, input, learner_pod_name(input.target.replica))
+
+    async def _reach_survivors(self, attempt: Attempt, input: StepInput, pod: Object) -> None:
+        """Test the connection to the survivors, and begin the snapshot, which then runs beside the examination."""
+        target = input.target
+        await must_reach_survivors(self._tools, target, pod)
+        if self._tools.settings.snapshot_dir and not target.is_removed:
+            of_pod = SnapshotInput(target=target, fence=input.fence, utility_uid=pod["metadata"]["uid"])
+            await SnapshotInPod(self._tools, of_pod, attempt.token).begin_early()
 
     async def _reusable_pod(self, attempt: Attempt, input: StepInput) -> Object | None:
         """Return this run's unused Pod, and delete every other Pod that a run has left on the volume."""

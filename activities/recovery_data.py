@@ -27,6 +27,7 @@ from replace_etcd.kubernetes.pods.kept_data import recoveries_of
 from replace_etcd.models.etcd_diagnosis import NextAction
 from replace_etcd.models.failure import Failure, as_line
 from replace_etcd.models.in_words import counted
+from replace_etcd.models.large_database import check_size
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Check, Judged, Verdict, any_refusal
 from replace_etcd.models.recovery import THE_FILE, Action, Candidate, Reading, RecoveryRequest, RecoveryTarget
@@ -326,10 +327,11 @@ class RecoverySourceActivities(RecoveryActivities):
         await gather(*map(delete_copies, volumes))
         size = await copy.volume.size_of(SOURCE)
         checks += await check_room(target, [each for each in staying if each.has_data], size)
+        checks += check_size(size)
         needed = size * (1 + bool(running))
         if problem := await asyncio.to_thread(directory_problem, self._tools.settings, needed):
             checks.append(refuse_snapshot_directory(problem))
-        return Judged(target.model_copy(update={"running_pod": running}), checks)
+        return Judged(target.model_copy(update={"running_pod": running, "database_bytes": size}), checks)
 
 
 def _must_be_as_approved(approved: RecoveryTarget, now: RecoveryTarget, checks: list[Check]) -> None:

@@ -39,6 +39,7 @@ from replace_etcd.models.steps import SnapshotInput, SnapshotTaken, SnapshotToCo
 from replace_etcd.models.target import Survivor
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.record.fence import Attempt, fenced
+from replace_etcd.recovery.etcd_files.database import File, in_blocks, states_of
 from replace_etcd.runtime.gather import first_of, gather
 from replace_etcd.snapshot.file import TrailingChecksum, mebibytes
 from replace_etcd.snapshot.in_pod import SnapshotInPod, send
@@ -53,7 +54,7 @@ from replace_etcd.snapshot.on_worker import (
     space_problem,
 )
 from replace_etcd.snapshot.transfer import Meter
-from replace_etcd.step import HOUR, MONTH, report_progress, reporting, step
+from replace_etcd.step import HOUR, MONTH, report_progress, step
 from replace_etcd.toolbox import Toolbox
 
 ATTEMPTS = 5
@@ -79,7 +80,7 @@ class SnapshotActivities(Activities):
     async def take_snapshot(self, input: SnapshotInput) -> SnapshotTaken:
         """Save a survivor's snapshot in the utility Pod, and copy it to this worker unless that can wait.
 
-        Idempotent: every attempt takes a new snapshot, with its own file. The step changes nothing in the cluster, so a
+        Idempotent: every retry takes a new snapshot, with its own file. The step changes nothing in the cluster, so a
         retry does not wait for the commands or the lease of an earlier attempt.
         """
         directory = self._tools.settings.snapshot_dir
@@ -145,24 +146,22 @@ class SnapshotActivities(Activities):
         return self._transfers.turn(directory, partial(_touch_record, attempt))
 
     async def _take(self, input: SnapshotInput, attempt: Attempt, transfer: Transfer) -> SnapshotTaken:
-        source = SnapshotInPod(self._tools, input, attempt.token)
-        survivor = await self._reserve_space(input, source, transfer)
+        source, survivor = await self._begin(input, attempt, transfer)
         report_progress(f"snapshot of {survivor.pod}: being written to the utility Pod")
-        await source.save(await source.reachable_url(survivor), transfer.size)
+        size, is_verified = await source.finish(survivor.pod, transfer.size)
         path = await asyncio.to_thread(_path, input, survivor, transfer.directory)
         description = _description(input, survivor)
-        examine = partial(self._examine, input, source, survivor, path)
+        examine = partial(self._examine, input, source, survivor, path, size)
         why_now = ""
         if input.may_copy_later and self._tools.has_default_snapshot_dir and not input.required:
             pod, survivors = await gather(self._utility_pod(input), self._pods_of_survivors(input))
             why_now = why_pod_is_not_enough(input.target, pod, survivors)
-            if not why_now:
-                with reporting(f"checking the snapshot of {survivor.pod}"):
-                    (snapshot, words), is_verified = await gather(examine(), source.verify())
-                if is_verified:
-                    to_copy = _to_copy(input, pod, source, snapshot, description)
-                    return SnapshotTaken(to_copy=to_copy, note=f"{words}, verified in pod {to_copy.pod}")
+            if not (why_now or is_verified):
                 why_now = "the utility image has no sha256sum"
+            if not why_now:
+                snapshot, words = await examine()
+                to_copy = _to_copy(input, pod, source, snapshot, description)
+                return SnapshotTaken(to_copy=to_copy, note=f"{words}, verified in pod {to_copy.pod}")
         with SnapshotOnWorker(path) as transfer.file:
             (snapshot, words), _ = await gather(examine(), transfer.file.receive(source.stream))
             await _touch_record(attempt)
@@ -171,20 +170,23 @@ class SnapshotActivities(Activities):
         return SnapshotTaken(snapshot=snapshot, note=f"{words}, at {_place_of(snapshot)}{waited}")
 
     async def _examine(
-        self, input: SnapshotInput, source: SnapshotInPod, survivor: Survivor, path: Path
+        self, input: SnapshotInput, source: SnapshotInPod, survivor: Survivor, path: Path, size: int
     ) -> tuple[Snapshot, str]:
-        """Return what the file has, also in words. `snapshot status` counts rows, so the survivor counts keys."""
-        size, status = await source.status()
-        count = [*COUNT_KEYS, f"--rev={status.revision}"]
+        """Return what the file has, also in words. A few pages show the revision, and the survivor counts the keys."""
+        states, problem = await states_of(survivor.pod, File(source.path, size, in_blocks(source.read)))
+        if problem:
+            raise SnapshotDamaged(f"the snapshot of {survivor.pod} is damaged: {problem}")
+        revision = states[0].revision
+        count = [*COUNT_KEYS, f"--rev={revision}"]
         answer = await self._survivors.run(input.target, survivor.pod, count)
         if answer.exit_code:  # the revision is compacted by now, or the last changes were compacted deletions
             answer = await self._survivors.run(input.target, survivor.pod, COUNT_KEYS)
         keys = 0 if answer.exit_code else parse_count(answer.stdout)
         snapshot = Snapshot(
-            host=host(), path=str(path), size=size, sha256="", revision=status.revision, total_keys=keys
+            host=host(), path=str(path), size=size, sha256="", revision=revision, total_keys=keys
         )
         content = "its keys could not be counted" if answer.exit_code else counted(keys, "key")
-        return snapshot, f"{mebibytes(size)} of {survivor.pod} at revision {status.revision}, {content}"
+        return snapshot, f"{mebibytes(size)} of {survivor.pod} at revision {revision}, {content}"
 
     async def _utility_pod(self, input: SnapshotInput) -> Object:
         name = pod_with_utility_container(input.target, self._tools.settings)
@@ -198,34 +200,30 @@ class SnapshotActivities(Activities):
         reads = (self._tools.cluster.get(POD, each.pod, target.user_cluster) for each in target.survivors)
         return [*filter(None, await gather(*reads))]
 
-    async def _reserve_space(
-        self, input: SnapshotInput, source: SnapshotInPod, transfer: Transfer
-    ) -> Survivor:
-        """Choose the survivor; `SnapshotRefused` unless the utility Pod and this worker have space for its database."""
+    async def _begin(
+        self, input: SnapshotInput, attempt: Attempt, transfer: Transfer
+    ) -> tuple[SnapshotInPod, Survivor]:
+        """Take over the snapshot that began with the Pod, or begin one; `SnapshotRefused` for lack of space."""
+        source = SnapshotInPod(self._tools, input, attempt.token)
         try:
-            (survivor, db_size), free = await gather(self._choose(input), source.clean_up())
+            if input.target.has_one_pod and (offer := await source.take_offer()):
+                self._reserve(transfer, offer.db_size)
+                return SnapshotInPod(self._tools, input, offer.token), offer.survivor
+            turn = activity.info().attempt - 1
+            (survivor, db_size), free = await gather(source.choose(turn), source.clean_up())
         except NotStarted:
             await self._utility_pod(input)
             raise
         node = input.target.utility_node or input.target.node
-        in_pod = space_problem(f"{SCRATCH} (ephemeral storage of {node})", free, db_size)
-        problems = [each for each in (in_pod, self._transfers.reserve(transfer, db_size)) if each]
-        if problems:
-            raise SnapshotRefused(Failure.of(*problems))
-        return survivor
+        self._reserve(
+            transfer, db_size, space_problem(f"{SCRATCH} (ephemeral storage of {node})", free, db_size)
+        )
+        await source.begin(await source.reachable_url(survivor))
+        return source, survivor
 
-    async def _choose(self, input: SnapshotInput) -> tuple[Survivor, int]:
-        """Return a survivor and its database size. Followers come before the busier leader; retries rotate."""
-        target = input.target
-        usable = [survivor for survivor in target.survivors if survivor.client_urls]
-        if not usable:
-            raise SnapshotRefused("no survivor advertises a client URL that another pod could use")
-        status = await self._survivors.status(target, usable[0].pod)
-        usable.sort(key=lambda survivor: survivor.member_id == status.leader_id)
-        survivor = usable[(activity.info().attempt - 1) % len(usable)]
-        if survivor.member_id != status.member_id:
-            status = await self._survivors.status(target, survivor.pod)
-        return survivor, status.db_size
+    def _reserve(self, transfer: Transfer, db_size: int, in_pod: Failure | None = None) -> None:
+        if problems := [each for each in (in_pod, self._transfers.reserve(transfer, db_size)) if each]:
+            raise SnapshotRefused(Failure.of(*problems))
 
 
 async def _touch_record(attempt: Attempt) -> None:

@@ -4,17 +4,21 @@ The database is opened at its first use, so that the worker and the API can star
 not answer, each caller decides how to continue.
 """
 
+from __future__ import annotations
+
 import asyncio
 import time
 from collections.abc import Callable, Sequence
 from datetime import datetime
-from typing import Self, TypeVar
+from typing import TYPE_CHECKING, Self, TypeVar
 
 from replace_etcd.audit.log import Receipt
-from replace_etcd.audit.store import AuditStore, AuditUnavailable
 from replace_etcd.audit.views import ReplacementView
 from replace_etcd.models.audit import AuditEvent
 from replace_etcd.settings import Settings
+
+if TYPE_CHECKING:
+    from replace_etcd.audit.store import AuditStore, AuditUnavailable
 
 T = TypeVar("T")
 
@@ -72,6 +76,9 @@ class AuditKeeper:
         For `RETRY_SECONDS` after an error, raise that error again immediately, so that callers do not each wait for the
         same timeout.
         """
+        # SQLAlchemy takes a third of the worker's imports. Here it loads while the first checks wait for etcd.
+        from replace_etcd.audit.store import AuditStore, AuditUnavailable  # noqa: PLC0415
+
         if not self._url:
             raise AuditUnavailable(NO_AUDIT)
         if self._failed and time.monotonic() < self._failed[0]:

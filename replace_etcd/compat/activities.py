@@ -27,6 +27,23 @@ async def _compare_history(self: Any, candidate: Any, newest: Any) -> Any:
     return candidate.model_copy(update={"has_other_history": found.relation is histories.Relation.ANOTHER})
 
 
+async def prefetch(etcd: Any, place: Any, questions: Any) -> Any:
+    """The returned client now computes each hash on demand."""
+    return await etcd.prefetch(place, questions)
+
+
+async def _save_snapshot(self: Any, endpoint: str, size: int = 0) -> None:
+    await self.begin(endpoint)
+    await self.finish(endpoint, size)
+
+
+async def _snapshot_status(self: Any) -> Any:
+    """3.6 has `snapshot status` in etcdutl only, 3.4 in etcdctl only."""
+    script = 'tool=$(command -v etcdutl || echo etcdctl); exec "$tool" snapshot status "$1" -w json'
+    status = await self._shell("snapshot status", script, self.path, seconds=3600)
+    return await self.size(), import_module("replace_etcd.snapshot.file").parse_snapshot_status(status)
+
+
 def _commit_index(self: Any) -> int:
     """The index that etcd has logged when it started on the copy."""
     found = re.search(rb"newRaft .*? commit: (\d+)", self._log)
@@ -167,7 +184,9 @@ NAMES = OldNames(
         "replace_etcd.etcd.at_once": {"answers_in": "split_results"},
         "replace_etcd.etcd.command_results": {"Answer": "CommandOutcome", "AnswerKind": "OutcomeKind"},
         "replace_etcd.etcd.etcdctl": {"who_answered": "answering_member_id"},
-        "replace_etcd.etcd.health": {"having_asked_and_hashed": "prefetch_with_hashes"},
+        "replace_etcd.etcd.health": dict.fromkeys(
+            ("having_asked_and_hashed", "prefetch_with_hashes"), "replace_etcd.compat.activities.prefetch"
+        ),
         "replace_etcd.etcd.joining": {"how_far": "describe_lag"},
         "replace_etcd.etcd.keyspace": {"hash_like": "hash_at_revision_of"},
         "replace_etcd.etcd.removal": {"find_out": "determine_outcome"},
@@ -289,7 +308,12 @@ NAMES = OldNames(
             "holds": "is_valid",
             "whole": "sha256",
         },
-        "replace_etcd.snapshot.in_pod.SnapshotInPod": {"look": "status", "make_room": "clean_up"},
+        "replace_etcd.snapshot.in_pod.SnapshotInPod": {
+            "look": _snapshot_status,
+            "status": _snapshot_status,
+            "make_room": "clean_up",
+            "save": _save_snapshot,
+        },
         "replace_etcd.snapshot.on_worker.Transfer": {"to_come": "missing"},
         "replace_etcd.snapshot.on_worker.Transfers": {"refusal": renaming(arrival="transfer")(_refusal)},
         "replace_etcd.step.StepOptions": {"order": "input"},

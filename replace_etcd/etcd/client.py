@@ -40,7 +40,7 @@ from replace_etcd.models.commands import EtcdctlInPod
 from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import Target
 from replace_etcd.models.target import EtcdctlAccess, ReplacementTarget
-from replace_etcd.runtime.gather import gather
+from replace_etcd.runtime.gather import after_earlier, gather
 from replace_etcd.toolbox import Toolbox
 
 EXEC_MARGIN_SECONDS = 10.0
@@ -126,7 +126,17 @@ class EtcdClient:
         command that etcd denies is repeated there. So a member's silence is always observed from an etcd pod, and a
         client Pod that is cut off from the members cannot make them look failed. The exec goes through the API server
         (`replace_etcd/kubernetes/client/admin_cluster.py`).
+
+        Only one member of an etcd computes a hash at a time, because a member applies no write meanwhile.
         """
+        run = partial(self._run, place, pod, arguments, endpoint, seconds)
+        if "hashkv" not in arguments[:2]:
+            return await run()
+        return await after_earlier(self.tools.hashing, (place.user_cluster, pod.rpartition("-")[0]), run)
+
+    async def _run(
+        self, place: Place, pod: str, arguments: list[str], endpoint: str | None, seconds: float | None
+    ) -> CommandResult:
         limit = seconds or self._seconds_for(place, arguments)
         if isinstance(place, Target) and needs_client_pod(place, arguments):
             return await self._run_as_root(place, pod, arguments, endpoint, limit)

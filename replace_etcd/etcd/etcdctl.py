@@ -11,6 +11,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from replace_etcd.models import Message
+from replace_etcd.models.hashes import HashKv
 from replace_etcd.models.plan import Member
 from replace_etcd.models.target import EtcdctlAccess
 
@@ -67,14 +68,6 @@ class MemberStatus(Message):
         if self.errors:
             return f"it reports {', '.join(self.errors)}"
         return "it follows no leader" if self.leader_id == NOBODY else ""
-
-
-class HashKv(Message):
-    """The hash of a member's keyspace; comparable only at one revision and one compact revision."""
-
-    hash: int
-    compact_revision: int
-    revision: int = 0
 
 
 class Alarm(Message):

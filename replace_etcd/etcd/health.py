@@ -14,11 +14,10 @@ from typing import TypeVar
 from replace_etcd.etcd.client import EtcdClient, Place
 from replace_etcd.etcd.command_results import CommandOutcome, answer_of
 from replace_etcd.etcd.etcdctl import ALARM_LIST, ENDPOINT_STATUS, MEMBER_LIST, NOBODY, Alarm, MemberStatus
-from replace_etcd.etcd.keyspace import NEWEST_HASH, hash_at_revision_of, hash_difference, hashing
+from replace_etcd.etcd.keyspace import hash_difference
 from replace_etcd.models.plan import Member
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.runtime.gather import gather
-from replace_etcd.step import reporting
 
 CLOSE_RAFT_INDEXES = 5000
 """How many raft entries a survivor may lag behind: etcd keeps that many entries for slow followers."""
@@ -120,22 +119,6 @@ async def read_statuses(
     )
 
 
-async def prefetch_with_hashes(
-    etcd: EtcdClient, place: Place, questions: Mapping[str, Sequence[list[str]]]
-) -> EtcdClient:
-    """Prefetch the given queries and `hashkv` with one exec for each pod; return a client with the results.
-
-    The first pod is queried before the others, because they must compute their hashes at the first pod's revision.
-    """
-    first, *others = questions
-    with reporting(hashing([first])):
-        etcd = await etcd.prefetch(place, {first: [*questions[first], NEWEST_HASH]})
-    newest = etcd.prefetched_result(first, NEWEST_HASH)
-    hashes = [hash_at_revision_of(newest)] if newest else []
-    with reporting(hashing(others)):
-        return await etcd.prefetch(place, {pod: [*questions[pod], *hashes] for pod in others})
-
-
 async def read_health(
     etcd: EtcdClient, place: Place, pods: Sequence[str], *, listed_by: Sequence[str], with_hashes: bool = True
 ) -> ClusterHealth:
@@ -146,9 +129,7 @@ async def read_health(
     """
     questions = {pod: [ENDPOINT_STATUS, *([MEMBER_LIST] if pod in listed_by else [])] for pod in pods}
     questions[pods[0]].append(ALARM_LIST)
-    etcd = await (
-        prefetch_with_hashes(etcd, place, questions) if with_hashes else etcd.prefetch(place, questions)
-    )
+    etcd = await etcd.prefetch(place, questions)
     unanswered: list[str] = []
 
     async def answer(ask: Callable[[], Awaitable[T]]) -> T | None:

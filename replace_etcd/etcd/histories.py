@@ -13,8 +13,8 @@ from enum import StrEnum
 from itertools import permutations, product
 from typing import NamedTuple, Protocol
 
-from replace_etcd.etcd.etcdctl import HashKv
 from replace_etcd.etcd.raft_entries import Entries
+from replace_etcd.models.hashes import HashKv
 from replace_etcd.runtime.gather import gather
 
 EMPTY_REVISION = 1
@@ -186,7 +186,8 @@ async def _by_hashes(one: Witness, other: Witness) -> Comparison | None:
     first = min(one.past, other.past, key=lambda past: past.revision)
     if not first.revision:
         return None
-    own, theirs = await gather(one.hash_at(first.revision), other.hash_at(first.revision))
+    own = await one.hash_at(first.revision)
+    theirs = own and await other.hash_at(first.revision)  # a hash reads the whole database
     if not (own and theirs and own.compact_revision == theirs.compact_revision):
         return None
     if own.hash == theirs.hash:

@@ -10,9 +10,10 @@ from typing import Self
 
 from replace_etcd.cluster import CommandResult
 from replace_etcd.etcd.command_results import error_message
-from replace_etcd.etcd.etcdctl import MEMBER_LIST, NOBODY, HashKv, MemberStatus, parse_hash, parse_members
+from replace_etcd.etcd.etcdctl import MEMBER_LIST, NOBODY, MemberStatus, parse_hash, parse_members
 from replace_etcd.etcd.histories import EMPTY_REVISION, Keys, Logged, NoProof, Past, Write
 from replace_etcd.etcd.key_counts import LIST_KEYS, KeyCounts, describe_data
+from replace_etcd.models.hashes import HashKv
 from replace_etcd.models.plan import Member
 
 Run = Callable[[list[str]], Awaitable[CommandResult]]
@@ -34,6 +35,7 @@ class RunningMember:
     members: Sequence[Member]
     run: Run
     page_size: int = KEYS_OF_SMALL_DATABASE
+    may_hash: bool = True
 
     @classmethod
     async def of(
@@ -44,6 +46,7 @@ class RunningMember:
         *,
         serves: bool,
         members: Sequence[Member] | None = None,
+        may_hash: bool = True,
     ) -> Self:
         """Return the witness for a member. It `serves` if it is part of the quorum with which the other is compared."""
         has_leader = status.leader_id != NOBODY
@@ -63,10 +66,13 @@ class RunningMember:
             members={each.id: bool(each.client_urls) for each in members or []},
         )
         is_small = (status.db_size_in_use or status.db_size) <= SMALL_DATABASE
-        return cls(past, members or [], run, KEYS_OF_SMALL_DATABASE if is_small else KEYS_OF_LARGE_DATABASE)
+        page_size = KEYS_OF_SMALL_DATABASE if is_small else KEYS_OF_LARGE_DATABASE
+        return cls(past, members or [], run, page_size, may_hash)
 
     async def hash_at(self, revision: int) -> HashKv | None:
-        """Return the hash at a revision; None if that revision is compacted."""
+        """Return the hash at a revision; None if that revision is compacted, or if the caller cannot wait for it."""
+        if not self.may_hash:
+            return None
         answer = await self.run(["endpoint", "hashkv", f"--rev={revision}", "-w", "json"])
         found = None if answer.exit_code else parse_hash(answer.stdout)
         return found if found and found.compact_revision < revision else None

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from replace_etcd.models import kinds
 from replace_etcd.models.ending import Quotation
 from replace_etcd.models.failed_replicas import FailedReplica, Stage
+from replace_etcd.models.large_database import estimates
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import SNAPSHOT, Check, Plan, Verdict, has_passed
 from replace_etcd.models.target import ReplacementTarget
@@ -49,7 +50,8 @@ def changes_of(plan: Plan) -> list[str]:
     else:
         changes = [add]
     changes += [f"replace {each.replica} in the same way" for each in target.other_members]
-    return [*changes, target.procedure.describe_temporary_changes(target)]
+    duration = estimates(plan.target_for_steps(target).database_bytes, "the new member is a voter")
+    return [*changes, target.procedure.describe_temporary_changes(target), *duration]
 
 
 def _leaving_volume(claim: str, volume: str) -> str:

@@ -465,6 +465,8 @@ class RecoveryTarget(UtilityPodPart, CredentialsPart):
     """Whether the data is examined again after the stop, because the source serves, or a volume is still in use."""
     quota: IfSet[int] = 0
     """etcd's `--quota-backend-bytes`; 0 if the pod template does not show it."""
+    database_bytes: IfSet[int] = 0
+    """The size of the source's snapshot."""
     stop_suffix: IfSet[str] = ""
     """What stops etcd in a pod that stays, if a policy denies the usual suffix of the image."""
     source_pod: str = ""

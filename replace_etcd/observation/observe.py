@@ -5,6 +5,7 @@ members are asked again for as long as the caller's `patience` says.
 """
 
 import asyncio
+import math
 import time
 from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
 from contextlib import suppress
@@ -17,13 +18,15 @@ from replace_etcd.errors import NotSent
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.client_pod import TrialClient
 from replace_etcd.etcd.command_results import CommandOutcome, answer_of
-from replace_etcd.etcd.etcdctl import ALARM_LIST, MEMBER_LIST, HashKv
-from replace_etcd.etcd.health import prefetch_with_hashes, read_statuses
-from replace_etcd.etcd.keyspace import difference_of, read_hashes
+from replace_etcd.etcd.etcdctl import ALARM_LIST, MEMBER_LIST
+from replace_etcd.etcd.health import read_statuses
+from replace_etcd.etcd.keyspace import circumstances_of, compare_for_run, known_equal_hashes
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
 from replace_etcd.kubernetes.shapes.etcdctl_access import accesses
 from replace_etcd.kubernetes.shapes.hosted_etcd import container_name
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
+from replace_etcd.models.hashes import Circumstances, HashKv
+from replace_etcd.models.large_database import LARGE_DATABASE
 from replace_etcd.models.plan import Check
 from replace_etcd.observation import replica
 from replace_etcd.observation.access import ReachedBy, try_other_accesses
@@ -38,7 +41,6 @@ from replace_etcd.runtime.gather import gather
 from replace_etcd.toolbox import Toolbox
 
 TRIES = 2  # a single lost connection does not mean that the member has failed
-CONFIRM_SECONDS = 1.0
 
 
 @dataclass(frozen=True)
@@ -56,12 +58,16 @@ class WaitLimits:
     pause: float = 0.3
     hashes: float | None = None
     """After this, the observation does without the hashes. By default, their limit grows with the database."""
+    largest_hashed: float = math.inf
+    """The bytes above which no hash is begun. etcd finishes a hash even if nobody waits for it."""
 
 
 BRIEFLY = WaitLimits(answer=2.0, slow_answer=6.0, election=2.0, pause=2.0)
 """An election takes one to two election timeouts, 1 s each by default."""
-HURRIED = replace(BRIEFLY, hashes=10.0)
-"""For a caller with a deadline, which the hashes of a large database would outlast."""
+AT_A_GLANCE = replace(BRIEFLY, largest_hashed=LARGE_DATABASE)
+"""For a diagnosis that a person waits for, and for a poll."""
+HURRIED = replace(AT_A_GLANCE, hashes=10.0)
+"""For a caller with a deadline."""
 
 
 def while_quorum_is_uncertain(observed: Observation, limits: WaitLimits) -> float:
@@ -145,7 +151,7 @@ async def observe(
             asked = await _ask(tools, replace(asked, members=members), limits.answer)
         is_first = False
     majority, observed = await gather(
-        _ask_majority_within(etcd, observed, limits.hashes), _with_the_rest(cluster, observed)
+        _ask_majority_within(etcd, observed, limits), _with_the_rest(cluster, observed)
     )
     observed = await with_comparisons(etcd, replace(observed, majority=majority))
     return replace(observed, now=replica.now_of(cluster))
@@ -252,11 +258,12 @@ async def with_majority_of_others(tools: Toolbox, observed: Observation, pod: st
     return replace(observed, majority=await _ask_majority(etcd, observed, but=pod))
 
 
-async def _ask_majority_within(
-    etcd: EtcdClient, observed: Observation, seconds: float | None
-) -> MajorityView:
+async def _ask_majority_within(etcd: EtcdClient, observed: Observation, limits: WaitLimits) -> MajorityView:
+    if (size := observed.health.database_size) > limits.largest_hashed:
+        view = await _ask_majority(etcd, observed, with_hashes=False)
+        return replace(view, unhashed_bytes=size)
     with suppress(TimeoutError):
-        async with asyncio.timeout(seconds):
+        async with asyncio.timeout(limits.hashes):
             return await _ask_majority(etcd, observed)
     view = await _ask_majority(etcd, observed, with_hashes=False)
     return replace(view, why_no_hashes=view.why_no_hashes or "the hashes take too long for an overview")
@@ -265,7 +272,7 @@ async def _ask_majority_within(
 async def _ask_majority(
     etcd: EtcdClient, observed: Observation, but: str = "", *, with_hashes: bool = True
 ) -> MajorityView:
-    """Read the member list, the alarms and the hashes from the voters, with one exec in each. Learners serve none."""
+    """Read the member list, the alarms and the hashes from the voters. Learners serve none."""
     place = ReachedBy.of(observed)
     voters = [pod for pod, status in observed.following.items() if not status.learner and pod != but]
     if not voters or any(pod != but for pod in observed.locked):
@@ -275,9 +282,7 @@ async def _ask_majority(
         _raise_if_not_sent([listed])
         if not replace(observed, majority=MajorityView(listed.value)).has_majority:
             return MajorityView(listed.value, why_no_members=listed.error)
-    questions = {pod: [MEMBER_LIST] for pod in voters} | {voters[0]: [MEMBER_LIST, ALARM_LIST]}
-    if with_hashes:
-        etcd = await prefetch_with_hashes(etcd, place, questions)
+    etcd = await etcd.prefetch(place, {voters[0]: [MEMBER_LIST, ALARM_LIST]})
     lists = await gather(*(answer_of(partial(etcd.members_by, place, pod)) for pod in voters))
     _raise_if_not_sent(lists)
     failed = next((each for each in lists if each.error), CommandOutcome())
@@ -286,19 +291,19 @@ async def _ask_majority(
     alarms = await answer_of(partial(etcd.alarms_by, place, voters[0]))
     hashes = CommandOutcome[dict[str, HashKv]]()
     if with_hashes:
-        hashes = await answer_of(partial(_confirmed_hashes, etcd, place, voters))
+        pods = {name: observed.pods.get(name) for name in voters}
+        leader_id = observed.following[voters[0]].leader_id
+        now = circumstances_of(pods, place.container, lists[0].value, leader_id, alarms.value)
+        hashes = await answer_of(partial(_hashes, etcd, place, voters, now))
     _raise_if_not_sent([alarms, hashes])
     is_agreed = all(each.value == lists[0].value for each in lists)
     return MajorityView(lists[0].value, alarms.value, hashes.value, hashes.words, failed.error, is_agreed)
 
 
-async def _confirmed_hashes(etcd: EtcdClient, place: ReachedBy, pods: Sequence[str]) -> dict[str, HashKv]:
-    """Read the members' data hashes, and read them again if they differ: a compaction makes them differ briefly."""
-    hashes = await read_hashes(etcd, place, pods)
-    if not difference_of(hashes):
-        return hashes
-    await asyncio.sleep(CONFIRM_SECONDS)
-    return await read_hashes(etcd, place, pods)
+async def _hashes(
+    etcd: EtcdClient, place: ReachedBy, pods: Sequence[str], now: Circumstances | None
+) -> dict[str, HashKv]:
+    return known_equal_hashes(etcd, place, now) or await compare_for_run(etcd, place, pods, now)
 
 
 def _raise_if_not_sent(answers: Iterable[CommandOutcome[Any]]) -> None:

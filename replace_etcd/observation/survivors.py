@@ -3,8 +3,9 @@
 from replace_etcd.cluster import CommandResult
 from replace_etcd.errors import CommandFailed, NotYet
 from replace_etcd.etcd.client import EtcdClient
-from replace_etcd.etcd.etcdctl import USER_LIST, Alarm, HashKv
+from replace_etcd.etcd.etcdctl import USER_LIST, Alarm
 from replace_etcd.etcd.keyspace import read_hashes
+from replace_etcd.models.hashes import HashKv
 from replace_etcd.observation.access import ReachedBy
 from replace_etcd.observation.value import Observation, Unread
 from replace_etcd.toolbox import Toolbox

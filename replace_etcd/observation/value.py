@@ -14,7 +14,7 @@ from replace_etcd.cluster import Object
 from replace_etcd.errors import NotStarted, ReplacementError
 from replace_etcd.etcd.client_pod import TrialClient
 from replace_etcd.etcd.command_results import CommandOutcome, OutcomeKind
-from replace_etcd.etcd.etcdctl import NOBODY, Alarm, HashKv, MemberStatus, belongs_to
+from replace_etcd.etcd.etcdctl import NOBODY, Alarm, MemberStatus, belongs_to
 from replace_etcd.etcd.health import ClusterHealth, largest_group_with_leader
 from replace_etcd.etcd.histories import Comparison
 from replace_etcd.etcd.quorum import quorum
@@ -22,6 +22,7 @@ from replace_etcd.kubernetes.edits.field_owners import is_run_by_people, owners
 from replace_etcd.kubernetes.pods.member_pods import pod_names
 from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps, spec_as_started
 from replace_etcd.kubernetes.shapes.pod_template import container_index, expand, is_ready, option
+from replace_etcd.models.hashes import HashKv
 from replace_etcd.models.plan import Check, Member
 from replace_etcd.models.record import Record
 from replace_etcd.models.target import EtcdctlAccess
@@ -254,6 +255,8 @@ class MajorityView:
     why_no_members: ReplacementError | None = None
     is_agreed: bool = True
     """Whether every voter has the same member list."""
+    unhashed_bytes: int = 0
+    """The size of the database, if the observation has not hashed the database because of that size."""
 
 
 @dataclass(frozen=True)

@@ -4,7 +4,7 @@ Otherwise a failed step would keep querying etcd or evicting pods while its next
 """
 
 import asyncio
-from collections.abc import Awaitable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, TypeVar, overload
 
 A = TypeVar("A")
@@ -46,3 +46,18 @@ async def first_of(*works: Awaitable[Any]) -> Any:
             task.cancel()
         await asyncio.wait(tasks)
     return next(task for task in tasks if task in done).result()
+
+
+async def after_earlier(running: dict[B, asyncio.Task[A]], key: B, work: Callable[[], Work[A]]) -> A:
+    """Begin the work once no other work of this key runs. It outlives a cancellation, and keeps its turn meanwhile."""
+
+    def forget(ended: asyncio.Task[A]) -> None:
+        del running[key]
+        if not ended.cancelled():
+            ended.exception()  # a cancelled caller no longer wants it
+
+    while earlier := running.get(key):
+        await asyncio.wait([earlier])
+    task = running[key] = asyncio.create_task(work())
+    task.add_done_callback(forget)
+    return await asyncio.shield(task)

@@ -1,35 +1,43 @@
 """The first half of a snapshot's transfer: from a survivor, over the network, to an emptyDir of the utility Pod.
 
-No large file is written in a survivor's pod, because a full volume there would lose the quorum. A command outlives its
-exec connection, so each command has its own timeout, and each attempt first kills the commands of earlier attempts and
-removes their files (docs/contract.md, Fencing, 7).
+No large file is written in a survivor's pod, because a full volume there would lose the quorum. The command runs in the
+background of the Pod, so that one step can begin the snapshot and the next step can wait for it. Each attempt first
+kills the commands of earlier attempts and removes their files (docs/contract.md, Fencing, 7).
 """
 
+from contextlib import suppress
 from functools import partial
 
 from replace_etcd.cluster import POD, CommandResult, Sink
-from replace_etcd.errors import CommandFailed, NotStarted, OutcomeUnknown, PreconditionFailed, SnapshotDamaged
+from replace_etcd.errors import (
+    CommandFailed,
+    NotStarted,
+    OutcomeUnknown,
+    PreconditionFailed,
+    SnapshotDamaged,
+    SnapshotRefused,
+)
 from replace_etcd.etcd.client import EXEC_MARGIN_SECONDS, output_of
 from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, etcdctl, parse_status
-from replace_etcd.etcd.survivors import container_runs
+from replace_etcd.etcd.survivors import Survivors, container_runs
 from replace_etcd.kubernetes.pods.gated_pod import pod_with_utility_container
 from replace_etcd.kubernetes.pods.utility_pod import (
     CONTAINER,
     SCRATCH,
     access_in_utility_pod,
 )
+from replace_etcd.models import Message
 from replace_etcd.models.failure import as_line
 from replace_etcd.models.steps import SnapshotInput, SnapshotToCopy
 from replace_etcd.models.target import Survivor
-from replace_etcd.runtime.read_time import seconds_to_read
-from replace_etcd.snapshot.file import DIGEST, SnapshotStatus, free_bytes, parse_snapshot_status
+from replace_etcd.models.transfer import MEBIBYTE
+from replace_etcd.runtime.gather import gather
+from replace_etcd.snapshot.file import DIGEST, free_bytes, space_needed
 from replace_etcd.snapshot.transfer import UNLIMITED_SECONDS, Meter, download, while_it_grows
 from replace_etcd.toolbox import Toolbox
 
 PREPARE_SECONDS = 30
 PROBE_SECONDS = 3
-READ_SECONDS = 900
-"""For a command that reads the whole file from the node's disk; the time for the file's size is added."""
 SILENCE_SECONDS = 30.0
 NOT_THE_POD = 21
 # $1 directory of the files, $2 uid of the Pod. A .pid file has the pid of an attempt's command. Pids are reused, so the
@@ -55,21 +63,75 @@ echo "$$" >"$mark"
 if timeout 1 sh -c : 2>/dev/null; then exec timeout "$limit" "$@"; fi
 exec "$@"
 """
-# 3.6 has `snapshot status` in etcdutl only, 3.4 in etcdctl only.
-STATUS = r"""
-set -eu
-stat -c %s "$1"
-if command -v etcdutl >/dev/null 2>&1; then exec etcdutl snapshot status "$1" -w json; fi
-exec etcdctl snapshot status "$1" -w json
+PAUSE = "pause() { sleep 0.1 2>/dev/null || sleep 1; }"
+# $1 the file, $2 `verify` or nothing, then the command that writes the file. The file is hashed while it grows, so its
+# bytes are still in the page cache. `$1.sums` gets the SHA-256 of the database, which has whole pages, and the one that
+# etcd has appended. etcdctl renames the file at its end.
+BEGIN = rf"""
+{PAUSE}
+file=$1 verify=$2
+shift 2
+for tool in dd od sha256sum tail tr; do command -v $tool >/dev/null || verify=; done
+size() {{ stat -c %s "$file.part" || stat -c %s "$file" || echo 0; }}
+blocks() {{
+  [ "$3" -le 0 ] || dd if="$file.part" bs="$1" skip="$2" count="$3" || dd if="$file" bs="$1" skip="$2" count="$3"
+}}
+follow() {{
+  hashed=0
+  while is_written=; [ -e "$file.writing" ] || is_written=yes; more=$(($(size) / {MEBIBYTE} - hashed)); do
+    [ $more -le 64 ] || more=64
+    if [ $more -gt 0 ]; then
+      blocks {MEBIBYTE} $hashed $more
+      hashed=$((hashed + more))
+      [ ! -e "$file.said" ] || echo $((hashed * {MEBIBYTE})) >"$file.hashed"
+    elif [ -n "$is_written" ]; then
+      break
+    else
+      pause
+    fi
+  done
+  blocks 4096 $((hashed * 256)) $(($(size) / 4096 - hashed * 256))
+}}
+for part in writing said sums; do true >"$file.$part" || exit; done
+{{
+  [ -z "$verify" ] || follow | sha256sum >"$file.sums" &
+  "$@" >"$file.said" 2>&1
+  code=$?
+  rm -f "$file.writing"
+  wait
+  [ -z "$verify" ] || tail -c {DIGEST} "$file" | od -An -v -tx1 | tr -d ' \n' >>"$file.sums"
+  [ ! -e "$file.said" ] || echo $code >"$file.code"
+}} </dev/null >/dev/null 2>&1 &
 """
-# Prints the SHA-256 of the database, which has whole pages, and the one that etcd has appended.
-CHECKSUMS = rf"""
-for tool in dd od sha256sum tail tr; do command -v $tool >/dev/null || exit 0; done
-set -e
-dd if="$1" bs=4096 count=$(($(stat -c %s "$1") / 4096)) 2>/dev/null | sha256sum
-tail -c {DIGEST} "$1" | od -An -v -tx1 | tr -d ' \n'
+# $1 the file. Ends as the command of `BEGIN` has, and prints the size and the checksums.
+FINISH = rf"""
+{PAUSE}
+until [ -s "$1.code" ] || [ ! -e "$1.said" ]; do pause; done
+cat "$1.said" >&2 && code=$(cat "$1.code") || exit
+[ "$code" = 0 ] || exit "$code"
+stat -c %s "$1" && cat "$1.sums"
 """
+PROGRESS = (
+    'exec 2>/dev/null; { read -r bytes <"$1.hashed" && echo "$bytes"; } || stat -c %s "$1.part" || echo 0'
+)
 SIZE = 'stat -c %s "$1" 2>/dev/null || echo 0'
+# $1 the file, $2 the first block, $3 the number of blocks. BusyBox's `tail` reads all that it skips.
+BLOCKS = r"""
+if command -v dd >/dev/null; then exec dd if="$1" bs=4096 skip="$2" count="$3"; fi
+tail -c "+$(($2 * 4096 + 1))" "$1" | head -c $(($3 * 4096))
+"""
+# $1 directory of the files. Prints nothing if an attempt has left a file there.
+ROOM_IF_UNUSED = '[ -n "$(find "$1" -mindepth 1 -maxdepth 1 -type f)" ] || df -Pk "$1"'
+# $1 the offer. Only one attempt gets it, and only while the snapshot is recent.
+TAKE_OFFER = '[ -z "$(find "$1" -mmin -5 2>/dev/null)" ] || { cat "$1" && rm "$1"; }'
+
+
+class Offer(Message):
+    """A snapshot that an earlier step has begun."""
+
+    token: str
+    survivor: Survivor
+    db_size: int
 
 
 class SnapshotInPod:
@@ -78,8 +140,39 @@ class SnapshotInPod:
     def __init__(self, tools: Toolbox, input: SnapshotInput, token: str) -> None:
         self._tools = tools
         self._input = input
-        self._pid_file = f"{SCRATCH}/{token}.pid"
+        self._token = token
+        self._offer = f"{SCRATCH}/{input.utility_uid}.offer"
         self.path = f"{SCRATCH}/{token}.db"
+
+    async def begin_early(self) -> None:
+        """Begin the snapshot, and offer it to `take_snapshot`. That step reports whatever is in the way.
+
+        Nothing is killed or removed, so a stale attempt cannot harm the snapshot of a later step.
+        """
+        with suppress(CommandFailed, SnapshotRefused, ValueError):
+            (survivor, db_size), df = await gather(self.choose(), self._shell("df", ROOM_IF_UNUSED, SCRATCH))
+            if df and free_bytes(df) >= space_needed(db_size):
+                await self.begin(await self.reachable_url(survivor))
+                offer = Offer(token=self._token, survivor=survivor, db_size=db_size)
+                await self._shell("echo", 'printf %s "$2" >"$1"', self._offer, offer.model_dump_json())
+
+    async def take_offer(self) -> Offer | None:
+        """Return the snapshot that `begin_early` has begun, if no other attempt has taken that snapshot."""
+        printed = await self._shell("cat", TAKE_OFFER, self._offer)
+        return Offer.model_validate_json(printed) if printed else None
+
+    async def choose(self, turn: int = 0) -> tuple[Survivor, int]:
+        """Return a survivor and its database size. Followers come before the busier leader; `turn` rotates."""
+        target, etcd = self._input.target, Survivors(self._tools)
+        usable = [survivor for survivor in target.survivors if survivor.client_urls]
+        if not usable:
+            raise SnapshotRefused("no survivor advertises a client URL that another pod could use")
+        status = await etcd.status(target, usable[0].pod)
+        usable.sort(key=lambda survivor: survivor.member_id == status.leader_id)
+        survivor = usable[turn % len(usable)]
+        if survivor.member_id != status.member_id:
+            status = await etcd.status(target, survivor.pod)
+        return survivor, status.db_size
 
     async def clean_up(self) -> int:
         """Kill the commands of earlier attempts and remove their files; return the free bytes."""
@@ -115,34 +208,44 @@ class SnapshotInPod:
             f"etcdctl endpoint status at each client URL of {survivor.pod}", 1, as_line(*failures)
         )
 
-    async def save(self, endpoint: str, size: int = 0) -> None:
-        """Run `etcdctl snapshot save` against a survivor's client URL; `size` is that of its database."""
+    async def begin(self, endpoint: str) -> None:
+        """Start `etcdctl snapshot save` against a survivor's client URL. The file is verified if its copy may wait."""
         access = access_in_utility_pod(self._input.target, self._tools.settings)
-        command = etcdctl(
-            ["snapshot", "save", self.path], access, endpoint=endpoint, seconds=UNLIMITED_SECONDS
-        )
-        what = f"etcdctl snapshot save from {endpoint}"
+        save = etcdctl(["snapshot", "save", self.path], access, endpoint=endpoint, seconds=UNLIMITED_SECONDS)
+        limited = ["/bin/sh", "-c", LIMITED, "sh", f"{SCRATCH}/{self._token}.pid", f"{UNLIMITED_SECONDS:.0f}"]
+        verify = "verify" if self._tools.has_default_snapshot_dir else ""
+        await self._shell("etcdctl snapshot save", BEGIN, self.path, verify, *limited, *save)
 
-        async def save() -> None:
-            output_of(what, await self._execute(self._limited(command, UNLIMITED_SECONDS), UNLIMITED_SECONDS))
+    async def finish(self, origin: str, db_size: int) -> tuple[int, bool]:
+        """Wait for the file; return its size, and whether it was verified. `SnapshotDamaged` for a wrong checksum."""
+        what = f"etcdctl snapshot save from {origin}"
 
-        await while_it_grows(save(), partial(self._size_of, f"{self.path}.part"), Meter(what, size))
+        async def progress() -> int:
+            return int(await self._shell("stat", PROGRESS, self.path))
+
+        waiting = self._shell(what, FINISH, self.path, seconds=UNLIMITED_SECONDS)
+        size, *sums = (await while_it_grows(waiting, progress, Meter(what, db_size))).split()
+        if sums and sums[0] != sums[-1]:
+            raise SnapshotDamaged(f"{self.path} does not match the checksum that etcd appended")
+        return int(size), bool(sums)
 
     async def size(self) -> int:
         """Return the size of the file."""
-        return await self._size_of(self.path)
+        return int(await self._shell("stat", SIZE, self.path))
 
-    async def status(self) -> tuple[int, SnapshotStatus]:
-        """Return the size of the file, and its `snapshot status`."""
-        size, _, status = (await self._read("snapshot status", STATUS)).partition("\n")
-        return int(size), parse_snapshot_status(status)
+    async def read(self, offset: int, size: int) -> bytes:
+        """Return whole pages of the file; fewer bytes at its end."""
+        content = bytearray()
 
-    async def verify(self) -> bool:
-        """Raise `SnapshotDamaged` unless the file matches its checksum. Return False if the image cannot tell."""
-        words = (await self._read("sha256sum", CHECKSUMS)).split()
-        if words and words[0] != words[-1]:
-            raise SnapshotDamaged(f"{self.path} does not match the checksum that etcd appended")
-        return bool(words)
+        async def keep(chunk: bytes) -> None:
+            content.extend(chunk)
+
+        command = ["/bin/sh", "-c", BLOCKS, "sh", self.path, str(offset // 4096), str(size // 4096)]
+        answer = await self._tools.cluster.stream(
+            *self._container(), command, keep, seconds=UNLIMITED_SECONDS, silence=SILENCE_SECONDS
+        )
+        output_of("reading the snapshot", answer)
+        return bytes(content)
 
     async def stream(self, sink: Sink) -> None:
         """Pass the file to the sink."""
@@ -152,20 +255,8 @@ class SnapshotInPod:
         )
         await download(stream, self.path, sink, meter)
 
-    async def _size_of(self, path: str) -> int:
-        return int(
-            output_of("stat", await self._execute(["/bin/sh", "-c", SIZE, "sh", path], PREPARE_SECONDS))
-        )
-
-    async def _read(self, what: str, script: str) -> str:
-        """Run a script on the file. Each has its own .pid file, because such scripts run at the same time."""
-        pid_file = f"{self.path}.{what.rsplit(maxsplit=1)[-1]}.pid"
-        seconds = READ_SECONDS + seconds_to_read(self._input.target.database_bytes)
-        limited = self._limited(["/bin/sh", "-c", script, "sh", self.path], seconds, pid_file)
-        return output_of(what, await self._execute(limited, seconds))
-
-    def _limited(self, command: list[str], seconds: float, pid_file: str = "") -> list[str]:
-        return ["/bin/sh", "-c", LIMITED, "sh", pid_file or self._pid_file, f"{seconds:.0f}", *command]
+    async def _shell(self, what: str, script: str, *arguments: str, seconds: float = PREPARE_SECONDS) -> str:
+        return output_of(what, await self._execute(["/bin/sh", "-c", script, "sh", *arguments], seconds))
 
     def _container(self) -> tuple[str, str, str]:
         target = self._input.target

@@ -10,7 +10,7 @@ import zlib
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Iterator
 from contextlib import suppress
-from typing import Any, NoReturn
+from typing import Any, NoReturn, TypeVar
 
 from replace_etcd.cluster import CommandResult, Sink
 from replace_etcd.errors import CommandFailed, OutcomeUnknown, ReplacementError, SnapshotDamaged
@@ -18,6 +18,7 @@ from replace_etcd.models.transfer import TransferProgress
 from replace_etcd.runtime.gather import first_of
 from replace_etcd.step import HOUR, reporting
 
+T = TypeVar("T")
 Stream = Callable[[list[str], Sink], Awaitable[CommandResult]]
 """Runs a command in the Pod that has the file."""
 Progress = Callable[[], Awaitable[int]]
@@ -132,7 +133,7 @@ async def until_transferred(continue_from: Callable[[int], Awaitable[None]], pro
                 await asyncio.sleep(pause)
 
 
-async def while_it_grows(command: Coroutine[Any, Any, object], size: Progress, meter: Meter) -> None:
+async def while_it_grows(command: Coroutine[Any, Any, T], size: Progress, meter: Meter) -> T:
     """Await a command that writes a file in a Pod; `CommandFailed` once that file has stopped growing."""
 
     async def watch() -> NoReturn:
@@ -150,4 +151,5 @@ async def while_it_grows(command: Coroutine[Any, Any, object], size: Progress, m
         )
 
     with reporting(meter.read):
-        await first_of(command, watch())
+        result: T = await first_of(command, watch())
+    return result

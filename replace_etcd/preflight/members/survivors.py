@@ -10,7 +10,6 @@ from replace_etcd.etcd.etcdctl import (
     CORRUPT,
     NEWEST_TESTED,
     Alarm,
-    HashKv,
     MemberStatus,
     is_newer_than_tested,
     known_to_corrupt,
@@ -19,6 +18,7 @@ from replace_etcd.etcd.health import CLOSE_RAFT_INDEXES, ClusterHealth
 from replace_etcd.etcd.keyspace import difference_of
 from replace_etcd.etcd.quorum import quorum, tolerance_while_replacing
 from replace_etcd.models.failure import Failure as Obstacle
+from replace_etcd.models.hashes import HashKv
 from replace_etcd.models.plan import SNAPSHOT, Check, Verdict
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.value import Unread

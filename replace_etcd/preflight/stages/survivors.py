@@ -7,6 +7,7 @@ from replace_etcd.errors import ReplacementError
 from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.etcd.survivors import container_runs
 from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
+from replace_etcd.models.large_database import check_size
 from replace_etcd.models.plan import Check
 from replace_etcd.models.request import JoinAs
 from replace_etcd.observation.access import ReachedBy
@@ -139,6 +140,7 @@ async def ask_survivors(attempt: Attempt, procedure: PlannedProcedure, etcd: Exa
         return AskedSurvivors(etcd.client, checks, has_own_alarm, is_fatal=True)
 
     size = ClusterHealth(members.statuses).database_size
+    checks += check_size(size)
     obstacle = directory_problem(tools.settings, size)
     checks.append(
         survivors.check_snapshot(

@@ -1,5 +1,6 @@
 """What a recovery will do, as the clauses of its plan; each follows the word "will". No I/O."""
 
+from replace_etcd.models.large_database import estimates
 from replace_etcd.models.recovery import Loss, RecoveryTarget
 from replace_etcd.models.repair import Repair
 from replace_etcd.recovery.choice.ranking import describe
@@ -52,6 +53,7 @@ def of_restore(target: RecoveryTarget) -> list[str]:
         _switch(target),
         f"{_start(target)}, and verify the cluster",
         *of_return(repair),
+        *estimates(target.database_bytes, "etcd serves again"),
     ]
 
 

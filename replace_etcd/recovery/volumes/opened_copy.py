@@ -25,7 +25,6 @@ from replace_etcd.etcd.etcdctl import (
     ENDPOINT_STATUS,
     MEMBER_LIST,
     USER_LIST,
-    HashKv,
     MemberStatus,
     etcdctl,
     parse_alarms,
@@ -35,6 +34,7 @@ from replace_etcd.etcd.etcdctl import (
 )
 from replace_etcd.etcd.key_counts import LIST_KEYS, KeyCounts
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
+from replace_etcd.models.hashes import HashKv
 from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.recovery.volumes.pod import ETCD, SHELL

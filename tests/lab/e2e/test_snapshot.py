@@ -37,7 +37,7 @@ from replace_etcd.models.result import Snapshot
 from replace_etcd.models.steps import SnapshotInput, SnapshotTaken, StepInput
 from replace_etcd.settings import Settings
 from replace_etcd.snapshot import transfer
-from replace_etcd.snapshot.in_pod import LIMITED, SnapshotInPod
+from replace_etcd.snapshot.in_pod import LIMITED
 from replace_etcd.toolbox import Toolbox
 from tests.support.activity_harness import IDENTITY, ActivityHarness
 from tests.support.product import NAMESPACE
@@ -158,10 +158,10 @@ def before_the_stream(
 ) -> None:
     """Let the transfer wait for the inspection of the file, and run an action between the two."""
     stream: Streamed = prepared.cluster.stream
-    status, inspected = SnapshotInPod.status, asyncio.Event()
+    examine, inspected = SnapshotActivities._examine, asyncio.Event()
 
-    async def inspect(source):
-        found = await status(source)
+    async def inspect(*arguments):
+        found = await examine(*arguments)
         inspected.set()
         return found
 
@@ -171,7 +171,7 @@ def before_the_stream(
             await event()
         return await stream(*where, **limits)
 
-    monkeypatch.setattr(SnapshotInPod, "status", inspect)
+    monkeypatch.setattr(SnapshotActivities, "_examine", inspect)
     monkeypatch.setattr(prepared.cluster, "stream", meddled)
 
 

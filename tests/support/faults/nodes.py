@@ -33,6 +33,7 @@ from replace_etcd.kubernetes.pods.utility_pod import CONTAINER as UTILITY_CONTAI
 from replace_etcd.kubernetes.pods.volume_contents import CONTENTS
 from replace_etcd.kubernetes.pods.volume_trial import is_of_volume_trial
 from replace_etcd.kubernetes.pods.wipe import DELETE_OLD_DATA
+from tests.support.etcd.empty_database import empty_database
 from tests.support.faults import etcdctl
 from tests.support.faults.etcdctl import Answer, UnknownCommand
 from tests.support.faults.judge import Listed
@@ -51,9 +52,6 @@ RAW = "surrogateescape"
 SAVE = """#!/bin/sh
 for file; do :; done
 cp "${0%/*}/snapshot.db" "$file"
-"""
-SNAPSHOT_STATUS = """#!/bin/sh
-echo '{"hash": 1, "revision": 2, "totalKey": 1, "totalSize": 4096}'
 """
 
 
@@ -584,11 +582,10 @@ def _etcd_tools(folder: Path) -> None:
     Every snapshot has the same content and checksum.
     """
     folder.mkdir(parents=True)
-    content = b"snapshot".ljust(4096, b".")
+    content = empty_database()
     (folder / "snapshot.db").write_bytes(content + hashlib.sha256(content).digest())
-    for name, script in (("etcdctl", SAVE), ("etcdutl", SNAPSHOT_STATUS)):
-        (folder / name).write_text(script)
-        (folder / name).chmod(0o755)
+    (folder / "etcdctl").write_text(SAVE)
+    (folder / "etcdctl").chmod(0o755)
 
 
 def _environment(running: Running) -> dict[str, str]:

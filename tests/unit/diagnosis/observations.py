@@ -3,9 +3,10 @@
 from dataclasses import replace
 
 from replace_etcd.etcd.command_results import CommandOutcome
-from replace_etcd.etcd.etcdctl import NOBODY, Alarm, HashKv, MemberStatus
+from replace_etcd.etcd.etcdctl import NOBODY, Alarm, MemberStatus
 from replace_etcd.etcd.histories import Relation
 from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps
+from replace_etcd.models.hashes import HashKv
 from replace_etcd.models.plan import Member
 from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.observation.value import Logs, MajorityView, MemberEvidence, NodeEvidence, of_objects

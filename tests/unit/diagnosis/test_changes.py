@@ -12,9 +12,10 @@ from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.diagnosis.repair import repair_of
 from replace_etcd.diagnosis.repairs import way_for_healthy_etcd
 from replace_etcd.etcd.client_pod import TrialClient
-from replace_etcd.etcd.etcdctl import Alarm, HashKv
+from replace_etcd.etcd.etcdctl import Alarm
 from replace_etcd.kubernetes.edits.halted_rollout import FORMER, SUSPENDED, resuming
 from replace_etcd.kubernetes.shapes.template_edits import applied, diff_of
+from replace_etcd.models.hashes import HashKv
 from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.observation.value import Logs, MajorityView, NodeEvidence
 from replace_etcd.recovery.procedures.repair import advised_repair

@@ -4,8 +4,8 @@ from dataclasses import dataclass, field, replace
 
 import pytest
 
-from replace_etcd.etcd.etcdctl import HashKv
 from replace_etcd.etcd.histories import Keys, Logged, Past, Put, Relation, Write, compare
+from replace_etcd.models.hashes import HashKv
 from tests.unit.recovery.logs import volume
 
 SAME, BEHIND, ANOTHER, UNKNOWN = Relation.SAME, Relation.BEHIND, Relation.ANOTHER, Relation.UNKNOWN

@@ -22,7 +22,6 @@ from replace_etcd.models.record import Record
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.target import Survivor
-from replace_etcd.observation import observe
 from replace_etcd.preflight import plan
 from replace_etcd.preflight.attempt import Attempt
 from replace_etcd.preflight.facts import Failure
@@ -54,7 +53,7 @@ def no_waits(monkeypatch: pytest.MonkeyPatch) -> None:
     """Set all waits to zero, because the scripted cluster does not change by itself."""
     monkeypatch.setattr(members_stage, "LIMITS", NO_WAITS)
     monkeypatch.setattr(keyspace, "HASH_PAUSE_SECONDS", 0.0)
-    monkeypatch.setattr(observe, "CONFIRM_SECONDS", 0.0)
+    monkeypatch.setattr(keyspace, "CONFIRM_SECONDS", 0.0)
 
 
 async def run_checks(etcd: ScriptedEtcd, found: Record | None = None, **fields: Any) -> dict[str, Check]:

@@ -20,6 +20,7 @@ from tests.support.etcd.scripted_etcd import ScriptedEtcd
 def no_waits(monkeypatch: pytest.MonkeyPatch) -> None:
     """Remove the pause between attempts to compare hashes."""
     monkeypatch.setattr(keyspace, "HASH_PAUSE_SECONDS", 0.0)
+    monkeypatch.setattr(keyspace, "CONFIRM_SECONDS", 0.0)
 
 
 async def recheck(etcd: ScriptedEtcd, moment: Moment = Moment.REMOVAL, **target: Any) -> None:
@@ -174,12 +175,13 @@ async def test_permanent_change_fails_the_precondition(
 async def test_change_during_long_hashes_is_noticed(change, said, monkeypatch) -> None:
     etcd = still()
 
-    async def hash_difference(*_: object) -> str:
+    async def compare_for_run(*arguments):
+        hashes = await keyspace.compare_for_run(*arguments)
         change(etcd)
-        return ""
+        return hashes
 
     monkeypatch.setattr("replace_etcd.preflight.recheck.FRESH_SECONDS", 0.0)
-    monkeypatch.setattr("replace_etcd.etcd.health.hash_difference", hash_difference)
+    monkeypatch.setattr("replace_etcd.preflight.recheck.compare_for_run", compare_for_run)
     with pytest.raises(PreconditionFailed, match=said):
         await recheck(etcd)
 

@@ -8,8 +8,8 @@ import pytest
 
 from activities.doctor import examine_health
 from replace_etcd.cluster import POD, Object
+from replace_etcd.etcd import keyspace
 from replace_etcd.models.plan import Check, Verdict
-from replace_etcd.observation import observe
 from tests.support.doubles.stateful_sets import KUBECEPTION
 from tests.support.etcd.scripted_etcd import NAMES, ScriptedEtcd
 
@@ -50,9 +50,19 @@ async def test_alarms_and_hashes_are_read_although_every_member_answers() -> Non
     ],
 )
 async def test_a_member_that_is_not_healthy_is_named(state, words, monkeypatch) -> None:
-    monkeypatch.setattr(observe, "CONFIRM_SECONDS", 0.0)
+    monkeypatch.setattr(keyspace, "CONFIRM_SECONDS", 0.0)
     etcd = ScriptedEtcd()
     vars(etcd.members[1]).update(state)
     check = await checked(etcd)
     assert check.verdict is Verdict.WARN
     assert check.evidence.removeprefix("The cause is not known. ").startswith(f"{NAMES[1]} {words}")
+
+
+@pytest.mark.parametrize("has_failed", [False, True])
+async def test_large_database_is_not_hashed_and_the_diagnosis_says_so(has_failed) -> None:
+    etcd = ScriptedEtcd()
+    etcd.members[1].answers = not has_failed
+    etcd.members[2].database_bytes = 4 * 2**30
+    check = await checked(etcd)
+    assert "Their data was not compared, because a hash of 4.0 GiB would delay their writes" in check.evidence
+    assert not any("hashkv" in each for each in etcd.asked)

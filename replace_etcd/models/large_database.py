@@ -1,0 +1,35 @@
+"""What a plan says about a database whose size decides how long a run takes. No I/O."""
+
+import math
+
+from replace_etcd.models.in_words import size_in_words
+from replace_etcd.models.plan import Check
+
+LARGE_DATABASE = 256 * 2**20
+"""Above this many bytes, one pass over the database can take more than a few seconds."""
+LARGEST_QUOTA = 8 * 2**30
+"""etcd's suggested maximum. A full database exceeds its quota by its last writes."""
+USUAL_RATE = 50 * 10**6
+"""Bytes in a second, of a cloud's general-purpose disk that also serves etcd."""
+PASSES = 2
+"""A snapshot and the new member's copy; or a restore and the members' start."""
+OTHER_SECONDS = 30
+
+
+def estimates(size: int, until: str) -> list[str]:
+    """Return the clause about the duration, which follows "will"; none for a small database."""
+    if size <= LARGE_DATABASE:
+        return []
+    minutes = math.ceil((OTHER_SECONDS + PASSES * size / USUAL_RATE) / 60)
+    assumption = f"if disks and network carry the {size_in_words(size)} at {USUAL_RATE // 10**6} MB/s"
+    return [f"take about {minutes} min until {until}, {assumption}"]
+
+
+def check_size(size: int) -> list[Check]:
+    """Warn of a database above the supported size. A refusal would leave that etcd without a repair."""
+    if size <= LARGEST_QUOTA + LARGE_DATABASE:
+        return []
+    evidence = (
+        f"the database has {size_in_words(size)}, and replace-etcd supports {size_in_words(LARGEST_QUOTA)}"
+    )
+    return [Check.warn("size", evidence, "afterwards compact and defragment etcd")]

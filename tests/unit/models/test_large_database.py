@@ -1,0 +1,29 @@
+"""The plan's words about a large database."""
+
+from datetime import UTC, datetime
+
+import pytest
+
+from replace_etcd.models.large_database import check_size
+from replace_etcd.models.overview import changes_of
+from replace_etcd.models.plan import Plan, Verdict
+from tests.support.scripted.script import TARGET
+
+
+def last_change(size):
+    plan = Plan(
+        checks=[], actions=[], target=TARGET, for_steps={"database_bytes": size}, made_at=datetime.now(UTC)
+    )
+    return changes_of(plan)[-1]
+
+
+def test_plan_estimates_the_duration_only_where_the_size_matters():
+    assert last_change(4 * 2**30) == (
+        "take about 4 min until the new member is a voter, if disks and network carry the 4.0 GiB at 50 MB/s"
+    )
+    assert "take about" not in last_change(2**20)
+
+
+@pytest.mark.parametrize(("size", "verdicts"), [(8 * 2**30 + 2**20, []), (9 * 2**30, [Verdict.WARN])])
+def test_full_database_of_the_suggested_quota_is_supported(size, verdicts):
+    assert [each.verdict for each in check_size(size)] == verdicts
