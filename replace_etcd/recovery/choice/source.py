@@ -3,10 +3,11 @@
 import asyncio
 import time
 from collections.abc import Collection, Mapping, Sequence
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, ExitStack
 from dataclasses import dataclass
 from pathlib import Path
-from typing import NamedTuple
+from tempfile import TemporaryFile
+from typing import IO, NamedTuple
 
 from replace_etcd.errors import CommandFailed, PreconditionFailed, SnapshotDamaged
 from replace_etcd.etcd.etcdctl import MemberStatus
@@ -83,6 +84,7 @@ class Reader:
     def __init__(self, target: RecoveryTarget, settings: Settings, stack: AsyncExitStack) -> None:
         self._target = target
         self.settings = settings
+        self._logs = stack.enter_context(ExitStack())
         self._stack = stack.push_async_exit(AsyncExitStack())
         self.copies: dict[str, OpenedCopy] = {}
         """The running copy of each candidate that could be opened."""
@@ -118,13 +120,21 @@ class Reader:
         listed = await gather(*(read_databases(each, self.snapshots.get(each.name)) for each in volumes))
         found = [files for files, _ in listed]
         since = 0 if whole else min((each.index for files in found for each in files.databases), default=0)
-        await gather(*(read_log(self.volumes[files.name], files, sizes, since) for files, sizes in listed))
+        await gather(
+            *(
+                read_log(self.volumes[files.name], files, sizes, since, self._new_file)
+                for files, sizes in listed
+            )
+        )
         for files in (each for each in found if each.name in statuses):
             files.log.cluster_id = statuses[files.name].cluster_id
             files.log.member_id = statuses[files.name].member_id
         drop_idle_forks(found)
         self.files |= {each.name: each for each in found}
         return found
+
+    def _new_file(self) -> IO[bytes]:
+        return self._logs.enter_context(TemporaryFile(dir=self.settings.snapshot_dir))
 
     async def close_copies(self) -> None:
         """End every copy and free its room, so that the volumes can be read again. The snapshots stay."""

@@ -1,9 +1,12 @@
 """Fetches from a volume what its database and its log say about themselves, and on demand the requests of that log."""
 
 import asyncio
+import os
 import posixpath
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
+from contextlib import suppress
 from itertools import pairwise
+from typing import IO
 
 import google_crc32c
 
@@ -13,6 +16,8 @@ from replace_etcd.recovery.etcd_files.requests import is_replayed
 from replace_etcd.recovery.etcd_files.ways import Files, Part
 from replace_etcd.recovery.volumes.volume import MemberVolume
 
+NewFile = Callable[[], IO[bytes]]
+"""Returns an empty file of the worker."""
 LARGEST_LOG_FILE = 2**30
 """A file is read into memory. etcd begins the next file after 64 MB and one batch of entries."""
 FIRST_WINDOW = 2**20
@@ -102,8 +107,23 @@ async def _states_at_rest(
     return found
 
 
-async def read_log(volume: MemberVolume, files: Files, sizes: Mapping[str, int], since: int) -> None:
-    """Read the part of the log that may have this index or a later one. Each file takes 64 MB of memory meanwhile."""
+async def read_log(
+    volume: MemberVolume, files: Files, sizes: Mapping[str, int], since: int, new_file: NewFile | None = None
+) -> None:
+    """Read the part of the log that may have this index or a later one. Each file takes 64 MB of memory meanwhile.
+
+    With `new_file`, the worker keeps each file that it has fetched whole.
+    """
+
+    async def add(log: wal.Log, name: str) -> None:
+        path = posixpath.join(volume.log, name)
+        volume.fetched.pop(path, None)
+        content = await _fetch(volume, name, 0, sizes[name])
+        await asyncio.to_thread(log.add, name, content)
+        if new_file:
+            with suppress(OSError):  # without room on the worker, the requests are fetched again
+                volume.fetched[path] = await asyncio.to_thread(_filled, new_file(), content)
+
     current = [name for name in sizes if wal.FILE_NAME.fullmatch(name)]
     ends_before = [name for name, following in pairwise(current) if wal.first_index_of(following) <= since]
     files.skips_entries = bool(ends_before)
@@ -116,12 +136,29 @@ async def read_log(volume: MemberVolume, files: Files, sizes: Mapping[str, int],
         try:
             if name.endswith(wal.ORIGINAL):
                 original = wal.Log(files.name)
-                await asyncio.to_thread(original.add, name, await _fetch(volume, name, 0, size))
+                await add(original, name)
                 files.originals.append(original)
             elif files.log.files or not await _read_end(volume, files, name, size, since):
-                await asyncio.to_thread(files.log.add, name, await _fetch(volume, name, 0, size))
+                await add(files.log, name)
         except CommandFailed as error:
             files.problem = _of_the_disk(error)
+
+
+def _filled(file: IO[bytes], content: bytes) -> IO[bytes]:
+    """The zeros at the end of a log take no room in a sparse file."""
+    try:
+        file.write(content.rstrip(b"\0"))
+        file.truncate(len(content))
+    except OSError:
+        file.close()
+        raise
+    return file
+
+
+async def _read_part(volume: MemberVolume, path: str, offset: int, size: int) -> bytes:
+    if file := volume.fetched.get(path):
+        return await asyncio.to_thread(os.pread, file.fileno(), size, offset)
+    return await volume.read(path, offset, size)
 
 
 async def _read_end(volume: MemberVolume, files: Files, name: str, size: int, since: int) -> bool:
@@ -206,9 +243,9 @@ async def requests_of(part: Part, volume: MemberVolume) -> AsyncIterator[bytes]:
         if not (record := wal.record_at(content, place - start)):
             path = posixpath.join(volume.log, entries.files[place >> 32])
             rest = entries.places[part.last - entries.first] - place + 2**16
-            content, start = await volume.read(path, place % 2**32, min(rest, BATCH_BYTES)), place
+            content, start = await _read_part(volume, path, place % 2**32, min(rest, BATCH_BYTES)), place
             if len(content) < (size := wal.frame_size(content)) <= LARGEST_LOG_FILE:
-                content = await volume.read(path, place % 2**32, size)
+                content = await _read_part(volume, path, place % 2**32, size)
             record = wal.record_at(content, 0)
         entry = messages.Entry.FromString(record.data) if record and record.kind == wal.ENTRY else None
         if entry is None or google_crc32c.value(entry.request) != entries.digests[number]:

@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import Self
+from typing import IO, Self
 
 from replace_etcd.cluster import CommandResult, Object, Sink
 from replace_etcd.diagnosis.etcd_log import last_error, last_lines
@@ -201,6 +201,8 @@ class MemberVolume:
         self._scratch_limit = int(demands(pod, "limits").get("ephemeral-storage", 0)) if pod else 0
         self.database_bytes = 0
         """The largest size that was seen of a database in this Pod, or that its copies need."""
+        self.fetched = dict[str, IO[bytes]]()
+        """By path, the worker's copies of log files, so that their requests need not travel again."""
         self._settings = tools.settings
         self._cluster, self._target, self.member = tools.cluster, target, member
         name = pod["metadata"]["name"] if pod else recovery_pod_name(member, tools.settings)

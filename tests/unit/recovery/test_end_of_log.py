@@ -1,7 +1,9 @@
 """Only the end of a log travels, unless that end leaves a doubt; with a real shell."""
 
 import os
+from functools import partial
 from pathlib import Path
+from tempfile import TemporaryFile
 
 import pytest
 
@@ -48,7 +50,7 @@ class Counting(Directories):
         return await super().stream(namespace, pod, container, command, sink, **options)
 
 
-async def read(directory, content, since, cluster=None):
+async def read(directory, content, since, cluster=None, new_file=None):
     folder = directory / "etcd-0/volume/data/member/wal"
     folder.mkdir(parents=True)
     (folder / wal.FIRST_FILE).write_bytes(content.ljust(2**20, b"\0"))
@@ -56,7 +58,7 @@ async def read(directory, content, since, cluster=None):
     tools.cluster = cluster or tools.cluster
     volume = MemberVolume(tools, target, target.members[0])
     files, sizes = await read_databases(volume)
-    await read_log(volume, files, sizes, since)
+    await read_log(volume, files, sizes, since, new_file)
     return files, volume
 
 
@@ -94,6 +96,18 @@ async def test_zeros_are_skipped_only_if_no_entry_follows_them(tmp_path, hole):
     content = (content[:middle] + bytes(hole) + content[middle:]).ljust(wal.SEGMENT_BYTES, b"\0")
     files, _ = await read(tmp_path, content, 0, cluster)
     assert (files.log.last, files.log.is_truncated, cluster.transfers) == (LAST, False, bool(hole))
+
+
+async def test_requests_of_a_fetched_file_do_not_travel_again(tmp_path):
+    with TemporaryFile() as file:
+        files, volume = await read(tmp_path, content_of(*WRITES), 0, new_file=lambda: file)
+        (tmp_path / "etcd-0/volume/data/member/wal" / wal.FIRST_FILE).unlink()
+        assert len([each async for each in requests_of(Part(files.stretches[0], 1, LAST), volume)]) == LAST
+
+
+async def test_requests_are_fetched_again_if_the_worker_has_no_room(tmp_path):
+    files, volume = await read(tmp_path, content_of(*WRITES), 0, new_file=partial(open, "/dev/full", "wb"))
+    assert len([each async for each in requests_of(Part(files.stretches[0], 1, LAST), volume)]) == LAST
 
 
 async def test_entry_of_any_size_is_read(tmp_path):
