@@ -43,6 +43,8 @@ class Run:
     seconds: float
     steps: dict[str, float]
     peak_mib: float
+    writes: Sequence[float] = ()
+    """The seconds of a client's writes, until the command's end."""
 
 
 async def timed(
@@ -109,8 +111,11 @@ def timing_of(runs: Sequence[Run]) -> Timing | None:
     if not runs:
         return None
     steps = {name: statistics.median(run.steps.get(name, 0) for run in runs) for name in runs[0].steps}
+    writes = sorted(seconds for run in runs for seconds in run.writes)
     return Timing(
         seconds=spread(run.seconds for run in runs),
         steps={name: round(seconds, 1) for name, seconds in steps.items()},
         peak_mib=round(max(run.peak_mib for run in runs)),
+        slowest_write=round(writes[-1], 2) if writes else None,
+        slowest_percent=round(writes[len(writes) * 99 // 100], 2) if writes else None,
     )

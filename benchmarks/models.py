@@ -109,6 +109,9 @@ class Timing(Model):
     """The median seconds of each step within those."""
     peak_mib: float
     """The most memory of the command's process, which has the worker."""
+    slowest_write: float | None = None
+    slowest_percent: float | None = None
+    """The seconds of a client's slowest write in any run, and the 99th percentile; None without a client."""
 
 
 class Comparison(Model):

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import tempfile
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from benchmarks.client import writing
 from benchmarks.command import Run, needs_disk, timed, timing_of
 from benchmarks.models import Comparison, machine, save
 from benchmarks.say import say
@@ -38,7 +40,9 @@ async def _replaced(backend: RealNodesBackend, size: str, *words: str, **how: An
         pod = await backend.pod(FAILED)
         return bool(pod) and pod["metadata"]["uid"] != failed["metadata"]["uid"] and is_ready(pod)
 
-    return await timed(backend, words, has_ready_pod if size == "0" else has_third_voter, **how)
+    async with writing(backend.lab, [each for each in REPLICAS if each != FAILED]) as writes:
+        run = await timed(backend, words, has_ready_pod if size == "0" else has_third_voter, **how)
+    return replace(run, writes=writes)
 
 
 async def _are_healthy(backend: RealNodesBackend) -> bool:

@@ -76,6 +76,16 @@ def _largest_parts(timing: Timing) -> str:
     return ", ".join(f"`{name}` {seconds:g}" for name, seconds in largest)
 
 
+def writes(results: Sequence[Comparison]) -> str:
+    """Return a client's slowest writes during the script and during the command."""
+    rows = [
+        [_size_of(each), *(f"{way.slowest_percent:.2f}, {way.slowest_write:.2f}" for way in ways)]
+        for each in results
+        if len(ways := [way for way in (each.script, each.command) if way and way.slowest_write]) == 2
+    ]
+    return table(["database", "during the script, s", "during our run, s"], rows)
+
+
 def diagnoses(result: Diagnoses) -> str:
     """Return the times of `diagnose`."""
     rows = [[case, shown(seconds), str(seconds.runs)] for case, seconds in result.seconds.items()]
@@ -133,6 +143,7 @@ def blocks(results: Path = RESULTS) -> dict[str, str]:
     return {
         "summary": summary(replacements),
         "replacement": comparisons(replacements),
+        "writes": writes(replacements),
         "recovery": comparisons(recoveries),
         "diagnose": diagnoses(diagnosed),
         "fleet": fleet(fleets),

@@ -37,6 +37,15 @@ def test_a_comparison_shows_median_range_ratio_and_the_largest_steps() -> None:
     ]
 
 
+def test_writes_show_the_99th_percentile_and_the_slowest_write() -> None:
+    script, command = (timing_of([Run(1, {}, 1, [0.01] * 198 + [0.5, last])]) for last in (0.6, 47))
+    measured = Comparison(machine=HERE, size="1GB", script=script, command=command, through_link=None)
+    without_client = measured.model_copy(update={"script": timing_of([Run(1, {}, 1)])})
+    assert tables.writes([measured, without_client]).splitlines()[2:] == [
+        "| 1GB | 0.50, 0.60 | 0.50, 47.00 |"
+    ]
+
+
 def test_the_documents_show_every_stored_result() -> None:
     blocks = tables.blocks()
     for document in (tables.DOCUMENT, report.README):
