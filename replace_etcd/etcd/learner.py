@@ -4,7 +4,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from replace_etcd.cluster import POD, CommandResult, Object, Patch, gone
-from replace_etcd.errors import NotYet, OutcomeUnknown, VolumeTaken
+from replace_etcd.errors import NotStarted, NotYet, OutcomeUnknown, VolumeTaken
 from replace_etcd.etcd.client import EtcdClient, output_of
 from replace_etcd.etcd.command_results import denial_in
 from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS
@@ -18,6 +18,7 @@ from replace_etcd.kubernetes.pods.learner_pod import learner_pod, learner_pod_na
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.pods.utility_pod import CONTAINER, statuses_of
 from replace_etcd.kubernetes.shapes.config_maps import read_config_maps, with_visible_config_file
+from replace_etcd.kubernetes.shapes.data_directory import data_directory_in_container
 from replace_etcd.kubernetes.shapes.etcdctl_access import documented_access
 from replace_etcd.kubernetes.waits import wait_for
 from replace_etcd.models.plan import Member
@@ -150,6 +151,17 @@ class Learner:
             without_root, pod, ENDPOINT_STATUS, endpoint=endpoint, seconds=ANSWER_SECONDS
         )
         return not answer.exit_code or NO_LOGIN in answer.stderr or bool(denial_in(answer.stderr))
+
+    async def received_bytes(self, own: Object) -> int | None:
+        """Return how much of the leader's database has arrived; None if etcd's image or options do not show that."""
+        with suppress(NotStarted, OutcomeUnknown, ValueError):
+            directory = f"{data_directory_in_container(own, self.target.container)}/member/snap"
+            place = (self.target.user_cluster, self.name, self.target.container)
+            answer = await self.tools.cluster.execute(
+                *place, ["du", "-sk", directory], seconds=ANSWER_SECONDS
+            )
+            return 1024 * int(answer.stdout.partition("\t")[0])
+        return None
 
     async def delete(self, grace: int = GRACE_SECONDS) -> None:
         """Delete the learner Pod if it exists, and wait until the volume is free."""

@@ -12,8 +12,10 @@ from replace_etcd.etcd.progress import Progress, Reached
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods
 from replace_etcd.kubernetes.held_back_pods import Creation, create_held_back_pods, without_owner
 from replace_etcd.membership.stop_guard import Stop, until_safe_to_stop
+from replace_etcd.models.large_database import LARGE_DATABASE
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.runtime.gather import gather
+from replace_etcd.snapshot.transfer import Meter
 
 
 def becomes_voter(
@@ -24,6 +26,15 @@ def becomes_voter(
     `own` is the pod from which the learner Pod is made. `find` says anew for each poll which voters are asked.
     """
     tools, target = learner.tools, learner.target
+    size = max(target.database_bytes, tools.database_bytes.get(target.user_cluster, 0))
+    meter = Meter(f"{learner.name} receives the leader's database", size)
+
+    async def why_not_serving(pod: str) -> str:
+        received = await learner.received_bytes(own) if size > LARGE_DATABASE else None
+        if received is None or received >= size:
+            return f"{pod} does not answer yet: its etcd starts, or receives the snapshot"
+        meter.done = received
+        return str(meter.read())
 
     async def votes(progress: Progress) -> bool:
         new = await find()
@@ -33,7 +44,7 @@ def becomes_voter(
         pod = await learner.start(own, listed, members, has_scripts=has_scripts)
         progress.see(listed.started)
         if not await learner.serves(pod):
-            raise NotYet(f"{pod} does not answer yet: its etcd starts, or receives the snapshot")
+            raise NotYet(await why_not_serving(pod))
         return await new.promote(progress)
 
     async def list_alarms() -> None:

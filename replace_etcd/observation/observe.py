@@ -18,7 +18,7 @@ from replace_etcd.errors import NotSent
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.client_pod import TrialClient
 from replace_etcd.etcd.command_results import CommandOutcome, answer_of
-from replace_etcd.etcd.etcdctl import ALARM_LIST, MEMBER_LIST
+from replace_etcd.etcd.etcdctl import ALARM_LIST, CORRUPT, MEMBER_LIST
 from replace_etcd.etcd.health import read_statuses
 from replace_etcd.etcd.keyspace import circumstances_of, compare_for_run, known_equal_hashes
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
@@ -261,7 +261,9 @@ async def with_majority_of_others(tools: Toolbox, observed: Observation, pod: st
 async def _ask_majority_within(etcd: EtcdClient, observed: Observation, limits: WaitLimits) -> MajorityView:
     if (size := observed.health.database_size) > limits.largest_hashed:
         view = await _ask_majority(etcd, observed, with_hashes=False)
-        return replace(view, unhashed_bytes=size)
+        # Only the hashes show whom that alarm means, and etcd accepts no write that they could delay.
+        if not any(each.alarm == CORRUPT for each in view.alarms or []):
+            return replace(view, unhashed_bytes=size)
     with suppress(TimeoutError):
         async with asyncio.timeout(limits.hashes):
             return await _ask_majority(etcd, observed)

@@ -111,9 +111,10 @@ cat "$1.said" >&2 && code=$(cat "$1.code") || exit
 [ "$code" = 0 ] || exit "$code"
 stat -c %s "$1" && cat "$1.sums"
 """
-PROGRESS = (
-    'exec 2>/dev/null; { read -r bytes <"$1.hashed" && echo "$bytes"; } || stat -c %s "$1.part" || echo 0'
-)
+PROGRESS = r"""
+exec 2>/dev/null
+if read -r bytes <"$1.hashed"; then echo "$bytes"; else stat -c %s "$1.part" || echo 0; fi
+"""
 SIZE = 'stat -c %s "$1" 2>/dev/null || echo 0'
 # $1 the file, $2 the first block, $3 the number of blocks. BusyBox's `tail` reads all that it skips.
 BLOCKS = r"""
@@ -225,9 +226,10 @@ class SnapshotInPod:
 
         waiting = self._shell(what, FINISH, self.path, seconds=UNLIMITED_SECONDS)
         size, *sums = (await while_it_grows(waiting, progress, Meter(what, db_size))).split()
-        if sums and sums[0] != sums[-1]:
+        has_both = len(sums) > 1
+        if has_both and sums[0] != sums[-1]:
             raise SnapshotDamaged(f"{self.path} does not match the checksum that etcd appended")
-        return int(size), bool(sums)
+        return int(size), has_both
 
     async def size(self) -> int:
         """Return the size of the file."""

@@ -116,6 +116,17 @@ async def test_flipped_bit_is_found(pod, flipped):
         await snapshot.finish("kube-etcd-2", 0)
 
 
+async def test_file_is_not_called_verified_if_only_the_appended_checksum_was_read(pod):
+    pod.sends(4096)
+    pod.go()
+    snapshot = pod.snapshot("a")
+    await snapshot.begin(URL)
+    await snapshot.finish("kube-etcd-2", 0)
+    sums = pod.scratch / "a.db.sums"
+    sums.write_text(sums.read_text().split()[-1])  # as after a kill of sha256sum
+    assert await snapshot.finish("kube-etcd-2", 0) == (4096 + 32, False)
+
+
 async def test_error_of_etcdctl_is_quoted(pod):
     (pod.tools_folder / "etcdctl").write_text(
         "#!/bin/sh\necho 'Error: no space left on device' >&2; exit 5\n"

@@ -66,3 +66,12 @@ async def test_large_database_is_not_hashed_and_the_diagnosis_says_so(has_failed
     check = await checked(etcd)
     assert "Their data was not compared, because a hash of 4.0 GiB would delay their writes" in check.evidence
     assert not any("hashkv" in each for each in etcd.asked)
+
+
+async def test_corrupt_alarm_is_explained_by_the_hashes_even_of_a_large_database(monkeypatch) -> None:
+    monkeypatch.setattr(keyspace, "CONFIRM_SECONDS", 0.0)
+    etcd = ScriptedEtcd()
+    etcd.members[1].answers = True
+    vars(etcd.members[0]).update(database_bytes=4 * 2**30, hash=1)
+    etcd.alarms = [{"memberID": 12, "alarm": 2}]  # the leader blames a member whose data is right
+    assert (await checked(etcd)).evidence.startswith(f"{NAMES[0]} has other data than the majority")
