@@ -4,7 +4,6 @@ import asyncio
 import json
 import re
 import shlex
-from functools import partial
 from pathlib import Path
 from unittest.mock import AsyncMock
 
@@ -89,7 +88,7 @@ async def test_learner_is_promoted_through_the_client_pod_after_the_leader_has_c
 
         permit.check_before_change.side_effect = change_leader
         tools = etcd.tools(command_timeout_seconds=2)
-        promote = partial(joining.promote, Survivors(tools), permit, target, learner)
+        promote = joining.NewMember.of(Survivors(tools), permit, target, learner).promote
         first = progress.Progress("learner", 60)
         assert not await promote(first), "a follower cannot forward the promotion"
         await progress.wait_until(promote, "learner", tools=tools, seconds=20)
@@ -127,7 +126,7 @@ async def test_refused_promotion_ends_the_wait_although_a_writer_raises_the_lear
                 await etcd.do(SURVIVORS[0], "put", "key", "value")
 
         writer, before, tools = asyncio.create_task(write()), await etcd.status(FAILED), etcd.tools()
-        promote = partial(joining.promote, Survivors(tools), AsyncMock(), target, learner)
+        promote = joining.NewMember.of(Survivors(tools), AsyncMock(), target, learner).promote
         try:
             with pytest.raises(
                 NoProgress, match=r"etcd refuses the promotion: .*etcdserver: user name not found"

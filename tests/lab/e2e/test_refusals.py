@@ -44,6 +44,7 @@ EXPECTED = {
         "no alarm",
     ),
     *("version", "authentication", "hashkv", "snapshot", "volume", "no other pod on the volume"),
+    "old history",
     *(
         "certificates Secret",
         "no cordon",
