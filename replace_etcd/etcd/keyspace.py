@@ -13,6 +13,7 @@ from replace_etcd.errors import NotYet
 from replace_etcd.etcd.client import EtcdClient, Place, output_of
 from replace_etcd.etcd.command_results import error_message
 from replace_etcd.etcd.etcdctl import Alarm, parse_hash
+from replace_etcd.kubernetes.pods.utility_pod import statuses_of
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.hashes import Circumstances, ComparedHashes, HashKv
 from replace_etcd.models.plan import Member
@@ -44,8 +45,7 @@ def circumstances_of(
 def _process_in(pod: Object | None, container: str) -> tuple[object, ...] | None:
     if pod is None:
         return None
-    statuses = pod.get("status", {}).get("containerStatuses") or []
-    status: Object = next((each for each in statuses if each["name"] == container), {})
+    status = statuses_of(pod).get(container, {})
     if "running" not in status.get("state", {}):
         return None
     return pod["metadata"]["uid"], status.get("containerID"), status.get("restartCount")
