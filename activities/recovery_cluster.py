@@ -23,8 +23,7 @@ from replace_etcd.diagnosis.safe_start import before_a_start
 from replace_etcd.errors import NoProgress, NotYet, PreconditionFailed
 from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.command_results import denial_in
-from replace_etcd.etcd.health import ClusterHealth, read_statuses
-from replace_etcd.etcd.keyspace import hash_difference
+from replace_etcd.etcd.health import ClusterHealth, read_statuses, with_comparison
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.edits.scale import size_of, with_size
 from replace_etcd.kubernetes.fleet_stop import stop_reason
@@ -449,14 +448,15 @@ class RecoveryVerificationActivities(RecoveryActivities):
             if denial := await self._write(attempt, target, first):
                 left = "hashes, alarms and a write were not verified, because etcd denies them to the pods"
                 return Verified.of(Failure(cause=left, said=denial), members=members, note=note)
-            if difference := await hash_difference(self._survivors, target, pods):
-                raise NoProgress(difference)
+            health = await with_comparison(self._survivors, target, health)
+            if health.difference:
+                raise NoProgress(health.difference)
             if alarms := await self._survivors.alarms_by(target, first):
                 raise NoProgress(
                     f"etcd has raised {', '.join(map(str, alarms))}",
                     remedies=[way_to_diagnose(target.user_cluster)],
                 )
-        return Verified(members=members, note=f"{note}, equal hashkv, no alarm, one write")
+        return Verified(members=members, note=f"{note}, {health.comparison}, no alarm, one write")
 
     async def _until_all_follow_one_leader(
         self, target: RecoveryTarget

@@ -26,7 +26,7 @@ from replace_etcd.etcd.administration import as_pods
 from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.command_results import denial_in, error_message
 from replace_etcd.etcd.etcdctl import USER_LIST, belongs_to
-from replace_etcd.etcd.health import read_health
+from replace_etcd.etcd.health import ClusterHealth, read_health
 from replace_etcd.etcd.histories import compare
 from replace_etcd.etcd.joining import find_member
 from replace_etcd.etcd.learner import Learner
@@ -327,15 +327,17 @@ class RecoveryLearnerActivities(RecoveryActivities):
     )
     async def verify_added_members(self, input: RecoveryInput) -> Verified:
         """Wait until every pod is Ready and has a healthy voter with the same hash. It changes nothing."""
-        tools, target, members = self._tools, input.target, list[Member]()
+        tools, target = self._tools, input.target
         pods = [member.pod for member in target.members]
+        health = ClusterHealth({})
 
         async def is_whole(progress: Progress) -> bool:
+            nonlocal health
             found = await pods_of(tools, await read_stateful_set(tools, target))
             if waiting := sorted({*pods} - {pod["metadata"]["name"] for pod in found if is_ready(pod)}):
                 raise NotYet(f"not Ready: {', '.join(waiting)}")
             health = await read_health(self._survivors, target, pods, listed_by=pods)
-            members[:] = health.members or []
+            members = health.members or []
             problems = [f"{pod}: {why}" for pod, why in health.not_healthy.items()]
             problems += [*health.unanswered, *map(str, health.alarms or []), health.difference]
             if health.leader is None or len(members) != len(pods):
@@ -350,7 +352,8 @@ class RecoveryLearnerActivities(RecoveryActivities):
                 tools=tools,
                 seconds=READY_SECONDS + tools.seconds_to_read(target.user_cluster),
             )
-        return Verified.of(members=members, note=f"{counted(len(members), 'voter')}, equal hashkv, no alarm")
+        note = f"{counted(len(pods), 'voter')}, {health.comparison}, no alarm"
+        return Verified.of(members=health.members, note=note)
 
     @step("remove the learner, and put its old data back", attempt=600, gives_back=True, priority=FIRST)
     async def remove_learner(self, input: RecoveryInput) -> LeftInPlace:

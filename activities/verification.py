@@ -52,7 +52,7 @@ class VerificationActivities(Activities):
             await must_have_data_of_survivors(self._survivors, target, health)
         if problems := [*health_problems(health, target, input.new_member_id), *objects]:
             raise NotYet(Failure.of(*problems))
-        note = f"{target.voters} started voters, equal hashkv, nothing left behind"
+        note = f"{target.voters} started voters, {health.comparison}, nothing left behind"
         if evicted := [pod for pod in pods_of_survivors(target) if pod not in survivors]:
             note += f"; {', '.join(evicted)} was evicted by somebody else, and waits for a node"
         failed = dict.fromkeys(evicted, "waits for a node")

@@ -108,6 +108,10 @@ class PreconditionFailed(ReplacementError, released_as="Moved"):
     """The cluster no longer matches the plan, so continuing could do harm."""
 
 
+class HashWithheld(PreconditionFailed):
+    """A member was not asked for its hash, because its liveness probe could fail before that hash ends."""
+
+
 class RecordGone(PreconditionFailed):
     """The replacement's record was deleted.
 

@@ -166,7 +166,7 @@ def _with_majority(
     if (size := observed.majority.unhashed_bytes) and healthy > 1:
         too_large = (
             f" Their data was not compared, because a hash of {size_in_words(size)} would delay their writes;"
-            " `plan` and `start` compare it."
+            " `plan` and `start` compare it if the liveness probe allows that."
         )
     if not failed:
         unknown = observed.majority.why_no_hashes

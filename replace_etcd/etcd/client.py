@@ -9,10 +9,11 @@ from functools import partial
 from typing import Protocol, runtime_checkable
 from weakref import WeakValueDictionary
 
-from replace_etcd.cluster import CommandResult
+from replace_etcd.cluster import POD, CommandResult, Object
 from replace_etcd.errors import (
     CommandFailed,
     ConnectionLost,
+    HashWithheld,
     NotSent,
     NotStarted,
     NotYet,
@@ -23,6 +24,7 @@ from replace_etcd.etcd.client_pod import ClientPod, TrialClient, needs_client_po
 from replace_etcd.etcd.command_results import answer_of, denial_in, error_message
 from replace_etcd.etcd.etcdctl import (
     ALARM_LIST,
+    CORRUPT,
     ENDPOINT_STATUS,
     MEMBER_LIST,
     Alarm,
@@ -35,12 +37,16 @@ from replace_etcd.etcd.etcdctl import (
 )
 from replace_etcd.etcd.fixed_endpoint import SHORTEST_SECONDS, STATUS_OF_ALL, only_of_own_member, status_at
 from replace_etcd.kubernetes.pods.client_pod import CONTAINER, access_in_client_pod, client_pod_name
+from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.etcdctl_access import documented_access
 from replace_etcd.models.commands import EtcdctlInPod
+from replace_etcd.models.in_words import size_in_words
+from replace_etcd.models.large_database import LARGE_DATABASE, USUAL_RATE
 from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import Target
 from replace_etcd.models.target import EtcdctlAccess, ReplacementTarget
 from replace_etcd.runtime.gather import after_earlier, gather
+from replace_etcd.runtime.read_time import seconds_to_read
 from replace_etcd.toolbox import Toolbox
 
 EXEC_MARGIN_SECONDS = 10.0
@@ -128,11 +134,31 @@ class EtcdClient:
         (`replace_etcd/kubernetes/client/admin_cluster.py`).
 
         Only one member of an etcd computes a hash at a time, because a member applies no write meanwhile.
+        `HashWithheld` if the kubelet could kill the member for that silence.
         """
         run = partial(self._run, place, pod, arguments, endpoint, seconds)
         if "hashkv" not in arguments[:2]:
             return await run()
+        await self._must_survive_hash(place, pod)
         return await after_earlier(self.tools.hashing, (place.user_cluster, pod.rpartition("-")[0]), run)
+
+    async def _must_survive_hash(self, place: Place, pod: str) -> None:
+        if self._database_bytes(place) <= LARGE_DATABASE:
+            return
+        found = await self.tools.cluster.get(POD, self._runs_in(pod), place.user_cluster)
+        containers = (found or {}).get("spec", {}).get("containers") or []
+        etcd: Object = next((each for each in containers if each["name"] == place.container), {})
+        seconds = probes.seconds_until_killed(etcd)
+        if self._database_bytes(place) <= seconds * USUAL_RATE:
+            return
+        status = await self.status(place, pod)  # the database may have shrunk
+        # With this alarm etcd serves no client, and only the hashes show which member is corrupt.
+        is_corrupt = any(CORRUPT in error for error in status.errors)
+        if status.db_size > max(LARGE_DATABASE, seconds * USUAL_RATE) and not is_corrupt:
+            raise HashWithheld(
+                f"the data was not compared: a member answers no probe while it hashes its"
+                f" {size_in_words(status.db_size)}, and the {probes.LIVENESS} of {pod} allows only {seconds:.0f} s"
+            )
 
     async def _run(
         self, place: Place, pod: str, arguments: list[str], endpoint: str | None, seconds: float | None
@@ -182,10 +208,14 @@ class EtcdClient:
         return await self._client_pod.execute(place, command(access), arguments, seconds=limit)
 
     def seconds_to_read(self, place: Place) -> int:
-        """Return the time for reading the whole database, according to the plan and the statuses read so far."""
+        """Return the time for reading the whole database."""
+        return seconds_to_read(self._database_bytes(place))
+
+    def _database_bytes(self, place: Place) -> int:
+        """Return the largest size in the plan and in the statuses read so far."""
         if isinstance(place, ReplacementTarget):  # another worker may have made the plan
             self.tools.note_database(place.user_cluster, place.database_bytes)
-        return self.tools.seconds_to_read(place.user_cluster)
+        return self.tools.database_bytes.get(place.user_cluster, 0)
 
     def _seconds_for(self, place: Place, arguments: list[str]) -> int:
         more = 0 if READS_DATA.isdisjoint(arguments[:2]) else self.seconds_to_read(place)

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TypeVar
 
+from replace_etcd.errors import HashWithheld
 from replace_etcd.etcd.client import EtcdClient, Place
 from replace_etcd.etcd.command_results import CommandOutcome, answer_of
 from replace_etcd.etcd.etcdctl import ALARM_LIST, ENDPOINT_STATUS, MEMBER_LIST, NOBODY, Alarm, MemberStatus
@@ -38,6 +39,8 @@ class ClusterHealth:
     """The cluster's alarms; None if they are unknown."""
     difference: str = ""
     """A description of how the members' hashes differ; empty if no difference was found."""
+    withheld: str = ""
+    """Why no hash was begun, although the members answer; empty otherwise."""
     unanswered: list[str] = field(default_factory=list)
     """The error messages of failed queries for the member list, the alarms or the hashes."""
 
@@ -74,6 +77,11 @@ class ClusterHealth:
     def database_size(self) -> int:
         """The size of the largest database, in bytes."""
         return max((status.db_size for status in self.statuses.values()), default=0)
+
+    @property
+    def comparison(self) -> str:
+        """What a step's note says about hashes in which no difference was found."""
+        return self.withheld or "equal hashkv"
 
     @property
     def why_silent(self) -> str:
@@ -142,14 +150,22 @@ async def read_health(
         health = await read_statuses(etcd, place, pods)
         alarms_by = next(iter(health.statuses), pods[0])
 
-        async def compare() -> str:
-            return "" if health.silent or not with_hashes else await hash_difference(etcd, place, pods)
+        async def compared() -> ClusterHealth:
+            return health if health.silent or not with_hashes else await with_comparison(etcd, place, health)
 
-        difference, alarms = await gather(answer(compare), answer(partial(etcd.alarms_by, place, alarms_by)))
-        return replace(health, difference=difference or "", alarms=alarms)
+        found, alarms = await gather(answer(compared), answer(partial(etcd.alarms_by, place, alarms_by)))
+        return replace(found or health, alarms=alarms)
 
     health, members = await gather(by_status(), answer(partial(etcd.agreed_members, place, listed_by)))
     return replace(health, members=members, unanswered=unanswered)
+
+
+async def with_comparison(etcd: EtcdClient, place: Place, health: ClusterHealth) -> ClusterHealth:
+    """Compare the hashes of the members that have answered, unless a hash could get one of them killed."""
+    try:
+        return replace(health, difference=await hash_difference(etcd, place, [*health.statuses]))
+    except HashWithheld as error:
+        return replace(health, withheld=str(error))
 
 
 def largest_group_with_leader(statuses: Mapping[str, MemberStatus]) -> dict[str, MemberStatus]:

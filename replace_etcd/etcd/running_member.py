@@ -9,6 +9,7 @@ from itertools import takewhile
 from typing import Self
 
 from replace_etcd.cluster import CommandResult
+from replace_etcd.errors import HashWithheld
 from replace_etcd.etcd.command_results import error_message
 from replace_etcd.etcd.etcdctl import MEMBER_LIST, NOBODY, MemberStatus, parse_hash, parse_members
 from replace_etcd.etcd.histories import EMPTY_REVISION, Keys, Logged, NoProof, Past, Write
@@ -70,10 +71,13 @@ class RunningMember:
         return cls(past, members or [], run, page_size, may_hash)
 
     async def hash_at(self, revision: int) -> HashKv | None:
-        """Return the hash at a revision; None if that revision is compacted, or if the caller cannot wait for it."""
+        """Return the hash at a revision; None if that revision is compacted, or if the hash would take too long."""
         if not self.may_hash:
             return None
-        answer = await self.run(["endpoint", "hashkv", f"--rev={revision}", "-w", "json"])
+        try:
+            answer = await self.run(["endpoint", "hashkv", f"--rev={revision}", "-w", "json"])
+        except HashWithheld:
+            return None
         found = None if answer.exit_code else parse_hash(answer.stdout)
         return found if found and found.compact_revision < revision else None
 

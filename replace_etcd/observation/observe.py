@@ -14,7 +14,7 @@ from functools import partial
 from typing import Any
 
 from replace_etcd.cluster import POD, STATEFUL_SET, AdminCluster, Object
-from replace_etcd.errors import NotSent
+from replace_etcd.errors import HashWithheld, NotSent
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.client_pod import TrialClient
 from replace_etcd.etcd.command_results import CommandOutcome, answer_of
@@ -299,7 +299,10 @@ async def _ask_majority(
         hashes = await answer_of(partial(_hashes, etcd, place, voters, now))
     _raise_if_not_sent([alarms, hashes])
     is_agreed = all(each.value == lists[0].value for each in lists)
-    return MajorityView(lists[0].value, alarms.value, hashes.value, hashes.words, failed.error, is_agreed)
+    view = MajorityView(lists[0].value, alarms.value, hashes.value, hashes.words, failed.error, is_agreed)
+    if isinstance(hashes.error, HashWithheld):
+        return replace(view, why_no_hashes="", unhashed_bytes=observed.health.database_size)
+    return view
 
 
 async def _hashes(

@@ -10,7 +10,7 @@ from dataclasses import replace
 from functools import partial
 
 from replace_etcd.cluster import Object
-from replace_etcd.errors import Forbidden, Invalid, NotYet, PreconditionFailed, ReplacementError
+from replace_etcd.errors import Forbidden, HashWithheld, Invalid, NotYet, PreconditionFailed, ReplacementError
 from replace_etcd.etcd.command_results import answer_of
 from replace_etcd.etcd.etcdctl import Alarm
 from replace_etcd.etcd.health import ClusterHealth, read_health
@@ -92,6 +92,8 @@ async def _read_with_hashes(
     if health.silent or known_equal_hashes(survivors, target, now):
         return health, errors
     compared = await answer_of(partial(compare_for_run, survivors, target, names, now))
+    if isinstance(compared.error, HashWithheld):  # the plan has warned of that
+        return health, errors
     if compared.value is None:
         return replace(health, unanswered=[*health.unanswered, compared.words]), errors
     if difference := difference_of(compared.value):

@@ -1,9 +1,11 @@
 """Says when a probe of etcd's container fails although the member is sound. No I/O.
 
 Measured on etcd 3.5 to 3.7: a member that has started serves nothing on its client port until it has seen a leader.
-Only the metrics port answers before that. During an alarm, `/health` and `etcdctl endpoint health` fail.
+Only the metrics port answers before that. During an alarm, `/health` and `etcdctl endpoint health` fail. While a member
+that gets writes computes a hash, no request to that member is answered, not even `/livez`.
 """
 
+import math
 import re
 from urllib.parse import urlsplit
 
@@ -35,6 +37,17 @@ def fails_during_alarm(container: Object, name: str) -> bool:
     """Whether the probe fails while the database is full."""
     text = _text_of(container.get(name) or {})
     return bool(_ASKS_FOR_HEALTH.search(text)) and "exclude=NOSPACE" not in text
+
+
+def seconds_until_killed(container: Object) -> float:
+    """Return for how long the member may answer no request before its liveness probe can end the container."""
+    probe = container.get(LIVENESS) or {}
+    if not (probe.get("httpGet") or _ASKS_A_MEMBER.search(_text_of(probe))):
+        return math.inf
+    timeout = probe.get("timeoutSeconds", 1)
+    return float(
+        timeout + (probe.get("failureThreshold", 3) - 1) * max(timeout, probe.get("periodSeconds", 10))
+    )
 
 
 def that_wait_for_quorum(container: Object) -> list[str]:

@@ -17,11 +17,11 @@ from replace_etcd.kubernetes.edits.stateful_set import stateful_set_name
 from replace_etcd.kubernetes.pods.client_pod import client_pod, client_pod_name
 from replace_etcd.kubernetes.pods.utility_pod import utility_pod_name
 from replace_etcd.kubernetes.shapes.flag_in_config_map import needs_copy
+from replace_etcd.models.large_database import LARGE_DATABASE
 from replace_etcd.models.record import TAKEN_BY_HAND, Record
 from replace_etcd.models.target import ReplacementTarget
-from replace_etcd.record.by_hand.names import SECONDS, names, pods
+from replace_etcd.record.by_hand.names import names, pods
 from replace_etcd.record.by_hand.shell import Step, as_json, command_line, fed, quote
-from replace_etcd.runtime.read_time import seconds_to_read
 from replace_etcd.settings import Settings
 
 RECORD_UID = "UID-OF-THE-RECORD"
@@ -202,15 +202,18 @@ class Steps:
         ]
         explanation = f"{target.replica} still fails; everything else is as it was before."
         if replaced:
-            answers = "endpoint status; etcdctl_in $pod endpoint hashkv"
-            is_fixed = target.etcdctl and "command-timeout" in target.etcdctl.already_set
-            if (more := seconds_to_read(target.database_bytes)) and not is_fixed:
-                answers += f" --command-timeout={SECONDS + more}s"  # the last of two flags counts
+            # A member answers no probe during a hash, and only a run compares that time with the liveness probe.
+            is_small = target.database_bytes <= LARGE_DATABASE
+            answers = "endpoint status" + ("; etcdctl_in $pod endpoint hashkv" if is_small else "")
             commands.append(f"for pod in {command_line(pods(target))}; do etcdctl_in $pod {answers}; done")
             commands += ["wait_until healthy", "removed"]
             explanation = (
                 f"There must be {target.voters} started voters, none with the id {target.member_id}, one leader,"
-                " no alarm, and equal hashes if the revisions are equal."
+                + (
+                    " no alarm, and equal hashes if the revisions are equal."
+                    if is_small
+                    else " and no alarm."
+                )
             )
         delete = f"{self.kubectl} delete configmap {quote(self.settings.record)} --ignore-not-found"
         return [

@@ -64,6 +64,7 @@ class ScriptedMember:
     hashes: bool = True
     compacted: int = 1
     database_bytes: int = 1 << 20
+    errors: list[str] = field(default_factory=list)
     listed: list[int] = field(default_factory=lambda: [10, 11, 12])
 
     @property
@@ -90,6 +91,7 @@ class ScriptedMember:
                 "version": self.version,
                 "leader": self.leader,
                 "isLearner": self.learner,
+                "errors": self.errors,
             }
             return [{"Status": status | {"raftIndex": self.raft_index, "dbSize": self.database_bytes}}]
         if words == "endpoint hashkv":

@@ -6,9 +6,10 @@ from functools import partial
 import pytest
 
 from replace_etcd.cluster import POD
-from replace_etcd.errors import NotYet, PreconditionFailed
+from replace_etcd.errors import HashWithheld, NotYet, PreconditionFailed
 from replace_etcd.etcd import keyspace
 from replace_etcd.etcd.client import EtcdClient
+from replace_etcd.etcd.health import read_health
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.preflight.recheck import Moment, recheck_before_change
 from tests.support.doubles.recheck import TARGET, still
@@ -160,3 +161,63 @@ async def test_slow_hashes_are_not_repeated_twenty_times(monkeypatch):
     with pytest.raises(NotYet, match="could not be compared"):
         await keyspace.read_hashes(EtcdClient(etcd.tools()), large, ["kube-etcd-0", "kube-etcd-2"])
     assert hashed(etcd).count("kube-etcd-0") == 3
+
+
+LIVEZ = {"httpGet": {"path": "/livez", "port": 2381}, "timeoutSeconds": 5}
+"""Three failures, ten seconds apart, take 25 s."""
+
+
+def with_probe(probe, size):
+    etcd = still()
+    for member in etcd.members:
+        member.database_bytes = size
+    for name in NAMES:
+        etcd.objects[POD.plural, name]["spec"]["containers"] = [
+            {"name": TARGET.container, "livenessProbe": probe}
+        ]
+    return etcd
+
+
+@pytest.mark.parametrize(
+    ("probe", "gigabytes", "is_hashed"),
+    [
+        (LIVEZ, 1.2, True),
+        (LIVEZ, 1.3, False),
+        (LIVEZ | {"failureThreshold": 8}, 3, True),
+        (LIVEZ | {"timeoutSeconds": 15}, 2.2, True),
+        (LIVEZ | {"timeoutSeconds": 15}, 2.3, False),
+        ({"httpGet": {"path": "/health", "port": 2379}, "failureThreshold": 1}, 0.2, True),
+        ({"exec": {"command": ["/opt/bitnami/scripts/etcd/healthcheck.sh"]}}, 4, False),
+        ({"tcpSocket": {"port": 2379}}, 8, True),
+        (None, 8, True),
+    ],
+)
+async def test_member_is_hashed_only_if_its_liveness_probe_waits_for_that(probe, gigabytes, is_hashed):
+    etcd = with_probe(probe, int(gigabytes * 10**9))
+    pods = [each.pod for each in TARGET.survivors]
+    health = await read_health(EtcdClient(etcd.tools()), TARGET, pods, listed_by=pods)
+    assert hashed(etcd) == (pods if is_hashed else [])
+    assert (health.comparison == "equal hashkv", health.unanswered) == (is_hashed, [])
+
+
+async def test_recheck_passes_without_a_hash_that_could_kill_a_survivor():
+    etcd = with_probe(LIVEZ, 4 * 10**9)
+    tools = etcd.tools()
+    assert await recheck_before_change(tools, Survivors(tools), TARGET, moment=Moment.REMOVAL) == []
+    assert hashed(etcd) == []
+
+
+async def test_database_that_has_shrunk_is_hashed_again():
+    etcd = with_probe(LIVEZ, 10**6)
+    planned = TARGET.model_copy(update={"database_bytes": 4 * 10**9})
+    assert await keyspace.read_hashes(EtcdClient(etcd.tools()), planned, ["kube-etcd-0"])
+
+
+async def test_alarm_corrupt_needs_the_hashes_whatever_the_probe():
+    etcd = with_probe(LIVEZ, 4 * 10**9)
+    client = EtcdClient(etcd.tools())
+    await client.status(TARGET, "kube-etcd-0")
+    with pytest.raises(HashWithheld, match="livenessProbe of kube-etcd-0 allows only 25 s"):
+        await keyspace.read_hashes(client, TARGET, ["kube-etcd-0"])
+    etcd.members[0].errors = ["memberID:11 alarm:CORRUPT "]
+    assert await keyspace.read_hashes(client, TARGET, ["kube-etcd-0"])

@@ -130,6 +130,12 @@ def test_service_is_restored_only_if_the_replacement_edits_it(phase: Phase) -> N
     assert "patch service" not in instructions(record(phase), SETTINGS)
 
 
+@pytest.mark.parametrize(("size", "is_hashed"), [(2**20, True), (2**30, False)])
+def test_only_a_small_database_is_hashed_by_hand(size: int, is_hashed: bool) -> None:
+    text = instructions(record(Phase.REJOINING, target=target_with(database_bytes=size)), SETTINGS)
+    assert ("endpoint hashkv" in text, "equal hashes" in text) == (is_hashed, is_hashed)
+
+
 def test_a_service_that_an_operator_has_reverted_is_widened_by_hand() -> None:
     """Otherwise the survivors cannot resolve the new member, and the script waits forever."""
     text = instructions(record(Phase.REJOINING, target=target_with(service_to_widen="peers")), SETTINGS)
