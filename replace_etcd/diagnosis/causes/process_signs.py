@@ -21,13 +21,19 @@ from replace_etcd.diagnosis.pod import SIGNALS, STARTUP_SECONDS, describe_exit, 
 from replace_etcd.diagnosis.quoting import quoted
 from replace_etcd.diagnosis.safe_start import has_option, pods_with_option
 from replace_etcd.kubernetes.shapes.known_shapes import BEFORE_HIDDEN_START, has_start_scripts
+from replace_etcd.models.large_database import LARGE_DATABASE
+from replace_etcd.runtime.read_time import seconds_to_read
 
 CRASH_LOOP_SECONDS = 600.0
 """The kubelet resets the crash back-off of a container that has run for this long."""
 SCRIPT_SECONDS, SCRIPT_WITHOUT_QUORUM_SECONDS = 300.0, 60.0
 """A start script that has not started etcd after this long waits for something."""
 BACK_OFF, DEFRAGMENTATION = timedelta(minutes=6), timedelta(minutes=15)
+UNKNOWN_SIZE_SECONDS = 600.0
+"""For the opening of a database whose size no member reports."""
 KILLS = 5
+HAS_DATA = "already initialized"
+_STARTS_SERVER = re.compile(rf"starting (etcd )?server|{SERVING}")
 _CERTIFICATE_ERROR = re.compile(r"x509:|remote error: tls:")
 _OF_KUBELETS_REQUEST = re.compile(
     r"tls: (certificate required|bad certificate|client didn't provide a certificate)"
@@ -234,6 +240,18 @@ def young_script(case: Case) -> Evidence | None:
 def script_without_quorum(case: Case) -> Evidence | None:
     """A start script may wait for a quorum because its volume is empty. Only a recovery can look at that volume."""
     return script(case) if case.etcd and not case.etcd.has_majority else None
+
+
+def unfinished_opening(case: Case) -> Evidence | None:
+    """etcd reads its whole database before it starts the server. The other members' statuses show its size."""
+    if case.etcd is None or HAS_DATA not in case.log or _STARTS_SERVER.search(case.log) or case.error:
+        return None
+    size = case.etcd.health.database_size
+    is_cut_short = case.is_between_crashes or killed_by_probe(case) or killed_for_memory(case)
+    if is_cut_short or 0 < size <= LARGE_DATABASE:
+        return None
+    seconds = STARTUP_SECONDS + seconds_to_read(size) if size else UNKNOWN_SIZE_SECONDS
+    return Evidence(until=_after_start(case, seconds))
 
 
 def young_process(case: Case) -> Evidence | None:

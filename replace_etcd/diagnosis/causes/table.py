@@ -283,6 +283,9 @@ TABLE: list[EtcdEntry | Entry] = [
           commands=remedies.expansion, about_commands=". The expansion needs allowVolumeExpansion in the StorageClass"),
     Entry("disk error", Stage.STARTED, logs(Trouble.DISK_ERROR), Cause.VOLUME, "{symptom}: its disk has I/O errors",
           "repair the volume of {claim}; the kernel's log on {node} has the errors" + RETRIES),
+    # After ten seconds etcd logs that its database is locked, or is only taking long to open.
+    Entry("large database", Stage.SILENT, process.unfinished_opening, Cause.STARTING, "is still opening its database",
+          "wait until the member answers, at most until {deadline}"),
     Entry("file lock", Stage.STARTED, logs(Trouble.DATA_LOCKED), Cause.VOLUME,
           "{symptom}: another process has locked its files",
           "end the process that has member/snap/db on {claim} open, as /proc/locks on {node} shows, or release the"

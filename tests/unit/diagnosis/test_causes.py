@@ -203,6 +203,33 @@ def test_wait_names_its_deadline_and_is_not_said_afterwards(early, late):
     )
 
 
+WITH_DATA = ex.line("info", "server has been already initialized")
+FLOCKED = WITH_DATA + ex.line("info", "db file is flocked by another process, or taking too long")
+
+
+@pytest.mark.parametrize(
+    ("log", "seconds", "size", "cause"),
+    [
+        (WITH_DATA + ex.OPENING, 300, 8 * 2**30, Cause.STARTING),
+        (FLOCKED, 300, 8 * 2**30, Cause.STARTING),
+        (FLOCKED, 3600, 8 * 2**30, Cause.VOLUME),
+        (FLOCKED, 20, 2**20, Cause.VOLUME),
+        (WITH_DATA + ex.OPENING, 300, 2**20, Cause.HANGS),
+        (WITH_DATA + ex.line("info", "starting etcd server"), 300, 8 * 2**30, Cause.HANGS),
+    ],
+)
+def test_member_may_open_its_database_for_as_long_as_the_size_explains(log, seconds, size, cause):
+    others = [ex.answering(ordinal, db_size=size) for ordinal in (0, 2)]
+    (failed,) = ex.diagnosed(ex.silent(ex.pod(ex.running(seconds)), logs=Logs(log)), *others).failed
+    assert failed.cause is cause
+
+
+@pytest.mark.parametrize(("seconds", "is_awaited"), [(300, True), (900, False)])
+def test_members_that_all_open_their_databases_are_awaited_before_any_recovery(seconds, is_awaited):
+    diagnosis = Installed().diagnosis(*[waits(WITH_DATA + ex.OPENING, seconds)] * 3)
+    assert (diagnosis.next.kind is ActionKind.WAIT) == is_awaited
+
+
 @pytest.mark.parametrize(("seconds", "kind"), [(10, ActionKind.WAIT), (300, ActionKind.REPAIR)])
 def test_members_that_only_miss_each_other_are_not_awaited_for_ever(seconds, kind):
     diagnosis = Installed().diagnosis(*[waits(unreachable("EOF"), seconds)] * 3)
