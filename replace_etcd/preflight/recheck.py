@@ -92,7 +92,7 @@ async def _read_with_hashes(
     if health.silent or known_equal_hashes(survivors, target, now):
         return health, errors
     compared = await answer_of(partial(compare_for_run, survivors, target, names, now))
-    if isinstance(compared.error, HashWithheld):  # the plan has warned of that
+    if isinstance(compared.error, HashWithheld):  # the plan and the verification report that
         return health, errors
     if compared.value is None:
         return replace(health, unanswered=[*health.unanswered, compared.words]), errors
