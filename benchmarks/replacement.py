@@ -20,12 +20,17 @@ SCRIPT = Path(__file__).with_name("in_place.sh")
 START = ("start", "-n", NAMESPACE, "--procedure", "in-place", "--yes")
 RESTARTS = 2
 """After these, Kubernetes has recorded the failure for ten seconds, as it has before any person arrives."""
+SURVIVORS = [each for each in REPLICAS if each != FAILED]
+WARM_UP = "rm -f saved.db; sync -f .; cat member/snap/db >/dev/null"
+"""Otherwise the files of one run would push the databases out of the page cache, and slow down the next run."""
 
 
 async def _replaced(backend: RealNodesBackend, size: str, *words: str, **how: Any) -> Run:
     """With data, the goal is the third voter; without, it is that voter in its own Ready pod."""
     await eventually(lambda: _are_healthy(backend), "three healthy members")
     old_member = await backend.member_id()
+    for survivor in SURVIVORS:
+        await backend.on_volume(WARM_UP, survivor)
     await backend.damage()
     failed = await backend.until_pod(
         lambda pod: pod["status"]["containerStatuses"][0]["restartCount"] >= RESTARTS
@@ -40,7 +45,7 @@ async def _replaced(backend: RealNodesBackend, size: str, *words: str, **how: An
         pod = await backend.pod(FAILED)
         return bool(pod) and pod["metadata"]["uid"] != failed["metadata"]["uid"] and is_ready(pod)
 
-    async with writing(backend.lab, [each for each in REPLICAS if each != FAILED]) as writes:
+    async with writing(backend.lab, SURVIVORS) as writes:
         run = await timed(backend, words, has_ready_pod if size == "0" else has_third_voter, **how)
     return replace(run, writes=writes)
 
