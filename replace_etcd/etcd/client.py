@@ -133,8 +133,8 @@ class EtcdClient:
         client Pod that is cut off from the members cannot make them look failed. The exec goes through the API server
         (`replace_etcd/kubernetes/client/admin_cluster.py`).
 
-        Only one member of an etcd computes a hash at a time, because a member applies no write meanwhile.
-        `HashWithheld` if the kubelet could kill the member for that silence.
+        Only one member of an etcd computes a hash at a time, because a member serves no client meanwhile.
+        `HashWithheld` if the member's liveness probe could end the container for that.
         """
         run = partial(self._run, place, pod, arguments, endpoint, seconds)
         if "hashkv" not in arguments[:2]:

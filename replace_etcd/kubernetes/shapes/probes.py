@@ -2,7 +2,7 @@
 
 Measured on etcd 3.5 to 3.7: a member that has started serves nothing on its client port until it has seen a leader.
 Only the metrics port answers before that. During an alarm, `/health` and `etcdctl endpoint health` fail. While a member
-that gets writes computes a hash, no request to that member is answered, not even `/livez`.
+that gets writes computes a hash, that member answers no read or write, and so not even `/livez`.
 """
 
 import math
@@ -40,7 +40,7 @@ def fails_during_alarm(container: Object, name: str) -> bool:
 
 
 def seconds_until_killed(container: Object) -> float:
-    """Return for how long the member may answer no request before its liveness probe can end the container."""
+    """Return for how long the member may answer no read before its liveness probe can end the container."""
     probe = container.get(LIVENESS) or {}
     if not (probe.get("httpGet") or _ASKS_A_MEMBER.search(_text_of(probe))):
         return math.inf
