@@ -39,10 +39,10 @@ class ClusterHealth:
     """The cluster's alarms; None if they are unknown."""
     difference: str = ""
     """A description of how the members' hashes differ; empty if no difference was found."""
-    withheld: str = ""
-    """Why no hash was begun, although the members answer; empty otherwise."""
     unanswered: list[str] = field(default_factory=list)
     """The error messages of failed queries for the member list, the alarms or the hashes."""
+    withheld: str = ""
+    """Why no hash was begun, although the members answer; empty otherwise."""
 
     @property
     def leader(self) -> str | None:
