@@ -32,7 +32,8 @@ BACK_OFF, DEFRAGMENTATION = timedelta(minutes=6), timedelta(minutes=15)
 UNKNOWN_SIZE_SECONDS = 600.0
 """For the opening of a database whose size no member reports."""
 KILLS = 5
-HAS_DATA = "already initialized"
+_HAS_DATA = "already initialized"
+"""etcd logs these words just before it opens existing data."""
 _STARTS_SERVER = re.compile(rf"starting (etcd )?server|{SERVING}")
 _CERTIFICATE_ERROR = re.compile(r"x509:|remote error: tls:")
 _OF_KUBELETS_REQUEST = re.compile(
@@ -244,7 +245,7 @@ def script_without_quorum(case: Case) -> Evidence | None:
 
 def unfinished_opening(case: Case) -> Evidence | None:
     """etcd reads its whole database before it starts the server. The other members' statuses show its size."""
-    if case.etcd is None or HAS_DATA not in case.log or _STARTS_SERVER.search(case.log) or case.error:
+    if case.etcd is None or _HAS_DATA not in case.log or _STARTS_SERVER.search(case.log) or case.error:
         return None
     size = case.etcd.health.database_size
     is_cut_short = case.is_between_crashes or killed_by_probe(case) or killed_for_memory(case)

@@ -207,13 +207,10 @@ class Steps:
             answers = "endpoint status" + ("; etcdctl_in $pod endpoint hashkv" if is_small else "")
             commands.append(f"for pod in {command_line(pods(target))}; do etcdctl_in $pod {answers}; done")
             commands += ["wait_until healthy", "removed"]
+            rest = "no alarm, and equal hashes if the revisions are equal" if is_small else "and no alarm"
             explanation = (
                 f"There must be {target.voters} started voters, none with the id {target.member_id}, one leader,"
-                + (
-                    " no alarm, and equal hashes if the revisions are equal."
-                    if is_small
-                    else " and no alarm."
-                )
+                f" {rest}."
             )
         delete = f"{self.kubectl} delete configmap {quote(self.settings.record)} --ignore-not-found"
         return [
