@@ -16,7 +16,9 @@ QUOTA = 16 * 2**20
 LOW_QUOTA = f"--quota-backend-bytes={QUOTA}"
 _ETCDCTL = shlex.join(ETCDCTL)
 _REMOVAL = f'{_ETCDCTL} member remove "$({_ETCDCTL} member list | grep ", $(hostname)," | cut -d, -f1)"'
-REMOVING_HOOK = {"preStop": {"exec": {"command": ["sh", "-c", _REMOVAL]}}}
+_UNTIL_ACCEPTED = f'while {_REMOVAL} 2>&1 | grep "unhealthy cluster"; do sleep 1; done'
+"""etcd refuses to remove a member that has been connected to its peers for less than five seconds."""
+REMOVING_HOOK = {"preStop": {"exec": {"command": ["sh", "-c", _UNTIL_ACCEPTED]}}}
 
 
 class Troubles:
