@@ -1,13 +1,15 @@
 """The steps of a repair that restart members, and that verify the result."""
 
 from collections.abc import Sequence
+from contextlib import AsyncExitStack
 from dataclasses import replace
+from functools import partial
 
 from activities import RecoveryActivities
 from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.diagnosis.repair import has_spare_voter
-from replace_etcd.errors import NoProgress
+from replace_etcd.errors import NoProgress, NotSent, NotStarted
 from replace_etcd.etcd.client_pod import ClientPod, TrialClient
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods
 from replace_etcd.membership.restarts import Look, Restarts, look_at, must_be_as_changed
@@ -20,6 +22,9 @@ from replace_etcd.models.recovery_steps import ExaminationInput, QuorumReached, 
 from replace_etcd.models.repair_steps import MemberRestartInput, Restarted, RestartInput
 from replace_etcd.observation.observe import observe, read_objects
 from replace_etcd.observation.value import Observation
+from replace_etcd.preflight.credentials.root_identity import refuse_without_client_pod
+from replace_etcd.preflight.facts import RootClient
+from replace_etcd.preflight.trials.client_pod import start_client_pod
 from replace_etcd.record.fence import fenced
 from replace_etcd.recovery.answers import read_stateful_set
 from replace_etcd.recovery.choice.findings import NEEDED, check_next_action
@@ -51,14 +56,21 @@ class RepairRestartActivities(RecoveryActivities):
         reads_data=True,
     )
     async def examine_repair(self, input: ExaminationInput) -> TargetUpdated:
-        """Derive the repair from what the members tell the client Pod, which the record owns."""
-        target = input.target
-        async with fenced(self._tools, input, changes=False):
-            target = with_login_of_root(target, await self._objects(target), self._tools.settings)
-            observed = await self._observe(target)
+        """Derive the repair from what the members tell a client Pod.
+
+        The Service may not be changed before the approval, so that Pod brings the addresses of the unready pods.
+        """
+        tools, target = self._tools, input.target
+        async with fenced(tools, input, changes=False), AsyncExitStack() as until_the_end:
+            objects = await self._objects(target)
+            target = with_login_of_root(target, objects, tools.settings)
+            as_root = partial(self._client_or_refusal, target, until_the_end)
+            observed = await observe(tools, objects, as_root=as_root if target.client_secret else None)
+        if observed.why_no_trial_client:
+            return TargetUpdated(target=target, checks=[observed.why_no_trial_client])
         diagnosis = assess(observed)
         if repair := advised_repair(observed, diagnosis, input.request):
-            checks = await check_repair(self._tools, observed, repair)
+            checks = await check_repair(tools, observed, repair)
             return TargetUpdated(target=with_repair(target, repair), checks=checks)
         advice = diagnosis.next.way_out if diagnosis.next else ""
         refusals = check_next_action(input.request, observed, diagnosis)
@@ -179,6 +191,16 @@ class RepairRestartActivities(RecoveryActivities):
         if has_broken or not (any(map(look.serves, failed)) or cures == {Cure.REPLACE}):
             cause = f"the restart has not helped {enumerated(uncured)}"
             raise NoProgress(_with_diagnosis(cause, assess(observed)))
+
+    async def _client_or_refusal(
+        self, target: RecoveryTarget, until_the_end: AsyncExitStack, observed: Observation
+    ) -> TrialClient | Check:
+        try:
+            return await start_client_pod(self._tools, target, until_the_end, observed)
+        except NotSent:
+            raise
+        except NotStarted as error:
+            return refuse_without_client_pod(observed.health, RootClient(target.client_secret), str(error))
 
     async def _observe(self, target: RecoveryTarget) -> Observation:
         async def as_root(_: Observation) -> TrialClient:

@@ -57,8 +57,6 @@ class RepairSpaceActivities(RecoveryActivities):
     async def keep_history(self, input: RecoveryInput) -> TargetUpdated:
         """Store a snapshot outside the cluster, with the history. Idempotent: each attempt writes its own file."""
         tools, target = self._tools, input.target
-        if tools.settings.snapshot_dir is None:
-            return TargetUpdated(target=target, note="skipped: REPLACE_ETCD_SNAPSHOT_DIR is not set")
         async with with_few_attempts(), fenced(tools, input) as attempt:
             await publish_all_pods(tools, attempt, target)  # the alarm makes the pods unready
 
@@ -67,6 +65,8 @@ class RepairSpaceActivities(RecoveryActivities):
                 return all(pod in (*serving.pods, *repair_in(target).down) for pod in target.member_pods)
 
             await wait_until(all_serve, "every member", tools=tools, seconds=NAME_SECONDS)
+            if tools.settings.snapshot_dir is None:
+                return TargetUpdated(target=target, note="skipped: REPLACE_ETCD_SNAPSHOT_DIR is not set")
             pod, status = next(iter((await self._leader_last(target)).items()))
             volume = await mount(tools, attempt, target, pod, before_stop=True)
 

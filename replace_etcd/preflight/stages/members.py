@@ -138,7 +138,7 @@ async def _start_client_pod(
     if attempt.request.dry_run:
         return refuse_without_client_pod(observed.health, client)
     members = objects.procedure.members_of(observed)
-    member = client_pod.member_for_client(members)
+    member = client_pod.member_for_client(members.observed)
     fields = objects.needs.target_fields(manifest, [manifest.pods[member]], attempt.settings)
     try:
         certificates, checks = await find_certificates(attempt.tools, manifest, members, member)
@@ -149,7 +149,7 @@ async def _start_client_pod(
         refusals = [each for each in (*checks, *verdicts) if each.verdict is Verdict.REFUSE]
         if obstacles := [statement for each in refusals for statement in each.statements]:
             return refuse_without_client_pod(observed.health, client, *obstacles)
-        return await client_pod.start_client_pod(attempt.tools, observed, target, member, until_the_end)
+        return await client_pod.start_client_pod(attempt.tools, target, until_the_end, observed)
     except ReplacementError as error:
         attempt.raise_if_transient(error)
         return refuse_without_client_pod(observed.health, client, str(error))

@@ -2,7 +2,7 @@
 
 With authentication on, etcd 3.5.28 to 3.5.31 and 3.6.0 to 3.6.11 give the status only to root, and later releases only
 to a known identity. The preflight can conclude nothing without the status, so this Pod runs until the preflight ends.
-A dry run creates no Pod, and refuses instead.
+A dry run creates no Pod, and refuses instead. The examination of a repair uses the same Pod.
 """
 
 from contextlib import AsyncExitStack
@@ -26,6 +26,7 @@ from replace_etcd.kubernetes.shapes.etcdctl_access import documented_access
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.in_words import counted
 from replace_etcd.models.plan import Check
+from replace_etcd.models.recovery import Target
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.observation.access import ReachedBy
 from replace_etcd.observation.value import Observation
@@ -42,10 +43,9 @@ LIFE_SECONDS = 24 * 3600
 """Ends only a Pod whose worker is gone. The hashes run in this Pod, and the size is not known before it starts."""
 
 
-def member_for_client(members: Members) -> str:
+def member_for_client(observed: Observation) -> str:
     """Return the pod beside which the client Pod runs: one whose member denies its status, and so is known to run."""
-    pods = members.observed.pods
-    return max(members.observed.health.denied, key=lambda pod: is_ready(pods[pod]))
+    return max(observed.health.denied, key=lambda pod: is_ready(observed.pods[pod]))
 
 
 def partial_target(
@@ -56,7 +56,7 @@ def partial_target(
     fields: dict[str, Any],
 ) -> ReplacementTarget:
     """Return only those fields of a target that describe the client Pod: the failed member is not known yet."""
-    spec = manifest.pods[member_for_client(members)]["spec"]
+    spec = manifest.pods[member_for_client(members.observed)]["spec"]
     return ReplacementTarget.model_construct(
         user_cluster=manifest.namespace,
         etcdctl=members.observed.etcdctl,
@@ -87,13 +87,10 @@ async def admit_client_pod(
 
 
 async def start_client_pod(
-    tools: Toolbox,
-    observed: Observation,
-    target: ReplacementTarget,
-    member: str,
-    until_the_end: AsyncExitStack,
+    tools: Toolbox, target: Target, until_the_end: AsyncExitStack, observed: Observation
 ) -> TrialClient:
-    """Start the Pod beside the pod `member`, and find the URL at which it reaches the members. Raises `NotStarted`."""
+    """Start the Pod beside a member, and find the URL at which it reaches the members. Raises `NotStarted`."""
+    member = member_for_client(observed)
     manifest = _client_pod(tools.settings, target, observed.pods[member])
     endpoints = _endpoints(observed, tools.settings)
     manifest["spec"]["hostAliases"] = _host_aliases(observed, endpoints)
@@ -117,7 +114,7 @@ async def start_client_pod(
     raise NotStarted(f"{failures[0]}; tried {counted(len(failures), 'URL')}")
 
 
-def _client_pod(settings: Settings, target: ReplacementTarget, beside: Object) -> Object:
+def _client_pod(settings: Settings, target: Target, beside: Object) -> Object:
     """Return the manifest of a client Pod that ends by itself, on the node of a member that is known to run."""
     manifest = client_pod(target, settings, beside)
     metadata = manifest["metadata"]
