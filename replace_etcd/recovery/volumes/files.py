@@ -1,7 +1,6 @@
 """Fetches from a volume what its database and its log say about themselves, and on demand the requests of that log."""
 
 import asyncio
-import os
 import posixpath
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import suppress
@@ -157,7 +156,8 @@ def _filled(file: IO[bytes], content: bytes) -> IO[bytes]:
 
 async def _read_part(volume: MemberVolume, path: str, offset: int, size: int) -> bytes:
     if file := volume.fetched.get(path):
-        return await asyncio.to_thread(os.pread, file.fileno(), size, offset)
+        file.seek(offset)
+        return file.read(size)
     return await volume.read(path, offset, size)
 
 
