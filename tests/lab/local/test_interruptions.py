@@ -26,6 +26,7 @@ import worker
 from replace_etcd.cli.app import kubectl_main
 (step,) = [getattr(kind, "{step}") for kind in worker.STEPS if hasattr(kind, "{step}")]
 object.__setattr__(step.step_options, "total", {seconds})
+object.__setattr__(step.step_options, "reads_data", False)  # or Temporal would not enforce the limit
 kubectl_main()
 """
 
