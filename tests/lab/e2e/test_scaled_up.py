@@ -62,7 +62,8 @@ async def test_the_second_cluster_gives_way_although_it_has_more_members_and_mor
 @pytest.mark.tier("all")
 @pytest.mark.needs("kubectl")
 @carries_out("diagnosis.membership.way_to_be_reachable", "diagnosis.repairs.by_recovery")
-async def test_the_only_member_leaves_localhost_and_the_new_pods_join(tmp_path):
+@pytest.mark.parametrize("by_hand", [False, True], ids=["by a run", "by hand"])
+async def test_the_only_member_leaves_localhost_and_the_new_pods_join(tmp_path, by_hand):
     async with lab(tmp_path) as product:
         usual = (await product.stateful_set())["spec"]["template"]["spec"]["containers"][0]["args"]
         local = {
@@ -84,16 +85,32 @@ async def test_the_only_member_leaves_localhost_and_the_new_pods_join(tmp_path):
         (restart,) = (await scale_up_with(product, f"its data in {FIRST}."))["next"]["commands"]
         assert "recover" in restart
         assert (await recover(product, STATEFUL_SET)).outcome == "recovered"
-        (refusal,) = (await recover(product, STATEFUL_SET)).plan.refusals
-        assert refusal.name == "peer URL"
-        etcd = await diagnosed_when(
-            product.lab.kubeconfig, NAMESPACE, advises("a peer URL that other pods reach")
-        )
-        await paste(etcd["next"]["commands"], product.lab.kubeconfig, tmp_path)
+        if by_hand:
+            await update_peer_url_by_hand(product, tmp_path)
+        else:
+            assert "the members have new peer URLs" in (await recover(product, STATEFUL_SET)).reason
         assert (await listed(product, FIRST))[0]["peerURLs"] == [f"https://{FIRST}.{SERVICE}:2380"]
         etcd = await diagnosed_when(product.lab.kubeconfig, NAMESPACE, advises("add the new members"))
         (recovery,) = etcd["next"]["commands"]
         await assert_is_cured_without_restore(product, recovery)
+
+
+async def update_peer_url_by_hand(product, directory):
+    """A run takes the new URL from the template, so it refuses while the pod has an earlier template."""
+    changed = {"spec": {"template": {"metadata": {"annotations": {"changed": "yes"}}}}}
+    generation = (await product.kube.patch("statefulsets", STATEFUL_SET, changed, NAMESPACE))["metadata"][
+        "generation"
+    ]
+
+    async def is_observed():
+        return (await product.stateful_set())["status"]["observedGeneration"] == generation
+
+    await until(is_observed)
+    (refusal,) = (await recover(product, STATEFUL_SET)).plan.refusals
+    assert refusal.name == "peer URL"
+    kubeconfig = product.lab.kubeconfig
+    etcd = await diagnosed_when(kubeconfig, NAMESPACE, advises("a peer URL that other pods reach"))
+    await paste(etcd["next"]["commands"], kubeconfig, directory)
 
 
 async def restart_empty(product, pods, arguments, changed):
