@@ -15,7 +15,7 @@ from replace_etcd.etcd.etcdctl import NOBODY
 from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.observation.access import ReachedBy
 from replace_etcd.observation.replica import RECENT_SECONDS, recent_log
-from replace_etcd.observation.value import MemberEvidence, Observation, PeerTrial, Reach
+from replace_etcd.observation.value import NOT_ROUTED, MemberEvidence, Observation, PeerTrial, Reach
 from replace_etcd.runtime.gather import gather
 
 TRIAL_SECONDS = 2.0
@@ -24,7 +24,7 @@ COMPLAINTS = ("prober detected unhealthy status", "health check for peer", "clus
 ERRORS = {
     Reach.NO_NAME: ("dial tcp: lookup ",),
     Reach.REFUSED: ("connection refused",),
-    Reach.NO_ROUTE: ("no route to host", "network is unreachable", "operation not permitted"),
+    Reach.NO_ROUTE: NOT_ROUTED,
     Reach.NO_TRUST: ("x509: ", "remote error: tls: ", "does not look like a TLS handshake"),
     Reach.REACHED: (
         "server preface",

@@ -104,6 +104,18 @@ class Compared:
     """With `own`, both sides as a person needs them for a decision; empty if there is nothing to decide."""
 
 
+NOT_ROUTED = (
+    "no route to host",
+    "network is unreachable",
+    "network is down",
+    "host is down",
+    "operation not permitted",  # a firewall drops the packet on its way out
+    "connect: invalid argument",  # a route of the type blackhole
+    "connect: permission denied",  # a route of the type prohibit
+)
+"""Go's words for the errors with which Linux refuses to send a packet to an address."""
+
+
 class Reach(StrEnum):
     """How far a connection to a peer has come."""
 

@@ -16,10 +16,10 @@ from replace_etcd.diagnosis.pod import STARTUP_SECONDS, failed_probe, seconds_ru
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.models.etcd_diagnosis import Cause, Cure
 from replace_etcd.models.in_words import enumerated
-from replace_etcd.observation.value import MemberEvidence, PeerTrial, Reach
+from replace_etcd.observation.value import NOT_ROUTED, MemberEvidence, PeerTrial, Reach
 
 _WORDS = re.compile(r"[\w.-]+")
-_NOT_DELIVERED = re.compile(r"dial tcp (?!lookup).*(timeout|no route to host|unreachable|not permitted)")
+_NOT_DELIVERED = re.compile(rf"dial tcp (?!lookup).*(timeout|{'|'.join(NOT_ROUTED)})")
 _ADDRESS = re.compile(r"dial tcp \[?([\d.]+|[\da-f:]+)\]?:\d+")
 _CAUSE = re.compile(r"dial tcp.*|x509: .*|remote error: .*|tls: .*")
 

@@ -275,6 +275,15 @@ def test_trial_tells_name_connection_and_tls_apart_and_refutes_the_log(logged, r
 
 
 @pytest.mark.parametrize(
+    "error", ["no route to host", "network is unreachable", "invalid argument", "permission denied"]
+)
+def test_each_kind_of_route_that_refuses_a_packet_is_evidence_against_the_network(error):
+    logged = unreachable(f"dial tcp 10.0.0.0:2380: connect: {error}")
+    observed = Installed().observation(serves(), serves(), waits(logged))
+    assert "its peers cannot be reached" in assess(observed).summary
+
+
+@pytest.mark.parametrize(
     "failed",
     [
         crashes(ex.DAMAGED),
