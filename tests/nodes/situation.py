@@ -4,7 +4,7 @@ import asyncio
 import os
 from collections.abc import Awaitable, Callable
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Literal
 
@@ -52,6 +52,8 @@ class Situation:
     """Consecutive situations of a group share one user cluster; each leaves it fit for the later ones."""
     repair: Callable[[ProductHarness], Awaitable[None]] | None = None
     """Ends the situation after its verdict."""
+    restarted_by_repair: tuple[str, ...] = ()
+    """Survivors that have to get the repaired template, too."""
     marks: tuple[pytest.MarkDecorator, ...] = ()
     in_ci: bool = False
 
@@ -89,7 +91,8 @@ async def produced(product, situation):
         yield before
         if situation.repair:
             await situation.repair(product)
-            await assert_promises_kept(product, situation, Played("", "refused"), before)
+            expected = replace(situation, also_failed=situation.restarted_by_repair)
+            await assert_promises_kept(product, expected, Played("", "refused"), before)
 
 
 async def plan_of(product):
@@ -140,7 +143,8 @@ async def play(product, situation):
 
 async def assert_promises_kept(product, situation, played, before):
     await product.lab.stop_traffic()
-    assert broken_promises(situation, played, before, await product.lab.evidence()) == []
+    broken = broken_promises(situation, played, before, await product.lab.evidence())
+    assert not broken, broken
 
 
 def broken_promises(situation, played, before, after):
