@@ -146,7 +146,8 @@ def with_variable(template: Object, container: str, name: str, value: str) -> li
 def time_to_start(_: Finding, member: MemberEvidence, templates: Templates) -> Change:
     """A startup probe holds the liveness probe off.
 
-    It also delays Ready, for which it must not begin to need a quorum.
+    It also delays Ready, for which it must not begin to need a quorum. A probe that is new since the template that has
+    worked may never succeed, so that probe is rolled back instead.
     """
     name, own, probe = member.container, member.own_container, failed_probe(member)
     wanted = container_in(templates.spec, name)
@@ -154,6 +155,9 @@ def time_to_start(_: Finding, member: MemberEvidence, templates: Templates) -> C
         wanted.get(each) != own.get(each) for each in (probe, probes.STARTUP)
     ):
         return ALREADY_MADE
+    earlier = _earlier_template(member, templates)
+    if earlier and any(probe in each.path for each in earlier.edits):
+        return earlier
     if not (killing := wanted.get(probe)):
         return Change(f"allow the {probe} more time", is_unknown=True)
     minutes = f"{SLOWEST_START // 60} minutes"

@@ -21,7 +21,7 @@ from replace_etcd.etcd.health import unplanned_members
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.etcd.serving import Serving, container_runs, read_serving
 from replace_etcd.kubernetes.deletion import why_deleted
-from replace_etcd.kubernetes.edits.stateful_set import pods_of
+from replace_etcd.kubernetes.edits.stateful_set import has_other_revision, pods_of
 from replace_etcd.kubernetes.pods.new_pod import all_containers
 from replace_etcd.kubernetes.pods.utility_pod import statuses_of
 from replace_etcd.kubernetes.shapes.disaster_recovery import DELETES, VARIABLE, may_be_on
@@ -37,6 +37,7 @@ from replace_etcd.observation.observe import read_objects
 from replace_etcd.observation.replica import now_of, recent_log
 from replace_etcd.observation.value import MemberEvidence
 from replace_etcd.preflight.stages.hand_over import why_own_pod_cannot_start
+from replace_etcd.recovery.answers import read_stateful_set
 from replace_etcd.recovery.procedures.logins import OwnLogins
 from replace_etcd.recovery.volumes.root_password import Login
 from replace_etcd.runs.situations import way_to_diagnose
@@ -82,6 +83,7 @@ async def until_safe_to_stop(
         serving = await read_serving(tools, target)
         asked_at = time.monotonic()
         objection = await _why_needed(tools, target, replica, serving)
+        objection = objection or await _why_unproved(tools, target, replica, stop, serving)
         if objection := objection or await _why_too_early(tools, target, replica, stop):
             if await why_deleted(tools, target.user_cluster, target.stateful_set, target.stateful_set_uid):
                 return serving  # our finalizer must not keep an etcd that its owner deletes
@@ -125,6 +127,27 @@ async def _why_needed(tools: Toolbox, target: Target, replica: str, serving: Ser
     states = [f"{pod} {'still starts' if pod in serving.pods else serving.why_not(pod)}" for pod in absent]
     cause = f"{replica} is not stopped, because only {len(others)} of {needed} needed voters serve beside it"
     return Failure(cause=cause, findings=states, remedies=[way_to_diagnose(target.user_cluster)])
+
+
+async def _why_unproved(
+    tools: Toolbox, target: Target, replica: str, stop: Stop, serving: Serving
+) -> Failure | None:
+    """As in a rolling update, a repair gives a Ready pod no template with which the others do not become Ready.
+
+    A member may serve for many minutes before a probe that can never succeed ends its container.
+    """
+    if stop not in (Stop.NEW_POD, Stop.NEW_MEMBER) or isinstance(target, ReplacementTarget):
+        return None
+    stateful_set = await read_stateful_set(tools, target)
+    pods = {pod["metadata"]["name"]: pod for pod in await pods_of(tools, stateful_set)}
+    ahead = [
+        name for name in pods if name in serving.pods and not has_other_revision(pods[name], stateful_set)
+    ]
+    if not (ahead and is_ready(pods.get(replica))) or any(is_ready(pods[name]) for name in ahead):
+        return None
+    cause = f"{replica} is not stopped, because no pod has become Ready with the pod template"
+    findings = [f"{name} serves with that template, but is not Ready" for name in ahead]
+    return Failure(cause=cause, findings=[*findings], remedies=[way_to_diagnose(target.user_cluster)])
 
 
 async def _why_too_early(tools: Toolbox, target: Target, replica: str, stop: Stop) -> Failure | None:
