@@ -5,7 +5,7 @@ import pytest
 from lab.fixture.names import NAMESPACE
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.result import Outcome
-from tests.nodes.failures import CURED, SITUATIONS
+from tests.nodes.failures import SITUATIONS
 from tests.nodes.situation import (
     Situation,
     assert_promises_kept,
@@ -51,7 +51,8 @@ async def test_the_record_of_an_interrupted_run_is_closed_once_the_hung_member_h
     async with produced(product, situation) as before:
         played = await play(product, situation)
         assert played.verdict == "planned", played.plan
-        assert [words for words in (f"{FAILED} hangs", CURED) if words not in played.plan] == [], played.plan
+        said = (f"{FAILED} hangs", "A replacement may cure this.")
+        assert [words for words in said if words not in played.plan] == [], played.plan
         target = (await plan_of(product)).target
         left = record(
             Phase.PROTECTING,

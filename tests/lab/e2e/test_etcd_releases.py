@@ -5,7 +5,7 @@ import json
 import re
 import shlex
 from pathlib import Path
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -81,7 +81,7 @@ async def test_learner_is_promoted_through_the_client_pod_after_the_leader_has_c
         await etcd.enable_authentication()
         etcd.user_of_pods = "etcd"
         target = (await etcd.target()).model_copy(update=THROUGH_CLIENT_POD)
-        learner, permit = await etcd.replace_with_learner(), AsyncMock()
+        learner, permit = await etcd.replace_with_learner(), AsyncMock(settled=Mock())
 
         async def change_leader():  # between the question who leads and the first promotion
             await etcd.make_leader(SURVIVORS[1])
