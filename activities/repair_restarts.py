@@ -71,12 +71,11 @@ class RepairRestartActivities(RecoveryActivities):
         diagnosis = assess(observed)
         if repair := advised_repair(observed, diagnosis, input.request):
             checks = await check_repair(tools, observed, repair)
-            return TargetUpdated(target=with_repair(target, repair), checks=checks)
+            return TargetUpdated(target=with_repair(target, repair), checks=checks, diagnosis=diagnosis)
         advice = diagnosis.next.way_out if diagnosis.next else ""
         refusals = check_next_action(input.request, observed, diagnosis)
-        return TargetUpdated(
-            target=target, checks=refusals or [Check.refuse(NEEDED, diagnosis.summary, advice)]
-        )
+        checks = refusals or [Check.refuse(NEEDED, diagnosis.summary, advice)]
+        return TargetUpdated(target=target, checks=checks, diagnosis=diagnosis)
 
     @step(
         "restart the pods that do not serve",

@@ -72,6 +72,8 @@ class TargetUpdated(StepResult):
     """The source's snapshot, if the target `copies_later`."""
     given: IfSet[Snapshot | None] = None
     """Instead, the file of the request, which needs no copy."""
+    diagnosis: IfSet[EtcdDiagnosis | None] = None
+    """Replaces the plan's diagnosis, if the step could ask more than the plan."""
 
 
 class SourceConfirmed(StepResult):

@@ -128,4 +128,7 @@ class Run(BaseRun[RecoveryRequest, Steps, Report]):
         if isinstance(result, TargetUpdated):
             self.target = result.target
             self.report.plan = self.plan.with_checks(result.checks)
+            if result.diagnosis:
+                self.report.plan = self.plan.model_copy(update={"diagnosis": result.diagnosis})
+                self.audit.first_diagnosis = result.diagnosis
             self.report.snapshot = result.snapshot or self.report.snapshot

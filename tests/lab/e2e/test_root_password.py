@@ -170,7 +170,7 @@ async def test_alarm_in_an_image_without_a_shell_is_disarmed_from_a_client_pod(t
         plan = (await product.result(await product.start())).plan
         (command,) = check_of(plan, "cause of the failure").commands
         code, *said = await product.run_cli(*shlex.split(command)[1:], "--confirm", NAME)
-        assert code == 0, "".join(said)
+        assert (code, "NOSPACE" in "".join(said)) == (0, True), "".join(said)
         assert "alarms" not in await product.lab.call_etcd(
             chart.pods[0], "maintenance/alarm", {"action": "GET"}
         )
