@@ -21,6 +21,7 @@ from tests.nodes.worker_image import worker_image
 from tests.support.backends.real_nodes import ON_REAL_NODES, reset
 from tests.support.clients.admin_shell import AdminShell, commands_of
 from tests.support.product import WITHIN, replaced
+from tests.support.recoveries.recovery import next_question
 from tests.support.rights.worker_account import Identity
 
 pytestmark = [*ON_REAL_NODES, pytest.mark.tier("all"), pytest.mark.needs("helm")]
@@ -121,8 +122,10 @@ async def test_installed_workers_replace_a_member(product, image, tmp_path, way,
 
         await product.lab.start_traffic()
         await product.backend.damage(f"{name}-1")
-        result = await product.result(await product.start())
-        replaced(result, await product.judgement())
+        handle = await product.start()
+        assert (await next_question(product, handle)).waiting_for == "approval", "the installation insists"
+        await handle.execute_update("approve", {"approver": "ann"})
+        replaced(await product.result(handle), await product.judgement())
 
         log = await run(f"{WORKERS} logs --selector app=replace-etcd-worker --tail=-1")
         assert "remove_member" in {json.loads(line).get("activity") for line in log.splitlines()}
