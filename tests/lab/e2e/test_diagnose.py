@@ -230,10 +230,11 @@ class TestOnOneLab:
         assert "readinessProbe" in await own.kubectl("get", "pod", REPLICAS[0], "--output=json")
 
     async def test_live_data_on_volumes_without_room_for_a_higher_quota(self, backend, tmp_path):
+        """Unused pages take about 1 MiB. Freeing them must not leave enough room under the quota."""
         own = OwnEtcd(backend, "small", tmp_path)
-        own.set_flag("quota-backend-bytes", QUOTA)
+        own.set_flag("quota-backend-bytes", 3 * QUOTA)
         own.stateful_set["spec"]["volumeClaimTemplates"][0]["spec"]["resources"]["requests"]["storage"] = (
-            "10Mi"
+            "30Mi"
         )
         await own.create()
         await own.when(is_healthy)
