@@ -147,7 +147,7 @@ def time_to_start(_: Finding, member: MemberEvidence, templates: Templates) -> C
     """A startup probe holds the liveness probe off.
 
     It also delays Ready, for which it must not begin to need a quorum. A probe that is new since the template that has
-    worked may never succeed, so that probe is rolled back instead.
+    worked is rolled back instead, unless the probe is known to pass after the start.
     """
     name, own, probe = member.container, member.own_container, failed_probe(member)
     wanted = container_in(templates.spec, name)
@@ -155,7 +155,7 @@ def time_to_start(_: Finding, member: MemberEvidence, templates: Templates) -> C
         wanted.get(each) != own.get(each) for each in (probe, probes.STARTUP)
     ):
         return ALREADY_MADE
-    earlier = _earlier_template(member, templates)
+    earlier = None if probes.passes_after_start(wanted, probe) else _earlier_template(member, templates)
     if earlier and any(probe in each.path for each in earlier.edits):
         return earlier
     if not (killing := wanted.get(probe)):

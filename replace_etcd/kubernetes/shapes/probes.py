@@ -69,6 +69,12 @@ def ignoring_alarm(container: Object, name: str) -> Object:
     return {"exec": None, "tcpSocket": {"port": client_port(container)}}
 
 
+def passes_after_start(container: Object, name: str) -> bool:
+    """Whether the probe only connects to the client port, which every member that has started allows."""
+    connection = (container.get(name) or {}).get("tcpSocket") or {}
+    return bool(connection) and _port_of(container, connection) == client_port(container)
+
+
 def client_port(container: Object) -> int:
     """Return the first port on which etcd listens for clients."""
     found = _PORT.search((option(container, "listen-client-urls") or "").split(",")[0])
