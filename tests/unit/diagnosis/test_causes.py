@@ -382,10 +382,14 @@ def test_only_a_member_that_has_not_started_gets_more_time_from_its_probe(probe,
 
 @pytest.mark.parametrize(
     ("change", "words"),
-    [({"livenessProbe": {"tcpSocket": {"port": 9}}}, "roll back"), ({"image": "etcd:newer"}, "30 minutes")],
+    [
+        ({"livenessProbe": {"tcpSocket": {"port": 9}}}, "roll back"),
+        ({"livenessProbe": {"tcpSocket": {"port": 2379}}}, "30 minutes"),
+        ({"image": "etcd:newer"}, "30 minutes"),
+    ],
 )
 def test_probe_that_no_serving_member_has_passed_is_rolled_back(change, words):
-    etcd = Installed(livenessProbe={"tcpSocket": {"port": 2379}}).change(**change)
+    etcd = Installed(livenessProbe={"tcpSocket": {"port": 2381}}).change(**change)
     events = [ex.event("Unhealthy", "Liveness probe failed: connect: connection refused"), *KILLED]
     assert words in etcd.repair(*[serves() | {"revision": 1}] * 2, crashes(ex.SERVED, events=events)).sentence
 
