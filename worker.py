@@ -73,6 +73,7 @@ from replace_etcd.step import options_of
 from replace_etcd.temporal import replacements, service
 from replace_etcd.temporal.task_queues import waits_of
 from replace_etcd.toolbox import TemporalIdentity, Toolbox
+from replace_etcd.version import __version__
 from workflows.engine.delivery import DeliverAudit
 from workflows.inspections import DiagnoseWorker, DiscoverEtcd, SurveyEtcd
 from workflows.recover_etcd import RecoverEtcd
@@ -148,6 +149,8 @@ async def working(
         interceptors = [*interceptors, ActingUser(tools.cluster.own_user.name)]
     common: dict[str, Any] = {
         "interceptors": [*interceptors, logs.StepLogs()],
+        # By default the SDK hashes the code of every imported module, which delays each local command.
+        "build_id": __version__,
         # Cancellation reaches an activity through its heartbeats, which by default are throttled for 8 of 10 seconds.
         "max_heartbeat_throttle_interval": timedelta(seconds=2),
         "graceful_shutdown_timeout": timedelta(seconds=settings.graceful_shutdown_seconds),
