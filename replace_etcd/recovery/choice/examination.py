@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from itertools import product
 
 from replace_etcd.etcd.etcdctl import MemberStatus
-from replace_etcd.etcd.histories import Comparison, Relation, compare
+from replace_etcd.etcd.histories import EMPTY_REVISION, Comparison, Relation, compare
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.models.failure import as_line
 from replace_etcd.models.recovery import SOUND, THE_FILE, Candidate, Loss, Reading
@@ -20,6 +20,7 @@ from replace_etcd.recovery.choice.source import OpenedWay, Reader, problems_of
 from replace_etcd.recovery.choice.witness import VolumeWitness
 from replace_etcd.recovery.etcd_files.ways import Files, writes_beyond
 from replace_etcd.recovery.volumes.volume import MemberVolume
+from replace_etcd.recovery.volumes.whole_log import is_replayable
 from replace_etcd.runtime.gather import gather
 
 SLOW_TO_OPEN = 2**26
@@ -50,6 +51,7 @@ class Examination:
     candidates: dict[str, Candidate] = field(default_factory=dict)
     _groups: list[Group] = field(default_factory=list)
     _comparisons: dict[tuple[str, str], Comparison] = field(default_factory=dict)
+    _has_quorum_with_keys: bool = False
 
     async def read(self, volumes: Sequence[MemberVolume], statuses: Mapping[str, MemberStatus]) -> None:
         """Open the data. Older entries are read, and every volume is opened, only if less leaves a loss or a doubt.
@@ -57,6 +59,7 @@ class Examination:
         One member stands for those that have a quorum, unless the request names a member.
         """
         serving = self.reader.serving = with_quorum(statuses)
+        self._has_quorum_with_keys = any(each.revision > EMPTY_REVISION for each in serving.values())
         self.reader.wanted = self.wanted
         idle = [each for each in volumes if each.name not in serving]
         count = len(volumes) if self.wanted in self.pods else int(bool(idle or self.wanted))
@@ -85,15 +88,14 @@ class Examination:
         The `spared` members run, but have sent no snapshot. So their files have to show all that they report.
         """
         skips_entries = any(each.skips_entries for each in found)
-        has_two_databases = sum(any(not one.damage for one in each.databases) for each in found) > 1
-        if (
-            skips_entries and self._needs_proof and not has_two_databases
-        ):  # only whole logs can check one database
+        databases = sum(any(one.revision and not one.damage for one in each.databases) for each in found)
+        needs_whole_log = skips_entries and self._needs_proof and databases < 2
+        if needs_whole_log and not (databases and await self._plan_replay_in_pod(found)):
             return False
         may_vote = [each for each in found if not (problems_of(each) or each.name in self.unsound)]
         is_lazy = (
             not (self.wanted or self.reader.serving)
-            and has_two_databases
+            and (databases > 1 or needs_whole_log)
             and len(may_vote) < quorum(len(self.pods))
             and max(each.size for each in found) >= SLOW_TO_OPEN
         )
@@ -103,6 +105,18 @@ class Examination:
         if (source := self.source) and any(each.revision > source.revision for each in spared.values()):
             return False
         return self._is_complete or not (skips_entries or is_lazy)
+
+    async def _plan_replay_in_pod(self, found: Sequence[Files]) -> bool:
+        """Mark the logs that can confirm the only database without a transfer, and return whether there is one.
+
+        That replay has a member's ID, so it never runs beside a quorum that has something to lose.
+        """
+        partly_read = [each for each in found if each.skips_entries]
+        if self._has_quorum_with_keys or not all(each.has_data for each in partly_read):
+            return False
+        for files in partly_read:
+            files.replays_in_pod = await is_replayable(files, self.reader.volumes[files.name])
+        return any(each.replays_in_pod for each in partly_read)
 
     async def _examine(self, found: Sequence[Files], *, is_lazy: bool = False) -> None:
         read = self.reader.leave_unopened if is_lazy else self.reader.open_alone
@@ -148,7 +162,7 @@ class Examination:
 
     @property
     def _needs_proof(self) -> bool:
-        return not (self.wanted == THE_FILE or (self.reader.serving and not self.wanted))
+        return not (self.wanted == THE_FILE or (self._has_quorum_with_keys and not self.wanted))
 
     @property
     def _is_complete(self) -> bool:

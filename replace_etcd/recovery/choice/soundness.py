@@ -17,6 +17,7 @@ from replace_etcd.recovery.etcd_files.database import Damaged, Database, states_
 from replace_etcd.recovery.etcd_files.ways import Files, Part, Way, chains_of, ways_of
 from replace_etcd.recovery.volumes.opened_copy import new_directory
 from replace_etcd.recovery.volumes.rows import Difference, agree_after, first_difference
+from replace_etcd.recovery.volumes.whole_log import replay_confirms
 from replace_etcd.runtime.gather import gather
 
 
@@ -82,7 +83,8 @@ class Soundness:
         for other in differing:
             await self._settle(source, other, others)
         if not (source.way.damage or self.confirmation_of(source)):
-            await self._check_alone(source)
+            has_log = not differing and any(each.replays_in_pod for each in self._group)
+            await (self._replay_in_pod if has_log else self._check_alone)(source)
         # A member that lags may have rows which the others have compacted, and would count toward a sound majority.
         for other in (each for each in own if each in others and each not in differing):
             if not (other.way.damage or self.confirmation_of(other)):
@@ -216,6 +218,13 @@ class Soundness:
         await volume.upload(path, size, rows.chunks({each.offset: each.right for each in wrong}))
         states, _ = await states_of(damaged.way.host, volume.database_file(path, size))
         return [replace(damaged.way, database=each, parts=(), mended=len(wrong)) for each in states[:1]]
+
+    async def _replay_in_pod(self, source: OpenedWay) -> None:
+        """If that confirms nothing, the examination begins again, with the whole logs on the worker."""
+        logs = [each for each in self._group if each.replays_in_pod and each.log.end == source.way.end]
+        for files in logs[:1]:
+            if await replay_confirms(source.copy, files.log, self._reader.volumes[files.name]):
+                self._confirmed[source] = f"the log of {files.name}, from the first write"
 
     async def _check_alone(self, source: OpenedWay) -> None:
         """Without a second copy, the log and the file's own previous state are all that can speak against it."""

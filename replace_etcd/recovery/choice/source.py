@@ -25,6 +25,7 @@ from replace_etcd.recovery.volumes.opened_copy import (
     StartTooSlow,
     new_directory,
     opened,
+    room_to_open,
 )
 from replace_etcd.recovery.volumes.rows import LocalDatabase
 from replace_etcd.recovery.volumes.volume import CHUNK_BYTES, KILLED, WAL_BYTES, MemberVolume
@@ -112,14 +113,17 @@ class Reader:
     ) -> list[Files]:
         """Read what the files of all volumes say, at the same time, and open nothing.
 
-        The logs are read from the oldest index of any database on, unless they are wanted `whole`.
+        The logs are read from the oldest index of any database with a key on, unless they are wanted `whole`.
         """
         self.volumes |= {each.name: each for each in volumes}
         answering = [each for each in volumes if each.name in statuses.keys() - self.snapshots.keys()]
         await gather(*(self._save_snapshot(each, statuses[each.name]) for each in answering))
         listed = await gather(*(read_databases(each, self.snapshots.get(each.name)) for each in volumes))
         found = [files for files, _ in listed]
-        since = 0 if whole else min((each.index for files in found for each in files.databases), default=0)
+        with_keys = [files for files in found if files.has_data]
+        since = (
+            0 if whole else min((each.index for files in with_keys for each in files.databases), default=0)
+        )
         await gather(
             *(
                 read_log(self.volumes[files.name], files, sizes, since, self._new_file)
@@ -141,7 +145,10 @@ class Reader:
         await self._stack.aclose()
         copies = [each.copy for each in self._opened.values() if each]
         await gather(
-            *(each.volume.shell("deleting a copy", 'rm -rf "$1"', each.directory) for each in copies)
+            *(
+                each.volume.shell("deleting a copy", 'rm -rf "$1" "$1.saved"', each.directory)
+                for each in copies
+            )
         )
         for known in (self.copies, self.used, self._opened, self._rows):
             known.clear()
@@ -165,8 +172,7 @@ class Reader:
         return _candidate(files, problem=problems_of(files) or NOT_NEEDED, raft_index=last)
 
     async def _must_have_room(self, files: Files) -> None:
-        """For a file, its restored directory, and the snapshot of that."""
-        await self.volumes[files.name].must_have_room(SCRATCH, 3 * files.size + WAL_BYTES)
+        await self.volumes[files.name].must_have_room(SCRATCH, room_to_open(files.size))
 
     async def open_best(self, ways: Sequence[Way]) -> Best:
         """Open the first way that is not known to be damaged; and the first of the others, if that has more data."""
@@ -214,11 +220,9 @@ class Reader:
     async def rows_of(self, copy: OpenedCopy) -> LocalDatabase:
         """Return all rows of a copy, fetched once; `Damaged` if they cannot be read."""
         if copy not in self._rows:
-            file, directory = f"{new_directory()}.db", self.settings.snapshot_dir
-            await copy.volume.must_have_room(SCRATCH, copy.status.db_size)
-            await copy.save_here(file)
-            self._rows[copy] = await LocalDatabase.fetch(copy.volume, file, directory, self._stack)
-            await copy.volume.shell("deleting a snapshot", 'rm -f "$1"', file)
+            directory = self.settings.snapshot_dir
+            async with copy.snapshot() as file:
+                self._rows[copy] = await LocalDatabase.fetch(copy.volume, file, directory, self._stack)
         return self._rows[copy]
 
     def use(self, found: OpenedWay, name: str = "") -> Candidate:
@@ -286,7 +290,7 @@ class Reader:
                 if size < whole:
                     problem = f"{path} is truncated: it has {size} of at least {whole} bytes"
                     return Candidate(name=THE_FILE, problem=problem)
-                await volume.must_have_room(SCRATCH, 3 * size + WAL_BYTES)
+                await volume.must_have_room(SCRATCH, room_to_open(size))
                 await volume.send(file, f"{directory}.db")
             has_checksum = size % SECTOR == DIGEST
             await volume.restore(
@@ -304,7 +308,7 @@ class Reader:
 
     async def _save_snapshot(self, volume: MemberVolume, status: MemberStatus) -> None:
         file = f"{new_directory()}.db"
-        await volume.must_have_room(SCRATCH, 3 * status.db_size + WAL_BYTES)
+        await volume.must_have_room(SCRATCH, room_to_open(status.db_size))
         try:
             await volume.save_snapshot_of_member(file, status.db_size)
         except CommandFailed:

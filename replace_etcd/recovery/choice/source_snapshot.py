@@ -7,7 +7,7 @@ from replace_etcd.errors import CommandFailed, PreconditionFailed
 from replace_etcd.kubernetes.pods.utility_pod import CLIENT_DIRECTORY, DATA, SCRATCH
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.plan import Check, Judged
-from replace_etcd.models.recovery import RecoveryTarget
+from replace_etcd.models.recovery import Reading, RecoveryTarget
 from replace_etcd.models.way_out import RESOLVE_RETRY, START_AGAIN, WayOut
 from replace_etcd.recovery.choice import ranking
 from replace_etcd.recovery.etcd_files.database import states_of
@@ -59,8 +59,9 @@ async def save_source(
     has_secret = await volume.shell("test", 'ls "$1" 2>/dev/null || true', CLIENT_DIRECTORY)
     if not (has_authentication and has_secret):
         update |= {"client_secret": "", "client_password_key": ""}
+    if others and target.source and target.source.reading is Reading.FILE:
+        copy.unchanged_snapshot = ""  # the file may be of an older release, which the copy has upgraded
     with reporting("saving a snapshot of the source"):
-        copy.unchanged_snapshot = "" if others else copy.unchanged_snapshot
         await gather(copy.save(SOURCE), *map(share, others))
     if (await volume.restore_tool())[1]:
         file = volume.database_file(SOURCE, await volume.size_of(SOURCE))

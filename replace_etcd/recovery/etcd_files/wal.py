@@ -71,6 +71,7 @@ class Log:
     has_v2_keys: bool = False
     _current: Entries | None = None
     _checksum: int | None = None
+    _offset: int = 0
     _is_restored: bool = False
 
     @property
@@ -110,6 +111,13 @@ class Log:
             self._checksum, offset = record.checksum, record.end
         self.is_truncated = len(content) < SEGMENT_BYTES or not used
         self.lacks_last_file = offset >= SEGMENT_BYTES
+        self._offset = offset
+
+    def commit_of_all(self) -> tuple[int, bytes]:
+        """Return an offset in the last file, and the record that commits every entry if it is written there."""
+        term, index = self.end
+        state = messages.HardState(term=term, vote=0, commit=index).SerializeToString()
+        return self._offset, _framed(STATE, google_crc32c.extend(self._checksum or 0, state), state)
 
     def _note_damage(self, name: str, offset: int) -> None:
         self.damage = self.damage or f"byte {offset} of {name}, after entry {self.last}"
@@ -295,10 +303,12 @@ class Writer:
 
     def _record(self, kind: int, data: bytes) -> bytes:
         self._checksum = google_crc32c.extend(self._checksum, data)
-        record: bytes = messages.Record(
-            kind=kind, checksum=self._checksum, data=data or None
-        ).SerializeToString()
-        return struct.pack("<Q", _frame(len(record))) + record + bytes(-len(record) % 8)
+        return _framed(kind, self._checksum, data)
+
+
+def _framed(kind: int, checksum: int, data: bytes) -> bytes:
+    record: bytes = messages.Record(kind=kind, checksum=checksum, data=data or None).SerializeToString()
+    return struct.pack("<Q", _frame(len(record))) + record + bytes(-len(record) % 8)
 
 
 def _frame(size: int) -> int:

@@ -31,6 +31,8 @@ class Files:
     """When the log or the database was last modified, in seconds since the epoch."""
     skips_entries: bool = False
     """Whether the log has older entries, which were not read because every database has applied them."""
+    replays_in_pod: bool = False
+    """Whether etcd is to replay those older entries in their Pod, as the witness of the only database."""
     has_idle_fork: bool = False
     """Whether etcd has continued a log that had lost its end, without a write. Those entries are left out."""
 

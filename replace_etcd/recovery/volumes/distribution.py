@@ -14,18 +14,21 @@ from urllib.parse import urlsplit
 from replace_etcd.diagnosis.service import PEER_PORT
 from replace_etcd.errors import CommandFailed, NotYet, PreconditionFailed, SnapshotDamaged
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
-from replace_etcd.recovery.etcd_files.database import File, Row, states_of
+from replace_etcd.recovery.etcd_files.database import Damaged, File, Row, states_of
 from replace_etcd.recovery.volumes.directory import continue_log
 from replace_etcd.recovery.volumes.opened_copy import OpenedCopy, delete_copies, new_directory, opened
 from replace_etcd.recovery.volumes.volume import SOURCE, WAL_BYTES, MemberVolume
 from replace_etcd.runtime.gather import gather
 
+WITHOUT_REVISION = (b"alarm", b"auth", b"cluster")
+"""The buckets that may change on a copy without a new revision: the alarms, root's password and etcd's version."""
+
 
 class State(NamedTuple):
-    """What identifies the data of a snapshot. Two snapshots of one copy have different checksums."""
+    """What identifies the data of a snapshot. Two snapshots of one copy differ in checksum and Raft index."""
 
-    entry: tuple[int, int]
     last_rows: list[Row]
+    buckets: list[dict[bytes, bytes]]
 
 
 async def state_in(volume: MemberVolume) -> State | None:
@@ -49,8 +52,10 @@ async def state_on_worker(path: Path) -> State | None:
 
 async def _state_of(file: File) -> State | None:
     states, _ = await states_of(file.path, file)
-    found = (State((each.term, each.index), each.last_rows[:1]) for each in states if not each.is_previous)
-    return next(found, None)
+    if newest := next((each for each in states if not each.is_previous), None):
+        with suppress(Damaged):
+            return State(newest.last_rows[:1], [await newest.bucket(name) for name in WITHOUT_REVISION])
+    return None
 
 
 async def distribute(
@@ -70,9 +75,7 @@ async def distribute(
     if lacking:
         await _share(having[0], lacking)
         states = await gather(*map(state_in, lacking))
-        # A copy has its own log, so only the rows can be compared.
-        rows = [state and state.last_rows for state in states]
-        lacking = [each for each, own in zip(lacking, rows, strict=True) if own != wanted.last_rows]
+        lacking = [each for each, state in zip(lacking, states, strict=True) if state != wanted]
     if lacking:
         path = await on_worker()
         await gather(*(_upload(path, each) for each in lacking))

@@ -37,12 +37,15 @@ for file in "$data"/member/snap/db "$data"/member/snap/*.snap.db "$log"/*.wal "$
 done
 ! grep -qs '"Path":"/1/' "$data"/member/snap/*.snap || echo 0 0 v2
 """
-# $1 a file of the log. Prints about where its zeros begin, or 0 if it may have a write of the v2 API, which only
-# the log shows until etcd's next snapshot. Alpine's grep would take each zero for a line.
-USED = r"""
+# Only the log shows such a write until etcd's next snapshot. Alpine's grep would take each zero for a line.
+MAY_HAVE_V2_WRITE = r"""
 export LC_ALL=C
+may_have_v2_write() { tr -d '\0' <"$1" | grep -aF /1/ | grep -aqE '(PUT|POST).{2,3}/1/|^/1/'; }
+"""
+# $1 a file of the log. Prints about where its zeros begin, or 0 if it may have a write of the v2 API.
+USED = rf"""{MAY_HAVE_V2_WRITE}
 low=0 high=$(($(stat -L -c %s "$1") / 4096))
-! tr -d '\0' <"$1" | grep -aF /1/ | grep -aqE '(PUT|POST).{2,3}/1/|^/1/' || high=0
+! may_have_v2_write "$1" || high=0
 while [ $low -lt $high ]; do
   middle=$(((low + high) / 2))
   bytes=$(dd if="$1" bs=4096 skip=$middle count=1 2>/dev/null | tr -d '\0' | wc -c)

@@ -33,14 +33,16 @@ from replace_etcd.etcd.etcdctl import (
     parse_status,
 )
 from replace_etcd.etcd.key_counts import LIST_KEYS, KeyCounts
+from replace_etcd.etcd.keyspace import NEWEST_HASH
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
 from replace_etcd.models.hashes import HashKv
 from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.recovery.volumes.pod import ETCD, SHELL
 from replace_etcd.recovery.volumes.root_password import PASSWD, Login, log_in, set_password, with_login
-from replace_etcd.recovery.volumes.volume import KILLED, PROBE_SECONDS, MemberVolume, error_in
+from replace_etcd.recovery.volumes.volume import KILLED, PROBE_SECONDS, WAL_BYTES, MemberVolume, error_in
 from replace_etcd.runtime.gather import gather
+from replace_etcd.snapshot.file import space_needed
 from replace_etcd.snapshot.transfer import UNLIMITED_SECONDS
 from replace_etcd.step import reporting
 
@@ -54,6 +56,10 @@ WITHOUT_LOGIN = 'unset ETCDCTL_USER ETCDCTL_PASSWORD; exec "$@"'
 
 class StartTooSlow(PreconditionFailed):
     """etcd has neither started nor failed in time, which says nothing about the data."""
+
+
+class CopyKilled(PreconditionFailed):
+    """etcd was killed, perhaps with every other copy in its container."""
 
 
 class OpenedCopy:
@@ -73,7 +79,7 @@ class OpenedCopy:
         )
         self._log, self._is_ready = b"", asyncio.Event()
         self.unchanged_snapshot = ""
-        """The snapshot from which the copy was restored, until the copy is changed."""
+        """A snapshot in this Pod that has the data of the copy, until the copy is changed."""
 
     async def etcdctl(self, *words: str) -> str:
         """Run a command against the copy as root, and return its output."""
@@ -85,6 +91,10 @@ class OpenedCopy:
             found = parse_hash(await self.etcdctl("endpoint", "hashkv", f"--rev={revision}", "-w", "json"))
             return found if found.compact_revision < revision else None
         return None
+
+    async def newest_hash(self) -> HashKv:
+        """Return the hash at the newest revision, which `hash_at` cannot give right after a compaction."""
+        return parse_hash(await self.etcdctl(*NEWEST_HASH))
 
     async def peer_url(self) -> str:
         """Return the peer URLs that the member had in its cluster."""
@@ -132,6 +142,21 @@ class OpenedCopy:
             await self.volume.shell("keeping the snapshot", 'mv "$1" "$2"', self.unchanged_snapshot, file)
         else:
             await self.save_here(file)
+
+    @asynccontextmanager
+    async def snapshot(self) -> AsyncIterator[str]:
+        """Yield the path of a snapshot. The file stays for its next use, unless the Pod may need the room."""
+        if self.unchanged_snapshot:
+            yield self.unchanged_snapshot
+            return
+        file, size = f"{self.directory}.saved", self.status.db_size
+        await self.volume.must_have_room(SCRATCH, size)
+        await self.save_here(file)
+        yield file
+        if await self.volume.free_bytes(SCRATCH) > space_needed(room_to_open(size)):
+            self.unchanged_snapshot = file
+        else:
+            await self.volume.shell("deleting a snapshot", 'rm -f "$1"', file)
 
     async def save_here(self, file: str) -> None:
         """Take a new snapshot of the copy, in its own Pod."""
@@ -188,7 +213,7 @@ class OpenedCopy:
         if "address already in use" in log:
             raise NotYet("the port for the copy is taken")
         if ended.exit_code == KILLED:
-            raise PreconditionFailed(
+            raise CopyKilled(
                 f"etcd was killed while it opened the data of {self.volume.member.pod}",
                 remedies=[WayOut.of("raise its memory limit")],
             )
@@ -218,6 +243,11 @@ class OpenedCopy:
         if READY in self._log:
             self._is_ready.set()
         self._log = self._log[-LOG_BYTES:]
+
+
+def room_to_open(size: int) -> int:
+    """Return the bytes for a database file, its restored directory, and the snapshot of that directory."""
+    return 3 * size + WAL_BYTES
 
 
 def new_directory() -> str:

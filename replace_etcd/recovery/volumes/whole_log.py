@@ -1,0 +1,74 @@
+"""Confirms the only database by a log that begins with the first write, without moving that log out of its Pod.
+
+etcd starts on a copy of the log alone, verifies every checksum, and builds a second database. Only an equal hash
+counts. Any other outcome says nothing about the data, which the worker then fetches and examines itself.
+"""
+
+import posixpath
+
+import structlog
+
+from replace_etcd.errors import CommandFailed, PreconditionFailed, SnapshotDamaged
+from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
+from replace_etcd.recovery.etcd_files import wal
+from replace_etcd.recovery.etcd_files.ways import Files
+from replace_etcd.recovery.volumes.files import MAY_HAVE_V2_WRITE
+from replace_etcd.recovery.volumes.opened_copy import CopyKilled, OpenedCopy, new_directory, opened
+from replace_etcd.recovery.volumes.volume import WAL_BYTES, MemberVolume
+from replace_etcd.runtime.gather import gather
+from replace_etcd.runtime.read_time import seconds_to_read
+
+BEGINNING_BYTES = 2**16
+START_SECONDS = 60
+# $1 the first file of a log, $2 a number of bytes.
+BEGINNING = '[ ! -f "$log/$1" ] || head -c "$2" "$log/$1"'
+# $1 the new data directory. No hash covers the keys of the v2 API, whose loss the plan has to state.
+COPY_LOG = r"""
+mkdir -p "$1/member/wal" "$1/member/snap"
+for file in "$log"/*.wal; do
+  if may_have_v2_write "$file"; then echo "$file may have a write of the v2 API" >&2; exit 1; fi
+  cp "$file" "$1/member/wal/"
+done
+chmod -R a+rwX "$1"
+"""
+
+
+async def is_replayable(files: Files, volume: MemberVolume) -> bool:
+    """Whether a log whose end is sound begins with the first entry of a cluster that was not restored."""
+    if files.log_problem or files.originals or not files.has_whole_log:
+        return False
+    try:
+        content = await volume.fetch(
+            "reading the log", BEGINNING, wal.FIRST_FILE, str(BEGINNING_BYTES), limit=BEGINNING_BYTES
+        )
+    except CommandFailed:
+        return False  # the read of the whole log reports the error
+    beginning = wal.Log(files.name)
+    beginning.add(wal.FIRST_FILE, content)
+    return any(each.begins_empty for each in beginning.stretches)
+
+
+async def replay_confirms(source: OpenedCopy, log: wal.Log, volume: MemberVolume) -> bool:
+    """Whether etcd's replay of every entry of a volume's log gives the data of the source."""
+    directory = new_directory()
+    try:
+        _, log_bytes, _ = await volume.inspect()
+        await volume.must_have_room(SCRATCH, log_bytes + source.status.db_size + WAL_BYTES)
+        await volume.shell("copying the log", MAY_HAVE_V2_WRITE + COPY_LOG, directory)
+        await volume.write(posixpath.join(directory, "member/wal", log.files[-1]), *log.commit_of_all())
+        async with opened(volume, directory, START_SECONDS + seconds_to_read(log_bytes)) as replay:
+            return replay.status.raft_index >= log.last and await _have_same_data(source, replay)
+    except CopyKilled:
+        raise
+    except (CommandFailed, PreconditionFailed, SnapshotDamaged) as error:
+        structlog.get_logger().info("the log was not replayed in its Pod", pod=volume.name, reason=str(error))
+        return False
+    finally:
+        await volume.shell("deleting a copy", 'rm -rf "$1"', directory)
+
+
+async def _have_same_data(one: OpenedCopy, other: OpenedCopy) -> bool:
+    if one.status.revision != other.status.revision:
+        return False
+    own, theirs = await gather(one.newest_hash(), other.newest_hash())
+    return (own.hash, own.compact_revision) == (theirs.hash, theirs.compact_revision)
