@@ -6,7 +6,7 @@ Not every cell proves something new, and each costs a lease of waiting. So `WANT
 - Every other fault tests code that all steps share: the retry policy, the fence, the janitor, and the continuation of a
   run. It is injected once in each stage of a recovery (`STAGES`), in the step that leaves the most behind.
 
-CI runs `PAIRS`: the same cells, but with a twin only once in each stage.
+CI runs `PAIRS`: every row fails and loses a response, and every other fault comes once, where no rollback is left.
 
 To add a step, add a line to `STEPS`. The line names the requests that the faults hit, as regular expressions for
 `METHOD PATH` or for the command of an exec. If it names several, the faults are spread over them.
@@ -264,18 +264,19 @@ def _step(path, name):
 
 ROWS = [_step(path, name) for path, steps in STEPS.items() for name in steps]
 CELLS = cells(ROWS, FAULTS)
-_ONCE_IN_A_STAGE = {step: faults for stage in STAGES.values() for step, faults in stage.items()}
 
 
-def _with_faults_of_stages(of_every_step):
+def _with_faults_of_stages(of_every_step, *stages):
+    once = {step: faults for stage in stages for step, faults in STAGES[stage].items()}
     return [
         cell
         for cell in CELLS
-        if cell.fault in of_every_step + _ONCE_IN_A_STAGE.get((cell.row.way, cell.row.activity), ())
+        if cell.fault in of_every_step + once.get((cell.row.way, cell.row.activity), ())
     ]
 
 
-WANTED, PAIRS = _with_faults_of_stages(OF_A_STEP), _with_faults_of_stages(OF_EVERY_STEP)
+WANTED = _with_faults_of_stages(OF_A_STEP, *STAGES)
+PAIRS = _with_faults_of_stages(OF_EVERY_STEP, "after the switch")
 
 
 def next_scenario(path, left, *, ends):

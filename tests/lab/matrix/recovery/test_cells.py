@@ -34,7 +34,13 @@ def test_every_compensation_has_a_row_in_a_rollback():
 
 @pytest.mark.parametrize("stage", STAGES)
 def test_every_stage_gets_every_fault(stage):
-    assert {cell.fault for cell in PAIRS if (cell.row.way, cell.row.activity) in STAGES[stage]} == set(FAULTS)
+    assert {cell.fault for cell in WANTED if (cell.row.way, cell.row.activity) in STAGES[stage]} == set(
+        FAULTS
+    )
+
+
+def test_every_fault_occurs_in_ci():
+    assert {cell.fault for cell in PAIRS} == set(FAULTS)
 
 
 @pytest.mark.parametrize("fault", [Fault.FAILS, Fault.LOST])

@@ -1,7 +1,8 @@
 """The fault matrix of a recovery in pairs, on real etcd and the real control plane.
 
-Every step and every compensation fails once and loses a response once, and each other fault meets each stage. The judge
-checks each run. Where etcd has no quorum afterwards, the next restore shows that no acknowledged write is missing.
+Every step and every compensation fails once and loses a response once, and each other fault follows the switch. The
+judge checks each run. Where etcd has no quorum afterwards, the next restore shows that every acknowledged write
+is there.
 """
 
 import pytest
