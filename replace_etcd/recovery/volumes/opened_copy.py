@@ -58,7 +58,7 @@ class StartTooSlow(PreconditionFailed):
     """etcd has neither started nor failed in time, which says nothing about the data."""
 
 
-class CopyKilled(PreconditionFailed):
+class CopyKilled(PreconditionFailed, released_as="PreconditionFailed"):
     """etcd was killed, perhaps with every other copy in its container."""
 
 

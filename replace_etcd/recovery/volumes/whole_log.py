@@ -6,7 +6,7 @@ counts. Any other outcome says nothing about the data, which the worker then fet
 
 import posixpath
 
-import structlog
+from temporalio import activity
 
 from replace_etcd.errors import CommandFailed, PreconditionFailed, SnapshotDamaged
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
@@ -61,7 +61,7 @@ async def replay_confirms(source: OpenedCopy, log: wal.Log, volume: MemberVolume
     except CopyKilled:
         raise
     except (CommandFailed, PreconditionFailed, SnapshotDamaged) as error:
-        structlog.get_logger().info("the log was not replayed in its Pod", pod=volume.name, reason=str(error))
+        activity.logger.warning("the log of %s was not replayed in its Pod: %s", volume.name, error)
         return False
     finally:
         await volume.shell("deleting a copy", 'rm -rf "$1"', directory)
