@@ -246,7 +246,7 @@ class TestOnOneLab:
         await own.carry_out(await own.when(has_problem("database_full", "discard the history")))
         await own.etcdctl("put", "again", "value")
 
-    @pytest.mark.tier("ci")
+    @pytest.mark.tier("all")
     async def test_disaster_recovery_is_suspended_for_the_restarts(self, backend, tmp_path):
         own = OwnEtcd(backend, "disaster", tmp_path)
         own.container["env"].append({"name": "ETCD_DISASTER_RECOVERY", "value": "yes"})

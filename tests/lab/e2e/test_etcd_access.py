@@ -15,7 +15,7 @@ from tests.support.kubernetes.admission import deny
 from tests.support.kubernetes.other_objects import refused, said_of
 from tests.support.product import NAMESPACE, product_in_lab
 
-pytestmark = [pytest.mark.tier("ci"), pytest.mark.needs("namespaces"), pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.tier("all"), pytest.mark.needs("namespaces"), pytest.mark.timeout(600)]
 FILES = "/etcd.local.config/certificates"
 OF_CLIENTS = {"trusted-ca-file": "ca.pem", "cert-file": "server.pem", "key-file": "server-key.pem"}
 FOR_PEOPLE = {
@@ -66,7 +66,6 @@ def is_rolled_out(stateful_set):
     return current and status.get("updatedReplicas") == status.get("readyReplicas") == 3
 
 
-@pytest.mark.tier("all")
 async def test_files_endpoint_and_variables_are_those_of_the_container(tmp_path):
     """The certificate names the pods only, its file has another name, and each option is a variable as well."""
     snapshots = tmp_path / "snapshots"

@@ -55,6 +55,7 @@ async def delete_as_printed(product):
     return result.plan.actions
 
 
+@pytest.mark.tier("all")
 async def test_a_recovery_is_undone_after_its_source_was_replaced(tmp_path):
     async with lab(tmp_path) as product:
         await write(product, FIRST, "before")

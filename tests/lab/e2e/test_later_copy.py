@@ -69,6 +69,7 @@ def has_checksum(content):
     return checksum.is_valid
 
 
+@pytest.mark.tier("all")
 async def test_new_member_votes_before_the_copy_has_arrived_and_the_copy_survives_a_broken_link(tmp_path):
     async with behind_a_link(tmp_path) as (backend, link, ann):
         members = await eventually(backend.lab.members, "a leader")

@@ -102,6 +102,7 @@ async def stale_wipe(product, handle):
     return (await product.cluster.execute(NAMESPACE, LEARNER, CONTAINER, command, seconds=30)).exit_code
 
 
+@pytest.mark.tier("all")
 async def test_a_missing_image_rolls_back_and_a_refused_second_container_becomes_an_init_container(tmp_path):
     async with product_behind_proxy(tmp_path, OPTIONS) as product:
         await product.replace_worker(REPLACE_ETCD_UTILITY_IMAGE=MISSING)

@@ -100,7 +100,7 @@ async def until_joining(product: ProductHarness) -> None:
             await asyncio.sleep(0.2)
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 @pytest.mark.needs("kubectl")
 async def test_replica_starts_elsewhere_on_a_new_volume_and_the_old_volume_is_kept(tmp_path: Path) -> None:
     """With the rights of `deploy/kubernetes/rbac.yaml`: no other is needed."""

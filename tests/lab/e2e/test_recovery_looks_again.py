@@ -105,6 +105,7 @@ async def test_quorum_that_returns_during_the_hold_keeps_its_writes(tmp_path):
         assert (await workloads(product), await has_kept_data(product)) == (before, False)
 
 
+@pytest.mark.tier("all")
 async def test_restore_that_was_never_verified_is_undone_and_the_old_data_outlives_a_late_approval(tmp_path):
     async def terminate(passage):
         await product.client.get_workflow_handle(f"recover-etcd.{NAMESPACE}").terminate("in the verification")

@@ -67,7 +67,7 @@ async def test_a_reverted_change_stops_no_further_member_and_holds(tmp_path):
         assert (await read(product, LAST), await troubles.has_alarm()) == (content, False)
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 async def test_a_change_with_which_a_member_does_not_start_is_taken_back(tmp_path):
     """The script accepts no other quota, which no plan can know."""
     async with product_in_lab(OPTIONS, tmp_path) as product:

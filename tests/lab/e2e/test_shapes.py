@@ -99,7 +99,7 @@ async def counted(admin: KubeClient) -> bool:
     return bool(found.get("status", {}).get("currentHealthy") == 3)
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 @pytest.mark.needs("kubernetes")
 async def test_unsupported_shape_is_refused() -> None:
     """Several shapes at once, since a plan takes some seconds; each refusal disappears once its remedy is applied."""

@@ -154,7 +154,7 @@ async def has_ended(handle):
     return (await handle.describe()).close_time
 
 
-@CI
+@ALL
 async def test_a_quota_on_pod_objects_and_a_lasting_lock_are_found_before_the_removal(tmp_path):
     """The member hangs, and keeps its lock until it is stopped. A crashing member could log the other's lock."""
     async with product_in_lab(LabOptions(kubernetes="real"), tmp_path) as product:

@@ -374,6 +374,7 @@ async def test_value_is_not_taken_from_a_put_that_authentication_has_rejected(ca
     await case.ends("a majority is sound")
 
 
+@pytest.mark.tier("all")
 async def test_leaf_with_very_large_values_is_no_damage(case):
     cluster = await case.start(options=[f"--max-request-bytes={10 * 2**20}", "--election-timeout=2000"])
     await cluster.fill("/config", 20)

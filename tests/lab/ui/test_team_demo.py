@@ -40,7 +40,7 @@ def test_guide_links_to_the_same_list_as_the_demo():
     assert list_of_runs("http://127.0.0.1:8233") in GUIDE
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 @pytest.mark.needs("chromium")
 @pytest.mark.timeout(600)
 async def test_person_approves_watches_and_reads_the_audit(demo):
