@@ -61,8 +61,14 @@ async def test_the_second_cluster_gives_way_although_it_has_more_members_and_mor
 
 @pytest.mark.tier("all")
 @pytest.mark.needs("kubectl")
-@carries_out("diagnosis.membership.way_to_be_reachable", "diagnosis.repairs.by_recovery")
-@pytest.mark.parametrize("by_hand", [False, True], ids=["by a run", "by hand"])
+@carries_out("diagnosis.repairs.by_recovery")
+@pytest.mark.parametrize(
+    "by_hand",
+    [
+        pytest.param(False, id="by a run"),
+        pytest.param(True, id="by hand", marks=carries_out("diagnosis.membership.way_to_be_reachable")),
+    ],
+)
 async def test_the_only_member_leaves_localhost_and_the_new_pods_join(tmp_path, by_hand):
     async with lab(tmp_path) as product:
         usual = (await product.stateful_set())["spec"]["template"]["spec"]["containers"][0]["args"]
