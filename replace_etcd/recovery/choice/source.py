@@ -16,7 +16,7 @@ from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
 from replace_etcd.models.failure import as_line
 from replace_etcd.models.recovery import THE_FILE, Candidate, Reading, RecoveryTarget, VolumeFacts
 from replace_etcd.models.way_out import WayOut
-from replace_etcd.recovery.etcd_files.database import Database
+from replace_etcd.recovery.etcd_files.database import Database, metas_in
 from replace_etcd.recovery.etcd_files.ways import Files, Way, drop_idle_forks, ways_of
 from replace_etcd.recovery.volumes.directory import build, continue_log
 from replace_etcd.recovery.volumes.files import read_databases, read_log
@@ -285,18 +285,15 @@ class Reader:
         directory = new_directory()
         try:
             async with unpacked(path, self.settings) as file:
-                size, whole = await asyncio.to_thread(_sizes_of, file)
-                # A truncated snapshot has lost its checksum, too. etcd may start on it, and hangs in `snapshot save`.
-                if size < whole:
-                    problem = f"{path} is truncated: it has {size} of at least {whole} bytes"
-                    return Candidate(name=THE_FILE, problem=problem)
+                size, beginning = await asyncio.to_thread(_size_and_beginning_of, file)
+                if defect := _defect_that_etcd_overlooks(size, beginning):
+                    return Candidate(name=THE_FILE, problem=f"{path} is {defect}")
                 await volume.must_have_room(SCRATCH, room_to_open(size))
                 await volume.send(file, f"{directory}.db")
             has_checksum = size % SECTOR == DIGEST
             await volume.restore(
                 f"{directory}.db", directory, *([] if has_checksum else ["--skip-hash-check"])
             )
-            # A restore writes new meta pages, and would hide that the file has lost its last transaction.
             if damage := await volume.damage_of(f"{directory}.db"):
                 return Candidate(name=THE_FILE, problem=f"{path} is damaged ({damage})")
             await continue_log(volume, directory, (), {}, is_restored=True)
@@ -349,9 +346,20 @@ def problems_of(files: Files) -> str:
     return as_line(of_database, files.log_problem)
 
 
-def _sizes_of(path: Path) -> tuple[int, int]:
+def _size_and_beginning_of(path: Path) -> tuple[int, bytes]:
     with path.open("rb") as file:
-        return path.stat().st_size, size_of_database(file.read(CHUNK_BYTES))
+        return path.stat().st_size, file.read(CHUNK_BYTES)
+
+
+def _defect_that_etcd_overlooks(size: int, beginning: bytes) -> str:
+    # A truncated snapshot has lost its checksum, too. etcd may start on it, and hangs in `snapshot save`.
+    if size < (whole := size_of_database(beginning)):
+        return f"truncated: it has {size} of at least {whole} bytes"
+    # etcd silently uses the other meta page. `snapshot status` notices only a wrong header of that page, and in 3.6
+    # the program sometimes exits with 0 before its check has reported even that.
+    if len(metas_in(beginning)) == 1:
+        return "damaged: one of its two meta pages is invalid, so its last transaction may be missing"
+    return ""
 
 
 def file_of(settings: Settings, name: str) -> tuple[Path, int]:

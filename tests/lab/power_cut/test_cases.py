@@ -2,7 +2,6 @@
 
 import random
 import re
-import subprocess
 
 import pytest
 
@@ -16,6 +15,12 @@ WHOLE = "recovered whole"
 UNPROVED = "damaged, which no file could show"
 LEASE_SECONDS = 5
 CHECKSUM_BYTES = 32
+DAMAGE_OF_META_PAGES = {
+    "first-root": (32, 8),
+    "second-root": (PAGE + 32, 8),
+    "first-page": (0, PAGE),
+    "second-page": (PAGE, PAGE),
+}
 EVERY_SERIES = [
     pytest.param(series, marks=pytest.mark.needs(f"etcd-{series}")) for series in ("3.4", "3.5", "3.6", "3.7")
 ]
@@ -327,26 +332,26 @@ async def test_slow_start_stops_the_recovery_instead_of_counting_as_damage(case)
     assert "has not called that data damaged" in await refusal_of_slow_start(case.release, case.directory, 1)
 
 
-async def test_snapshot_that_etcdutl_rejects_is_refused_although_etcd_starts_on_it(case, tmp_path):
+async def test_file_with_a_damaged_meta_page_is_refused_although_etcd_starts_on_it(case, tmp_path):
     cluster = await case.start(1)
     await cluster.fill("/config", 100)
-    whole, damaged = tmp_path / "whole.db", tmp_path / "damaged.db"
+    whole = tmp_path / "whole.db"
     await cluster.save_snapshot(whole)
     await cluster.kill()
-    content = whole.read_bytes()
-    damaged.write_bytes(content[:PAGE] + bytes(PAGE) + content[2 * PAGE : -CHECKSUM_BYTES])
+    assert not await refusal_of_snapshot(case.release, tmp_path / "whole", whole)
 
-    with pytest.raises(subprocess.CalledProcessError):
-        await run(case.release / "etcdutl", "snapshot", "status", damaged)
+    for name, (offset, size) in DAMAGE_OF_META_PAGES.items():
+        damaged, content = tmp_path / f"{name}.db", bytearray(whole.read_bytes()[:-CHECKSUM_BYTES])
+        content[offset : offset + size] = bytes(size)
+        damaged.write_bytes(content)
+        assert "meta page" in await refusal_of_snapshot(case.release, tmp_path / name, damaged), name
+
     data = tmp_path / "restored"
     await run(
         case.release / "etcdutl", "snapshot", "restore", damaged, "--skip-hash-check", f"--data-dir={data}"
     )
     await cluster.launch(0, data=data)
     assert len((await cluster.keys())[1]) == 100
-
-    assert not await refusal_of_snapshot(case.release, tmp_path / "first", whole)
-    assert await refusal_of_snapshot(case.release, tmp_path / "second", damaged)
 
 
 async def test_secrets_of_failed_transactions_do_not_replace_intact_values(case):
