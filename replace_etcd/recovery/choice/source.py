@@ -265,19 +265,19 @@ class Reader:
     async def why_not_restorable(self, name: str) -> str:
         """Restore a snapshot of a copy on trial. etcd serves some damaged databases on which `etcdutl` panics."""
         copy, directory = self.copies[name], new_directory()
-        await copy.volume.must_have_room(SCRATCH, 2 * copy.status.db_size + WAL_BYTES)
-        await copy.save_here(f"{directory}.db")
         # The bump reads every row, which a plain restore does not.
         _, can_bump = await copy.volume.restore_tool()
         bump = ["--bump-revision=1", "--mark-compacted"] if can_bump else []
-        try:
-            await copy.volume.restore(f"{directory}.db", directory, *bump)
-        except CommandFailed as error:
-            if error.exit_code == KILLED or any(words in str(error).lower() for words in OF_THE_POD):
-                raise
-            return str(error)
-        finally:
-            await copy.volume.shell("deleting a copy", 'rm -rf "$1" "$1.db"', directory)
+        async with copy.snapshot() as file:
+            await copy.volume.must_have_room(SCRATCH, copy.status.db_size + WAL_BYTES)
+            try:
+                await copy.volume.restore(file, directory, *bump)
+            except CommandFailed as error:
+                if error.exit_code == KILLED or any(words in str(error).lower() for words in OF_THE_POD):
+                    raise
+                return str(error)
+            finally:
+                await copy.volume.shell("deleting a copy", 'rm -rf "$1"', directory)
         return ""
 
     async def read_file(self, volume: MemberVolume, path: Path, size: int) -> Candidate:

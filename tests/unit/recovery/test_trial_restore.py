@@ -1,22 +1,40 @@
-"""Which failures of a trial restore count against damaged data."""
+"""Which failures of a trial restore count against damaged data, and what becomes of its snapshot."""
 
 from contextlib import AsyncExitStack
+from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
 import pytest
 
 from replace_etcd.errors import CommandFailed
 from replace_etcd.recovery.choice.source import Reader
+from replace_etcd.recovery.volumes.opened_copy import OpenedCopy
 from replace_etcd.recovery.volumes.volume import KILLED
 
 
-async def why_not_restorable(*, saving=None, restoring=None):
+def reader_with_copy(free_bytes=2**40):
+    volume = AsyncMock(address="", seconds_for_data=1)
+    volume.restore_tool.return_value = "etcdutl", True
+    volume.free_bytes.return_value = free_bytes
     reader = Reader(None, None, AsyncExitStack())
-    reader.copies["etcd-0"] = copy = AsyncMock(**{"status.db_size": 4096})
-    copy.save_here.side_effect = saving
+    reader.copies["etcd-0"] = copy = OpenedCopy(volume, "/copy")
+    copy.status = SimpleNamespace(db_size=4096)
+    return reader, copy
+
+
+async def why_not_restorable(*, saving=None, restoring=None):
+    reader, copy = reader_with_copy()
+    copy.volume.save_snapshot.side_effect = saving
     copy.volume.restore.side_effect = restoring
-    reader.copies["etcd-0"].volume.restore_tool.return_value = "etcdutl", True
     return await reader.why_not_restorable("etcd-0")
+
+
+@pytest.mark.parametrize(("free_bytes", "snapshots"), [(2**40, 1), (2**20, 2)])
+async def test_snapshot_of_the_trial_is_kept_unless_the_pod_needs_the_room(free_bytes, snapshots):
+    reader, copy = reader_with_copy(free_bytes)
+    await reader.why_not_restorable("etcd-0")
+    await copy.save("/source.db")
+    assert copy.volume.save_snapshot.await_count == snapshots
 
 
 async def test_panic_of_the_restore_counts_against_the_data():
