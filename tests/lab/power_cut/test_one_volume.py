@@ -1,6 +1,8 @@
 """With one volume left, what travels between the worker and the Pods, and how often etcd saves the source."""
 
+import asyncio
 import secrets
+import subprocess
 from contextlib import AsyncExitStack
 
 import pytest
@@ -11,8 +13,8 @@ from replace_etcd.recovery.choice.source import Reader
 from replace_etcd.recovery.choice.source_snapshot import save_source
 from replace_etcd.recovery.volumes.distribution import distribute, state_in
 from replace_etcd.recovery.volumes.opened_copy import WITHOUT_LOGIN, delete_copies
-from replace_etcd.recovery.volumes.pod import ETCD
 from replace_etcd.recovery.volumes.volume import MemberVolume
+from replace_etcd.recovery.volumes.whole_log import replay_confirms
 from tests.lab.power_cut.cluster import cluster_of, copy_directory
 from tests.lab.power_cut.trial import as_if_large
 from tests.support.etcd.volume_directories import Directories, member_volumes
@@ -67,7 +69,7 @@ async def long_life(case):
     return cluster
 
 
-async def examine(case, statuses=None):
+async def examine(case, statuses=None, wanted=None):
     """Bring the source into every Pod. Return the source, and what was counted."""
     tools, target, _ = member_volumes(case.release, case.directory, 3)
     tools.cluster = Counting(case.release, case.directory)
@@ -75,7 +77,7 @@ async def examine(case, statuses=None):
     async with AsyncExitStack() as stack:
         for each in volumes:
             await delete_copies(each)
-        found = Examination(Reader(target, tools.settings, stack), target.member_pods)
+        found = Examination(Reader(target, tools.settings, stack), target.member_pods, wanted=wanted)
         await found.read(volumes, statuses or {})
         target = target.model_copy(update={"candidates": [found.source], "source": found.source})
         await save_source(target, found.reader.copies[found.source.name], volumes[1:])
@@ -84,9 +86,8 @@ async def examine(case, statuses=None):
 
 
 async def status_of(case, cluster, member):
-    *_, volumes = member_volumes(case.release, case.directory, 3)
-    command = ["etcdctl", f"--endpoints={cluster.clients[member]}", *ENDPOINT_STATUS]
-    return parse_status((await volumes[member].run(ETCD, command)).stdout)
+    command = [case.release / "etcdctl", f"--endpoints={cluster.clients[member]}", *ENDPOINT_STATUS]
+    return parse_status(await asyncio.to_thread(subprocess.check_output, command, text=True))
 
 
 @pytest.mark.parametrize("case", ["3.6", *OTHER_SERIES], indirect=True)
@@ -121,6 +122,37 @@ async def test_log_stays_in_its_pod_beside_wiped_members_that_have_formed_a_clus
 
     assert source.confirmed_by == BY_THE_LOG
     assert counted.travelled < A_FRACTION
+
+
+async def test_log_is_not_started_with_its_member_id_beside_a_quorum_with_keys(case):
+    cluster = await long_life(case)
+    await cluster.flush()
+    await cluster.kill(0)
+    await cluster.settle()
+    statuses = {f"etcd-{each}": await status_of(case, cluster, each) for each in (1, 2)}
+    await case.cut(0, wiped=[1, 2])
+
+    _, counted = await examine(case, statuses, wanted="etcd-0")
+
+    assert counted.travelled > A_FRACTION
+
+
+@pytest.mark.parametrize("case", ["3.5"], indirect=True)
+@pytest.mark.parametrize("has_v2_key", [False, True])
+async def test_replay_confirms_no_log_with_a_write_of_the_v2_api(case, has_v2_key):
+    cluster = await case.start(1, options=("--enable-v2",))
+    if has_v2_key:
+        await cluster.session.put(f"{cluster.clients[0]}/v2/keys/old?value=yes", raise_for_status=True)
+    await case.cut()
+    tools, target, (volume,) = member_volumes(case.release, case.directory, 1)
+    await delete_copies(volume)
+
+    async with AsyncExitStack() as stack:
+        reader = Reader(target, tools.settings, stack)
+        await reader.read_member(volume)
+        is_confirmed = await replay_confirms(reader.copies["etcd-0"], reader.files["etcd-0"].log, volume)
+
+    assert is_confirmed is not has_v2_key
 
 
 async def test_wrong_value_is_not_confirmed(case):
