@@ -86,7 +86,7 @@ class Log:
 
     def add(self, name: str, content: bytes, start: int = 0) -> None:
         """Read the next file. The first file may be read from a `start` on; its bytes before that are ignored."""
-        used = _used_of(content)
+        used = used_length(content)
         offset = _next_record(content, start, used) if start else 0
         if not self.files:
             first = record_at(content, offset)
@@ -236,7 +236,7 @@ def record_at(content: bytes, offset: int) -> Record | None:
     return Record(kind, record.checksum, record.data, end + -size % 8, frame == _frame(size))
 
 
-def _used_of(content: bytes) -> int:
+def used_length(content: bytes) -> int:
     """Return the length without the preallocated zeros. `rstrip` alone would take a third of a second."""
     end, zeros = len(content), bytes(2**16)
     while content.endswith(zeros, 0, end):

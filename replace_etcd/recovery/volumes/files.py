@@ -149,7 +149,7 @@ async def read_log(
 def _filled(file: IO[bytes], content: bytes) -> IO[bytes]:
     """The zeros at the end of a log take no room in a sparse file."""
     try:
-        file.write(content.rstrip(b"\0"))
+        file.write(content[: wal.used_length(content)])
         file.truncate(len(content))
     except OSError:
         file.close()
