@@ -122,15 +122,17 @@ class FaultyRun(ABC):
     ) -> Outcome | None:
         """Return the outcome of the last run; None, with the problem in the verdict, if that run does not end."""
         self._product.proxy.rules[self._namespace] = [self._note(), *self._rules(), *steering]
-        self._tasks.append(asyncio.create_task(answering))
         try:
             self._handle = await self.go_on()
+            self._tasks.append(asyncio.create_task(answering))
             if self._mortal is not None:
                 watch = restart_hung_worker(lambda: self._handle, self._mortal, self.verdict.hung)
                 self._tasks.append(asyncio.create_task(watch))
             outcome = await while_it_comes_on(self._end(), self._progress, standstill=STANDSTILL)
         except TimeoutError:
             self.verdict.wrong = [f"it did not end: {self.state()}; {await _pending(self._handle)}"]
+            errors = (task.exception() for task in self._tasks if task.done() and not task.cancelled())
+            self.verdict.wrong += [f"a task of the test has failed: {error!r}" for error in errors if error]
             with suppress(RPCError):
                 await self._handle.terminate("its story is over")
             return None
