@@ -40,6 +40,14 @@ async def asked(handle: Handle) -> Progress:
 async def held(scripted: ScriptedWorker, failing: str, kind: str = "Invalid") -> Handle:
     """Start a replacement that holds because this step failed; its guard runs until a person decides."""
     scripted.script.fail(failing, kind)
+    return await guarded(scripted)
+
+
+async def guarded(scripted: ScriptedWorker) -> Handle:
+    """Start a replacement whose script leads to a hold, and wait until the guard runs.
+
+    The time-skipping server rejects the cancellation of a guard that has just returned, and the workflow then hangs.
+    """
     guarding = scripted.script.block("stand_guard")
     handle = await scripted.start()
     await asyncio.wait_for(guarding.wait(), 30)

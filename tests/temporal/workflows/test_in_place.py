@@ -7,7 +7,7 @@ from replace_etcd.models.request import Approval, ReplacementRequest
 from replace_etcd.models.result import EtcdNow, Outcome, Snapshot
 from replace_etcd.models.steps import PreflightResult, SnapshotTaken, SnapshotToCopy, StepResult
 from tests.support.remedies.way_out import check_of
-from tests.support.scripted.holds import asked, waiting
+from tests.support.scripted.holds import asked, held, waiting
 from tests.support.scripted.script import PLAN, TARGET
 from tests.support.scripted.whole_node import has_failed, replacing
 from tests.support.waiting import until
@@ -62,8 +62,7 @@ async def test_a_run_that_is_left_after_the_removal_keeps_the_pod_held(in_place)
     ("step", "is_held"), [("run_learner", True), ("wait_for_voter", False), ("verify_replacement", False)]
 )
 async def test_a_hold_names_the_finalizer_only_before_the_hand_over(in_place, step, is_held):
-    in_place.script.fail(step)
-    handle = await in_place.start()
+    handle = await held(in_place, step)
     stays = (await asked(handle)).situation.stays[-1]
     assert ("a finalizer keeps" in stays, "handed back" in stays) == (is_held, not is_held)
     await handle.execute_update("resolve", {"choice": "abandon", "by": "ann"})
@@ -147,8 +146,7 @@ async def test_a_request_to_stop_ends_the_copy_and_the_replacement_finishes(copy
 
 async def test_a_run_that_ends_before_the_copy_says_where_the_snapshot_is(copying):
     copying.script.block("copy_snapshot")
-    copying.script.fail("run_learner")
-    handle = await copying.start()
+    handle = await held(copying, "run_learner")
     assert "is only in pod learner so far" in (await asked(handle)).situation.stays[-1]
     await handle.execute_update("resolve", {"choice": "abandon", "by": "ann"})
     _, result = await copying.failure(handle)

@@ -33,7 +33,7 @@ from replace_etcd.runs import web_ui
 from replace_etcd.step import report_progress, step
 from replace_etcd.survey.conclusions import forecast_replacement
 from replace_etcd.temporal import replacements
-from tests.support.scripted.holds import asked
+from tests.support.scripted.holds import asked, guarded
 from tests.support.scripted.script import PLAN
 from tests.support.scripted.whole_node import etcd, has_failed, replacing
 
@@ -125,7 +125,7 @@ async def test_refusal(scripted):
 async def test_hold_and_its_end(scripted):
     script = scripted.script
     script.errors["promote_member"] = await as_step(raising(NoProgress(FAILURE)))
-    run = await scripted.start()
+    run = await guarded(scripted)
     text = printed(watch, await asked(run))
     assert (COMMAND in commands_in(text), QUOTED in text) == (True, True)
     await run.execute_update("resolve", {"choice": "abandon", "by": "ann"})

@@ -17,7 +17,7 @@ from replace_etcd.step import step
 from tests.support.doubles.stateful_sets import stateful_set
 from tests.support.etcd.scripted_etcd import ScriptedEtcd
 from tests.support.scripted import scripted_recovery
-from tests.support.scripted.holds import asked, held
+from tests.support.scripted.holds import asked, guarded, held
 from tests.support.scripted.script import PLAN, TARGET
 
 SCHEDULER = "0/3 nodes are available: 1 Insufficient cpu; 2 node(s) had volume node affinity conflict"
@@ -69,7 +69,7 @@ async def test_pod_that_cannot_be_scheduled(scripted, cluster, in_place, failing
     plan = PLAN.model_copy(update={"target": TARGET.model_copy(update={"in_place": in_place})})
     scripted.script.answers["preflight"] = PreflightResult(plan=plan)
     scripted.script.errors[failing] = await error_of_the_wait(cluster)
-    run = await scripted.start()
+    run = await guarded(scripted)
     told = (await asked(run)).situation
     cause = f"the new member cannot join, and waiting does not help: {TARGET.replica} cannot be scheduled"
     cause += ": no node that fits has enough cpu"
@@ -87,7 +87,7 @@ async def test_pod_that_cannot_be_scheduled(scripted, cluster, in_place, failing
 async def test_commands_come_from_the_remedy_and_never_from_the_words_of_kubernetes(scripted, cluster):
     cluster.objects["events", "quota"] = {"type": "Warning", "message": QUOTA}
     scripted.script.errors["promote_member"] = await error_of_the_wait(cluster)
-    run = await scripted.start()
+    run = await guarded(scripted)
     progress = await asked(run)
     assert progress.situation.typed_failure.said == QUOTA
     remedy, retry = progress.situation.remedy
