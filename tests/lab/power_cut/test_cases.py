@@ -354,6 +354,20 @@ async def test_file_with_a_damaged_meta_page_is_refused_although_etcd_starts_on_
     assert len((await cluster.keys())[1]) == 100
 
 
+@pytest.mark.parametrize("case", ["3.5"], indirect=True)
+async def test_file_that_only_snapshot_status_rejects_is_refused(case, tmp_path):
+    """No checksum covers the number in a page's header. etcd 3.6 does not always report that damage."""
+    cluster, file = await case.start(1), tmp_path / "damaged.db"
+    await cluster.fill("/config", 100)
+    await cluster.save_snapshot(file)
+    await cluster.kill()
+    content = bytearray(file.read_bytes()[:-CHECKSUM_BYTES])
+    content[PAGE] = 0
+    file.write_bytes(content)
+
+    assert "snapshot status" in await refusal_of_snapshot(case.release, tmp_path / "recovery", file)
+
+
 async def test_secrets_of_failed_transactions_do_not_replace_intact_values(case):
     """The values have many lengths, so that in some the new part begins with a sector of the database."""
     cluster, chance = await case.start(), random.Random(0)
