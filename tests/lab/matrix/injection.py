@@ -20,7 +20,7 @@ from google.protobuf.json_format import MessageToJson
 from temporalio.api.enums.v1 import PendingActivityState
 from temporalio.client import WorkflowFailureError, WorkflowHandle
 from temporalio.exceptions import ApplicationError, CancelledError, TerminatedError
-from temporalio.service import RPCError
+from temporalio.service import RPCError, RPCStatusCode
 
 from replace_etcd.models import Input
 from replace_etcd.models.janitor import WORKFLOW_TYPE, RestoreResult
@@ -131,8 +131,6 @@ class FaultyRun(ABC):
             outcome = await while_it_comes_on(self._end(), self._progress, standstill=STANDSTILL)
         except TimeoutError:
             self.verdict.wrong = [f"it did not end: {self.state()}; {await _pending(self._handle)}"]
-            errors = (task.exception() for task in self._tasks if task.done() and not task.cancelled())
-            self.verdict.wrong += [f"a task of the test has failed: {error!r}" for error in errors if error]
             with suppress(RPCError):
                 await self._handle.terminate("its story is over")
             return None
@@ -343,7 +341,9 @@ class FaultyRun(ABC):
     async def _stop(self) -> None:
         for task in self._tasks:
             task.cancel()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
+        for ended in await asyncio.gather(*self._tasks, return_exceptions=True):
+            if isinstance(ended, Exception) and not _came_too_late(ended):
+                self.verdict.wrong.append(f"a task of the test has failed: {ended!r}")
         for held in self._held:
             held.release()  # the latest that a request can act
         self._product.proxy.rules.pop(self._namespace, None)
@@ -399,3 +399,8 @@ async def _ending(handle: Handle) -> tuple[Outcome | None, str, EtcdNow | None]:
             raise
         result = ReplacementResult.model_validate(cause.details[0])
     return result.outcome, result.reason, result.etcd
+
+
+def _came_too_late(error: Exception) -> bool:
+    """Whether the run had ended before a fault could hit it. The fault's cell then does not count as reached."""
+    return isinstance(error, RPCError) and error.status is RPCStatusCode.NOT_FOUND
