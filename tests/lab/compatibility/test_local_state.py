@@ -1,15 +1,13 @@
 """A local run that a release has left suspended is continued from its state directory."""
 
-import io
 import json
-import tarfile
 
 import pytest
 
 from tests.support.backends.model import model_backend
 from tests.support.clients.local_mode import person
 from tests.support.faults.nodes import ModelCluster
-from tests.support.releases.kept import releases_with, stored_by
+from tests.support.releases.kept import releases_with, stored_by, unpack
 
 pytestmark = [pytest.mark.tier("all"), pytest.mark.timeout(600)]
 
@@ -23,8 +21,7 @@ async def test_run_that_was_killed_after_the_removal_is_finished(release, tmp_pa
         model_backend(tmp_path, ModelCluster, state) as backend,
         person(tmp_path, backend.worker_kubeconfig) as ann,
     ):
-        with tarfile.open(fileobj=io.BytesIO(stored["home.tar"])) as archive:
-            archive.extractall(ann.home, filter="data")
+        unpack(stored["home.tar"], ann.home)
         assert "is removed, which cannot be rolled back" in (await ann.runs("status", "-n", namespace)).text
         continued = await ann.runs("start", "-n", namespace, "--yes")
         assert f"continuing replace-etcd.{namespace}" in continued.text

@@ -5,7 +5,6 @@ import json
 import os
 import subprocess
 import sys
-import tarfile
 from contextlib import closing
 from pathlib import Path
 
@@ -32,7 +31,7 @@ from tests.support.clients.inputs import SERIALISERS, examples
 from tests.support.doubles.records import record
 from tests.support.product import NAMESPACE, ProductHarness, replaced
 from tests.support.releases.classes import importable_in
-from tests.support.releases.kept import RELEASES, SURFACE
+from tests.support.releases.kept import RELEASES, SURFACE, unpack
 from tests.support.scripted.scripted_recovery import asked, recovery_record, script_recovery
 from tests.support.scripted_worker import script, scripted
 from tests.support.waiting import until
@@ -60,8 +59,7 @@ def source(release, tmp_path):
     command = ["git", "archive", "--output", archive, commit, "--", ".", ":!tests"]
     if subprocess.run(command, cwd=REPOSITORY, capture_output=True, check=False, timeout=WITHIN).returncode:
         pytest.skip(f"no commit {commit} in this clone: git fetch --unshallow")
-    with tarfile.open(archive) as files:
-        files.extractall(tmp_path / "source", filter="data")
+    unpack(archive.read_bytes(), tmp_path / "source")
     return tmp_path / "source"
 
 

@@ -3,6 +3,7 @@
 import base64
 import json
 import lzma
+import subprocess
 import tarfile
 from pathlib import Path
 
@@ -103,3 +104,9 @@ def _end_of(history):
     failure = last.workflow_execution_failed_event_attributes.failure.application_failure_info
     kind = last.WhichOneof("attributes").removeprefix("workflow_execution_")
     return failure.type or kind.removesuffix("_event_attributes")
+
+
+def unpack(archive: bytes, directory: Path) -> None:
+    """Extract a tar archive as the current user. Python's `tarfile` has a filter for that only from 3.11.4 on."""
+    directory.mkdir(exist_ok=True)
+    subprocess.run(["tar", "--no-same-owner", "-xf", "-"], input=archive, cwd=directory, check=True)
