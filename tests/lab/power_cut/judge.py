@@ -401,7 +401,8 @@ class Judge:
         if len(shown) <= loss.writes < len(destroyed) and not is_warned:
             yield Problem("loss in silence", f"{len(destroyed)} writes are lost, and the plan says {loss}")
         index = history.line.writes[match.reached].index if match.reached in history.line.writes else 0
-        entries = max(max(line.revision_at) for line in history.lines) - index
+        lines = [line for each in self._usable if each.continues(history) for line in each.lines]
+        entries = max(max(line.revision_at) for line in lines) - index
         if loss.writes > 2 * entries + SPARE_ENTRIES:
             yield Problem(
                 "number far too large", f"{loss.writes} are stated, but only {entries} entries follow"

@@ -392,3 +392,13 @@ def test_wrong_value_may_be_a_fork_only_if_it_is_the_last_write_of_one_side(revi
     judge = Judge([replace(each, pod=f"etcd-{number}") for number, each in enumerate(remains)])
     problems = judge.problems(asked("incomparable", restore(state, writes=4), restore(database(), "etcd-1")))
     assert ("wrong value" not in [each.kind for each in problems]) == is_accepted
+
+
+@pytest.mark.parametrize(("later", "is_accepted"), [(MAIN, True), (OTHER, False)])
+def test_stated_loss_may_count_the_entries_of_members_that_ran_on(later, is_accepted, monkeypatch):
+    monkeypatch.setattr("tests.lab.power_cut.judge.SPARE_ENTRIES", 0)
+    earlier = MAIN.forked({MAIN.line.entries[3]: None}, acknowledged=3)
+    remains = [intact(3, earlier), volume(log=(5, 6, 7), history=later)]
+    judge = Judge([replace(each, pod=f"etcd-{number}") for number, each in enumerate(remains)])
+    problems = judge.problems(asked("unopened", restore(database(3), writes=4)))
+    assert ("number far too large" not in [each.kind for each in problems]) == is_accepted

@@ -187,6 +187,10 @@ class History:
     def line(self):
         return self.lines[0]
 
+    def continues(self, other):
+        """Whether this history begins with the whole of another history, or is that history."""
+        return self.base == other.base and other.line.entries.items() <= self.line.entries.items()
+
     def shared_revision(self, line):
         """Return up to which revision another line has this history's rows."""
         differing = [at[0] for at, row in line.rows.items() if self.line.rows.get(at) != row]
