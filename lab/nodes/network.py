@@ -14,6 +14,11 @@ from lab.binaries import system_program
 from lab.nodes import commands
 
 BRIDGE = "lab0"
+ADD_BRIDGE = f"link add {BRIDGE} address 02:00:00:00:00:01 type bridge"
+"""A bridge without a MAC address of its own takes the lowest one among its ports.
+
+A pod that comes or goes would then cut the other pods off from the DNS server until their ARP entries expire.
+"""
 POD_NETWORK = IPv4Network("10.244.0.0/16")
 GATEWAY = POD_NETWORK[1]
 NODE_NETWORK = IPv4Network("192.168.77.0/24")
@@ -45,7 +50,7 @@ class PodNetwork:
     async def start(self, nodes: int) -> list[str]:
         """Create the bridge with the gateway's address and one per node; return the nodes' addresses."""
         addresses = [str(NODE_NETWORK[10 + number]) for number in range(1, nodes + 1)]
-        lines = ["link set lo up", f"link add {BRIDGE} type bridge", f"link set {BRIDGE} up"]
+        lines = ["link set lo up", ADD_BRIDGE, f"link set {BRIDGE} up"]
         lines.append(f"addr add {GATEWAY}/{POD_NETWORK.prefixlen} dev {BRIDGE}")
         lines += [f"addr add {address}/{NODE_NETWORK.prefixlen} dev {BRIDGE}" for address in addresses]
         # Leads nowhere, but a real API server needs a default route.

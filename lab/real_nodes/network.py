@@ -12,7 +12,7 @@ from pathlib import Path
 
 from lab.binaries import system_program
 from lab.nodes import commands
-from lab.nodes.network import BRIDGE, NODE_NETWORK, POD_NETWORK
+from lab.nodes.network import ADD_BRIDGE, BRIDGE, NODE_NETWORK, POD_NETWORK
 
 GATEWAY = str(NODE_NETWORK[1])
 
@@ -32,7 +32,7 @@ async def create_bridge(nodes: int) -> None:
     await ip(
         [
             "link set lo up",
-            f"link add {BRIDGE} address {_hardware_address(0)} type bridge",
+            ADD_BRIDGE,
             f"addr add {GATEWAY}/{NODE_NETWORK.prefixlen} dev {BRIDGE}",
             f"link set {BRIDGE} up",
             *map(_route_to_pods, range(1, nodes + 1)),
