@@ -1,15 +1,17 @@
 """The evidence about a member's connections to its peers. No I/O.
 
 A member that logs failed connections shows a symptom. Most often the peer has no pod, does not run, or is too slow.
-Only a failed attempt to connect to a peer that listens is evidence against the network, and a trial that has succeeded
-refutes the log.
+Only a failed attempt to connect to a peer that listens is evidence against the network.
+
+While an attempt hangs, etcd keeps logging the error of the attempt before. So even the newest line may be out of date,
+and a trial with another result refutes the log.
 """
 
 import math
 import re
 
 from replace_etcd.diagnosis.case import Case, Stage
-from replace_etcd.diagnosis.entry import Evidence
+from replace_etcd.diagnosis.entry import Evidence, Sign
 from replace_etcd.diagnosis.etcd_log import peer_errors
 from replace_etcd.diagnosis.etcd_messages import OF_PEERS, Trouble
 from replace_etcd.diagnosis.pod import STARTUP_SECONDS, failed_probe, seconds_running, seconds_since_exit
@@ -28,7 +30,9 @@ def unresolved_name(case: Case) -> Evidence | None:
     """The name of a peer that runs does not resolve."""
     if trials := _trials(case, Reach.NO_NAME):
         return _of_trial(trials[0], Trouble.NAME_RESOLUTION)
-    is_logged = case.logged and case.logged.trouble is Trouble.NAME_RESOLUTION and not _is_refuted(case)
+    if _is_refuted(case, Reach.NO_NAME):
+        return None
+    is_logged = case.logged and case.logged.trouble is Trouble.NAME_RESOLUTION
     errors = [each for each in _errors(case) if "lookup " in each and _is_of_settled_peer(each, case)]
     return lost_connection(case) if is_logged and (errors or case.error) else None
 
@@ -39,10 +43,17 @@ def untrusted_peer(case: Case) -> Evidence | None:
     return _of_trial(trials[0], Trouble.CERTIFICATE) if trials else None
 
 
+def unless_unreachable(of_handshake: Sign) -> Sign:
+    """Return a sign that counts unless the member's trials fail before any handshake.
+
+    A trial that succeeds refutes nothing: `etcdctl` reads the authority's file now, and etcd has read it at its start.
+    """
+    return lambda case: None if _is_refuted(case, Reach.NO_TRUST, Reach.REACHED) else of_handshake(case)
+
+
 def closed_port(case: Case) -> Evidence | None:
     """A member that answers in its own pod refuses connections at its peer URL."""
-    etcd = case.etcd
-    trials = [each for each in _trials(case, Reach.REFUSED) if etcd and etcd.member(each.peer).status]
+    trials = _trials(case, Reach.REFUSED)
     return _of_trial(trials[0], Trouble.PEERS_UNREACHABLE) if trials else None
 
 
@@ -54,7 +65,7 @@ def undelivered_packets(case: Case) -> Evidence | None:
     errors = [
         each for each in _errors(case) if _NOT_DELIVERED.search(each) and _is_of_settled_peer(each, case)
     ]
-    if errors and case.logged and case.logged.trouble in OF_PEERS and not _is_refuted(case):
+    if errors and case.logged and case.logged.trouble in OF_PEERS and not _is_refuted(case, Reach.NO_ANSWER):
         return Evidence(_cause_in(errors[-1]), trouble=Trouble.PEERS_UNREACHABLE)
     # The member answers in its own pod, so it does not hang.
     return _of_trial(unanswered[0], Trouble.PEERS_UNREACHABLE) if unanswered and case.member.status else None
@@ -111,8 +122,11 @@ def _with_peers_that_are_down(case: Case) -> Evidence:
     )
 
 
-def _trials(case: Case, reach: Reach) -> list[PeerTrial]:
-    """Return the trials from the member to a settled peer, and those from a serving peer to the member."""
+def _trials(case: Case, *reaches: Reach) -> list[PeerTrial]:
+    """Return the trials from the member to a settled peer, and those from a serving peer to the member.
+
+    A refusal counts only if the peer answers in its own pod.
+    """
     if case.etcd is None or case.stage is Stage.EXITED:
         return []
     own, settled = case.member.name, {each.name for each in _settled(case)}
@@ -120,7 +134,8 @@ def _trials(case: Case, reach: Reach) -> list[PeerTrial]:
     return [
         each
         for each in case.etcd.peer_trials
-        if each.reach is reach
+        if each.reach in reaches
+        and (each.reach is not Reach.REFUSED or case.etcd.member(each.peer).status)
         and (
             (each.source == own and each.peer in settled)
             or (each.peer == own and is_settled and each.source in case.etcd.following)
@@ -128,9 +143,10 @@ def _trials(case: Case, reach: Reach) -> list[PeerTrial]:
     ]
 
 
-def _is_refuted(case: Case) -> bool:
-    own = [each for each in case.etcd.peer_trials if each.source == case.member.name] if case.etcd else []
-    return bool(own) and all(each.reach is Reach.REACHED for each in own)
+def _is_refuted(case: Case, *expected: Reach) -> bool:
+    """Whether no trial of the member has the result that the log predicts. A timeout alone may have any cause."""
+    results = {each.reach for each in _trials(case, *Reach) if each.source == case.member.name}
+    return bool(results - {Reach.NO_ANSWER}) and results.isdisjoint(expected)
 
 
 def _of_trial(trial: PeerTrial, trouble: Trouble) -> Evidence:

@@ -247,7 +247,7 @@ TABLE: list[EtcdEntry | Entry] = [
     Entry("disaster recovery", Stage.EXITED | Stage.SILENT, process.start_without_peers, Cause.LOST_DATA,
           "has restarted without a quorum, so ETCD_DISASTER_RECOVERY may have made its start script delete its data"),
 
-    Entry("option", Stage.STARTED, logs(Trouble.CONFIGURATION), Cause.CONFIGURATION,
+    Entry("option", Stage.STARTED, peers.unless_unreachable(logs(Trouble.CONFIGURATION)), Cause.CONFIGURATION,
           "{symptom}: etcd rejects its configuration",
           "correct the option, without restarting the running pods", change=changes.other_option),
     Entry("version", Stage.STARTED, logs(Trouble.VERSION), Cause.CONFIGURATION,
@@ -265,8 +265,8 @@ TABLE: list[EtcdEntry | Entry] = [
           "{symptom}: it exceeds a limit of the operating system",
           "raise the quoted limit in the container runtime or the kernel of {node}" + RETRIES),
     Entry("certificate", Stage.STARTED,
-          any_of(process.rejected_certificate, logs(Trouble.CERTIFICATE), peers.untrusted_peer,
-                 process.certificate_of_probe),
+          any_of(process.rejected_certificate, peers.unless_unreachable(logs(Trouble.CERTIFICATE)),
+                 peers.untrusted_peer, process.certificate_of_probe),
           Cause.CERTIFICATE, "{symptom}: a certificate is not usable",
           "issue the certificate in the Secret that the pod mounts for the pod's names, by the authority that the"
           " other members trust; etcd reloads it for each connection", change=changes.rollback_of_spec),

@@ -238,40 +238,76 @@ def test_members_that_only_miss_each_other_are_not_awaited_for_ever(seconds, kin
 
 
 TIMEOUT = "dial tcp 10.0.0.0:2380: i/o timeout"
+NO_HOST = "dial tcp: lookup etcd-0.etcd: no such host"
+NO_DNS = "dial tcp: lookup etcd-0.etcd: i/o timeout"
+UNTRUSTED = "x509: certificate signed by unknown authority"
+WITHOUT_TLS = "tls: first record does not look like a TLS handshake"
+SAID = {
+    Reach.NO_NAME: NO_HOST,
+    Reach.NO_ROUTE: "dial tcp 10.0.0.0:2380: no route to host",
+    Reach.REFUSED: "dial tcp 10.0.0.0:2380: connection refused",
+    Reach.NO_TRUST: UNTRUSTED,
+}
+
+
+def summary_after_trials(log, *reaches, peer=None):
+    """etcd-2 has tried etcd-0, and then etcd-1."""
+    observed = Installed().observation(peer or serves(), serves(), waits(log))
+    trials = [
+        PeerTrial("etcd-2", f"etcd-{i}", f"http://etcd-{i}.etcd:2380", reach, SAID.get(reach, ""))
+        for i, reach in enumerate(reaches)
+    ]
+    return assess(replace(observed, peer_trials=trials)).summary
+
+
+@pytest.mark.parametrize("further", [[], [Reach.NO_ANSWER]])
+@pytest.mark.parametrize(
+    "log",
+    [
+        *map(unreachable, ["EOF", TIMEOUT, NO_HOST, NO_DNS, UNTRUSTED, WITHOUT_TLS]),
+        ex.line(
+            "warn", "rejected connection on peer endpoint", "tls: 10.0.0.0 does not match any of DNSNames"
+        ),
+    ],
+    ids=["closed", "timeout", "no host", "no DNS", "untrusted", "without TLS", "rejected"],
+)
+@pytest.mark.parametrize(
+    ("reach", "words"),
+    [
+        (Reach.NO_NAME, "a host name cannot be resolved"),
+        (Reach.NO_ROUTE, "its peers cannot be reached"),
+        (Reach.REFUSED, "a peer port refuses connections"),
+    ],
+)
+def test_trial_that_gets_no_connection_names_the_cause_whatever_etcd_still_logs(log, reach, further, words):
+    assert f"{words} (`{SAID[reach]}`); tried from etcd-2" in summary_after_trials(log, reach, *further)
 
 
 @pytest.mark.parametrize(
-    ("logged", "reach", "said", "words"),
+    ("logged", "reaches", "words"),
     [
-        (
-            "EOF",
-            Reach.NO_NAME,
-            "dial tcp: lookup etcd-0.etcd: no such host",
-            "a host name cannot be resolved",
-        ),
-        ("EOF", Reach.NO_ROUTE, "dial tcp 10.0.0.0:2380: no route to host", "its peers cannot be reached"),
-        (
-            "EOF",
-            Reach.REFUSED,
-            "dial tcp 10.0.0.0:2380: connection refused",
-            "a peer port refuses connections",
-        ),
-        (
-            "EOF",
-            Reach.NO_TRUST,
-            "x509: certificate signed by unknown authority",
-            "a certificate is not usable",
-        ),
-        ("EOF", Reach.NO_ANSWER, "context deadline exceeded", "The cause is not known"),
-        (TIMEOUT, Reach.NO_ANSWER, "context deadline exceeded", "its peers cannot be reached"),
-        (TIMEOUT, Reach.REACHED, "", "The cause is not known"),
-        ("dial tcp 10.9.9.9:2380: i/o timeout", Reach.NO_ANSWER, "", "The cause is not known"),
+        ("EOF", [Reach.NO_TRUST], "a certificate is not usable"),
+        (NO_HOST, [Reach.NO_TRUST], "a certificate is not usable"),
+        ("EOF", [Reach.NO_ANSWER], "The cause is not known"),
+        (TIMEOUT, [Reach.NO_ANSWER], "its peers cannot be reached"),
+        (TIMEOUT, [Reach.NO_ANSWER, Reach.REACHED], "its peers cannot be reached"),
+        (TIMEOUT, [Reach.REACHED], "The cause is not known"),
+        (NO_HOST, [Reach.REACHED], "The cause is not known"),
+        (NO_DNS, [Reach.NO_ANSWER], "a host name cannot be resolved"),
+        (UNTRUSTED, [Reach.NO_ANSWER], "a certificate is not usable"),
+        (UNTRUSTED, [Reach.REACHED, Reach.NO_ROUTE], "a certificate is not usable"),
+        (WITHOUT_TLS, [Reach.REACHED], "etcd rejects its configuration"),
+        ("dial tcp 10.9.9.9:2380: i/o timeout", [Reach.NO_ANSWER], "The cause is not known"),
     ],
 )
-def test_trial_tells_name_connection_and_tls_apart_and_refutes_the_log(logged, reach, said, words):
-    observed = Installed().observation(serves(), serves(), waits(unreachable(logged)))
-    trials = [PeerTrial("etcd-2", "etcd-0", "http://etcd-0.etcd:2380", reach, said)]
-    assert words in assess(replace(observed, peer_trials=trials)).summary
+def test_log_counts_unless_the_trials_contradict_it(logged, reaches, words):
+    assert words in summary_after_trials(unreachable(logged), *reaches)
+
+
+@pytest.mark.parametrize(("seconds", "reach"), [(2, Reach.NO_NAME), (300, Reach.REFUSED)])
+def test_trial_of_a_peer_that_has_yet_to_start_refutes_nothing(seconds, reach):
+    summary = summary_after_trials(unreachable(UNTRUSTED), reach, peer=waits("", seconds))
+    assert "a certificate is not usable" in summary
 
 
 @pytest.mark.parametrize(
