@@ -27,6 +27,7 @@ SECTOR = 512
 LONGEST_HOLE = 2**20
 METADATA, ENTRY, STATE, CHECKSUM, SNAPSHOT = range(1, 6)
 _REMOVE_NODE = 1
+_EMPTY_SNAPSHOT = messages.Snapshot(index=0, term=0).SerializeToString()
 _SECOND_RECORD = (16, 24)
 """Where the metadata begins, after the checksum of the previous file."""
 _NEXT_RECORD = re.compile(rb"\x08[\x01-\x05]\x10")
@@ -113,11 +114,18 @@ class Log:
         self.lacks_last_file = offset >= SEGMENT_BYTES
         self._offset = offset
 
-    def commit_of_all(self) -> tuple[int, bytes]:
-        """Return an offset in the last file, and the record that commits every entry if it is written there."""
+    def ending_for_replay(self) -> tuple[int, bytes]:
+        """Return an offset in the last file, and the records to write there so that etcd applies every entry.
+
+        They commit all entries, and repeat the empty snapshot: etcd 3.7 begins at the last snapshot that the log names.
+        """
         term, index = self.end
         state = messages.HardState(term=term, vote=0, commit=index).SerializeToString()
-        return self._offset, _framed(STATE, google_crc32c.extend(self._checksum or 0, state), state)
+        checksum, records = self._checksum or 0, b""
+        for kind, data in ((STATE, state), (SNAPSHOT, _EMPTY_SNAPSHOT)):
+            checksum = google_crc32c.extend(checksum, data)
+            records += _framed(kind, checksum, data)
+        return self._offset, records
 
     def _note_damage(self, name: str, offset: int) -> None:
         self.damage = self.damage or f"byte {offset} of {name}, after entry {self.last}"
@@ -279,8 +287,7 @@ class Writer:
     def begin(self, member_id: int, cluster_id: int) -> bytes:
         """Return the records that etcd itself writes first."""
         metadata = messages.Metadata(member_id=member_id, cluster_id=cluster_id).SerializeToString()
-        snapshot = messages.Snapshot(index=0, term=0).SerializeToString()
-        records = {CHECKSUM: b"", METADATA: metadata, SNAPSHOT: snapshot}
+        records = {CHECKSUM: b"", METADATA: metadata, SNAPSHOT: _EMPTY_SNAPSHOT}
         return b"".join(self._record(kind, data) for kind, data in records.items())
 
     def found_cluster(self) -> bytes:

@@ -55,7 +55,7 @@ async def replay_confirms(source: OpenedCopy, log: wal.Log, volume: MemberVolume
         _, log_bytes, _ = await volume.inspect()
         await volume.must_have_room(SCRATCH, log_bytes + source.status.db_size + WAL_BYTES)
         await volume.shell("copying the log", MAY_HAVE_V2_WRITE + COPY_LOG, directory)
-        await volume.write(posixpath.join(directory, "member/wal", log.files[-1]), *log.commit_of_all())
+        await volume.write(posixpath.join(directory, "member/wal", log.files[-1]), *log.ending_for_replay())
         async with opened(volume, directory, START_SECONDS + seconds_to_read(log_bytes)) as replay:
             return replay.status.raft_index >= log.last and await _have_same_data(source, replay)
     except CopyKilled:

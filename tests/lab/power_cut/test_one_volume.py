@@ -59,8 +59,7 @@ class Counting(Directories):
 
 
 async def long_life(case):
-    """etcd 3.7 replays no log that names a Raft snapshot."""
-    cluster = await case.start(snapshot_count=10_000 if case.release.name.startswith("3.7") else None)
+    cluster = await case.start()
     await cluster.put("/early", "an early value")
     await cluster.put("/leased", "yes", lease=await cluster.grant(600))
     await cluster.put_all((f"/values/{n}", secrets.token_hex(VALUE_BYTES // 2)) for n in range(VALUES))
