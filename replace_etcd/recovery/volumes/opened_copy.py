@@ -69,7 +69,7 @@ class OpenedCopy:
 
     def __init__(self, volume: MemberVolume, directory: str, port_for_pods: int = 0) -> None:
         self.volume, self.directory = volume, directory
-        self._port = 10000 + 2 * secrets.randbelow(5000)  # the copy of an earlier attempt may still listen
+        self._port = 10000 + 3 * secrets.randbelow(4000)  # the copy of an earlier attempt may still listen
         self._url = f"https://127.0.0.1:{self._port}"
         self._certificate, self._key = f"{directory}.crt", f"{directory}.key"
         self._identity = _identity_of_root(volume.address)
@@ -198,6 +198,8 @@ class OpenedCopy:
             "force-new-cluster": True,
             "quota-backend-bytes": QUOTA,
             "listen-client-urls": ",".join(filter(None, [self._url, self._url_for_pods])),
+            # A port that serves gRPC without HTTP sends a snapshot faster. Old releases ignore this option.
+            "listen-client-http-urls": f"https://127.0.0.1:{self._port + 2}",
             "advertise-client-urls": self._url,
             "client-transport-security": self._only_root,
             "listen-peer-urls": f"https://127.0.0.1:{self._port + 1}",

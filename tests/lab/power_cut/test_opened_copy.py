@@ -1,7 +1,9 @@
 """A copy opens whatever variables etcd's image sets, and none of its ports serves a client without the certificate."""
 
 import asyncio
+from contextlib import suppress
 
+import aiohttp
 import pytest
 
 from lab.binaries import etcd_assets
@@ -32,15 +34,23 @@ async def test_copy_ignores_the_variables_of_the_image_and_serves_only_root(tmp_
 
     async with opened(volume, directory) as copy:
         assert "value" in await copy.etcdctl("get", "/secret")
-        peer_port = f"127.0.0.1:{copy._port + 1}"
-        for endpoint in (f"http://{peer_port}", f"https://{peer_port}"):
-            words = (f"--endpoints={endpoint}", "--insecure-skip-tls-verify", "--command-timeout=1s")
-            stranger = await asyncio.create_subprocess_exec(
-                release / "etcdctl",
-                *words,
-                "--dial-timeout=1s",
-                "get",
-                "/secret",
-                stderr=asyncio.subprocess.DEVNULL,
-            )
-            assert await stranger.wait() != 0
+        urls = [f"{scheme}://127.0.0.1:{copy._port + n}" for scheme in ("http", "https") for n in range(3)]
+        assert not any(await asyncio.gather(*(serves_a_stranger(release, url) for url in urls)))
+        assert b'"traffic":"grpc"' in copy._log
+
+
+async def serves_a_stranger(release, url):
+    async with aiohttp.ClientSession() as session:
+        with suppress(aiohttp.ClientError):
+            await session.get(f"{url}/version", ssl=False, raise_for_status=True)
+            return True
+    options = (
+        f"--endpoints={url}",
+        "--insecure-skip-tls-verify",
+        "--command-timeout=1s",
+        "--dial-timeout=1s",
+    )
+    stranger = await asyncio.create_subprocess_exec(
+        release / "etcdctl", *options, "get", "/secret", stderr=asyncio.subprocess.DEVNULL
+    )
+    return await stranger.wait() == 0
