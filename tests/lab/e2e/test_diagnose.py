@@ -63,7 +63,6 @@ async def assert_all_agree(backend, etcd):
     assert (surveyed.replacement, surveyed.diagnosis.problem) == ("refused", plan.diagnosis.problem)
 
 
-@carries_out("survey.direct.next_step")
 async def test_it_only_reads_from_health_to_a_lost_quorum(tmp_path):
     log = tmp_path / "audit.log"
     async with lab_backend(LabOptions(kubernetes="simulated", audit_log=log)) as backend:
@@ -139,7 +138,7 @@ async def fill(own, key):
     "release",
     ["", pytest.param("3.5", marks=[pytest.mark.tier("all"), pytest.mark.needs("etcd-3.5")])],
 )
-@carries_out("diagnosis.repairs.way_to_run_repair")
+@carries_out("diagnosis.repairs.way_to_run_repair", "survey.direct.next_step")
 async def test_a_full_database(tmp_path, release):
     folders = [each for each in etcd_assets() if each.name.startswith(release)]
     async with lab_backend(LabOptions(etcd=folders[-1] if folders else None)) as backend:
