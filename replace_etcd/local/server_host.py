@@ -15,6 +15,7 @@ import asyncio
 import ctypes
 import fcntl
 import os
+import random
 import signal
 import socket
 import struct
@@ -30,6 +31,8 @@ NO_NAMESPACE, ANOTHER_HOST = 3, 4
 """Exit codes: the kernel refuses the namespace; another host has the lock."""
 FIRST_HOLD_SECONDS = 120.0
 POLL_SECONDS = 0.02
+PORTS = range(20_000, 32_000)
+"""Below the ephemeral range, from which the kernel gives the server its other ports before this port is bound."""
 CLONE_NEWUSER, CLONE_NEWNET, PR_SET_PDEATHSIG = 0x10000000, 0x40000000, 1
 SIOCSIFFLAGS, IFF_UP = 0x8914, 1
 LIBC = ctypes.CDLL(None, use_errno=True)
@@ -65,12 +68,19 @@ def drop_database_of_another_program(program: str, version: str) -> None:
         Path(BEING_MADE_BY).write_text(f"{stamp} {version}")
 
 
+def free_port() -> int:
+    """Return a port for the server's API that nobody listens on."""
+    for port in random.sample(PORTS, len(PORTS)):
+        with suppress(OSError), socket.create_server(("127.0.0.1", port)):
+            return port
+    raise OSError(f"no port from {PORTS[0]} to {PORTS[-1]} can be bound on 127.0.0.1")
+
+
 class Host:
     """Forwards the socket's connections to the server, and counts the holds."""
 
     def __init__(self) -> None:
-        with socket.create_server(("127.0.0.1", 0)) as free:
-            self._port = free.getsockname()[1]
+        self._port = free_port()
         self._holds = 0
         self._listens = asyncio.Event()
         self._released = asyncio.Event()
