@@ -41,7 +41,6 @@ M = TypeVar("M", bound=Message)
 MAX_OUTAGE_SECONDS = 60.0
 RETRY_SECONDS = 1.0
 POLL_SECONDS = 0.02
-WORKER_START_SECONDS = 3.0
 TAKEN_SECONDS = 20.0
 NAMES_TO_COMPARE = 200
 
@@ -172,11 +171,8 @@ async def warn_without_worker(client: Client, task_queue: str) -> bool:
 
 async def require_worker(client: Client, task_queue: str) -> None:
     """Raise `CliError` unless a worker polls the task queue; one that is starting gets a few seconds."""
-    deadline = time.monotonic() + WORKER_START_SECONDS
-    while not await replacements.has_worker(client, task_queue):
-        if time.monotonic() > deadline:
-            raise CliError(replacements.no_worker(task_queue), Exit.FAILED)
-        await asyncio.sleep(RETRY_SECONDS / 4)
+    if not await replacements.wait_for_worker(client, task_queue):
+        raise CliError(replacements.no_worker(task_queue), Exit.FAILED)
 
 
 @asynccontextmanager
@@ -216,8 +212,7 @@ async def deleted_unless_taken(
 async def ask_any_worker(request: SurveyRequest | DiscoveryRequest, result: type[M], summary: str) -> M:
     """Connect, run a read-only workflow and return its result. Fails if no worker polls."""
     async with connect() as client:
-        if not await replacements.has_worker(client, task_queue()):
-            raise CliError(replacements.no_worker(task_queue()), Exit.FAILED)
+        await require_worker(client, task_queue())
         await check_same_cluster(client, request.user_cluster)
         return await worker_queries.ask_worker(client, task_queue(), request, result, summary)
 

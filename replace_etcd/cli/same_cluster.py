@@ -61,7 +61,7 @@ async def _compare(
         return
     from replace_etcd.local.context import open_context  # noqa: PLC0415 - slow to import
 
-    if not await replacements.has_worker(client, task_queue):
+    if not await replacements.wait_for_worker(client, task_queue):
         raise _NotCompared(f"no worker polls the task queue {task_queue}")
     try:
         async with open_context(context, invocation.current.overrides) as own:

@@ -7,6 +7,7 @@ import asyncio
 import builtins
 import json
 import re
+import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -70,6 +71,8 @@ Request = ReplacementRequest | RecoveryRequest
 Handle = WorkflowHandle[Any, ReplacementResult]
 
 # The server ends a worker's poll after at most a minute, so a worker that polled longer ago has gone.
+WORKER_START_SECONDS = 3.0
+WORKER_POLL_SECONDS = 0.25
 LONGEST_POLL = timedelta(seconds=75)
 QUERY_TIMEOUT = timedelta(seconds=5)
 SHORT_TIMEOUT = timedelta(seconds=2)  # for optional information
@@ -289,6 +292,16 @@ def handle(client: Client, workflow_id: str, run_id: str | None) -> Handle:
 async def has_worker(client: Client, task_queue: str) -> bool:
     """Whether a worker polls this task queue."""
     return await _is_polled(client, task_queue, TaskQueueType.TASK_QUEUE_TYPE_WORKFLOW)
+
+
+async def wait_for_worker(client: Client, task_queue: str) -> bool:
+    """Like `has_worker`, for a caller that would give up: a worker that is starting gets a few seconds to poll."""
+    deadline = time.monotonic() + WORKER_START_SECONDS
+    while not await has_worker(client, task_queue):
+        if time.monotonic() > deadline:
+            return False
+        await asyncio.sleep(WORKER_POLL_SECONDS)
+    return True
 
 
 async def waits_have_worker(client: Client, task_queue: str) -> bool:

@@ -212,5 +212,5 @@ async def _check_can_answer(client: Client, described: WorkflowExecutionDescript
         state = described.status.name.lower() if described.status else "closed"
         ended = f"{described.id} has already ended ({state}), so nothing was sent"
         raise CliError([f"{ended}; see how it ended with: ", ours("status", name)], Exit.REFUSED)
-    if not await replacements.has_worker(client, described.task_queue):
+    if not await replacements.wait_for_worker(client, described.task_queue):
         raise CliError(["nothing was sent: ", replacements.no_worker(described.task_queue)], Exit.FAILED)

@@ -105,7 +105,7 @@ async def _check_schedule(client: Client) -> Check:
 
 async def check_worker(client: Client, task_queue: str) -> Check:
     """Check that a worker polls the main task queue, and also the task queue for long-waiting steps."""
-    if not await replacements.has_worker(client, task_queue):
+    if not await replacements.wait_for_worker(client, task_queue):
         evidence = f"no worker polls the task queue {task_queue}"
         otherwise = "or name another task queue in REPLACE_ETCD_TASK_QUEUE"
         return Check.refuse(

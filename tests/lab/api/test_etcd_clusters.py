@@ -18,6 +18,7 @@ from replace_etcd.settings import Settings
 from replace_etcd.toolbox import TemporalIdentity, Toolbox
 from tests.support.clients import terminal as cli
 from tests.support.clients.api import Apis
+from tests.support.clients.terminal import until_polled
 from tests.support.kubernetes.etcd_fleet import create_etcd, create_node
 from tests.support.lab.control_plane import run_control_plane
 from tests.support.scripted.script import Script
@@ -54,6 +55,7 @@ async def test_cli_and_api_list_each_etcd_with_its_failed_members(
     step = SurveyActivities(tools).survey_etcd
     try:
         async with Worker(client, task_queue=script.queue, workflows=[SurveyEtcd], activities=[step]):
+            await until_polled(client, script.queue)
             people = await terminal("survey", "--wide")
             of_one = await terminal("survey", "--user-cluster", "lost", "--json")
             answer = await apis.one().get("/v1/etcd-clusters?node=dead&failed=true", "reader")

@@ -15,7 +15,7 @@ from replace_etcd.cluster import NAMESPACE, STATEFUL_SET
 from replace_etcd.kubernetes.client.admin_cluster import connect
 from replace_etcd.settings import Settings
 from replace_etcd.toolbox import TemporalIdentity, Toolbox
-from tests.support.clients.terminal import Terminal
+from tests.support.clients.terminal import Terminal, until_polled
 from tests.support.doubles import stateful_sets
 from tests.support.lab.control_plane import run_control_plane
 from tests.support.scripted.script import Script
@@ -41,6 +41,7 @@ async def test_lists_each_etcd_and_why_a_member_cannot_be_replaced(
         for made in (stateful_sets.KUBECEPTION, stateful_sets.KAMAJI, stateful_sets.HYPERSHIFT):
             await cluster.create(STATEFUL_SET, made, "tenant")
         async with Worker(client, task_queue=script.queue, workflows=[DiscoverEtcd], activities=[step]):
+            await until_polled(client, script.queue)
             people = await terminal("discover")
             programs = await terminal("discover", "--user-cluster", "tenant", "--json")
     finally:

@@ -43,6 +43,7 @@ from replace_etcd.temporal import replacements
 from replace_etcd.temporal.task_queues import waits_of
 from replace_etcd.toolbox import TemporalIdentity, Toolbox
 from tests.support.clients.local_mode import person
+from tests.support.clients.terminal import until_polled
 from tests.support.doubles import stateful_sets
 from tests.support.lab.control_plane import run_control_plane
 from tests.support.scripted.holds import waiting
@@ -106,7 +107,7 @@ async def worker_in(kubeconfig, client, script, *, refuses_namespaces=False):
             Worker(client, task_queue=script.queue, workflows=workflows, **common),
             Worker(client, task_queue=waits_of(script.queue), **common),
         ):
-            await until(lambda: replacements.has_worker(client, script.queue))
+            await until_polled(client, script.queue, with_waits=True)
             yield
     finally:
         if cluster:

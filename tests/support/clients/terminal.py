@@ -22,6 +22,7 @@ from replace_etcd.temporal.service import register_search_attributes
 from tests.support.scripted.script import Script
 from tests.support.scripted_worker import running_script
 from tests.support.suite.command_server import COMMAND, program
+from tests.support.waiting import until
 from workflows.inspections import DiagnoseWorker
 
 WITHIN = 60.0
@@ -102,7 +103,15 @@ def script() -> Script:
 async def working(client: Client, script: Script, **options: Any) -> AsyncIterator[None]:
     """Run a worker during the block, with these extra options."""
     async with running_script(client, script, workflow_runner=UnsandboxedWorkflowRunner(), **options):
+        await until_polled(client, script.queue, with_waits=True)
         yield
+
+
+async def until_polled(client: Client, queue: str, *, with_waits: bool = False) -> None:
+    """Wait until Temporal lists a worker. `async with Worker` returns before the worker's first poll."""
+    await until(lambda: replacements.has_worker(client, queue))
+    if with_waits:
+        await until(lambda: replacements.waits_have_worker(client, queue))
 
 
 async def until_it_said_something(run: replacements.Handle) -> None:
@@ -121,7 +130,5 @@ async def an_older_worker(client: Client, queue: str) -> AsyncIterator[None]:
     async with Worker(
         client, task_queue=queue, workflows=[DiagnoseWorker], workflow_runner=UnsandboxedWorkflowRunner()
     ):
-        async with asyncio.timeout(WITHIN):
-            while not await replacements.has_worker(client, queue):  # noqa: ASYNC110 - the server is asked
-                await asyncio.sleep(0.1)
+        await until_polled(client, queue)
         yield

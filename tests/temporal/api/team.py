@@ -12,6 +12,7 @@ from replace_etcd.temporal.described_runs import TemporalRuns
 from replace_etcd.temporal.task_queues import waits_of
 from replace_etcd.toolbox import TemporalIdentity, Toolbox
 from tests.support.clients.site import awaiting_approval
+from tests.support.clients.terminal import until_polled
 from workflows.engine.delivery import DeliverAudit
 from workflows.recover_etcd import RecoverEtcd
 from workflows.replace_etcd_replica import ReplaceEtcdReplica
@@ -65,4 +66,5 @@ async def team(client, api, script):
         ),
         Worker(client, task_queue=waits_of(script.queue), activities=activities),
     ):
+        await until_polled(client, script.queue, with_waits=True)
         yield Team(client, api, script)
