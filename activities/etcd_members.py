@@ -34,7 +34,7 @@ from replace_etcd.etcd.joining import (
     wait_for_image,
     watch_new_pod,
 )
-from replace_etcd.etcd.keyspace import hash_difference
+from replace_etcd.etcd.keyspace import compare_hashes
 from replace_etcd.etcd.member_id_file import fill_member_id_file
 from replace_etcd.etcd.progress import Progress, wait_until
 from replace_etcd.etcd.removal import SentRemoval, is_listed
@@ -240,7 +240,9 @@ class EtcdMemberActivities(Activities):
             listed = {member.id for member in await self._survivors.members_by_any(target)}
             is_corrupt = any(alarm.alarm == CORRUPT for alarm in await self._survivors.alarms(target))
             pods = pods_of_survivors(target)
-            if is_corrupt and (difference := await hash_difference(self._survivors, target, pods)):
+            if is_corrupt and (
+                difference := (await compare_hashes(self._survivors, target, pods)).difference
+            ):
                 raise PreconditionFailed(f"the alarm CORRUPT stays, because the survivors' {difference}")
             await attempt.check_before_change()
             # Read the alarms last, so that an alarm raised in the meantime is not disarmed unchecked.

@@ -20,14 +20,14 @@ from replace_etcd.models.failure import Failure
 from replace_etcd.models.recovery import HeldBack, RecoveryTarget
 from replace_etcd.models.recovery_steps import QuorumReached, RecoveryInput
 from replace_etcd.models.steps import StepResult
-from replace_etcd.observation.observe import AT_A_GLANCE, observe, read_objects
+from replace_etcd.observation.observe import BRIEFLY, observe, read_objects
 from replace_etcd.observation.value import MemberEvidence, Observation
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.recovery.answers import read_stateful_set
 from replace_etcd.recovery.choice.findings import action_instead
 from replace_etcd.step import FIRST, MONTH, report_progress, step
 
-AT_ONCE = replace(AT_A_GLANCE, slow_answer=0.0, election=0.0)
+AT_ONCE = replace(BRIEFLY, slow_answer=0.0, election=0.0)
 QUORUM_SECONDS = 300.0
 TURN_SECONDS = 90.0
 """How long the newest members get to elect a leader, before a member with an older log joins them."""

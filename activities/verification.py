@@ -6,7 +6,7 @@ from activities import Activities
 from replace_etcd.errors import NewMemberDiffers, NotYet
 from replace_etcd.etcd.etcdctl import known_to_corrupt
 from replace_etcd.etcd.health import ClusterHealth, read_health
-from replace_etcd.etcd.keyspace import hash_difference
+from replace_etcd.etcd.keyspace import compare_data
 from replace_etcd.etcd.survivors import Survivors, pods_of_survivors
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.plan import Member
@@ -36,8 +36,8 @@ class VerificationActivities(Activities):
     async def verify_replacement(self, input: NewMemberInput) -> MembersSeen:
         """Verify that etcd is healthy with the new member, and that the temporary changes are undone.
 
-        Raises `NotYet` with every unmet condition. Raises `NewMemberDiffers` if only the new member has a different
-        hash: clients read from that member, so people must be notified at once.
+        Raises `NotYet` with every unmet condition. Raises `NewMemberDiffers` if only the new member has different
+        data: clients read from that member, so people must be notified at once.
 
         The step takes the record although it changes nothing else, so that the record's instructions match this phase.
         """
@@ -63,9 +63,13 @@ class VerificationActivities(Activities):
 async def must_have_data_of_survivors(
     etcd: Survivors, target: ReplacementTarget, health: ClusterHealth
 ) -> None:
-    """Raise `NewMemberDiffers`, with the command that removes the new member, if only its hash differs."""
-    survivors = pods_of_survivors(target)
-    if not health.difference or len(survivors) < 2 or await hash_difference(etcd, target, survivors):
+    """Raise `NewMemberDiffers`, with the command that removes the new member, if only its data differs."""
+    survivors = {pod: status for pod, status in health.statuses.items() if pod != target.replica}
+    if (
+        not health.difference
+        or len(survivors) < 2
+        or (await compare_data(etcd, target, survivors)).difference
+    ):
         return
     new = health.statuses[target.replica]
     known = (

@@ -109,7 +109,7 @@ class PreconditionFailed(ReplacementError, released_as="Moved"):
 
 
 class HashWithheld(PreconditionFailed):
-    """A member was not asked for its hash, because its liveness probe could fail before that hash ends."""
+    """A member was not asked for its hash, because its clients would wait too long."""
 
 
 class RecordGone(PreconditionFailed):

@@ -162,15 +162,6 @@ def options_of(declared: Callable[..., Any]) -> StepOptions:
     return options
 
 
-def current_run_id() -> str:
-    """Return the ID of the run whose step this is; empty outside a step."""
-    if _progress.get(None) is None:
-        return ""
-    from temporalio import activity  # noqa: PLC0415
-
-    return activity.info().workflow_run_id or ""
-
-
 def _seconds_since_first_attempt() -> float:
     from temporalio import activity  # noqa: PLC0415
 

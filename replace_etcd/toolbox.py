@@ -5,7 +5,6 @@ from dataclasses import dataclass, field
 
 from replace_etcd.audit.log import AuditLog, Messenger
 from replace_etcd.cluster import AdminCluster, CommandResult, Object
-from replace_etcd.models.hashes import ComparedHashes
 from replace_etcd.models.record import Record
 from replace_etcd.runtime.node_list import NodeList
 from replace_etcd.runtime.read_time import seconds_to_read
@@ -49,8 +48,6 @@ class Toolbox:
     """Whether nobody has named the snapshot directory, as in local mode. A removal then need not wait for the copy."""
     database_bytes: dict[str, int] = field(default_factory=dict)
     """By user cluster, the largest database that a member has reported, or that a volume has."""
-    compared: dict[str, ComparedHashes] = field(default_factory=dict)
-    """By user cluster, the last comparison of the members' hashes in a run."""
     hashing: dict[tuple[str, str], asyncio.Task[CommandResult]] = field(default_factory=dict)
     """By user cluster and StatefulSet, the hash that a member is computing."""
 

@@ -33,7 +33,6 @@ from replace_etcd.diagnosis.whose_data import way_to_decide
 from replace_etcd.etcd.etcdctl import NOBODY
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis, Trait
-from replace_etcd.models.in_words import size_in_words
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.value import MemberEvidence, Observation
 
@@ -162,15 +161,12 @@ def _with_majority(
 ) -> EtcdDiagnosis:
     healthy = len(observed.members) - len(failed)
     doubts = [each for each in doubts_about(observed) if each.pod not in {member.pod for member in failed}]
-    too_large = ""
-    if (size := observed.majority.unhashed_bytes) and healthy > 1:
-        too_large = (
-            f" Their data was not compared, because a hash of {size_in_words(size)} would delay their writes;"
-            " `plan` and `start` compare it if the liveness probe allows that."
-        )
+    sampled = ""
+    if (sample := observed.majority.sample) and not sample.difference and healthy > 1:
+        sampled = f" Their data is {sample.agreement}."
     if not failed:
         unknown = observed.majority.why_no_hashes
-        caveat = f" Their data could not be compared ({quoted(unknown)})." if unknown else too_large
+        caveat = f" Their data could not be compared ({quoted(unknown)})." if unknown else sampled
         if doubts:
             no_cure = "" if observed.learner_pods else ", and a replacement does not cure this"
             account = _accounted(observed, {}, f"Every member answers{no_cure}.{caveat}")
@@ -188,7 +184,7 @@ def _with_majority(
     if len(failed) > 1 and cure is Cure.REPLACE:
         conclusion = "They form a quorum, so new members cure this."
     one, several = ("answers", "answer") if doubts else ("is healthy", "are healthy")
-    others = f"The other {_number(healthy)} {one if healthy == 1 else several}.{too_large}"
+    others = f"The other {_number(healthy)} {one if healthy == 1 else several}.{sampled}"
     account = _accounted(observed, findings, others, conclusion)
     return EtcdDiagnosis(cure=cure, failed=failed, way_out=worst.way_out, doubts=doubts, **account)
 

@@ -9,7 +9,7 @@ from functools import partial
 from typing import Protocol, runtime_checkable
 from weakref import WeakValueDictionary
 
-from replace_etcd.cluster import POD, CommandResult, Object
+from replace_etcd.cluster import CommandResult
 from replace_etcd.errors import (
     CommandFailed,
     ConnectionLost,
@@ -37,11 +37,10 @@ from replace_etcd.etcd.etcdctl import (
 )
 from replace_etcd.etcd.fixed_endpoint import SHORTEST_SECONDS, STATUS_OF_ALL, only_of_own_member, status_at
 from replace_etcd.kubernetes.pods.client_pod import CONTAINER, access_in_client_pod, client_pod_name
-from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.etcdctl_access import documented_access
 from replace_etcd.models.commands import EtcdctlInPod
 from replace_etcd.models.in_words import size_in_words
-from replace_etcd.models.large_database import LARGE_DATABASE, USUAL_RATE
+from replace_etcd.models.large_database import is_hashed_quickly
 from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import Target
 from replace_etcd.models.target import EtcdctlAccess, ReplacementTarget
@@ -134,31 +133,21 @@ class EtcdClient:
         (`replace_etcd/kubernetes/client/admin_cluster.py`).
 
         Only one member of an etcd computes a hash at a time, because a member serves no client meanwhile.
-        `HashWithheld` if the member's liveness probe could end the container for that.
+        `HashWithheld` if those clients would wait too long.
         """
         run = partial(self._run, place, pod, arguments, endpoint, seconds)
         if "hashkv" not in arguments[:2]:
             return await run()
-        await self._must_survive_hash(place, pod)
+        await self._must_allow_hash(place, pod)
         return await after_earlier(self.tools.hashing, (place.user_cluster, pod.rpartition("-")[0]), run)
 
-    async def _must_survive_hash(self, place: Place, pod: str) -> None:
-        if self._database_bytes(place) <= LARGE_DATABASE:
+    async def _must_allow_hash(self, place: Place, pod: str) -> None:
+        largest = self._database_bytes(place)
+        if largest and is_hashed_quickly(largest):
             return
-        found = await self.tools.cluster.get(POD, self._runs_in(pod), place.user_cluster)
-        containers = (found or {}).get("spec", {}).get("containers") or []
-        etcd: Object = next((each for each in containers if each["name"] == place.container), {})
-        seconds = probes.seconds_until_killed(etcd)
-        if self._database_bytes(place) <= seconds * USUAL_RATE:
-            return
-        status = await self.status(place, pod)  # the database may have shrunk
-        # With this alarm etcd serves no client, and only the hashes show which member is corrupt.
-        is_corrupt = any(CORRUPT in error for error in status.errors)
-        if status.db_size > max(LARGE_DATABASE, seconds * USUAL_RATE) and not is_corrupt:
-            raise HashWithheld(
-                f"the data was not compared: a member answers no probe while it hashes its"
-                f" {size_in_words(status.db_size)}, and the {probes.LIVENESS} of {pod} allows only {seconds:.0f} s"
-            )
+        status = await self.status(place, pod)
+        if not may_be_hashed(status):
+            raise HashWithheld(f"a hash of {size_in_words(status.db_size)} would block the clients of {pod}")
 
     async def _run(
         self, place: Place, pod: str, arguments: list[str], endpoint: str | None, seconds: float | None
@@ -183,7 +172,7 @@ class EtcdClient:
             raise
         except ReplacementError as error:
             as_root = CommandResult("", str(error), answer.exit_code)
-        if as_root.exit_code == 0:
+        if as_root.exit_code == 0 or arguments[0] == "watch":  # a watch always ends with an error
             return as_root
         said = error_message(as_root.stderr)[-QUOTED_CHARACTERS:]
         both = f"in the client Pod: {said}; in the etcd pod: {denial_in(answer.stderr)}"
@@ -431,6 +420,11 @@ class EtcdClient:
         """Return the alarms of the whole cluster, according to one pod's member."""
         answer = await self.ask(place, pod, ALARM_LIST)
         return parse_alarms(output_of("etcdctl alarm list", answer))
+
+
+def may_be_hashed(status: MemberStatus) -> bool:
+    """Whether this member's hash harms no client. During the alarm CORRUPT, etcd serves no client anyway."""
+    return is_hashed_quickly(status.db_size) or any(CORRUPT in error for error in status.errors)
 
 
 def _trial_client(place: Place) -> TrialClient | None:

@@ -38,7 +38,7 @@ Together with the handshake of the exec, it is less than the lease that remains 
 """
 TRIED_WITHOUT_ROOT = (["endpoint", "status"], ["member", "list"], ["alarm", "list"])
 """These commands run in the member's own pod first. Whether they need root depends on etcd's patch release."""
-READ_ONLY_COMMANDS = ("endpoint", "get", "user")
+READ_ONLY_COMMANDS = ("endpoint", "get", "user", "watch")
 """The read-only commands among those that need root."""
 
 

@@ -11,11 +11,10 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TypeVar
 
-from replace_etcd.errors import HashWithheld
 from replace_etcd.etcd.client import EtcdClient, Place
 from replace_etcd.etcd.command_results import CommandOutcome, answer_of
 from replace_etcd.etcd.etcdctl import ALARM_LIST, ENDPOINT_STATUS, MEMBER_LIST, NOBODY, Alarm, MemberStatus
-from replace_etcd.etcd.keyspace import hash_difference
+from replace_etcd.etcd.keyspace import compare_data
 from replace_etcd.models.plan import Member
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.runtime.gather import gather
@@ -38,11 +37,11 @@ class ClusterHealth:
     alarms: list[Alarm] | None = None
     """The cluster's alarms; None if they are unknown."""
     difference: str = ""
-    """A description of how the members' hashes differ; empty if no difference was found."""
+    """A description of how the members' data differs; empty if no difference was found."""
     unanswered: list[str] = field(default_factory=list)
-    """The error messages of failed queries for the member list, the alarms or the hashes."""
-    withheld: str = ""
-    """Why no hash was begun, although the members answer; empty otherwise."""
+    """The error messages of failed queries for the member list, the alarms or the data."""
+    comparison: str = "the data was not compared"
+    """Without a difference, a clause that says what was compared."""
 
     @property
     def leader(self) -> str | None:
@@ -77,11 +76,6 @@ class ClusterHealth:
     def database_size(self) -> int:
         """The size of the largest database, in bytes."""
         return max((status.db_size for status in self.statuses.values()), default=0)
-
-    @property
-    def comparison(self) -> str:
-        """What a step's note says about hashes in which no difference was found."""
-        return self.withheld or "equal hashkv"
 
     @property
     def why_silent(self) -> str:
@@ -128,11 +122,11 @@ async def read_statuses(
 
 
 async def read_health(
-    etcd: EtcdClient, place: Place, pods: Sequence[str], *, listed_by: Sequence[str], with_hashes: bool = True
+    etcd: EtcdClient, place: Place, pods: Sequence[str], *, listed_by: Sequence[str], with_data: bool = True
 ) -> ClusterHealth:
-    """Read statuses, hashes and alarms, and the member list of the pods in `listed_by`.
+    """Read statuses and alarms, and the member list of the pods in `listed_by`, and compare the data.
 
-    A failed query is recorded in the result instead of raised. Hashes are compared only if every member returns its
+    A failed query is recorded in the result instead of raised. The data is compared only if every member returns its
     status, because an unresponsive member would delay the result by half a minute.
     """
     questions = {pod: [ENDPOINT_STATUS, *([MEMBER_LIST] if pod in listed_by else [])] for pod in pods}
@@ -151,7 +145,7 @@ async def read_health(
         alarms_by = next(iter(health.statuses), pods[0])
 
         async def compared() -> ClusterHealth:
-            return health if health.silent or not with_hashes else await with_comparison(etcd, place, health)
+            return health if health.silent or not with_data else await with_comparison(etcd, place, health)
 
         found, alarms = await gather(answer(compared), answer(partial(etcd.alarms_by, place, alarms_by)))
         return replace(found or health, alarms=alarms)
@@ -161,11 +155,9 @@ async def read_health(
 
 
 async def with_comparison(etcd: EtcdClient, place: Place, health: ClusterHealth) -> ClusterHealth:
-    """Compare the hashes of the members that have answered, unless a hash could get one of them killed."""
-    try:
-        return replace(health, difference=await hash_difference(etcd, place, [*health.statuses]))
-    except HashWithheld as error:
-        return replace(health, withheld=str(error))
+    """Compare the data of the members that have answered."""
+    compared = await compare_data(etcd, place, health.statuses)
+    return replace(health, difference=str(compared.difference or ""), comparison=compared.agreement)
 
 
 def largest_group_with_leader(statuses: Mapping[str, MemberStatus]) -> dict[str, MemberStatus]:

@@ -36,7 +36,6 @@ class RunningMember:
     members: Sequence[Member]
     run: Run
     page_size: int = KEYS_OF_SMALL_DATABASE
-    may_hash: bool = True
 
     @classmethod
     async def of(
@@ -47,7 +46,6 @@ class RunningMember:
         *,
         serves: bool,
         members: Sequence[Member] | None = None,
-        may_hash: bool = True,
     ) -> Self:
         """Return the witness for a member. It `serves` if it is part of the quorum with which the other is compared."""
         has_leader = status.leader_id != NOBODY
@@ -68,12 +66,10 @@ class RunningMember:
         )
         is_small = (status.db_size_in_use or status.db_size) <= SMALL_DATABASE
         page_size = KEYS_OF_SMALL_DATABASE if is_small else KEYS_OF_LARGE_DATABASE
-        return cls(past, members or [], run, page_size, may_hash)
+        return cls(past, members or [], run, page_size)
 
     async def hash_at(self, revision: int) -> HashKv | None:
         """Return the hash at a revision; None if that revision is compacted, or if the hash would take too long."""
-        if not self.may_hash:
-            return None
         try:
             answer = await self.run(["endpoint", "hashkv", f"--rev={revision}", "-w", "json"])
         except HashWithheld:
@@ -105,7 +101,7 @@ class RunningMember:
         versions, done = dict[bytes, Write](), 0
         is_small = self.page_size == KEYS_OF_SMALL_DATABASE
         while done < len(keys):
-            start = "" if is_small and not versions else _printable_prefix(keys[done])
+            start = "" if is_small and not versions else printable_prefix(keys[done])
             limit = self.page_size if is_small else min(self.page_size, len(keys) - done)
             page = await self._page(start, revision, limit)
             if len(page) == limit and page[-1].key < keys[done] and page[-1].key in versions:
@@ -122,7 +118,7 @@ class RunningMember:
 
     async def value_of(self, write: Write) -> bytes | None:
         """Return the value of a version. A compaction leaves the present version of a key, whatever its revision."""
-        if (key := _printable_prefix(write.key)).encode() != write.key:
+        if (key := printable_prefix(write.key)).encode() != write.key:
             return None
         try:
             found = await self._get(f"--rev={write.revision}", "--", key)
@@ -169,6 +165,6 @@ class RunningMember:
         ]
 
 
-def _printable_prefix(key: bytes) -> str:
-    """An exec takes only text."""
+def printable_prefix(key: bytes) -> str:
+    """Return the beginning of a key that can be an argument of an exec, which takes only text."""
     return "".join(takewhile(str.isprintable, key.decode(errors="surrogateescape")))

@@ -1,4 +1,4 @@
-"""The hashes of the members' data, and for how long one comparison of them stands. No I/O."""
+"""What a comparison of the members' data has read: a hash of everything, or a sample. No I/O."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -15,31 +15,29 @@ class HashKv(Message):
 
 
 @dataclass(frozen=True)
-class Circumstances:
-    """What is cheap to ask about an etcd without an alarm."""
+class Difference:
+    """One measure in which the members differ. It never has a key's value."""
 
-    processes: Mapping[str, tuple[object, ...]]
-    """By pod, what identifies its etcd process."""
-    member_ids: frozenset[str]
-    leader_id: str
+    measure: str
+    readings: Mapping[str, str]
+    """By pod, a text that is equal for the members that agree."""
+    revision: int = 0
+
+    def __str__(self) -> str:
+        when = f" at revision {self.revision}" if self.revision else ""
+        readings = ", ".join(f"{reading} in {pod}" for pod, reading in self.readings.items())
+        return f"{self.measure} differs{when}: {readings}"
 
 
 @dataclass(frozen=True)
-class ComparedHashes:
-    """One run's comparison, with the circumstances just before its first hash."""
+class DataComparison:
+    """The result of comparing serving members. Only equal hashes prove that their data is equal."""
 
-    run_id: str
-    hashes: Mapping[str, HashKv]
-    before: Circumstances
-    expires_at: float
-    """By the monotonic clock."""
-
-    def still_equal(self, run_id: str, now: Circumstances, at: float) -> dict[str, HashKv]:
-        """Return the hashes of the processes in `now`; empty unless they were equal, and nothing has changed since."""
-        before = self.before
-        is_same = (now.member_ids, now.leader_id) == (before.member_ids, before.leader_id)
-        has_same_processes = now.processes.items() <= before.processes.items()
-        if not (run_id == self.run_id and is_same and has_same_processes and at < self.expires_at):
-            return {}
-        hashes = {pod: self.hashes[pod] for pod in now.processes}
-        return hashes if len({each.hash for each in hashes.values()}) == 1 else {}
+    pods: frozenset[str]
+    difference: Difference | None = None
+    agreement: str = ""
+    """Without a difference, a clause that says what was compared."""
+    hashes: dict[str, HashKv] | None = None
+    """By pod; None for a sample."""
+    has_history: bool = True
+    """False if the members are known to be compacted at their newest revision."""

@@ -1,4 +1,4 @@
-"""What a plan says about a database whose size decides how long a run takes. No I/O."""
+"""What the size of a database decides: whether it is hashed, and how long a run takes. No I/O."""
 
 import math
 
@@ -14,6 +14,16 @@ USUAL_RATE = 50 * 10**6
 PASSES = 2
 """A snapshot and the new member's copy; or a restore and the members' start."""
 OTHER_SECONDS = 30
+LONGEST_HASH_SECONDS = 2
+
+
+def is_hashed_quickly(size: int) -> bool:
+    """Whether a serving member may be asked for the hash of this many bytes.
+
+    A member that gets writes answers no client and no probe during a hash. If it is the leader, every lease that is
+    shorter than the hash expires, and etcd deletes the keys of those leases.
+    """
+    return size <= LONGEST_HASH_SECONDS * USUAL_RATE
 
 
 def estimates(size: int, until: str) -> list[str]:

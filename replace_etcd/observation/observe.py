@@ -5,28 +5,26 @@ members are asked again for as long as the caller's `patience` says.
 """
 
 import asyncio
-import math
 import time
-from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
 
 from replace_etcd.cluster import POD, STATEFUL_SET, AdminCluster, Object
-from replace_etcd.errors import HashWithheld, NotSent
+from replace_etcd.errors import NotSent
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.client_pod import TrialClient
 from replace_etcd.etcd.command_results import CommandOutcome, answer_of
-from replace_etcd.etcd.etcdctl import ALARM_LIST, CORRUPT, MEMBER_LIST
+from replace_etcd.etcd.etcdctl import ALARM_LIST, MEMBER_LIST
 from replace_etcd.etcd.health import read_statuses
-from replace_etcd.etcd.keyspace import circumstances_of, compare_for_run, known_equal_hashes
+from replace_etcd.etcd.keyspace import compare_data
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
 from replace_etcd.kubernetes.shapes.etcdctl_access import accesses
 from replace_etcd.kubernetes.shapes.hosted_etcd import container_name
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
-from replace_etcd.models.hashes import Circumstances, HashKv
-from replace_etcd.models.large_database import LARGE_DATABASE
+from replace_etcd.models.hashes import DataComparison
 from replace_etcd.models.plan import Check
 from replace_etcd.observation import replica
 from replace_etcd.observation.access import ReachedBy, try_other_accesses
@@ -56,17 +54,13 @@ class WaitLimits:
     """The wait for a starting container, and for running members that do not answer while there is no majority."""
     defragmentation: float = 0.0
     pause: float = 0.3
-    hashes: float | None = None
-    """After this, the observation does without the hashes. By default, their limit grows with the database."""
-    largest_hashed: float = math.inf
-    """The bytes above which no hash is begun. etcd finishes a hash even if nobody waits for it."""
+    comparison: float | None = None
+    """After this, the observation does without a comparison of the data."""
 
 
 BRIEFLY = WaitLimits(answer=2.0, slow_answer=6.0, election=2.0, pause=2.0)
 """An election takes one to two election timeouts, 1 s each by default."""
-AT_A_GLANCE = replace(BRIEFLY, largest_hashed=LARGE_DATABASE)
-"""For a diagnosis that a person waits for, and for a poll."""
-HURRIED = replace(AT_A_GLANCE, hashes=10.0)
+HURRIED = replace(BRIEFLY, comparison=10.0)
 """For a caller with a deadline."""
 
 
@@ -259,22 +253,17 @@ async def with_majority_of_others(tools: Toolbox, observed: Observation, pod: st
 
 
 async def _ask_majority_within(etcd: EtcdClient, observed: Observation, limits: WaitLimits) -> MajorityView:
-    if (size := observed.health.database_size) > limits.largest_hashed:
-        view = await _ask_majority(etcd, observed, with_hashes=False)
-        # Only the hashes show whom that alarm means, and etcd accepts no write that they could delay.
-        if not any(each.alarm == CORRUPT for each in view.alarms or []):
-            return replace(view, unhashed_bytes=size)
     with suppress(TimeoutError):
-        async with asyncio.timeout(limits.hashes):
+        async with asyncio.timeout(limits.comparison):
             return await _ask_majority(etcd, observed)
-    view = await _ask_majority(etcd, observed, with_hashes=False)
-    return replace(view, why_no_hashes=view.why_no_hashes or "the hashes take too long for an overview")
+    view = await _ask_majority(etcd, observed, with_data=False)
+    return replace(view, why_no_hashes=view.why_no_hashes or "the comparison takes too long for an overview")
 
 
 async def _ask_majority(
-    etcd: EtcdClient, observed: Observation, but: str = "", *, with_hashes: bool = True
+    etcd: EtcdClient, observed: Observation, but: str = "", *, with_data: bool = True
 ) -> MajorityView:
-    """Read the member list, the alarms and the hashes from the voters. Learners serve none."""
+    """Read the member list and the alarms from the voters, and compare their data. Learners serve none of that."""
     place = ReachedBy.of(observed)
     voters = [pod for pod, status in observed.following.items() if not status.learner and pod != but]
     if not voters or any(pod != but for pod in observed.locked):
@@ -291,24 +280,15 @@ async def _ask_majority(
     if failed.error and not failed.is_denied:
         return MajorityView(why_no_hashes=failed.words, why_no_members=failed.error)
     alarms = await answer_of(partial(etcd.alarms_by, place, voters[0]))
-    hashes = CommandOutcome[dict[str, HashKv]]()
-    if with_hashes:
-        pods = {name: observed.pods.get(name) for name in voters}
-        leader_id = observed.following[voters[0]].leader_id
-        now = circumstances_of(pods, place.container, lists[0].value, leader_id, alarms.value)
-        hashes = await answer_of(partial(_hashes, etcd, place, voters, now))
-    _raise_if_not_sent([alarms, hashes])
+    compared = CommandOutcome[DataComparison]()
+    if with_data:
+        statuses = {pod: observed.following[pod] for pod in voters}
+        compared = await answer_of(partial(compare_data, etcd, place, statuses))
+    _raise_if_not_sent([alarms, compared])
     is_agreed = all(each.value == lists[0].value for each in lists)
-    view = MajorityView(lists[0].value, alarms.value, hashes.value, hashes.words, failed.error, is_agreed)
-    if isinstance(hashes.error, HashWithheld):
-        return replace(view, why_no_hashes="", unhashed_bytes=observed.health.database_size)
-    return view
-
-
-async def _hashes(
-    etcd: EtcdClient, place: ReachedBy, pods: Sequence[str], now: Circumstances | None
-) -> dict[str, HashKv]:
-    return known_equal_hashes(etcd, place, now) or await compare_for_run(etcd, place, pods, now)
+    hashes = compared.value.hashes if compared.value else None
+    sample = None if hashes else compared.value
+    return MajorityView(lists[0].value, alarms.value, hashes, compared.words, failed.error, is_agreed, sample)
 
 
 def _raise_if_not_sent(answers: Iterable[CommandOutcome[Any]]) -> None:

@@ -38,16 +38,14 @@ async def _compare(etcd: EtcdClient, observed: Observation, pod: str, status: Me
     place, spokesman = ReachedBy.of(observed), _most_current(observed)
     # The majority's status has to be the newer one: otherwise a member that has only just left may seem to be ahead.
     newer_status = await etcd.status(place, spokesman)
-    may_hash = not observed.majority.unhashed_bytes
     own, majority = await gather(
-        RunningMember.of(pod, status, partial(etcd.run, place, pod), serves=False, may_hash=may_hash),
+        RunningMember.of(pod, status, partial(etcd.run, place, pod), serves=False),
         RunningMember.of(
             MAJORITY,
             newer_status,
             partial(etcd.run, place, spokesman),
             serves=True,
             members=observed.majority.members,
-            may_hash=may_hash,
         ),
     )
     comparison = await compare(own, majority)

@@ -4,8 +4,8 @@ from replace_etcd.cluster import CommandResult
 from replace_etcd.errors import CommandFailed, NotYet
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.etcdctl import USER_LIST, Alarm
-from replace_etcd.etcd.keyspace import read_hashes
-from replace_etcd.models.hashes import HashKv
+from replace_etcd.etcd.keyspace import compare_data, comparison_of
+from replace_etcd.models.hashes import DataComparison
 from replace_etcd.observation.access import ReachedBy
 from replace_etcd.observation.value import Observation, Unread
 from replace_etcd.toolbox import Toolbox
@@ -23,14 +23,18 @@ async def read_user_list(tools: Toolbox, observed: Observation, pod: str) -> Com
     return await EtcdClient(tools).ask(ReachedBy.of(observed), pod, USER_LIST)
 
 
-async def read_data_hashes(
+async def compare_survivors(
     tools: Toolbox, observed: Observation, pods: list[str]
-) -> dict[str, HashKv] | Unread:
-    """Return the `hashkv` of each pod's member at one revision; `Unread` if the members are too busy for that."""
+) -> DataComparison | Unread:
+    """Return the comparison of these pods' members; `Unread` if the members are too busy for that."""
     hashes = observed.majority.hashes or {}
-    if not set(pods) <= set(hashes):
-        try:
-            hashes = await read_hashes(EtcdClient(tools), ReachedBy.of(observed), pods)
-        except (NotYet, CommandFailed) as error:
-            return Unread("the data hashes", str(error))
-    return {pod: hashes[pod] for pod in pods}
+    if set(pods) <= set(hashes):
+        return comparison_of({pod: hashes[pod] for pod in pods})
+    sample = observed.majority.sample
+    if sample and sample.pods == set(pods):
+        return sample
+    statuses = {pod: observed.statuses[pod] for pod in pods}
+    try:
+        return await compare_data(EtcdClient(tools), ReachedBy.of(observed), statuses)
+    except (NotYet, CommandFailed) as error:
+        return Unread("the data", str(error))

@@ -22,7 +22,7 @@ from replace_etcd.kubernetes.edits.field_owners import is_run_by_people, owners
 from replace_etcd.kubernetes.pods.member_pods import pod_names
 from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps, spec_as_started
 from replace_etcd.kubernetes.shapes.pod_template import container_index, expand, is_ready, option
-from replace_etcd.models.hashes import HashKv
+from replace_etcd.models.hashes import DataComparison, HashKv
 from replace_etcd.models.plan import Check, Member
 from replace_etcd.models.record import Record
 from replace_etcd.models.target import EtcdctlAccess
@@ -264,11 +264,12 @@ class MajorityView:
     hashes: dict[str, HashKv] | None = None
     """The result of `endpoint hashkv` by pod name, all at the same revision."""
     why_no_hashes: str = ""
+    """Why the data could not be compared, by hashes or by a sample."""
     why_no_members: ReplacementError | None = None
     is_agreed: bool = True
     """Whether every voter has the same member list."""
-    unhashed_bytes: int = 0
-    """The size of the database, if the observation has not hashed the database because of that size."""
+    sample: DataComparison | None = None
+    """The comparison of a database that is too large for `hashes`."""
 
 
 @dataclass(frozen=True)

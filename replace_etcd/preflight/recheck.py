@@ -9,12 +9,10 @@ import time
 from dataclasses import replace
 from functools import partial
 
-from replace_etcd.cluster import Object
-from replace_etcd.errors import Forbidden, HashWithheld, Invalid, NotYet, PreconditionFailed, ReplacementError
+from replace_etcd.errors import Forbidden, Invalid, NotYet, PreconditionFailed, ReplacementError
 from replace_etcd.etcd.command_results import answer_of
 from replace_etcd.etcd.etcdctl import Alarm
-from replace_etcd.etcd.health import ClusterHealth, read_health
-from replace_etcd.etcd.keyspace import circumstances_of, compare_for_run, difference_of, known_equal_hashes
+from replace_etcd.etcd.health import ClusterHealth, read_health, with_comparison
 from replace_etcd.etcd.survivors import LAST_PROBE_SECONDS, Survivors, pods_of_survivors
 from replace_etcd.kubernetes.edits.headless_service import must_publish_all_pods
 from replace_etcd.kubernetes.edits.stateful_set import must_be_edited, read_stateful_set
@@ -51,7 +49,7 @@ from replace_etcd.toolbox import Toolbox
 __all__ = ["Moment", "must_keep_quorum", "recheck_before_change"]
 
 FRESH_SECONDS = 10.0
-"""If the hashes take longer, as with a large database, everything else is read again before the change."""
+"""If the comparison of the data takes longer, everything else is read again before the change."""
 LASTING = (PreconditionFailed, Forbidden, Invalid)
 """Any other failed request is temporary."""
 
@@ -63,7 +61,7 @@ async def recheck_before_change(
 
     Raises `PreconditionFailed` with all permanent deviations, or else `NotYet` with all that may be temporary.
     """
-    health, errors = await _read_with_hashes(tools, survivors, target, moment)
+    health, errors = await _read_and_compare(tools, survivors, target, moment)
     permanent: list[Failure | str] = [
         *(_failure_of(each) for each in errors if isinstance(each, LASTING)),
         *permanent_changes(health, target),
@@ -79,29 +77,25 @@ async def recheck_before_change(
     return health.alarms or []
 
 
-async def _read_with_hashes(
+async def _read_and_compare(
     tools: Toolbox, survivors: Survivors, target: ReplacementTarget, moment: Moment
 ) -> tuple[ClusterHealth, list[Exception]]:
-    """Return the survivors' health and the objects' deviations. Hash only if the run's comparison no longer stands."""
+    """Return the survivors' health and the objects' deviations."""
     names = pods_of_survivors(target)
-    read = partial(read_health, survivors, target, names, listed_by=names, with_hashes=False)
+    read = partial(read_health, survivors, target, names, listed_by=names, with_data=False)
     began = time.monotonic()
-    health, (pods, errors) = await gather(read(), _recheck_objects(tools, target, moment))
-    of_survivors = {name: pods.get(name) for name in names}
-    now = circumstances_of(of_survivors, target.container, health.members, health.leader, health.alarms)
-    if health.silent or known_equal_hashes(survivors, target, now):
+    health, errors = await gather(read(), _recheck_objects(tools, target, moment))
+    if health.silent:
         return health, errors
-    compared = await answer_of(partial(compare_for_run, survivors, target, names, now))
-    if isinstance(compared.error, HashWithheld):  # the plan and the verification report that
-        return health, errors
+    compared = await answer_of(partial(with_comparison, survivors, target, health))
     if compared.value is None:
         return replace(health, unanswered=[*health.unanswered, compared.words]), errors
-    if difference := difference_of(compared.value):
-        return replace(health, difference=difference), errors
+    if compared.value.difference:
+        return compared.value, errors
     if time.monotonic() - began > FRESH_SECONDS:
         if not (target.is_removed or target.moves_on_request):
             await survivors.must_not_have_recovered(target, seconds=LAST_PROBE_SECONDS)
-        health, (_, errors) = await gather(read(), _recheck_objects(tools, target, moment))
+        health, errors = await gather(read(), _recheck_objects(tools, target, moment))
     return health, errors
 
 
@@ -116,10 +110,8 @@ def _failure_of(error: Exception) -> Failure | str:
     return error.failure if isinstance(error, ReplacementError) else str(error)
 
 
-async def _recheck_objects(
-    tools: Toolbox, target: ReplacementTarget, moment: Moment
-) -> tuple[dict[str, Object], list[Exception]]:
-    """Return the pods, and the deviations from the plan; if there are none, why the new pod could not start."""
+async def _recheck_objects(tools: Toolbox, target: ReplacementTarget, moment: Moment) -> list[Exception]:
+    """Return the deviations from the plan; if there are none, why the new pod could not start."""
     procedure = procedure_of(target)
     seen, *edits = await gather(
         observe_planned(
@@ -131,21 +123,19 @@ async def _recheck_objects(
         or_unread("our edit of the StatefulSet", must_be_edited(tools, target)),
         or_unread("our edit of the Service", must_publish_all_pods(tools, target)),
     )
-    listed = [] if isinstance(seen.pods, FailedRead) else seen.pods
-    pods = {pod["metadata"]["name"]: pod for pod in listed}
     errors = [each.error for each in edits if isinstance(each, FailedRead)]
     errors += deviations_of_objects(
         target, procedure, seen, pod_with_utility_container(target, tools.settings), moment
     )
     if errors or target.is_removed:  # after the removal, continuing is always better than stopping
-        return pods, errors
+        return errors
     trial = (
         _try_new_volume(tools, target, seen)
         if target.volume_to_leave
         else _try_new_pod(tools, target, seen, moment)
     )
     failed = await or_unread("the new pod", trial)
-    return pods, [failed.error] if failed else []
+    return [failed.error] if failed else []
 
 
 async def _try_new_volume(tools: Toolbox, target: ReplacementTarget, seen: PlannedObjects) -> None:

@@ -27,7 +27,7 @@ from replace_etcd.models.discovery import HostedEtcd
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.survey import Health, Replacement, SurveyedEtcd, SurveyedMember
-from replace_etcd.observation.observe import AT_A_GLANCE, HURRIED, observe, read_objects
+from replace_etcd.observation.observe import BRIEFLY, HURRIED, observe, read_objects
 from replace_etcd.observation.replica import now_of
 from replace_etcd.observation.value import (
     STATUS,
@@ -214,7 +214,7 @@ class EtcdSurvey:
         deadline = None if self._deadline is None else self._deadline + EXAMINATION_SECONDS
         async with asyncio.timeout_at(deadline), self._at_once:
             objects = await read_objects(self._tools, stateful_set)
-            return await observe(self._tools, objects, AT_A_GLANCE if deadline is None else HURRIED)
+            return await observe(self._tools, objects, BRIEFLY if deadline is None else HURRIED)
 
 
 def _needs_examination(observed: Observation) -> bool:

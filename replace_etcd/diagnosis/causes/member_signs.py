@@ -45,13 +45,16 @@ def have_different_data(etcd: Observation, statuses: Mapping[str, MemberStatus])
 
 
 def fingerprints(etcd: Observation, statuses: Mapping[str, MemberStatus]) -> tuple[dict[str, Hashable], str]:
-    """Return, by pod, a value that is equal for equal data, and the name of that value: "hashkv" or "revision".
+    """Return, by pod, a value that is equal for equal data, and the name of that value, such as "hashkv".
 
     A member that has lost its newest writes cannot compute a hash at the other members' revision. The revisions are
     compared in that case, because members that have applied the same Raft entries must have the same revision.
     """
     if hashes := etcd.majority.hashes:
         return {pod: f"{hashes[pod].hash:x}" for pod in statuses if pod in hashes}, "hashkv"
+    if (sample := etcd.majority.sample) and sample.difference:
+        readings = sample.difference.readings
+        return {pod: readings[pod] for pod in statuses if pod in readings}, f"{sample.difference.measure} is"
     voters = {pod: status for pod, status in statuses.items() if not status.learner}
     was_tried = bool(etcd.majority.why_no_hashes)
     if was_tried and len({status.raft_applied_index for status in voters.values()}) == 1:

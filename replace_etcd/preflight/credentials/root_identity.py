@@ -125,7 +125,7 @@ def check_administration(
         return Judged(client, [Check.refuse(AUTHENTICATION, evidence, way_out)])
     evidence = (
         f"authentication is on, and the etcd pods lack root's credentials: a client Pod with Secret {chosen.secret}"
-        " will administer etcd, and will compare the survivors' hashkv before the member is removed"
+        " will administer etcd, and will compare the survivors' data before the member is removed"
     )
     return Judged(replace(chosen, endpoint=endpoint), [Check.ok(AUTHENTICATION, evidence)])
 

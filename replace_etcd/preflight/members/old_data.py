@@ -4,6 +4,7 @@ from dataclasses import replace
 
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
 from replace_etcd.models.etcd_diagnosis import Cause, EtcdDiagnosis, Trait
+from replace_etcd.models.large_database import is_hashed_quickly
 from replace_etcd.models.plan import Check
 from replace_etcd.observation.value import Observation
 from replace_etcd.preflight.facts import Failure, Manifest, Members, Placement, Resumption, Unfinished, Volume
@@ -87,9 +88,14 @@ def check_uncompared_data(
     if not is_lost and (is_compared or not is_unread):
         return []
     checks = [last_start(manifest.pods_of(failure.survivors).values(), manifest.container, failure.replica)]
-    if volume.ends_with_pod and not is_lost:
+    if not volume.ends_with_pod or is_lost:
+        return checks
+    if compared and not is_hashed_quickly(members.observed.health.database_size):
         evidence = (
-            f"the data of {failure.replica} is deleted unproved: no other Pod can read {volume.pod_volume}"
+            f"the survivors are not proved to have the data of {failure.replica}, which would be deleted with"
+            f" {volume.pod_volume}: a hash would block etcd's clients, and {compared.comparison.why}"
         )
-        checks.append(Check.warn(UNPROVED, evidence))
-    return checks
+        remedy = f"to give that data up, start again with --source {failure.survivors[0].pod}"
+        return [*checks, Check.refuse(UNPROVED, evidence, remedy)]
+    evidence = f"the data of {failure.replica} is deleted unproved: no other Pod can read {volume.pod_volume}"
+    return [*checks, Check.warn(UNPROVED, evidence)]

@@ -15,10 +15,9 @@ from replace_etcd.etcd.etcdctl import (
     known_to_corrupt,
 )
 from replace_etcd.etcd.health import CLOSE_RAFT_INDEXES, ClusterHealth
-from replace_etcd.etcd.keyspace import difference_of
 from replace_etcd.etcd.quorum import quorum, tolerance_while_replacing
 from replace_etcd.models.failure import Failure as Obstacle
-from replace_etcd.models.hashes import HashKv
+from replace_etcd.models.hashes import DataComparison
 from replace_etcd.models.plan import SNAPSHOT, Check, Verdict
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.value import Unread
@@ -122,16 +121,17 @@ def _is_of_failed_member(alarm: Alarm, members: Members, failure: Failure, resum
     return is_known and alarm.goes_with_failed_member(survivors, is_proved_wrong=is_wrong)
 
 
-def check_hashes(hashes: dict[str, HashKv] | Unread) -> Check:
-    """Refuse unless all survivors have the same `hashkv`, because the new member could copy corrupt data."""
-    if isinstance(hashes, Unread):
+def check_data(compared: DataComparison | Unread) -> Check:
+    """Refuse if the survivors' data differs, because the new member could copy corrupt data."""
+    if isinstance(compared, Unread):
         return Check.refuse(
-            "hashkv", hashes.why, WayOut.of("wait until the survivors are less busy").then_start_again()
+            "hashkv", compared.why, WayOut.of("wait until the survivors are less busy").then_start_again()
         )
-    difference = difference_of(hashes)
-    return Check.require(
-        "hashkv", not difference, difference or "all survivors have the same data hash", WHOSE_DATA
-    )
+    if compared.difference:
+        return Check.refuse("hashkv", str(compared.difference), WHOSE_DATA)
+    if compared.hashes:
+        return Check.ok("hashkv", "all survivors have the same data hash")
+    return Check.warn("hashkv", f"a hash would block etcd's clients; the survivors are {compared.agreement}")
 
 
 def check_snapshot(

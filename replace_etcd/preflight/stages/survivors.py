@@ -3,7 +3,7 @@
 import time
 from dataclasses import dataclass, field, replace
 
-from replace_etcd.errors import HashWithheld, ReplacementError
+from replace_etcd.errors import ReplacementError
 from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.etcd.survivors import container_runs
 from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
@@ -11,8 +11,7 @@ from replace_etcd.models.large_database import check_size
 from replace_etcd.models.plan import Check
 from replace_etcd.models.request import JoinAs
 from replace_etcd.observation.access import ReachedBy
-from replace_etcd.observation.survivors import read_alarms, read_data_hashes, read_user_list
-from replace_etcd.observation.value import Observation
+from replace_etcd.observation.survivors import compare_survivors, read_alarms, read_user_list
 from replace_etcd.preflight.attempt import Attempt
 from replace_etcd.preflight.credentials.root_identity import check_administration, choose_client_secret
 from replace_etcd.preflight.facts import Members, RootClient
@@ -25,7 +24,6 @@ from replace_etcd.preflight.trials.probes import choose_client_endpoint, probe_f
 from replace_etcd.runtime.gather import gather
 from replace_etcd.snapshot.on_worker import directory_problem
 from replace_etcd.step import report_progress
-from replace_etcd.toolbox import Toolbox
 
 
 @dataclass(frozen=True)
@@ -136,7 +134,7 @@ async def ask_survivors(attempt: Attempt, procedure: PlannedProcedure, etcd: Exa
         client, verdicts = check_administration(user_list, etcd.client, chosen, failure.survivors)
         checks += verdicts
         if user_list.exit_code == 0:
-            checks.append(await _compare(tools, members.observed, pods))
+            checks.append(survivors.check_data(await compare_survivors(tools, members.observed, pods)))
     except ReplacementError as error:
         checks.append(attempt.refusal_for("check survivors", error))
         return AskedSurvivors(etcd.client, checks, has_own_alarm, is_fatal=True)
@@ -170,11 +168,3 @@ def check_statuses_and_quorum(
         survivors.check_quorum(voters, len(etcd.failure.survivors), joins_as_learner=as_learner),
         survivors.check_raft_indexes(etcd.members, etcd.failure),
     ]
-
-
-async def _compare(tools: Toolbox, observed: Observation, pods: list[str]) -> Check:
-    """A refusal would leave this etcd without a repair, because only a restart of the survivors changes their probe."""
-    try:
-        return survivors.check_hashes(await read_data_hashes(tools, observed, pods))
-    except HashWithheld as error:
-        return Check.warn("hashkv", str(error), "if you doubt the data of a survivor, do not approve")

@@ -17,7 +17,7 @@ from replace_etcd.kubernetes.edits.stateful_set import stateful_set_name
 from replace_etcd.kubernetes.pods.client_pod import client_pod, client_pod_name
 from replace_etcd.kubernetes.pods.utility_pod import utility_pod_name
 from replace_etcd.kubernetes.shapes.flag_in_config_map import needs_copy
-from replace_etcd.models.large_database import LARGE_DATABASE
+from replace_etcd.models.large_database import is_hashed_quickly
 from replace_etcd.models.record import TAKEN_BY_HAND, Record
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.record.by_hand.names import names, pods
@@ -202,8 +202,8 @@ class Steps:
         ]
         explanation = f"{target.replica} still fails; everything else is as it was before."
         if replaced:
-            # A member answers no probe during a hash, and only a run compares that time with the liveness probe.
-            is_small = target.database_bytes <= LARGE_DATABASE
+            # The record of an earlier release has no size.
+            is_small = target.database_bytes > 0 and is_hashed_quickly(target.database_bytes)
             answers = "endpoint status" + ("; etcdctl_in $pod endpoint hashkv" if is_small else "")
             commands.append(f"for pod in {command_line(pods(target))}; do etcdctl_in $pod {answers}; done")
             commands += ["wait_until healthy", "removed"]

@@ -190,10 +190,8 @@ def _check_voters(health: ClusterHealth, *, allows_full: bool) -> list[Check]:
     way_out = WayOut.of(
         ["a new member would copy this: fix it first; ", ours("diagnose"), " has the details"]
     )
-    evidence = problems or ("no alarm" if health.withheld else "no alarm, and equal hashkv")
+    evidence = problems or f"no alarm, and {health.comparison}"
     checks = [Check.require("the voters", not problems, evidence, way_out)]
-    if health.withheld:
-        checks.append(Check.warn("hashkv", health.withheld))
     version = health.versions[0]
     if version_tuple(version)[:2] < LEARNERS_SINCE:
         checks.append(Check.refuse("learners", f"etcd {version} has no learners", "add the members by hand"))

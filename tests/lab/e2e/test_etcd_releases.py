@@ -5,6 +5,7 @@ import json
 import re
 import shlex
 from pathlib import Path
+from types import SimpleNamespace
 from unittest.mock import AsyncMock, Mock
 
 import pytest
@@ -16,6 +17,7 @@ from lab.nodes.tasks import cancelled
 from lab.options import LabOptions
 from replace_etcd.errors import NoProgress
 from replace_etcd.etcd import joining, progress
+from replace_etcd.etcd.client_pod import ClientPod
 from replace_etcd.etcd.health import read_health
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.shapes.etcdctl_access import documented_access
@@ -73,6 +75,23 @@ async def test_hashes_are_compared_after_a_compaction_at_the_newest_revision(bin
         assert refusals(state) == {}
         assert "hashkv" in {each.name for each in state.checks}
         assert (await etcd.status(NAMES[0])).revision == revision, "nothing was written"
+
+
+@RELEASES
+async def test_sample_is_read_through_the_client_pod(binaries, tmp_path, monkeypatch):
+    monkeypatch.setattr("replace_etcd.models.large_database.LONGEST_HASH_SECONDS", 0)
+    async with loopback_etcd(binaries, tmp_path) as etcd:
+        await etcd.do(NAMES[0], "put", "key", "value")
+        await etcd.enable_authentication()
+        etcd.user_of_pods = "etcd"
+        target = (await etcd.target()).model_copy(update=THROUGH_CLIENT_POD)
+        trial = await ClientPod(etcd.tools()).started(target)
+        in_preflight = SimpleNamespace(
+            user_cluster=NAMESPACE, container=target.container, etcdctl=target.etcdctl, trial_client=trial
+        )
+        for place in (target, in_preflight):
+            health = await read_health(Survivors(etcd.tools()), place, NAMES, listed_by=NAMES)
+            assert "keys (with the last" in health.comparison, health
 
 
 @RELEASES

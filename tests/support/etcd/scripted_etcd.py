@@ -63,6 +63,7 @@ class ScriptedMember:
     hash: int = 99
     hashes: bool = True
     compacted: int = 1
+    value: str = "c2VjcmV0"  # of its only key
     database_bytes: int = 1 << 20
     errors: list[str] = field(default_factory=list)
     listed: list[int] = field(default_factory=lambda: [10, 11, 12])
@@ -96,6 +97,11 @@ class ScriptedMember:
             return [{"Status": status | {"raftIndex": self.raft_index, "dbSize": self.database_bytes}}]
         if words == "endpoint hashkv":
             return [{"HashKV": {"header": header, "hash": self.hash, "compact_revision": self.compacted}}]
+        item = {"key": "L2tleQ==", "mod_revision": 5, "value": self.value}
+        if words.startswith("get "):
+            return {"header": header, "count": 1, "kvs": [item]}
+        if words.startswith("watch "):
+            return {"Header": header, "Events": [{"kv": item}]}
         if words == "alarm list":
             return {"alarms": alarms}
         return {"header": header, "members": [_listed(number, number in learners) for number in self.listed]}

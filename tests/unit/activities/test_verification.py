@@ -112,7 +112,7 @@ def silent(etcd: ScriptedEtcd) -> None:
         (
             compacted,
             [
-                "hashkv of kube-etcd-1, kube-etcd-0, kube-etcd-2 could not be compared at one revision: kube-etcd-0 is"
+                "hashkv of kube-etcd-1, kube-etcd-0, kube-etcd-2 could not be compared at one revision: kube-etcd-1 is"
                 " compacted at 1, kube-etcd-2 at 2"
             ],
         ),

@@ -72,6 +72,8 @@ class EtcdWithShell(ScriptedEtcd):
 @pytest.mark.parametrize("question", [["endpoint", "hashkv"], ["get", "", "--prefix"]])
 async def test_new_worker_takes_the_size_for_a_read_from_the_plan(question, monkeypatch):
     async def echo(self, namespace, pod, container, command, *, seconds):
+        if "status" in command:
+            return self.members[0].answer("endpoint status", set(), [])
         return CommandResult(" ".join(command), "", 0)
 
     monkeypatch.setattr(ScriptedEtcd, "execute", echo)
@@ -83,7 +85,7 @@ async def test_new_worker_takes_the_size_for_a_read_from_the_plan(question, monk
 @pytest.mark.parametrize("fake", [ScriptedEtcd, EtcdWithShell])
 async def test_only_the_hash_of_a_large_database_gets_more_time(fake, monkeypatch):
     etcd, pods, limits = fake(), ["kube-etcd-0", "kube-etcd-2"], set()
-    etcd.members[2].database_bytes = 4 * 10**9
+    vars(etcd.members[2]).update(database_bytes=4 * 10**9, errors=["alarm:CORRUPT"])
     client, execute = EtcdClient(etcd.tools()), ScriptedEtcd.execute
 
     async def noting(self, namespace, pod, container, command, *, seconds):

@@ -255,6 +255,21 @@ async def test_preflight_runs_exactly_these_etcdctl_commands() -> None:
     }
 
 
+async def test_large_database_is_sampled_once_and_the_plan_says_what_was_compared() -> None:
+    etcd = ScriptedEtcd()
+    etcd.members[0].database_bytes = 2**30
+    check = (await run_checks(etcd))["hashkv"]
+    assert check.verdict is WARN
+    assert check.evidence.endswith(
+        "the revision, the number of keys and 1 of 1 keys (with the last revision)"
+    )
+    assert [sum(word in asked for asked in etcd.asked) for word in ("hashkv", "watch")] == [0, 2]
+
+
+def other_value_in_a_large_database(etcd: ScriptedEtcd) -> None:
+    vars(etcd.members[2]).update(database_bytes=2**30, value="b3RoZXI=")
+
+
 def learner(etcd: ScriptedEtcd) -> None:
     etcd.members[2].learner = True
 
@@ -319,6 +334,7 @@ def certificates_expire_soon(etcd: ScriptedEtcd) -> None:
         (other_list, "member list", "kube-etcd-1"),
         (no_hash, "hashkv", "could not be compared"),
         (other_hash, "hashkv", "differs at revision 5"),
+        (other_value_in_a_large_database, "hashkv", "the key '/key' differs"),
         (alarm_of_a_survivor, "no alarm", "NOSPACE of a"),
         (corrupt, "no alarm", "CORRUPT of all"),
         (authentication, "authentication", "permission denied"),

@@ -6,6 +6,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from replace_etcd.errors import NoProgress, PreconditionFailed
+from replace_etcd.etcd.command_results import CommandOutcome
 from replace_etcd.etcd.histories import Relation
 from replace_etcd.models.data_volume import EmptyDir
 from replace_etcd.models.etcd_diagnosis import Cause
@@ -17,6 +18,7 @@ from replace_etcd.preflight.stages.old_pod import check_old_data
 from replace_etcd.preflight.storage.volume import VolumeTrial
 from replace_etcd.runs.situations import after
 from tests.support.doubles.planning import members_of, planning
+from tests.support.etcd.scripted_etcd import status_of
 from tests.support.scripted.script import TARGET
 from tests.unit.diagnosis.examples import compared
 
@@ -59,6 +61,25 @@ def test_the_plan_shows_the_last_start_only_if_no_volume_will_be_compared(cause,
     etcd = planning().etcd
     etcd = replace(etcd, members=members_of(etcd.manifest, causes={etcd.replica: cause}))
     assert [check.name for check in check_old_data(None, etcd, volume, placement)] == names
+
+
+@pytest.mark.parametrize(
+    ("size", "relation", "verdicts"),
+    [
+        (10**6, Relation.UNKNOWN, [Verdict.WARN]),
+        (10**9, Relation.UNKNOWN, [Verdict.REFUSE]),
+        (10**9, Relation.BEHIND, []),
+    ],
+)
+def test_an_empty_dir_is_not_deleted_for_lack_of_a_hash(size, relation, verdicts):
+    etcd = planning().etcd
+    observed = etcd.members.observed
+    answer = CommandOutcome(status_of("a1", 1, 1).model_copy(update={"db_size": size}))
+    failed = replace(observed.member(etcd.replica), answer=answer, compared=compared(etcd.replica, relation))
+    members = [failed if member.name == etcd.replica else member for member in observed.members]
+    etcd = replace(etcd, members=replace(etcd.members, observed=replace(observed, members=members)))
+    checks = check_old_data(None, etcd, Volume(pod_volume=EmptyDir(name="data")), Placement())
+    assert [check.verdict for check in checks if check.name == "unproved data"] == verdicts
 
 
 def test_the_plan_says_that_a_chosen_source_costs_the_data_of_an_empty_dir():

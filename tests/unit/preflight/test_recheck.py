@@ -9,7 +9,7 @@ import pytest
 
 from replace_etcd.cluster import CLAIM, CONFIG_MAP, NODE, POD, STATEFUL_SET, CommandResult, Object
 from replace_etcd.errors import Forbidden, NotStarted, NotYet, PreconditionFailed
-from replace_etcd.etcd import keyspace
+from replace_etcd.etcd import health, keyspace
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.preflight.recheck import Moment, recheck_before_change
 from tests.support.doubles.recheck import TARGET, _pod, still
@@ -172,16 +172,16 @@ async def test_permanent_change_fails_the_precondition(
         (lambda etcd: setattr(etcd.members[1], "answers", True), "answers again"),
     ],
 )
-async def test_change_during_long_hashes_is_noticed(change, said, monkeypatch) -> None:
+async def test_change_during_a_long_comparison_is_noticed(change, said, monkeypatch) -> None:
     etcd = still()
 
-    async def compare_for_run(*arguments):
-        hashes = await keyspace.compare_for_run(*arguments)
+    async def with_comparison(*arguments):
+        compared = await health.with_comparison(*arguments)
         change(etcd)
-        return hashes
+        return compared
 
     monkeypatch.setattr("replace_etcd.preflight.recheck.FRESH_SECONDS", 0.0)
-    monkeypatch.setattr("replace_etcd.preflight.recheck.compare_for_run", compare_for_run)
+    monkeypatch.setattr("replace_etcd.preflight.recheck.with_comparison", with_comparison)
     with pytest.raises(PreconditionFailed, match=said):
         await recheck(etcd)
 

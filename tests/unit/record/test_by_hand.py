@@ -130,7 +130,7 @@ def test_service_is_restored_only_if_the_replacement_edits_it(phase: Phase) -> N
     assert "patch service" not in instructions(record(phase), SETTINGS)
 
 
-@pytest.mark.parametrize(("size", "is_hashed"), [(2**20, True), (2**30, False)])
+@pytest.mark.parametrize(("size", "is_hashed"), [(10**8, True), (10**8 + 1, False), (0, False)])
 def test_only_a_small_database_is_hashed_by_hand(size: int, is_hashed: bool) -> None:
     text = instructions(record(Phase.REJOINING, target=target_with(database_bytes=size)), SETTINGS)
     assert ("endpoint hashkv" in text, "equal hashes" in text) == (is_hashed, is_hashed)

@@ -64,14 +64,24 @@ async def test_large_database_is_not_hashed_and_the_diagnosis_says_so(has_failed
     etcd.members[1].answers = not has_failed
     etcd.members[2].database_bytes = 4 * 2**30
     check = await checked(etcd)
-    assert "Their data was not compared, because a hash of 4.0 GiB would delay their writes" in check.evidence
+    assert (
+        "Their data is equal in a sample of the 4.0 GiB: the revision, the number of keys" in check.evidence
+    )
     assert not any("hashkv" in each for each in etcd.asked)
+
+
+async def test_sample_names_the_member_with_other_data() -> None:
+    etcd = ScriptedEtcd()
+    vars(etcd.members[1]).update(answers=True, database_bytes=4 * 2**30, value="b3RoZXI=")
+    evidence = (await checked(etcd)).evidence
+    assert evidence.startswith(f"{NAMES[1]} has other data than the majority")
+    assert "the key '/key' is variant 2, not variant 1" in evidence
 
 
 async def test_corrupt_alarm_is_explained_by_the_hashes_even_of_a_large_database(monkeypatch) -> None:
     monkeypatch.setattr(keyspace, "CONFIRM_SECONDS", 0.0)
     etcd = ScriptedEtcd()
     etcd.members[1].answers = True
-    vars(etcd.members[0]).update(database_bytes=4 * 2**30, hash=1)
+    vars(etcd.members[0]).update(database_bytes=4 * 2**30, hash=1, errors=["memberID:12 alarm:CORRUPT "])
     etcd.alarms = [{"memberID": 12, "alarm": 2}]  # the leader blames a member whose data is right
     assert (await checked(etcd)).evidence.startswith(f"{NAMES[0]} has other data than the majority")

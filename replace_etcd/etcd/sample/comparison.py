@@ -1,0 +1,186 @@
+"""Reads one piece of evidence after another, until the members differ or the budget is spent.
+
+A difference is certain, because every read names its revision. An agreement proves only what was read, and says so.
+"""
+
+from collections.abc import AsyncGenerator, Mapping
+from contextlib import aclosing, suppress
+from functools import partial
+
+from replace_etcd.errors import NotSent
+from replace_etcd.etcd.client import EtcdClient, Place
+from replace_etcd.etcd.command_results import answer_of
+from replace_etcd.etcd.etcdctl import MemberStatus
+from replace_etcd.etcd.histories import EMPTY_REVISION
+from replace_etcd.etcd.running_member import printable_prefix
+from replace_etcd.etcd.sample import differences
+from replace_etcd.etcd.sample.reads import Compacted, Page, Readers
+from replace_etcd.models.hashes import DataComparison, Difference
+from replace_etcd.models.in_words import counted, size_in_words
+from replace_etcd.runtime.gather import gather
+from replace_etcd.step import reporting
+
+MOST_KEYS = 16
+"""In one answer. A value can have 1.5 MiB, and etcd and `etcdctl` hold the answer within the pod's memory limit."""
+ANSWER_BYTES = 2**20
+"""With large values, an answer has fewer keys, to stay near this size."""
+FURTHER_RANGES = 3
+BUDGET_BYTES = 4 * 2**20
+"""No further range is read once a member has sent this much."""
+MOST_DELETIONS = 1000
+"""One revision can delete any number of keys, and a watch would load an event for each of them."""
+COUNT_TRIES = 5
+LOG_LINES = 3000
+
+
+async def compare_sample(
+    etcd: EtcdClient, place: Place, statuses: Mapping[str, MemberStatus]
+) -> DataComparison:
+    """Compare the voters that have given these statuses, by pod. Raises if a member does not answer."""
+    sample = _Sample(etcd, place, statuses)
+    with reporting(f"comparing a sample of the data of {', '.join(statuses)}"):
+        async with aclosing(sample.findings()) as findings:
+            async for difference in findings:
+                if difference:
+                    return DataComparison(frozenset(statuses), difference)
+    return DataComparison(frozenset(statuses), agreement=sample.agreement(), has_history=sample.has_history)
+
+
+class _Sample:
+    """One comparison, and what it has covered so far."""
+
+    def __init__(self, etcd: EtcdClient, place: Place, statuses: Mapping[str, MemberStatus]) -> None:
+        self._cluster = etcd.tools.cluster
+        self._place = place
+        self._statuses = statuses
+        self._readers = Readers(etcd, place, [*statuses])
+        self._keys = set[bytes]()
+        self._count = 0
+        self._newest_revisions = 0
+        self._hashed_until = 0
+        self.has_history = True
+
+    async def findings(self) -> AsyncGenerator[Difference | None, None]:
+        """Yield the result of each piece of evidence. A read is cheap only if the earlier ones found no difference."""
+        earlier = {pod: status.revision for pod, status in self._statuses.items()}
+        yield differences.of_revisions(earlier, await self._readers.revisions())
+
+        revision, pages = await self._count_keys()
+        self._count = _count_in(pages)
+        yield differences.of_numbers(
+            "the number of keys", {pod: page.count for pod, page in pages.items()}, revision
+        )
+        yield self._compare_range(pages, revision)
+
+        if recent := await self._first_range_before(revision):
+            since, pages = recent
+            yield self._compare_range(pages, since)
+            if _count_in(pages) - self._count <= MOST_DELETIONS:
+                yield await self._compare_newest_writes(revision - since)
+
+        for start in self._further_starts():
+            if self._readers.received_bytes < BUDGET_BYTES:
+                yield await self._compare_from(start)
+
+        yield await self._compare_logged_hashes()
+
+    def agreement(self) -> str:
+        """Say what was found equal."""
+        keys = f"{len(self._keys):,} of {self._count:,} keys"
+        if len(self._keys) > self._count:  # some were deleted, or created since
+            keys = counted(len(self._keys), "key")
+        if revisions := self._newest_revisions:
+            keys += (
+                f" (with the last {revisions} revisions)" if revisions > 1 else " (with the last revision)"
+            )
+        parts = ["the revision", "the number of keys", keys]
+        if self._hashed_until:
+            parts.append(f"the hash logged at the compaction of revision {self._hashed_until}")
+        size = size_in_words(max(status.db_size for status in self._statuses.values()))
+        return f"equal in a sample of the {size}: {', '.join(parts[:-1])} and {parts[-1]}"
+
+    @property
+    def _limit(self) -> int:
+        """The number of keys, or of revisions, for one answer."""
+        size = max(status.db_size_in_use or status.db_size for status in self._statuses.values())
+        return max(1, min(MOST_KEYS, ANSWER_BYTES * self._count // max(size, 1)))
+
+    async def _count_keys(self) -> tuple[int, dict[str, Page]]:
+        for _ in range(COUNT_TRIES):
+            revision = self._readers.revision
+            try:
+                return revision, await self._readers.range("", 1, revision)
+            except Compacted:
+                await self._readers.revisions()
+        raise Compacted(f"etcd has compacted {COUNT_TRIES} revisions in a row before their keys were counted")
+
+    async def _first_range_before(self, revision: int) -> tuple[int, dict[str, Page]] | None:
+        """Read the first keys as they were before the newest writes. Their count shows what those writes deleted."""
+        for since in dict.fromkeys([revision - self._limit, revision - 1]):
+            if since >= EMPTY_REVISION:
+                with suppress(Compacted):
+                    return since, await self._readers.range("", self._limit, since)
+        self.has_history = False
+        return None
+
+    async def _compare_newest_writes(self, revisions: int) -> Difference | None:
+        """Compare the events, if every member gives them.
+
+        The watch begins one revision early, because a compaction at its first revision drops events without an error.
+        """
+        last = self._readers.revision
+        since = last - revisions
+        answers = await answer_of(partial(self._readers.writes_since, since))
+        if isinstance(answers.error, NotSent):
+            raise answers.error
+        if answers.value is None:  # the agreement then names no revisions
+            return None
+        versions = {
+            pod: [version for version in page.versions if since < version.revision <= last]
+            for pod, page in answers.value.items()
+        }
+        self._keys.update(version.key for of_member in versions.values() for version in of_member)
+        self._newest_revisions = revisions
+        return differences.of_versions(versions, last)
+
+    def _further_starts(self) -> list[str]:
+        """Return the directories of the keys that are known by now. etcd cannot name a key at random."""
+        directories = sorted({printable_prefix(key[: key.rfind(b"/") + 1]) for key in self._keys})
+        if self.has_history:  # the first directory was the first range
+            del directories[:1]
+        return directories[:: max(1, len(directories) // FURTHER_RANGES)][:FURTHER_RANGES]
+
+    async def _compare_from(self, start: str) -> Difference | None:
+        revision = self._readers.revision
+        try:
+            return self._compare_range(await self._readers.range(start, self._limit, revision), revision)
+        except Compacted:  # that costs only this range
+            await self._readers.revisions()
+            return None
+
+    def _compare_range(self, pages: Mapping[str, Page], revision: int) -> Difference | None:
+        self._keys.update(version.key for page in pages.values() for version in page.versions)
+        return differences.of_versions({pod: page.versions for pod, page in pages.items()}, revision)
+
+    async def _compare_logged_hashes(self) -> Difference | None:
+        """Releases differ in which rows they hash. A log that cannot be read is no evidence."""
+        if len({status.version for status in self._statuses.values()}) > 1:
+            return None
+        hashes = dict(
+            zip(self._statuses, await gather(*map(self._logged_hashes, self._statuses)), strict=True)
+        )
+        compaction = differences.last_common_compaction(hashes.values())
+        if compaction is None:
+            return None
+        self._hashed_until, _ = compaction
+        numbers = {pod: logged[compaction] for pod, logged in hashes.items()}
+        return differences.of_numbers("the hash logged at a compaction", numbers, self._hashed_until)
+
+    async def _logged_hashes(self, pod: str) -> dict[differences.Compaction, int]:
+        place = self._place
+        read = partial(self._cluster.read_log, place.user_cluster, pod, place.container, lines=LOG_LINES)
+        return differences.logged_hashes((await answer_of(read)).value or "")
+
+
+def _count_in(pages: Mapping[str, Page]) -> int:
+    return max(page.count for page in pages.values())

@@ -1,0 +1,26 @@
+"""A member answers no client during a hash, so a large database is compared by a sample."""
+
+import pytest
+
+from lab.options import LabOptions
+from replace_etcd.models.plan import Verdict
+from tests.support.faults.proxy import command_of
+from tests.support.product import product_behind_proxy
+
+pytestmark = [pytest.mark.tier("all"), pytest.mark.needs("namespaces"), pytest.mark.timeout(1200)]
+
+
+async def test_member_is_replaced_without_any_hash_and_the_plan_says_so(tmp_path):
+    options = LabOptions(kubernetes="simulated", database_size="120MB")
+    async with product_behind_proxy(tmp_path, options) as product:
+        await product.destroy()
+        commands = []
+        product.proxy.watchers.append(lambda call: commands.append(" ".join(command_of(call))))
+        result = await product.result(await product.start())
+    assert result.outcome == "replaced", result.reason
+    (check,) = [each for each in result.plan.checks if each.name == "hashkv"]
+    assert (check.verdict, "keys (with the last" in check.evidence) == (Verdict.WARN, True)
+    (verification,) = [step for step in result.steps if step.name == "verify_replacement"]
+    assert "equal in a sample" in verification.note
+    assert any("member remove" in each for each in commands)
+    assert [each for each in commands if "hashkv" in each] == []

@@ -1,0 +1,181 @@
+"""What a sample finds on real etcd. One member is restored from a snapshot that is older, or that has been edited."""
+
+import asyncio
+import itertools
+import shutil
+import subprocess
+from types import SimpleNamespace
+
+import pytest
+
+from lab.binaries import etcd_assets
+from replace_etcd.cluster import CommandResult
+from replace_etcd.etcd.client import EtcdClient
+from replace_etcd.etcd.health import read_statuses
+from replace_etcd.etcd.keyspace import compare_data
+from replace_etcd.models import large_database
+from replace_etcd.settings import Settings
+from replace_etcd.toolbox import Toolbox
+from tests.lab.power_cut.cluster import cluster_of, encoded, put, run
+from tests.support.waiting import until
+
+pytestmark = pytest.mark.timeout(900)
+PLACE = SimpleNamespace(user_cluster="shop", container="etcd", etcdctl=None)
+PODS = ["etcd-0", "etcd-1", "etcd-2"]
+KEYS = 2000
+SMALL_VALUE, LARGE_VALUE = 10, 55_000
+"""With large values, the database is above the real limit for a hash."""
+
+
+class Pods:
+    """Runs the commands for each pod on this machine."""
+
+    def __init__(self, cluster, is_large):
+        self.is_large = is_large
+        self.cluster = cluster
+        self.commands = []
+
+    async def execute(self, _namespace, pod, _container, command, *, seconds):
+        self.commands.append(command)
+        words = itertools.dropwhile(
+            lambda word: word.startswith("--"), command[command.index("etcdctl") + 1 :]
+        )
+        process = await asyncio.create_subprocess_exec(
+            self.cluster.release / "etcdctl",
+            *(
+                f"--endpoints={self.cluster.clients[PODS.index(pod)]}",
+                "--dial-timeout=60s",
+                "--command-timeout=60s",
+            ),
+            *words,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
+        )
+        output, errors = await process.communicate()
+        return CommandResult(output.decode(), errors.decode(), process.returncode)
+
+    async def read_log(self, _namespace, pod, _container, **_):
+        return self.cluster._output(PODS.index(pod)).read_text()
+
+    async def compare(self):
+        self.commands.clear()
+        client = EtcdClient(Toolbox(self, Settings(), None, None))
+        compared = await compare_data(client, PLACE, (await read_statuses(client, PLACE, PODS)).statuses)
+        assert compared.pods == set(PODS)
+        assert not any("hashkv" in command for command in self.commands)
+        assert "secret" not in repr(compared)
+        return compared
+
+    async def odd_measure(self):
+        """Return the measure in which only the last member differs; empty without a difference."""
+        difference = (await self.compare()).difference
+        if difference is None:
+            return ""
+        first, second, last = difference.readings.values()
+        assert first == second != last, difference
+        return difference.measure
+
+    async def restore(self, of_last_member):
+        cluster = self.cluster
+        await cluster.kill()
+        cluster.snapshot("odd").write_bytes(of_last_member)
+        program = cluster.release / ("etcdctl" if cluster.release.name.startswith("3.4") else "etcdutl")
+        for member, moment in enumerate(["new", "new", "odd"]):
+            shutil.rmtree(cluster.data(member))
+            identity = cluster._identity(member, cluster.data(member))
+            await run(
+                program, "snapshot", "restore", cluster.snapshot(moment), "--skip-hash-check", *identity
+            )
+        cluster.history.acknowledged = 0
+        await cluster.start()
+
+
+def release(series, value_bytes, tier):
+    marks = [pytest.mark.tier(tier), pytest.mark.needs(f"etcd-{series}")]
+    return pytest.param((series, value_bytes), marks=marks, id=f"{series}-{value_bytes}")
+
+
+@pytest.fixture(
+    params=[
+        release("3.6", SMALL_VALUE, "ci"),
+        *(release(series, LARGE_VALUE, "all") for series in ("3.4", "3.5", "3.6", "3.7")),
+    ]
+)
+async def pods(request, tmp_path, monkeypatch):
+    series, value_bytes = request.param
+    if value_bytes == SMALL_VALUE:
+        monkeypatch.setattr(large_database, "LONGEST_HASH_SECONDS", 0)
+    folder = [folder for folder in etcd_assets() if folder.name.startswith(f"{series}.")][-1]
+    async with cluster_of(folder, len(PODS), tmp_path) as cluster:
+        cluster.snapshot_count = 100_000
+        cluster.options += ["--election-timeout=2000"]
+        await cluster.start()
+        for first in range(0, KEYS, 20):
+            puts = [
+                put(f"/old/{n:04}", f"secret {n:04}" + "x" * value_bytes) for n in range(first, first + 20)
+            ]
+            await cluster.ask("kv/txn", {"success": [{"request_put": one} for one in puts]}, seconds=30)
+        for number in range(20):
+            await cluster.put(f"/recent/{number:02}", "secret")
+        yield Pods(cluster, value_bytes == LARGE_VALUE)
+
+
+async def test_what_the_sample_finds(pods):
+    cluster = pods.cluster
+    await cluster.save_snapshot(cluster.snapshot("old"))
+    await cluster.put("/old/1500", "secret last")
+    await cluster.save_snapshot(cluster.snapshot("new"))
+    old, new = (cluster.snapshot(moment).read_bytes() for moment in ("old", "new"))
+    assert "of 2,020 keys (with the last 16 revisions)" in (await pods.compare()).agreement
+
+    await pods.restore(old)
+    assert await pods.odd_measure() == "the revision"
+
+    await pods.restore(new.replace(b"/old/0700", b"/old/0900"))
+    assert await pods.odd_measure() == "the number of keys"
+
+    await pods.restore(new.replace(b"secret last", b"secret LAST"))
+    assert await pods.odd_measure() == "the key '/old/1500'"
+
+    await pods.restore(new.replace(b"secret 0007", b"SECRET 0007"))
+    assert await pods.odd_measure() == "the key '/old/0007'"
+
+    await pods.restore(new.replace(b"secret 0700", b"SECRET 0700"))
+    assert await pods.odd_measure() == ""
+    await cluster.compact()
+    if cluster.release.name.startswith("3.4"):  # it logs no hash
+        assert await pods.odd_measure() == ""
+    else:
+        assert await until(pods.odd_measure) == "the hash logged at a compaction"
+
+
+async def test_busy_and_compacting_etcd_never_differs(pods):
+    cluster = pods.cluster
+
+    async def work():
+        for number in itertools.count():
+            await cluster.put(f"/busy/{number % 7}/{number}", "secret")
+            await cluster.ask("kv/deleterange", {"key": encoded(f"/busy/{number % 7}/{number - 7}")})
+            if number % 200 == 0:
+                await cluster.compact(behind=number % 3 * 50)
+
+    async def has_compared_the_newest_writes():
+        compared = await pods.compare()
+        assert compared.difference is None
+        return "with the last" in compared.agreement
+
+    async with asyncio.TaskGroup() as group:
+        working = group.create_task(work())
+        for _ in range(20 if pods.is_large else 2):
+            await until(has_compared_the_newest_writes, within=300)
+        working.cancel()
+
+
+async def test_neither_a_mass_deletion_nor_a_compacted_revision_is_watched(pods):
+    await pods.cluster.ask("kv/deleterange", {"key": encoded("/old/"), "range_end": encoded("/old0")})
+    for has_history in (True, False):
+        compared = await pods.compare()
+        assert (compared.difference, compared.has_history) == (None, has_history)
+        assert "with the last" not in compared.agreement
+        assert not any("watch" in command for command in pods.commands)
+        await pods.cluster.compact()
