@@ -13,7 +13,8 @@ LEDGER = "TEST_LEDGER"
 
 
 def note(kind, *values):
-    with open(os.environ[LEDGER], "a") as file:
+    """Outside pytest, as in a script that starts a lab, there is no ledger."""
+    with open(os.environ.get(LEDGER, os.devnull), "a") as file:
         file.write(json.dumps([kind, *values]) + "\n")
 
 
