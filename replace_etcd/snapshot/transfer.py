@@ -34,10 +34,17 @@ UNLIMITED_SECONDS = 24 * HOUR
 RATE_SECONDS = 10.0
 PIECE_BYTES = 2**20
 BY_SIGNAL = 128
-# $1 the file, $2 the number of its first byte to send. The output is for `Unpacker`. etcd may need the same CPU.
+# $1 the file, $2 the number of bytes to skip. The output is for `Unpacker`. etcd may need the same CPU. `dd` only
+# seeks. BusyBox's `tail` reads all that it skips, and fails beyond 2 GiB.
 SEND = r"""
+rest() {
+  command -v dd >/dev/null || exec tail -c "+$(($2 + 1))" "$1"
+  exec <"$1"
+  said=$(dd bs=1 skip="$2" count=0 2>&1) || { echo "$said" >&2; exit 1; }
+  exec cat
+}
 pack() { if command -v nice >/dev/null; then nice -n 19 gzip -1; else gzip -1; fi; }
-if command -v gzip >/dev/null; then printf z; tail -c "+$2" "$1" | pack; else printf -; tail -c "+$2" "$1"; fi
+if command -v gzip >/dev/null; then printf z; rest "$@" | pack; else printf -; rest "$@"; fi
 """
 
 
@@ -99,7 +106,7 @@ async def download(stream: Stream, path: str, sink: Sink, meter: Meter) -> None:
                 await sink(wanted)
                 meter.done += len(wanted)
 
-        answer = await stream(["/bin/sh", "-c", SEND, "sh", path, str(offset + 1)], take)
+        answer = await stream(["/bin/sh", "-c", SEND, "sh", path, str(offset)], take)
         if meter.done == meter.total:
             return
         # The container has ended, or a kubelet has lost the end of a long output.

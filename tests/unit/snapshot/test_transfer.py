@@ -62,7 +62,7 @@ class Pod:
         return received
 
 
-@pytest.mark.parametrize(("programs", "is_compressed"), [(["tail", "gzip"], True), (["tail"], False)])
+@pytest.mark.parametrize(("programs", "is_compressed"), [(["tail", "gzip"], True), (["dd", "cat"], False)])
 async def test_file_is_compressed_where_the_image_can(tmp_path, programs, is_compressed):
     pod = Pod(tmp_path, *programs)
     assert await pod.download() == CONTENT
@@ -71,18 +71,22 @@ async def test_file_is_compressed_where_the_image_can(tmp_path, programs, is_com
 
 @pytest.mark.parametrize("ending", [None, 137, 0], ids=["link", "container", "kubelet"])
 async def test_any_number_of_breaks_is_survived_while_there_is_progress(tmp_path, ending):
-    pod = Pod(tmp_path, "tail", "gzip", limit=2**15, ending=ending)
+    pod = Pod(tmp_path, "dd", "cat", "gzip", limit=2**15, ending=ending)
     assert await pod.download() == CONTENT
     assert len(transfer.PAUSES) * 2**15 < pod.carried < len(CONTENT) / 5
 
 
+async def test_transfer_resumes_in_an_image_without_dd(tmp_path):
+    assert await Pod(tmp_path, "tail", limit=2**20).download() == CONTENT
+
+
 async def test_link_that_brings_nothing_ends_the_transfer(tmp_path):
     with pytest.raises(OutcomeUnknown):
-        await Pod(tmp_path, "tail", "gzip", limit=0).download()
+        await Pod(tmp_path, "dd", "cat", "gzip", limit=0).download()
 
 
 async def test_short_file_is_damaged_and_an_unreadable_file_has_the_words_of_the_tool(tmp_path):
-    pod = Pod(tmp_path, "tail", "gzip")
+    pod = Pod(tmp_path, "dd", "cat", "gzip")
     with pytest.raises(SnapshotDamaged, match=f"received {len(CONTENT)} of {len(CONTENT) + 1} bytes"):
         await pod.download(more=1)
     pod.file.unlink()
