@@ -38,7 +38,8 @@ from replace_etcd.toolbox import Toolbox
 
 PREPARE_SECONDS = 30
 PROBE_SECONDS = 3
-SILENCE_SECONDS = 30.0
+SILENCE_SECONDS = 65.0
+"""For a command that reads a file. A shorter limit would end it during a stall that its connection survives."""
 NOT_THE_POD = 21
 # $1 directory of the files, $2 uid of the Pod. A .pid file has the pid of an attempt's command. Pids are reused, so the
 # command line must also contain the attempt's token.

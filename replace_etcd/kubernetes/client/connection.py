@@ -21,9 +21,10 @@ from replace_etcd.kubernetes.client.credentials import Credential, Credentials
 from replace_etcd.kubernetes.client.responses import cluster_error
 from replace_etcd.runtime.sessions import create_session, proxy_for
 
-HEARTBEAT_SECONDS = 5.0
+HEARTBEAT_SECONDS = 42.0
+"""aiohttp closes a connection on which nothing arrives for 1.5 times as long. kubectl waits about a minute, too."""
 UPLOAD_HEARTBEAT_SECONDS = 120.0
-"""A ping queues behind the input on a slow link. aiohttp waits half of this for the pong, about as long as kubectl."""
+"""A ping queues behind the input on a slow link, so its pong takes longer."""
 EXEC_PROTOCOL, NEWER_PROTOCOL = "v4.channel.k8s.io", "v5.channel.k8s.io"
 """Some proxies accept only v5. It is not offered first, because the API server then translates the stream."""
 LONGEST_REFUSAL = 8192

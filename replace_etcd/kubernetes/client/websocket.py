@@ -5,7 +5,7 @@ The official client's helper joins stdout and stderr and gives no exit code, so 
 
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 
 import aiohttp
 
@@ -16,6 +16,9 @@ from replace_etcd.kubernetes.client.connection import Connection, ExecRefused
 from replace_etcd.runtime.token_bucket import TokenBucket
 
 HANDSHAKE_SECONDS = 10.0
+PING_SECONDS = 5.0
+"""As often as kubectl, so that no proxy closes the connection of a silent command as idle."""
+ENDS = (aiohttp.WSMsgType.CLOSE, aiohttp.WSMsgType.CLOSING, aiohttp.WSMsgType.CLOSED)
 STDIN = b"\0"
 
 
@@ -101,4 +104,14 @@ async def _next_message(
     if left <= 0:
         raise TimeoutError
     async with asyncio.timeout(min(silence, left)):
-        return await anext(socket, None)
+        message = await _receive_with_pings(socket)
+    return None if message.type in ENDS else message
+
+
+async def _receive_with_pings(socket: aiohttp.ClientWebSocketResponse) -> aiohttp.WSMessage:
+    """aiohttp's heartbeat cannot ping often and also wait long: it waits only half of its interval for the pong."""
+    while True:
+        with suppress(TimeoutError):
+            return await socket.receive(timeout=PING_SECONDS)
+        with suppress(ConnectionError):  # the last frames may have arrived just before the connection closed
+            await socket.ping()
