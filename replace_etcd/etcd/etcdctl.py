@@ -27,6 +27,9 @@ PROMOTION_NOT_PERSISTED = ((3, 5, 1), (3, 5, 19))
 # etcd's own list: https://etcd.io/docs/v3.5/op-guide/data_corruption/ and the notice on 3.5.0 to 3.5.2.
 KNOWN_TO_CORRUPT = (((3, 5, 0), (3, 5, 2)), ((3, 4, 21), (3, 4, 21)), ((3, 5, 5), (3, 5, 5)))
 
+WITHOUT_VERIFICATION = {"insecure-skip-tls-verify": "true", "insecure-transport": "false"}
+"""Without TLS files, `etcdctl` 3.4 and 3.5 ignore the first option unless they also get the second."""
+
 LOG_IN = (
     'password=${ETCD_ROOT_PASSWORD:-$(cat "${ETCD_ROOT_PASSWORD_FILE:-/dev/null}")};'
     ' [ -z "$password" ] || export ETCDCTL_USER=root ETCDCTL_PASSWORD="$password"; exec "$@"'
@@ -101,7 +104,8 @@ def etcdctl(arguments: list[str], access: EtcdctlAccess, *, endpoint: str, secon
     """
     log_in = ["sh", "-c", LOG_IN, "sh"] if access.logs_in_as_root else []
     tls = {"cacert": access.cacert, "cert": access.cert, "key": access.key}
-    tls["insecure-skip-tls-verify"] = "true" if access.skips_verification else ""
+    if access.skips_verification:
+        tls |= WITHOUT_VERIFICATION
     options = {
         "endpoints": endpoint,
         **({} if endpoint.startswith("http://") else {name: value for name, value in tls.items() if value}),

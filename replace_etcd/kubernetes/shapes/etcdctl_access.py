@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 
 from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.shapes.known_shapes import has_start_scripts
-from replace_etcd.kubernetes.shapes.pod_template import arguments, expand, option
+from replace_etcd.kubernetes.shapes.pod_template import expand, is_switched_on, option
 from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.settings import Settings
 
@@ -26,7 +26,7 @@ PASSWORD_FILE = "ETCD_ROOT_PASSWORD_FILE"  # noqa: S105 - the name of a variable
 ROOT_PASSWORD = ("ETCD_ROOT_PASSWORD", PASSWORD_FILE)
 TYPED = ("ENDPOINTS", "CACERT", "CERT", "KEY", "COMMAND_TIMEOUT", "DIAL_TIMEOUT", "WRITE_OUT")
 """The options that replace-etcd passes. `etcdctl` exits if the variable of one of them exists, even if it is empty."""
-SKIP_VERIFY = "INSECURE_SKIP_TLS_VERIFY"
+SKIP_VERIFY = ("INSECURE_SKIP_TLS_VERIFY", "INSECURE_TRANSPORT")
 UNUSABLE = ("WRITE_OUT", "HEX", "CLUSTER", "DISCOVERY_SRV")
 """The variables that change the format of the answers, or which members answer."""
 TIMEOUTS = ("COMMAND_TIMEOUT", "DIAL_TIMEOUT")
@@ -56,7 +56,7 @@ def accesses(container: Object, settings: Settings, namespace: str) -> list[Etcd
     documented = documented_access(settings)
     names = [each["name"] for each in credentials_of(container)]
     logs_in_as_root = CREDENTIALS[0] not in names and any(name in ROOT_PASSWORD for name in names)
-    update: Object = {"clear": _variables(container), "logs_in_as_root": logs_in_as_root}
+    update: Object = {"clear": _variables(container, TYPED), "logs_in_as_root": logs_in_as_root}
     update["by_shell"] = has_start_scripts(container)
     files: list[dict[str, str]] = [{}]
     if "certificates_directory" not in settings.model_fields_set:
@@ -64,8 +64,9 @@ def accesses(container: Object, settings: Settings, namespace: str) -> list[Etcd
         files = [own, *_files_of_peers(container, own, namespace)]
         if not own and _serves_without_tls(container, namespace):
             files = [WITHOUT_TLS]
-        elif not own and _signs_own_certificate(container):
+        elif not own and is_switched_on(container, "auto-tls"):
             files, update["skips_verification"] = [WITHOUT_TLS], True
+            update["clear"] = _variables(container, (*TYPED, *SKIP_VERIFY))
     endpoints = list(dict.fromkeys(_endpoints(container, namespace)))
     if "client_endpoint" in settings.model_fields_set or not endpoints:
         endpoints = [settings.client_endpoint]
@@ -82,7 +83,7 @@ def without_env(access: EtcdctlAccess, container: Object, seen: Collection[str] 
     values = {each["name"]: each.get("value") for each in container.get("env") or []}
     variables = dict.fromkeys([*values, *seen])
     names = [name.removeprefix(VARIABLE) for name in variables if name.startswith(VARIABLE)]
-    passed = (*TYPED, SKIP_VERIFY) if access.skips_verification else TYPED
+    passed = (*TYPED, *SKIP_VERIFY) if access.skips_verification else TYPED
     too_long = [name for name in TIMEOUTS if _seconds(values.get(VARIABLE + name)) > LONGEST_TIMEOUT_SECONDS]
     unusable = [name for name in names if name in (*UNUSABLE, *too_long)]
     used = [name for name in names if name in passed and name not in unusable]
@@ -174,13 +175,6 @@ def _endpoints(container: Object, namespace: str) -> Iterator[str]:
         yield from (url for url in _urls(container, "advertise-client-urls", namespace) if POD in url)
 
 
-def _signs_own_certificate(container: Object) -> bool:
-    """Whether `--auto-tls` is on. As a flag it needs no value, and `option` then returns the next word."""
-    words = [word.strip("\"'") for word in " ".join(arguments(container)).split()]
-    is_flag = "--auto-tls" in words or "-auto-tls" in words
-    return is_flag or (option(container, "auto-tls") or "").lower() in ("true", "t", "1")
-
-
 def _serves_without_tls(container: Object, namespace: str) -> bool:
     urls = _urls(container, "listen-client-urls", namespace)
     urls += _urls(container, "advertise-client-urls", namespace)
@@ -192,9 +186,9 @@ def _urls(container: Object, name: str, namespace: str) -> list[str]:
     return [url for url in urls if url.startswith("http") and "$" not in url]
 
 
-def _variables(container: Object) -> list[str]:
+def _variables(container: Object, passed: Collection[str]) -> list[str]:
     """Return the `ETCDCTL_*` variables to unset; with `envFrom`, all that could conflict with our options."""
     named = [each["name"] for each in container.get("env") or [] if each["name"].startswith(VARIABLE)]
     if container.get("envFrom"):
-        named += [VARIABLE + name for name in TYPED]
+        named += [VARIABLE + name for name in passed]
     return [name for name in dict.fromkeys(named) if name not in CREDENTIALS]

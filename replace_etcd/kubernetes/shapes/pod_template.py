@@ -266,6 +266,14 @@ def option(container: Object, name: str) -> str | None:
     return {each["name"]: each.get("value") for each in container.get("env") or []}.get(variable)
 
 
+def is_switched_on(container: Object, name: str) -> bool:
+    """Whether a boolean option of etcd is on. As a flag it needs no value, and `option` then returns the next word."""
+    words = [word.strip("\"'") for word in " ".join(arguments(container)).split()]
+    is_flag = f"--{name}" in words or f"-{name}" in words
+    value = expand(option(container, name) or "", container, "", "")
+    return is_flag or value.lower() in ("true", "t", "1")
+
+
 def mount_of_file(container: Object, file: str) -> Object | None:
     """Return the innermost mount that contains the file."""
     mounts: list[Object] = container.get("volumeMounts") or []

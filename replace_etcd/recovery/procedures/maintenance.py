@@ -20,9 +20,9 @@ from replace_etcd.kubernetes.pods.utility_pod import DATA
 from replace_etcd.kubernetes.shapes.config_maps import spec_as_started
 from replace_etcd.kubernetes.shapes.pod_template import (
     NotFound,
-    arguments,
     container_in,
     expand,
+    is_switched_on,
     mount_of_file,
     option,
 )
@@ -62,7 +62,7 @@ def options_of_member(objects: Observation, member: RecoveryMember) -> dict[str,
     values = {name: option(container, name) or "" for name in (*KEPT_OPTIONS, "listen-peer-urls")}
     expanded = {name: expand(text, container, member.pod, objects.namespace) for name, text in values.items()}
     options = {name: text for name, text in expanded.items() if text and "$" not in text}
-    options |= {name: "true" for name in KEPT_SWITCHES if _is_switched_on(container, name)}
+    options |= {name: "true" for name in KEPT_SWITCHES if is_switched_on(container, name)}
     listens = expanded["listen-peer-urls"] or member.peer_url
     if not listens and len(objects.members) > 1:
         raise NotFound("the pod template does not show the members' peer URLs")
@@ -93,12 +93,6 @@ def peer_volumes(objects: Observation, member: RecoveryMember) -> list[tuple[Obj
         renamed = {"name": f"peer-{volume['name']}"[:63].rstrip("-")}
         found[mount["mountPath"]] = volume | renamed, place | renamed | {"readOnly": True}
     return list(found.values())
-
-
-def _is_switched_on(container: Object, name: str) -> bool:
-    """As a flag a switch needs no value, and `option` then returns the next word."""
-    words = [word.strip("\"'") for word in " ".join(arguments(container)).split()]
-    return f"--{name}" in words or (option(container, name) or "").lower() in ("true", "t", "1")
 
 
 def _container_of(objects: Observation, member: RecoveryMember) -> Object:

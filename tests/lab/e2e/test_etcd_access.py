@@ -6,14 +6,17 @@ import base64
 import pytest
 import trustme
 
-from lab.fixture.names import SECRET
+from lab.binaries import distributed_etcd_folder, etcd_assets
+from lab.fixture.names import REPLICAS, SECRET
 from lab.kube_client import KubeClient
 from lab.options import LabOptions
 from replace_etcd.errors import NotStarted
 from tests.support.activity_harness import activities_in_lab
 from tests.support.kubernetes.admission import deny
 from tests.support.kubernetes.other_objects import refused, said_of
-from tests.support.product import NAMESPACE, product_in_lab
+from tests.support.product import NAMESPACE, product_in_lab, until
+from tests.support.recoveries.repairs import Troubles
+from tests.support.remedies.diagnosing import diagnosed_when, is_healthy
 
 pytestmark = [pytest.mark.tier("all"), pytest.mark.needs("namespaces"), pytest.mark.timeout(600)]
 FILES = "/etcd.local.config/certificates"
@@ -81,6 +84,31 @@ async def test_files_endpoint_and_variables_are_those_of_the_container(tmp_path)
     assert result.plan.target.etcdctl.endpoint == "https://{pod}.kube-etcd:2379"
     assert result.plan.target.etcdctl.cert == f"{FILES}/server.pem"
     assert result.snapshot is not None
+
+
+async def test_member_of_an_etcd_that_signs_its_own_certificates_is_replaced(tmp_path):
+    """With the newest etcd 3.5, whose `etcdctl` needs two options to skip the verification."""
+    *_, etcd = distributed_etcd_folder(), *(each for each in etcd_assets() if each.name.startswith("3.5."))
+    options = LabOptions(kubernetes="simulated", pod_management="Parallel", etcd=etcd)
+    async with product_in_lab(options, tmp_path, REPLACE_ETCD_SNAPSHOT_DIR=str(tmp_path)) as product:
+        troubles = Troubles(product)
+        words = (await troubles.container())["args"]
+        kept = [word for word in words if FILES not in word and "client-cert-auth" not in word]
+        await troubles.edit(args=[*kept, "--auto-tls", "--peer-auto-tls"])
+        for pod in REPLICAS:  # all at once, because the old members trust no new member
+            await product.kube.delete("pods", pod, NAMESPACE)
+
+        async def are_recreated():
+            pods = [await product.kube.find("pods", pod, NAMESPACE) for pod in REPLICAS]
+            return all("--auto-tls" in str(pod) for pod in pods)
+
+        await until(are_recreated)
+        await diagnosed_when(product.lab.kubeconfig, NAMESPACE, is_healthy)
+        await product.lab.destroy("kube-etcd-1", "corrupt-wal")
+        result = await product.result(await product.start())
+    assert result.outcome == "replaced", result.reason
+    assert result.plan.target.etcdctl.skips_verification
+    assert (result.etcd.healthy, result.snapshot is not None) == (3, True)
 
 
 @pytest.mark.needs("kubernetes")
