@@ -86,7 +86,8 @@ async def test_files_endpoint_and_variables_are_those_of_the_container(tmp_path)
     assert result.snapshot is not None
 
 
-async def test_member_of_an_etcd_that_signs_its_own_certificates_is_replaced(tmp_path):
+@pytest.mark.parametrize("procedure", ["runbook", "in-place"])
+async def test_member_of_an_etcd_that_signs_its_own_certificates_is_replaced(tmp_path, procedure):
     """With the newest etcd 3.5, whose `etcdctl` needs two options to skip the verification."""
     *_, etcd = distributed_etcd_folder(), *(each for each in etcd_assets() if each.name.startswith("3.5."))
     options = LabOptions(kubernetes="simulated", pod_management="Parallel", etcd=etcd)
@@ -105,7 +106,7 @@ async def test_member_of_an_etcd_that_signs_its_own_certificates_is_replaced(tmp
         await until(are_recreated)
         await diagnosed_when(product.lab.kubeconfig, NAMESPACE, is_healthy)
         await product.lab.destroy("kube-etcd-1", "corrupt-wal")
-        result = await product.result(await product.start())
+        result = await product.result(await product.start(procedure=procedure))
     assert result.outcome == "replaced", result.reason
     assert result.plan.target.etcdctl.skips_verification
     assert (result.etcd.healthy, result.snapshot is not None) == (3, True)

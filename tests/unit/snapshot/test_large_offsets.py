@@ -31,7 +31,7 @@ def shell(request, tmp_path_factory):
     return run
 
 
-@pytest.fixture(params=[2**31, 2**32, 2**40], ids=["2 GiB", "4 GiB", "too much to read"])
+@pytest.fixture(params=[3 * 2**30, 2**32, 2**40], ids=["3 GiB", "4 GiB", "too much to read"])
 def offset(request):
     return request.param
 
