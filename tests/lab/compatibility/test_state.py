@@ -22,6 +22,7 @@ OLDER = [pytest.param(release, marks=pytest.mark.tier("all")) for release in REL
 TAKE_OVER = {"take_over": "its Temporal is gone"}
 READ_THE_AUDIT = ("audit list", "audit show")
 UNKNOWN_PHASE = "has the phase `compacting`, which this release does not know"
+ENDED = {"uc-ended", "uc-approval-required"}
 RESUMED = {
     "uc-waiting-for-node": "protecting",
     "uc-protecting": "protecting",
@@ -63,7 +64,7 @@ def stored(request):
 @pytest.fixture(scope="module")
 def interrupted(stored):
     """The user clusters in which this release has left a record."""
-    return [name for name in json.loads(stored["admin_cluster.json"])["etcd"] if name != "uc-ended"]
+    return [name for name in json.loads(stored["admin_cluster.json"])["etcd"] if name not in ENDED]
 
 
 def request_for(name):
@@ -106,7 +107,7 @@ class Preflights:
 async def test_each_record_keeps_its_values(release):
     state = json.loads(stored_by(release)["admin_cluster.json"])
     records = [each["object"]["data"] for each in state["objects"] if each["resource"][1] == "configmaps"]
-    assert len(records) == len(state["etcd"]) - 1  # one replacement has ended
+    assert len(records) == len(state["etcd"].keys() - ENDED)
     for released in records:
         now = Record.from_data(released).to_data()
         assert [*changes(json.loads(released[RECORD]), json.loads(now[RECORD]), "record", values=True)] == []

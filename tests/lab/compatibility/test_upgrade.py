@@ -42,6 +42,7 @@ COMMITS = {
     "0.3.0": "1deecba6",
     "0.4.0": "be03dde7",
     "0.5.0": "cf86ebae",
+    "0.6.0": "df0e2ed7",
 }
 ALL = pytest.mark.tier("all")
 WITHIN = 240.0
@@ -114,7 +115,8 @@ def migrate(url, code, folder):
         pytest.param("0.3.0", (), {}, id="0.3.0", marks=ALL),
         pytest.param("0.4.0", (), {}, id="0.4.0 with the runbook", marks=ALL),
         pytest.param("0.4.0", (), {"procedure": "in-place"}, id="0.4.0 in place", marks=ALL),
-        pytest.param("0.5.0", (), {"procedure": "in-place"}, id="0.5.0 in place"),
+        pytest.param("0.5.0", (), {"procedure": "in-place"}, id="0.5.0 in place", marks=ALL),
+        pytest.param("0.6.0", (), {"procedure": "in-place"}, id="0.6.0 in place"),
     ],
 )
 async def test_new_workers_finish_what_old_ones_began(released, shapes, fields, database, tmp_path):

@@ -16,16 +16,19 @@ from pathlib import Path
 
 from lab.kube_client import KubeClient
 from lab.options import LabOptions
+from replace_etcd.kubernetes.edits.halted_rollout import SUSPENDED
 from replace_etcd.models.record import RECORD
 from tests.support.audit.own_audit import AUDIT
 from tests.support.faults.proxy import Rule, answers, on
 from tests.support.product import product_behind_proxy
 from tests.support.recoveries.members_left import ask, leave
 from tests.support.recoveries.recovery import approve, next_question, start_recovery
+from tests.support.recoveries.repairs import Troubles
 from tests.support.releases.keep_lab_runs import marked_objects
 from tests.support.releases.keep_state import answers_of
 from tests.support.releases.kept import STATE
 from tests.support.releases.record_histories import record
+from tests.support.remedies.diagnosing import ETCDCTL
 
 NAME = "kube-etcd"
 PODS = [f"{NAME}-{ordinal}" for ordinal in range(3)]
@@ -42,7 +45,7 @@ class Recoveries:
 
     def __init__(self, product, histories):
         self.product, self._histories = product, histories
-        self.moments, self.volumes = {}, {}
+        self.moments, self.volumes, self.suspended = {}, {}, None
 
     async def restore_and_undo(self):
         """A switch that stops after the first volume, its completion, and the undo."""
@@ -70,6 +73,20 @@ class Recoveries:
         await self._ends("declined", run)
         await self._ends("recovered", await self._approved(), "added")
         await self._ends("recovered", await self._approved(action="delete_old_data"))
+
+    async def free_space(self, **container):
+        """Live data fills the database, so the repair also raises the quota."""
+        troubles = Troubles(self.product)
+        await troubles.lower_quota(**container)
+        await troubles.fill("/registry/events/$i", 100_000)
+        await self._ends("recovered", await self._approved())
+
+    async def change_and_suspend(self):
+        """A wrong option is rolled back. Then a probe that fails during an alarm is suspended for a higher quota."""
+        await Troubles(self.product).roll_out_wrong_option()
+        await self._ends("recovered", await self._approved())
+        health = {"command": [*ETCDCTL, "endpoint", "health"]}
+        await self.free_space(livenessProbe={"exec": health, "periodSeconds": 30, "failureThreshold": 20})
 
     async def _planned(self, **fields):
         run = await start_recovery(self.product, requested_by="ann", **fields)
@@ -100,36 +117,55 @@ class Recoveries:
                     action = (
                         "addition" if stored["recovery"].get("addition") else stored["recovery"]["action"]
                     )
+                    if repair := stored["recovery"].get("repair"):
+                        action = "suspension" if repair["suspended"] else "repair"
                     name = " ".join(filter(None, (action, stored["phase"], stored["outcome"])))
                     if name not in self.moments:
                         self.moments[name] = {"objects": await marked_objects(admin)}
                     self.moments[name]["record"] = config_map["data"]
 
+    async def follow_suspension(self, admin):
+        """Note the StatefulSet while a field of its template is suspended. That state has no phase of its own."""
+        while True:
+            async for _, stateful_set in admin.watch("statefulsets"):
+                if SUSPENDED in stateful_set["metadata"].get("annotations", {}):
+                    self.suspended = stateful_set
 
-SCENARIOS = {"restore": Recoveries.restore_and_undo, "addition": Recoveries.add_and_delete}
+
+SIMULATED = LabOptions(kubernetes="simulated")
+WITH_ROLLOUTS = LabOptions(kubernetes="real", pod_management="Parallel")
+SCENARIOS = {
+    "restore": (Recoveries.restore_and_undo, SIMULATED),
+    "addition": (Recoveries.add_and_delete, SIMULATED),
+    "space": (Recoveries.free_space, WITH_ROLLOUTS),
+    "suspension": (Recoveries.change_and_suspend, WITH_ROLLOUTS),
+}
 
 
 async def run_scenario(name, directory, histories):
     """Return the files to keep, by name."""
+    scenario, options = SCENARIOS[name]
     settings = {
         "REPLACE_ETCD_JANITOR_INTERVAL_SECONDS": "0",
         "REPLACE_ETCD_SNAPSHOT_DIR": str(directory),
         AUDIT: f"sqlite:///{directory / 'audit.db'}",
     }
     async with (
-        product_behind_proxy(directory, LabOptions(kubernetes="simulated"), **settings) as product,
+        product_behind_proxy(directory, options, **settings) as product,
         KubeClient.from_kubeconfig(product.lab.kubeconfig) as admin,
     ):
         await ask(product, PODS[0], "kv/put", key="a2V5", value="")  # an empty cluster is never a source
         recoveries = Recoveries(product, histories)
-        following = asyncio.create_task(recoveries.follow_record(admin))
-        await SCENARIOS[name](recoveries)
+        following = asyncio.gather(recoveries.follow_record(admin), recoveries.follow_suspension(admin))
+        await scenario(recoveries)
         following.cancel()
         with suppress(asyncio.CancelledError):
             await following
         await product.worker.stop(grace=5.0)
         printed = await answers_of(product, ("audit list --plans", "audit show recover-etcd.user-cluster-1"))
     stored = {"moments": recoveries.moments, "volumes": recoveries.volumes, "answers": printed}
+    if recoveries.suspended:
+        stored["suspended"] = recoveries.suspended
     return {"stored.json": json.dumps(stored).encode(), "audit.db": (directory / "audit.db").read_bytes()}
 
 

@@ -58,7 +58,9 @@ INTERRUPTED = "interrupted"
 COMMANDS = (
     *("list", "status uc-ended", "audit list --plans", "audit show uc-ended", "audit verify"),
     "audit show uc-left-incomplete",  # its result has a `situation`
+    "audit show uc-approval-required",
 )
+APPROVAL_POLICY = {"REPLACE_ETCD_REQUIRE_APPROVAL": "true", "REPLACE_ETCD_ONLY_VERIFIED_APPROVALS": "true"}
 
 
 class Interruption:
@@ -93,7 +95,6 @@ class Replacements:
 
     async def run(self):
         """Run all of them; the one that is not disturbed comes last."""
-        await user_cluster.make_node(self._product.kube, user_cluster.SHARED_NODE)
         slots = asyncio.Semaphore(AT_ONCE)
 
         async def interrupt(name):
@@ -107,6 +108,19 @@ class Replacements:
         await self._command("resolve", "abandon", "uc-left-incomplete", "--reason", "tomorrow")
         await until(lambda: has_ended(left))
         await self._finish("uc-ended")
+
+    async def run_with_required_approval(self, namespace):
+        """The request asks for no approval, but the worker does."""
+        await self._create(namespace)
+        await self._break_member(namespace)
+        run = await self._start(namespace)
+        await until(lambda: waits_for(run, "approval"))
+        await self._approve_with_token(run)
+        await run.result()
+
+    async def _approve_with_token(self, run):
+        async with api_client(self._product, "bob", "approve") as http:
+            await http.post(f"/v1/replacements/{run.result_run_id}/approve", json={})
 
     async def _command(self, *words, code=0):
         ended, out, errors = await self._product.run_cli(*words)
@@ -149,8 +163,7 @@ class Replacements:
             run = await self._start(namespace, require_approval=True)
             await until(lambda run=run: waits_for(run, "approval"))
             if answer == "approve":  # with a token, so that the audit has a verified answer and its receipt
-                async with api_client(self._product, "bob", "approve") as http:
-                    await http.post(f"/v1/replacements/{run.result_run_id}/approve", json={})
+                await self._approve_with_token(run)
             else:
                 await self._command(answer, namespace, "--by", "bob")
             await until(lambda run=run: has_ended(run))
@@ -212,8 +225,12 @@ async def main(version):
     folder.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory() as name:
         async with product_on_model(Path(name)) as product:
+            await user_cluster.make_node(product.kube, user_cluster.SHARED_NODE)
             command = (sys.executable, "-m", "worker")
-            async with product.running("worker", *command, REPLACE_ETCD_JANITOR_INTERVAL_SECONDS="0"):
+            settings = {"REPLACE_ETCD_JANITOR_INTERVAL_SECONDS": "0"}
+            async with product.running("strict-worker", *command, **settings, **APPROVAL_POLICY):
+                await Replacements(product).run_with_required_approval("uc-approval-required")
+            async with product.running("worker", *command, **settings):
                 await Replacements(product).run()
             files = {
                 "admin_cluster.json": without_leases(read_state(product.backend)).encode(),

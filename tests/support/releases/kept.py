@@ -58,17 +58,26 @@ def patch_ids(history):
 
 
 def features(history):
-    """What a history is an example of: its type and end, its activities, its patch ids and its encodings."""
+    """What a history is an example of: its type and end, its activities, patch ids, encodings and approval policy."""
     (started,) = attributes(history, "workflow_execution_started")
     scheduled = attributes(history, "activity_task_scheduled")
     return {
         f"{started.workflow_type.name} {_end_of(history)}",
         *(f"RecoverEtcd {action} {_end_of(history)}" for action in _actions_of(started, scheduled)),
+        *_policies_of(history),
         *(["continued"] if started.continued_execution_run_id else []),
         *(f"activity {each.activity_type.name}" for each in scheduled),
         *(f"patch {each}" for each in patch_ids(history)),
         *(payload.metadata["encoding"].decode() for each in scheduled for payload in each.input.payloads),
     }
+
+
+def _policies_of(history):
+    """What the worker has demanded of the answers. The events do not show that."""
+    plan = (result_of(history) or {}).get("plan") or {}
+    (started,) = attributes(history, "workflow_execution_started")
+    names = ("needs_approval", "needs_verified_approval")
+    return [f"{started.workflow_type.name} {name}" for name in names if plan.get(name)]
 
 
 def _actions_of(started, scheduled):

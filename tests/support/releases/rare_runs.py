@@ -5,16 +5,17 @@ import uuid
 
 import pytest
 
+from replace_etcd.models.channel import Channel
 from replace_etcd.models.discovery import DiscoveryResult
 from replace_etcd.models.doctor import DoctorResult
 from replace_etcd.models.janitor import RecoveryTakenOver
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovery import Action, Addition
 from replace_etcd.models.recovery_steps import TargetUpdated
-from replace_etcd.models.steps import NodeTaken, PreflightResult
+from replace_etcd.models.steps import ApprovalChecked, NodeTaken, PreflightResult
 from replace_etcd.models.survey import SurveyResult
 from tests.support.scripted import scripted_recovery
-from tests.support.scripted.holds import asked, dead_node, waiting
+from tests.support.scripted.holds import asked, dead_node, held, waiting
 from tests.support.scripted.interrupted import found, records, restored
 from tests.support.scripted.script import PLAN
 from tests.support.scripted.scripted_recovery import PODS, recovery_record, script_recovery
@@ -88,6 +89,16 @@ async def test_the_free_volumes_of_a_node_do_not_fit_a_payload(scripted, script)
         )
         error, _ = await scripted.failure(run)
     assert "cannot keep track of more" in error.details[0]["replicas"][0]["reason"]
+
+
+async def test_a_retry_is_verified(scripted, script):
+    script.answers["preflight"] = PreflightResult(
+        plan=PLAN.model_copy(update={"needs_verified_approval": True})
+    )
+    script.answers["check_approval"] = ApprovalChecked(is_verified=True)
+    run = await held(scripted, "verify_replacement")
+    await run.execute_update("resolve", {"choice": "retry", "by": "ann"}, id=Channel.HTTP_API.new_update_id())
+    assert (await run.result()).outcome == "replaced"
 
 
 async def test_each_workflow_that_only_reads(scripted, script):

@@ -11,6 +11,7 @@ import json
 import re
 import sys
 import tempfile
+import uuid
 from contextlib import asynccontextmanager
 from pathlib import Path
 
@@ -57,7 +58,9 @@ async def api_client(product, name, role):
     tokens, secret = product.directory / "tokens", "retcd_a-test"
     tokens.write_text(f"{name} {role} sha256:{hashlib.sha256(secret.encode()).hexdigest()}\n")
     command = (Path(sys.executable).with_name("replace-etcd"), "api", "--listen", "127.0.0.1:0")
-    async with product.running("api", *command, REPLACE_ETCD_API_TOKENS_FILE=str(tokens)) as api:
+    async with product.running(
+        f"api-{uuid.uuid4().hex}", *command, REPLACE_ETCD_API_TOKENS_FILE=str(tokens)
+    ) as api:
         address = await until(lambda: _address(api))
         headers = {"Authorization": f"Bearer {secret}"}
         async with aiohttp.ClientSession(address[0], headers=headers, raise_for_status=True) as http:

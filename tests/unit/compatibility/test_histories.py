@@ -76,12 +76,18 @@ IN_PLACE = (
 )
 FEATURES_OF_0_4 = FEATURES_OF_0_2 | FEATURES_OF_0_3 | {f"activity {name}" for name in IN_PLACE}
 SINCE_0_5 = ("create_learner_pod", "try_new_volume", "copy_snapshot", "start_held_back_pods")
-FEATURES_SINCE_0_5 = FEATURES_OF_0_4 | {f"activity {name}" for name in SINCE_0_5}
+FEATURES_OF_0_5 = FEATURES_OF_0_4 | {f"activity {name}" for name in SINCE_0_5}
+REPAIRS = ("change_template", "restart_member", "compact_history", "defragment_member", "resume_rollouts")
+FEATURES_SINCE_0_6 = FEATURES_OF_0_5 | {
+    *(f"activity {name}" for name in REPAIRS),
+    *("ReplaceEtcdReplica needs_approval", "RecoverEtcd needs_verified_approval"),
+}
 FEATURES = {
     "0.1.0": FEATURES_OF_0_1,
     "0.2.0": FEATURES_OF_0_2,
     "0.3.0": FEATURES_OF_0_3,
     "0.4.0": FEATURES_OF_0_4,
+    "0.5.0": FEATURES_OF_0_5,
 }
 
 
@@ -210,7 +216,7 @@ def codec(tmp_path):
 
 @pytest.mark.parametrize("release", RELEASES)
 def test_there_is_a_history_of_every_outcome_workflow_and_encoding(histories, release):
-    wanted = FEATURES.get(release, FEATURES_SINCE_0_5)
+    wanted = FEATURES.get(release, FEATURES_SINCE_0_6)
     assert wanted - set().union(*map(features, histories[release].values())) == set()
 
 

@@ -2,6 +2,7 @@
 
 import json
 import subprocess
+from collections import ChainMap
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -10,7 +11,9 @@ from typer.testing import CliRunner
 
 from replace_etcd.cli import app
 from replace_etcd.cluster import CommandResult
+from replace_etcd.kubernetes.edits.halted_rollout import is_halted, suspended_in
 from replace_etcd.kubernetes.pods.utility_pod import DATA
+from replace_etcd.kubernetes.shapes.template_edits import applied
 from replace_etcd.models.plan import Plan
 from replace_etcd.models.record import RECORD, Record
 from replace_etcd.record.unfinished_recovery import unfinished_recovery
@@ -20,7 +23,7 @@ from tests.support.releases.kept import histories_of, releases_with, result_of, 
 from tests.support.releases.names import changes
 from workflows.recovery.procedures import procedure_of
 
-SCENARIOS = ("restore", "addition")
+SCENARIOS = ("restore", "addition", "space", "suspension")
 PHASES = {
     *(f"restore {phase}" for phase in ("examining", "preparing", "stopping", "switching", "held")),
     *(f"restore {phase}" for phase in ("held left_incomplete", "starting", "verifying", "restoring")),
@@ -30,14 +33,15 @@ PHASES = {
 
 @pytest.fixture(scope="module", params=releases_with("recoveries"))
 def files(request):
-    return [stored_by(request.param, f"recoveries/{scenario}") for scenario in SCENARIOS]
+    found = [stored_by(request.param, f"recoveries/{scenario}") for scenario in SCENARIOS]
+    return [scenario for scenario in found if scenario]
 
 
 @pytest.fixture(scope="module")
 def stored(files):
     """The moments and the volumes of all scenarios."""
     each = [json.loads(scenario["stored.json"]) for scenario in files]
-    return {part: each[1][part] | each[0][part] for part in ("moments", "volumes")}
+    return {part: ChainMap(*(scenario[part] for scenario in each)) for part in ("moments", "volumes")}
 
 
 def test_each_record_keeps_its_values(stored):
@@ -45,6 +49,16 @@ def test_each_record_keeps_its_values(stored):
     for name, moment in stored["moments"].items():
         now = Record.from_data(moment["record"]).to_data()[RECORD]
         assert [*changes(json.loads(moment["record"][RECORD]), json.loads(now), name, values=True)] == []
+
+
+@pytest.mark.parametrize("release", releases_with("recoveries/suspension"))
+def test_suspended_probe_and_halted_rollout_can_be_put_back(release):
+    etcd = json.loads(stored_by(release, "recoveries/suspension")["stored.json"])["suspended"]
+    template = etcd["spec"]["template"]
+    restored = applied(template, [edit.inverse for edit in suspended_in(etcd)])
+    assert "livenessProbe" not in template["spec"]["containers"][0]
+    assert restored["spec"]["containers"][0]["livenessProbe"]["exec"]["command"][-1] == "health"
+    assert is_halted(etcd)
 
 
 async def recovery_of(etcd, record):
