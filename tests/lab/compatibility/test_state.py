@@ -9,6 +9,7 @@ import pytest_asyncio
 from temporalio import workflow
 from temporalio.worker import UnsandboxedWorkflowRunner, Worker
 
+from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
 from replace_etcd.models.record import RECORD, Record
 from tests.support.faults import user_cluster
 from tests.support.product import WITHIN, product_on_model
@@ -22,6 +23,8 @@ OLDER = [pytest.param(release, marks=pytest.mark.tier("all")) for release in REL
 TAKE_OVER = {"take_over": "its Temporal is gone"}
 READ_THE_AUDIT = ("audit list", "audit show")
 UNKNOWN_PHASE = "has the phase `compacting`, which this release does not know"
+NOT_IN_A_RESUMED_RUN = ("next", "causes", "state", "clues", "failed.is_symptom")
+"""In every release, the diagnosis of such a run says only that the replacement is not finished."""
 ENDED = {"uc-ended", "uc-approval-required"}
 RESUMED = {
     "uc-waiting-for-node": "protecting",
@@ -176,9 +179,10 @@ async def test_status_and_list_print_what_they_did(product, results, released):
     now = await answers_of(product, ["list", "status uc-draining"])
     assert [*changes(released["list"], now["list"], "list")] == []
     missing = {*changes(released["status uc-ended"], now["status uc-draining"], "status")}
-    assert missing <= {
-        "status.plan.diagnosis.next is missing"
-    }  # no release gives a resumed run a next action
+    assert missing <= {f"status.plan.diagnosis.{name} is missing" for name in NOT_IN_A_RESUMED_RUN}
+    if diagnosis := released["status uc-ended"]["plan"].get("diagnosis"):
+        written = EtcdDiagnosis.model_validate(diagnosis).model_dump(mode="json")
+        assert [*changes(diagnosis, written, "diagnosis")] == []
 
 
 @pytest.mark.tier("ci")
