@@ -45,6 +45,7 @@ class Run:
     peak_mib: float
     writes: Sequence[float] = ()
     """The seconds of a client's writes, until the command's end."""
+    lost_leases: int | None = None
 
 
 async def timed(
@@ -112,10 +113,12 @@ def timing_of(runs: Sequence[Run]) -> Timing | None:
         return None
     steps = {name: statistics.median(run.steps.get(name, 0) for run in runs) for name in runs[0].steps}
     writes = sorted(seconds for run in runs for seconds in run.writes)
+    lost_leases = [run.lost_leases for run in runs if run.lost_leases is not None]
     return Timing(
         seconds=spread(run.seconds for run in runs),
         steps={name: round(seconds, 1) for name, seconds in steps.items()},
         peak_mib=round(max(run.peak_mib for run in runs)),
         slowest_write=round(writes[-1], 2) if writes else None,
         slowest_percent=round(writes[len(writes) * 99 // 100], 2) if writes else None,
+        lost_leases=sum(lost_leases) if lost_leases else None,
     )

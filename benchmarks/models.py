@@ -112,6 +112,8 @@ class Timing(Model):
     slowest_write: float | None = None
     slowest_percent: float | None = None
     """The seconds of a client's slowest write in any run, and the 99th percentile; None without a client."""
+    lost_leases: int | None = None
+    """The survivors' leases that have expired in all runs; None if no lease was renewed."""
 
 
 class Comparison(Model):

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import sys
 import tempfile
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from benchmarks.client import writing
 from benchmarks.command import Run, needs_disk, timed, timing_of
 from benchmarks.models import Comparison, machine, save
 from benchmarks.say import say
@@ -17,12 +17,11 @@ from lab.observe import is_ready
 from tests.support.backends.real_nodes import FAILED, RealNodesBackend, eventually, real_nodes_backend
 
 SCRIPT = Path(__file__).with_name("in_place.sh")
+EVICT = Path(__file__).with_name("page_cache.py")
 START = ("start", "-n", NAMESPACE, "--procedure", "in-place", "--yes")
 RESTARTS = 2
 """After these, Kubernetes has recorded the failure for ten seconds, as it has before any person arrives."""
 SURVIVORS = [each for each in REPLICAS if each != FAILED]
-WARM_UP = "rm -f saved.db; sync -f .; cat member/snap/db >/dev/null"
-"""Otherwise the files of one run would push the databases out of the page cache, and slow down the next run."""
 
 
 async def _replaced(backend: RealNodesBackend, size: str, *words: str, **how: Any) -> Run:
@@ -30,7 +29,7 @@ async def _replaced(backend: RealNodesBackend, size: str, *words: str, **how: An
     await eventually(lambda: _are_healthy(backend), "three healthy members")
     old_member = await backend.member_id()
     for survivor in SURVIVORS:
-        await backend.on_volume(WARM_UP, survivor)
+        await backend.on_volume("rm -f saved.db", survivor)
     await backend.damage()
     failed = await backend.until_pod(
         lambda pod: pod["status"]["containerStatuses"][0]["restartCount"] >= RESTARTS
@@ -45,9 +44,20 @@ async def _replaced(backend: RealNodesBackend, size: str, *words: str, **how: An
         pod = await backend.pod(FAILED)
         return bool(pod) and pod["metadata"]["uid"] != failed["metadata"]["uid"] and is_ready(pod)
 
-    async with writing(backend.lab, SURVIVORS) as writes:
-        run = await timed(backend, words, has_ready_pod if size == "0" else has_third_voter, **how)
-    return replace(run, writes=writes)
+    if needs_disk(size):
+        for replica in REPLICAS:
+            cached = await backend.on_volume(f"{sys.executable} -I {EVICT} member/snap/db", replica)
+            say(f"{replica}: {cached.strip()}")
+    before = await backend.lab.stop_traffic()
+    await backend.lab.start_traffic(through=SURVIVORS)
+    run = await timed(backend, words, has_ready_pod if size == "0" else has_third_voter, **how)
+    traffic = await backend.lab.stop_traffic()
+    lost_leases = len(traffic.expired_leases) - len(before.expired_leases)
+    say(f"slowest write: {max(traffic.write_seconds):.2f} s; lost leases: {lost_leases}")
+    judgement = (await backend.lab.report()).judgement
+    if judgement.lost_writes or judgement.clients.missed_events:
+        sys.exit(f"writes or events are lost: {judgement}")
+    return replace(run, writes=traffic.write_seconds, lost_leases=lost_leases)
 
 
 async def _are_healthy(backend: RealNodesBackend) -> bool:

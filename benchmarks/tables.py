@@ -77,13 +77,18 @@ def _largest_parts(timing: Timing) -> str:
 
 
 def writes(results: Sequence[Comparison]) -> str:
-    """Return a client's slowest writes during the script and during the command."""
+    """Return a client's slowest writes and lost leases during the script and during the command."""
     rows = [
-        [_size_of(each), *(f"{way.slowest_percent:.2f}, {way.slowest_write:.2f}" for way in ways)]
+        [_size_of(each), *map(_client_cell, ways)]
         for each in results
         if len(ways := [way for way in (each.script, each.command) if way and way.slowest_write]) == 2
     ]
     return table(["database", "during the script, s", "during our run, s"], rows)
+
+
+def _client_cell(timing: Timing) -> str:
+    seconds = f"{timing.slowest_percent:.2f}, {timing.slowest_write:.2f}"
+    return seconds if timing.lost_leases is None else f"{seconds}; leases lost: {timing.lost_leases}"
 
 
 def diagnoses(result: Diagnoses) -> str:

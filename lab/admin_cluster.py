@@ -24,7 +24,7 @@ from lab.fixture.shapes import Objects
 from lab.fixture.user_cluster import spare_volume
 from lab.history import History
 from lab.kube_client import KubeClient
-from lab.models import Evidence, Fault, Judgement, LabReport, LabStatus, Member, ObjectsView, Seen
+from lab.models import ClientHarm, Evidence, Fault, Judgement, LabReport, LabStatus, Member, ObjectsView, Seen
 from lab.nodes.cluster import Nodes, UnknownPod
 from lab.nodes.runtime import Folders
 from lab.options import LabOptions
@@ -259,7 +259,12 @@ class AdminCluster:
             on_disk=[
                 name for name in self.replicas if (self.faults.data_directory(name) / "member").is_dir()
             ],
+            clients=await self._client_harm(read),
         )
+
+    async def _client_harm(self, read: dict[str, set[str] | None]) -> ClientHarm:
+        stored = {name: keys or set() for name, keys in read.items()}
+        return await self.workload.harm(stored, self.history.sightings, self.failed)
 
     async def _keys(self) -> dict[str, set[str] | None]:
         revision = self.workload.ledger.revision
@@ -280,6 +285,7 @@ class AdminCluster:
             presences=self.history.presences,
             failed=self.failed,
             until=asyncio.get_running_loop().time(),
+            clients=await self._client_harm(read),
         )
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Sequence
 from pathlib import Path
 from types import TracebackType
 from typing import Any, Literal, Self
@@ -28,8 +29,8 @@ class LabClient:
     - `await status()`: LabStatus: versions, members, leader, pods, nodes, agents
     - `await start_traffic(writers=1)`, `await stop_traffic() -> TrafficReport`: acknowledged, longest gap
     - `await destroy("kube-etcd-1" | "leader", fault) -> str`: breaks a member, returns its name when it took effect
-    - `await report() -> LabReport`: the judgement; lost writes, restarts of survivors, seconds without PDB, state
-      of PDB, flag, strategy and nodes, members
+    - `await report() -> LabReport`: the judgement; lost writes, leases and events, restarts of survivors, seconds
+      without PDB, state of PDB, flag, strategy and nodes, members
     - `await set_agent("node-2", running=False)`: the kubelet dies, its pods keep running; `frozen=True`: it hangs
     - `await power_off("node-2")`, `await power_on("node-2")`: the machine, with every pod on it
     - `await set_link("kube-etcd-1", up=False)`: a network partition around one pod
@@ -97,9 +98,12 @@ class LabClient:
         answer = await self._call("POST", "faults", {"replica": replica, "fault": fault})
         return str(answer["replica"])
 
-    async def start_traffic(self, writers: int = 1) -> None:
-        """Start writing to etcd continuously."""
-        await self._call("POST", "traffic/start", {"writers": writers})
+    async def start_traffic(self, writers: int = 1, through: Sequence[str] = ()) -> None:
+        """Start to write, to renew a lease through each member, and to watch.
+
+        With `through`, each of those members has one writer, which waits for every answer and measures it.
+        """
+        await self._call("POST", "traffic/start", {"writers": writers, "through": through})
 
     async def stop_traffic(self) -> TrafficReport:
         """Stop the writers and return their statistics."""

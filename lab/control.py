@@ -60,9 +60,10 @@ class CommandRequest(BaseModel):
 
 
 class TrafficRequest(BaseModel):
-    """The number of concurrent writers to start."""
+    """The number of concurrent writers to start, or the members that each get a writer."""
 
     writers: int = 1
+    through: list[str] = []
 
 
 class AgentRequest(BaseModel):
@@ -190,7 +191,7 @@ class ControlApi:
 
     async def _start_traffic(self, request: web.Request) -> web.Response:
         wanted = TrafficRequest.model_validate_json(await request.text() or "{}")
-        await self._cluster.workload.start(wanted.writers)
+        await self._cluster.workload.start(wanted.writers, wanted.through)
         return web.json_response({})
 
     async def _stop_traffic(self, _: web.Request) -> web.Response:

@@ -7,9 +7,11 @@ pod's current address, under the name in their certificate.
 from __future__ import annotations
 
 import base64
+import json
 import secrets
 import ssl
-from collections.abc import Callable
+from collections.abc import AsyncGenerator, AsyncIterator, Callable
+from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -38,6 +40,10 @@ class Refused(Exception):
 
 ASKS_FOR_A_TOKEN = ("user name is empty", "invalid auth token", "permission denied")
 LOGIN_SECONDS = 5.0
+NEEDS_LEADER = ("v3/lease/grant", "v3/lease/keepalive", "v3/watch")
+"""A member without a leader is asked to refuse these requests at once, like `WithRequireLeader` in etcd's client."""
+LONGEST_LINE = 2**20
+"""A watch that catches up gets up to 1,000 events in one line."""
 
 
 @dataclass(frozen=True)
@@ -58,18 +64,33 @@ def decode(text: str) -> str:
     return base64.b64decode(text).decode()
 
 
+def _end_of(prefix: str) -> str:
+    return prefix[:-1] + chr(ord(prefix[-1]) + 1)
+
+
+def _result_of(message: Json) -> Json:
+    """Unwrap one message of a stream, whose errors can arrive with the status 200."""
+    if "result" not in message:
+        raise Refused(str(message))
+    result: Json = message["result"]
+    return result
+
+
 class EtcdGateway:
     """One connection pool for all members."""
 
     def __init__(
         self,
-        pki: ClientFiles,
+        pki: ClientFiles | None,
         locate: Locate,
         server_name: str = f"{{replica}}.{SERVICE}",
         login: Login | None = None,
     ) -> None:
-        self._context = ssl.create_default_context(cafile=str(pki.ca))
-        self._context.load_cert_chain(pki.client.certificate, pki.client.key)
+        """Without `pki`, the members are reached without TLS."""
+        self._scheme = "https" if pki else "http"
+        self._context = ssl.create_default_context(cafile=str(pki.ca) if pki else None)
+        if pki:
+            self._context.load_cert_chain(pki.client.certificate, pki.client.key)
         self._locate = locate
         self._server_name = server_name
         self._login = login
@@ -98,6 +119,18 @@ class EtcdGateway:
         return await self._post(replica, path, body, timeout)
 
     async def _post(self, replica: str, path: str, body: Json | None, timeout: float) -> Json:
+        async with self._request(replica, f"v3/{path}", body or {}, timeout) as response:
+            answer: Json | None = await response.json(content_type=None)
+            if answer is None:
+                raise Unreachable(f"{replica}: the response is empty")
+            if response.status != 200:
+                raise Refused(str(answer.get("message", answer)))
+            return answer
+
+    @asynccontextmanager
+    async def _request(
+        self, replica: str, path: str, body: Json | None, timeout: float | None
+    ) -> AsyncIterator[aiohttp.ClientResponse]:
         if self._session is None:
             self._session = aiohttp.ClientSession(connector=aiohttp.TCPConnector(ssl=self._context, limit=0))
         try:
@@ -107,17 +140,19 @@ class EtcdGateway:
             ):  # a restored etcd hangs on an old token
                 self._addresses[replica] = address
                 self._tokens.pop(replica, None)
-            url = f"https://{address}:{CLIENT_PORT}/v3/{path}"
-            limit = aiohttp.ClientTimeout(total=timeout)
-            name = self._server_name.format(replica=replica)
-            token = {"Authorization": self._tokens[replica]} if replica in self._tokens else {}
-            async with self._session.post(
-                url, json=body or {}, timeout=limit, server_hostname=name, headers=token
+            headers = {"Authorization": self._tokens[replica]} if replica in self._tokens else {}
+            if path in NEEDS_LEADER:
+                headers["Grpc-Metadata-Hasleader"] = "true"
+            async with self._session.request(
+                "GET" if body is None else "POST",
+                f"{self._scheme}://{address}:{CLIENT_PORT}/{path}",
+                json=body,
+                timeout=aiohttp.ClientTimeout(total=timeout),
+                server_hostname=self._server_name.format(replica=replica),
+                headers=headers,
+                read_bufsize=LONGEST_LINE,
             ) as response:
-                answer: Json = await response.json(content_type=None)
-                if response.status != 200:
-                    raise Refused(str(answer.get("message", answer)))
-                return answer
+                yield response
         except (aiohttp.ClientConnectorError, LookupError) as error:
             raise NotSent(f"{replica}: {error}") from error
         except (aiohttp.ClientError, TimeoutError, ValueError) as error:
@@ -132,7 +167,7 @@ class EtcdGateway:
     async def keys(self, replica: str, prefix: str, page: int = 5000) -> tuple[set[str], int]:
         """Read all keys with a prefix from this member's local store, and the revision that the member has reached."""
         found: set[str] = set()
-        first, end = prefix, prefix[:-1] + chr(ord(prefix[-1]) + 1)
+        first, end = prefix, _end_of(prefix)
         while True:
             body = {
                 "key": encode(first),
@@ -147,6 +182,34 @@ class EtcdGateway:
             if not answer.get("more"):
                 return found, int(answer["header"]["revision"])
             first = names[-1] + "\0"
+
+    async def grant(self, replica: str, seconds: int, *, timeout: float) -> Json:
+        """Create a lease."""
+        return await self.call(replica, "lease/grant", {"TTL": seconds}, timeout=timeout)
+
+    async def renew(self, replica: str, lease: str, *, timeout: float) -> Json:
+        """Renew a lease once; the answer has no TTL if the lease has expired."""
+        return _result_of(await self.call(replica, "lease/keepalive", {"ID": lease}, timeout=timeout))
+
+    async def revoke(self, replica: str, lease: str) -> None:
+        """Delete a lease."""
+        await self.call(replica, "lease/revoke", {"ID": lease})
+
+    async def watch(self, replica: str, prefix: str, revision: int) -> AsyncGenerator[Json, None]:
+        """Yield the responses of a watch that starts at a revision. It uses the token of an earlier request."""
+        wanted = {"key": encode(prefix), "range_end": encode(_end_of(prefix)), "start_revision": revision}
+        async with self._request(replica, "v3/watch", {"create_request": wanted}, None) as response:
+            async for line in response.content:
+                yield _result_of(json.loads(line))
+
+    async def is_running(self, replica: str) -> bool:
+        """Whether the member's process answers a request that needs neither its database nor its peers."""
+        try:
+            async with self._request(replica, "version", None, 2.0) as response:
+                await response.read()
+                return response.ok
+        except (NotSent, Unreachable):
+            return False
 
     async def status(self, replica: str) -> Json:
         """The member's own view: version, leader, whether it is a learner."""

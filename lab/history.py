@@ -45,7 +45,7 @@ class History:
     def _pod(self, kind: str, pod: Json) -> None:
         if pod["metadata"]["name"] in self._replicas:
             name, uid = pod["metadata"]["name"], pod["metadata"]["uid"]
-            seen = Sighting(name, uid, restart_count(pod), deleted=kind == "DELETED")
+            seen = Sighting(name, uid, restart_count(pod), deleted=kind == "DELETED", moment=self._clock())
             if seen not in self.sightings[-len(self._replicas) :]:
                 self.sightings.append(seen)
 

@@ -1,4 +1,4 @@
-"""Judges an operation by lost writes, restarts of survivors, and the time without a PodDisruptionBudget.
+"""Judges an operation by lost writes, leases and events, restarts of survivors, and the time without a budget.
 
 These are pure functions of the observations. They are tested with passing and failing scenarios
 (tests/unit/lab/test_judge.py), since a judge that has never reported a failure cannot be trusted.
@@ -7,9 +7,15 @@ These are pure functions of the observations. They are tested with passing and f
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
-from lab.models import Judgement
+from lab.models import ClientHarm, Judgement
+
+LEASE_SECONDS = 10
+BLOCKED_SECONDS = 6.0
+"""A member that blocks renewals for this much of a lease's lifetime has caused the expiry. An election is shorter."""
+NEW_ADDRESS_SECONDS = 60.0
+"""The time for a new pod to start, and for DNS to forget its old address, to which followers forward renewals."""
 
 
 @dataclass(frozen=True)
@@ -20,6 +26,7 @@ class Sighting:
     uid: str
     restarts: int
     deleted: bool = False
+    moment: float = field(default=0.0, compare=False)
 
 
 @dataclass(frozen=True)
@@ -28,6 +35,62 @@ class Presence:
 
     moment: float
     present: bool
+
+
+@dataclass(frozen=True)
+class Expiry:
+    """A lease that has expired although a client kept renewing it through one member."""
+
+    member: str
+    renewed_at: float
+    blocked_seconds: float
+    """For how much of the lease's lifetime the member ran, had a leader, and left renewals unanswered."""
+
+
+@dataclass
+class Watched:
+    """The keys that a watch through one member has delivered for a span of revisions."""
+
+    member: str
+    after: int
+    through: int
+    keys: set[str] = field(default_factory=set)
+
+
+def lost_leases(expiries: Iterable[Expiry], sightings: Iterable[Sighting], failed: str | None) -> list[str]:
+    """Name the survivor of each lease that has expired because its renewals were blocked.
+
+    Other expiries follow from a test's fault, from a starved client, or from a stop of a survivor. `restarts` counts
+    such a stop, which fails the run unless the plan has stated it.
+    """
+    uids: dict[str, str] = {}
+    recreations = []
+    for seen in sightings:
+        if seen.pod != failed and uids.get(seen.pod, seen.uid) != seen.uid:
+            recreations.append(seen.moment)
+        uids[seen.pod] = seen.uid
+    return sorted(
+        expiry.member
+        for expiry in expiries
+        if expiry.member != failed
+        and expiry.blocked_seconds >= BLOCKED_SECONDS
+        and not any(0 <= expiry.renewed_at - moment <= NEW_ADDRESS_SECONDS for moment in recreations)
+    )
+
+
+def missed_events(
+    revisions: Mapping[str, int],
+    spans: Iterable[Watched],
+    read: Mapping[str, Collection[str]],
+    failed: str | None,
+) -> int:
+    """Count the acknowledged writes that a survivor has stored, and that its watch has passed without an event."""
+    return sum(
+        span.after < revision <= span.through and key not in span.keys and key in read.get(span.member, ())
+        for span in spans
+        if span.member != failed
+        for key, revision in revisions.items()
+    )
 
 
 def lost_writes(acknowledged: Collection[str], read: Mapping[str, Collection[str]]) -> dict[str, int]:
@@ -80,6 +143,7 @@ def judge(
     presences: Iterable[Presence],
     failed: str | None,
     until: float,
+    clients: ClientHarm,
 ) -> Judgement:
     """Combine the individual results into one judgement, which names each member that could not be read."""
     restarted = restarts(sightings, failed)
@@ -90,4 +154,5 @@ def judge(
         survivor_restarts=sum(restarted.values()),
         restarted=sorted(restarted),
         seconds_without_pdb=round(seconds_without(presences, until), 3),
+        clients=clients,
     )

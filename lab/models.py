@@ -58,6 +58,27 @@ class TrafficReport(Model):
     longest_gap_seconds: float
     longest_gap_at: str
     seconds: float
+    lease_renewals: int = 0
+    expired_leases: list[str] = []
+    """The member of each lease that has expired for any reason, in the order of the writers' starts."""
+    watched_events: int = 0
+    write_seconds: list[float] = []
+    """How long each write since the last start has waited; measured only by writers that stay with one member."""
+
+
+class ClientHarm(Model):
+    """What the survivors' clients have lost, apart from writes."""
+
+    lost_leases: list[str] = []
+    """The member through which each lost lease was renewed."""
+    missed_events: int = 0
+
+    def findings(self) -> list[str]:
+        """A sentence for each loss; empty if the clients have lost nothing."""
+        found = [f"a lease has expired while it was renewed through {member}" for member in self.lost_leases]
+        if self.missed_events:
+            found.append(f"the watches have missed {self.missed_events} events")
+        return found
 
 
 class Judgement(Model):
@@ -69,6 +90,7 @@ class Judgement(Model):
     survivor_restarts: int
     restarted: list[str]
     seconds_without_pdb: float
+    clients: ClientHarm = ClientHarm()
 
 
 class Seen(Model):
@@ -90,6 +112,7 @@ class Evidence(Model):
     members: list[Member]
     on_disk: list[str]
     """The replicas with `member/` in their data directory."""
+    clients: ClientHarm = ClientHarm()
 
 
 class LabStatus(Model):

@@ -9,11 +9,12 @@ from __future__ import annotations
 import asyncio
 import sys
 import threading
-from collections.abc import Coroutine, Sequence
+from collections.abc import Collection, Coroutine, Mapping, Sequence
 from typing import Any, Self, TypeVar
 
 from lab.etcd_gateway import EtcdGateway
-from lab.models import TrafficReport
+from lab.judge import Sighting
+from lab.models import ClientHarm, TrafficReport
 from lab.workload import Ledger, Workload
 
 T = TypeVar("T")
@@ -52,13 +53,19 @@ class Writers:
         """Grow the database to about this size."""
         await self._there(self._workload.fill(size))
 
-    async def start(self, writers: int = 1) -> None:
-        """Start the writers."""
+    async def start(self, writers: int = 1, through: Sequence[str] = ()) -> None:
+        """Start the sessions and the writers."""
+        await self._there(self._workload.start(writers, through))
 
-        async def start() -> None:
-            self._workload.start(writers)
+    async def harm(
+        self, read: Mapping[str, Collection[str]], sightings: Sequence[Sighting], failed: str | None
+    ) -> ClientHarm:
+        """Judge the leases and the watches, in the thread that changes their records."""
 
-        await self._there(start())
+        async def harm() -> ClientHarm:
+            return self._workload.harm(read, sightings, failed)
+
+        return await self._there(harm())
 
     async def stop(self) -> TrafficReport:
         """Wait for the writes in flight, and return the statistics."""

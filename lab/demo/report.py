@@ -57,6 +57,8 @@ class DemoReport(BaseModel):
     node_schedulable: bool
     members: list[ReportedMember]
     steps: list[ReportedStep]
+    lost_leases: int = 0
+    missed_events: int = 0
 
 
 def build(
@@ -87,6 +89,8 @@ def build(
         node_schedulable=not lab.after.unschedulable_nodes,
         members=[ReportedMember.model_validate(member) for member in lab.members],
         steps=[ReportedStep.model_validate(step) for step in steps],
+        lost_leases=len(lab.judgement.clients.lost_leases),
+        missed_events=lab.judgement.clients.missed_events,
     )
 
 
@@ -124,7 +128,7 @@ def harm(lab: LabReport) -> list[str]:
         (lab.strategy_restored, strategy),
         (lab.nodes_restored, cordoned),
     )
-    return [sentence for passed, sentence in checks if not passed]
+    return [sentence for passed, sentence in checks if not passed] + judgement.clients.findings()
 
 
 def failures_of_recovery(outcome: Outcome | None, lab: LabReport) -> list[str]:
@@ -155,6 +159,8 @@ def lines(report: DemoReport, lab: LabReport) -> list[tuple[str, str]]:
     return [
         ("outcome", f"{report.outcome or 'unknown'} in {report.duration_seconds:.1f} s"),
         ("writes", writes),
+        ("leases", f"{lab.traffic.lease_renewals} renewals, {report.lost_leases} lost on healthy members"),
+        ("watches", f"{lab.traffic.watched_events} events, {report.missed_events} missed"),
         ("healthy members", f"{restarts or 'no'} restart{'' if restarts == 1 else 's'}"),
         ("members", ", ".join(_member(member) for member in report.members)),
         ("PodDisruptionBudget", budget),

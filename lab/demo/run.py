@@ -33,9 +33,9 @@ from replace_etcd.runtime.waiting import waiting_for_a_person
 from replace_etcd.temporal import replacements
 
 NAME = "replace-etcd demo"
-REPLACED = "Replaced; no write lost, no healthy member restarted, everything as before."
+REPLACED = "Replaced; no write lost, no lease lost, no healthy member restarted, everything as before."
 RECOVERED = "Recovered; three voters have the survivor's data, and the old data is kept."
-ROLLED_BACK = "Rolled back; no write lost, no healthy member restarted, everything as before."
+ROLLED_BACK = "Rolled back; no write lost, no lease lost, no healthy member restarted, everything as before."
 LEADER = "leader"
 TEAM_DATABASE_BYTES = 1_000_000
 """No client writes in the team's demo, so its etcd is filled at the start."""

@@ -149,7 +149,7 @@ async def assert_promises_kept(product, situation, played, before):
 
 def broken_promises(situation, played, before, after):
     """What the run has made worse, from the lab's evidence before and after it; empty if nothing."""
-    wrong = []
+    wrong = after.clients.findings() if after.clients != before.clients else []
     gone = {member.id for member in before.members} - {member.id for member in after.members}
     # The lab takes the first member list that it gets, which may be that of a member with a cluster of its own.
     is_of_one_cluster = min(len(before.members), len(after.members)) != 1

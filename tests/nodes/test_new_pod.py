@@ -78,6 +78,7 @@ async def assert_replaced(product):
     assert len(evidence.read) == 3
     assert evidence.acknowledged
     assert not judge.lost_anywhere(evidence.acknowledged, evidence.read)
+    assert not evidence.clients.findings()
     assert not judge.restarts(sightings(evidence), FAILED)
     return result
 

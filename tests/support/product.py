@@ -231,10 +231,16 @@ class ProductHarness(Generic[B_co]):
         await self.lab.start_traffic()
         return await self.lab.destroy(replica, fault)
 
-    async def judgement(self) -> LabReport:
-        """Stop the writer, and return the lab's report with the verdict of its judge."""
+    async def judgement(self, *, is_pause_planned: bool = False) -> LabReport:
+        """Stop the writer, and return the lab's report. Assert that the clients have kept their leases and events.
+
+        A test passes `is_pause_planned` if the plan has stated that a member serves no client for a while.
+        """
         await self.lab.stop_traffic()
-        return await self.lab.report()
+        report = await self.lab.report()
+        assert is_pause_planned or not report.judgement.clients.lost_leases, report.judgement
+        assert report.judgement.clients.missed_events == 0, report.judgement
+        return report
 
     def set_proxy_rules(self, *rules: Rule) -> None:
         """Apply these rules to the worker's requests for the user cluster from now on."""
@@ -306,9 +312,10 @@ async def until(condition: Callable[[], Awaitable[T]]) -> T:
 
 
 def nothing_lost(report: LabReport) -> None:
-    """Assert that no acknowledged write was lost and no survivor was restarted."""
+    """Assert that no acknowledged write, lease or event was lost and no survivor was restarted."""
     assert report.traffic.acknowledged > 0
     assert report.judgement.lost_writes == 0, report.judgement
+    assert not report.judgement.clients.findings()
     assert report.judgement.survivor_restarts == 0, report.judgement
 
 

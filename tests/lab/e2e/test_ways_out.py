@@ -293,6 +293,7 @@ async def test_repair_of_a_member_brings_a_lost_quorum_back_without_a_restore(tm
         await context.lab.stop_traffic()
         judgement = (await context.lab.report()).judgement
         assert (judgement.lost_writes, judgement.restarted) == (0, ["kube-etcd-1"])
+        assert not judgement.clients.findings()
 
 
 async def change_options(context, **data):
@@ -416,6 +417,7 @@ async def test_a_learner_that_runs_beside_the_failed_member_is_removed(tmp_path)
         await harness.lab.stop_traffic()
         judgement = (await harness.lab.report()).judgement
     assert (judgement.lost_writes, judgement.restarted) == (0, [earlier.name])
+    assert not judgement.clients.findings()
 
 
 @pytest.mark.tier("all")

@@ -151,6 +151,7 @@ async def _judge(
             findings = [f"Temporal does not tell the histories: {error}"]
         else:
             findings = verdict(seen, watcher.observations, story.excuses(), keeps_budget=keeps_budget)
+            findings += evidence.clients.findings()
         await asyncio.sleep(AGAIN if findings else 0)
     return findings
 

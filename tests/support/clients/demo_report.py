@@ -12,6 +12,7 @@ def holds(report: dict[str, Any]) -> None:
     assert report["outcome"] == "replaced"
     assert report["workflow_id"] == "replace-etcd.user-cluster-1"
     assert (report["lost_writes"], report["survivor_restarts"]) == (0, 0)
+    assert (report["lost_leases"], report["missed_events"]) == (0, 0)
     assert report["acknowledged_writes"] > 100
     assert report["pdb_restored"] is True
     assert report["seconds_without_pdb"] == 0

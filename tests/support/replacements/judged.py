@@ -14,6 +14,7 @@ from temporalio.client import Client
 
 from lab.client import LabClient
 from lab.kube_client import KubeClient
+from lab.models import Evidence
 from lab.nodes.tasks import cancelled
 from replace_etcd.models.result import Outcome
 from tests.support.faults.judge import ClusterState, ObservedScenario
@@ -49,19 +50,21 @@ async def judged(lab: LabClient, temporal: Client | None = None, failed: str = F
         finally:
             await cancelled(watching)
         await lab.stop_traffic()
-        scenario = await _observed_scenario(view, failed, before, watcher.observations)
+        evidence = await lab.evidence()
+        scenario = await _observed_scenario(view, evidence, failed, before, watcher.observations)
         if temporal:
             watcher.observations.ended = await ended_steps(
                 temporal, view.place.namespace, watcher.observations.entries
             )
-    wrong = verdict(scenario, watcher.observations, Excuses(), keeps_budget=False)
+    wrong = (
+        verdict(scenario, watcher.observations, Excuses(), keeps_budget=False) + evidence.clients.findings()
+    )
     assert not wrong, "; ".join(wrong)
 
 
 async def _observed_scenario(
-    view: View, failed: str, before: ClusterState, observations: Observations
+    view: View, evidence: Evidence, failed: str, before: ClusterState, observations: Observations
 ) -> ObservedScenario:
-    evidence = await view.lab.evidence()
     after = await read_cluster_state(view, evidence)
     listed = (before.members, *(sample.members for sample in observations.samples))
     ever = {member.id for members in listed for member in members}

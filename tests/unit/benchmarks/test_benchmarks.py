@@ -46,6 +46,12 @@ def test_writes_show_the_99th_percentile_and_the_slowest_write() -> None:
     ]
 
 
+def test_writes_show_the_lost_leases_of_all_runs() -> None:
+    script, command = (timing_of([Run(1, {}, 1, [1], lost)] * 2) for lost in (0, 2))
+    measured = Comparison(machine=HERE, size="4GB", script=script, command=command, through_link=None)
+    assert tables.writes([measured]).endswith("| 1.00, 1.00; leases lost: 0 | 1.00, 1.00; leases lost: 4 |")
+
+
 def test_the_documents_show_every_stored_result() -> None:
     blocks = tables.blocks()
     for document in (tables.DOCUMENT, report.README):

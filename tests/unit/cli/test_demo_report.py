@@ -9,7 +9,7 @@ import pytest
 from rich.console import Console
 
 from lab.demo import report, run
-from lab.models import Judgement, LabReport, Member, ObjectsView, TrafficReport
+from lab.models import ClientHarm, Judgement, LabReport, Member, ObjectsView, TrafficReport
 from replace_etcd.models.result import Outcome
 from replace_etcd.temporal.replacements import Ending
 
@@ -81,6 +81,8 @@ def test_only_the_outcome_replaced_passes(outcome: Outcome | None) -> None:
     [
         (with_(traffic=GOOD.traffic.model_copy(update={"acknowledged": 0})), "no write was acknowledged"),
         (judged(lost_writes=1), "1 acknowledged writes are lost"),
+        (judged(clients=ClientHarm(lost_leases=["kube-etcd-0"])), "a lease has expired"),
+        (judged(clients=ClientHarm(missed_events=2)), "the watches have missed 2 events"),
         (judged(unread_members=["kube-etcd-2"]), "could not be read back from kube-etcd-2"),
         (
             judged(survivor_restarts=1, restarted=["kube-etcd-0"]),
@@ -134,6 +136,8 @@ def test_the_report_has_exactly_the_promised_fields() -> None:
         "node_schedulable",
         "members",
         "steps",
+        "lost_leases",
+        "missed_events",
     ]
     assert list(written["members"][0]) == ["name", "id", "learner", "started"]
     assert list(report.ReportedStep.model_fields) == ["name", "started_at", "finished_at", "attempts"]

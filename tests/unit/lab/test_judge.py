@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from lab.judge import Presence, Sighting, judge, lost_anywhere, lost_writes, restarts, seconds_without
-from lab.models import Judgement
+from lab.models import ClientHarm, Judgement
 
 MEMBERS = ("kube-etcd-0", "kube-etcd-1", "kube-etcd-2")
 CALM = [Sighting(name, f"uid-{name}", 0) for name in MEMBERS]
@@ -27,6 +27,7 @@ def verdict(
         presences=presences if presences is not None else THERE,
         failed="kube-etcd-1",
         until=100.0,
+        clients=ClientHarm(),
     )
 
 

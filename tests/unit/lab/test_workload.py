@@ -17,7 +17,12 @@ from lab.writers import Writers
 from tests.support.waiting import until
 
 
-class Gateway:
+class WithoutLeases:
+    async def grant(self, replica, *_, **__):
+        raise NotSent(replica)
+
+
+class Gateway(WithoutLeases):
     """An etcd that answers as a test wants it to."""
 
     def __init__(self, answer: Callable[[str], int]) -> None:
@@ -74,7 +79,7 @@ def test_the_time_between_two_rounds_of_writing_is_no_gap() -> None:
 async def test_every_write_has_a_key_of_its_own_and_members_take_turns() -> None:
     etcd = gateway(lambda _: 1)
     workload = Workload(etcd, REPLICAS)
-    workload.start(writers=2)
+    await workload.start(writers=2)
 
     async def enough() -> bool:
         return len(workload.ledger.acknowledged) >= 9
@@ -98,7 +103,7 @@ async def test_unsent_write_is_distinguished_from_one_of_unknown_outcome() -> No
         return 5
 
     workload = Workload(gateway(answer), REPLICAS)
-    workload.start()
+    await workload.start()
 
     async def all_kinds() -> bool:
         ledger = workload.ledger
@@ -114,7 +119,7 @@ async def test_a_member_that_does_not_answer_is_left_out_until_it_serves() -> No
     etcd = gateway(lambda replica: 1 if replica != "kube-etcd-1" or etcd.recovers else _away())
     etcd.recovers = False
     workload = Workload(etcd, REPLICAS)
-    workload.start()
+    await workload.start()
 
     await until(lambda: _is(len(workload.ledger.acknowledged) >= 9))
     assert etcd.asked.count("kube-etcd-1") == 1
@@ -129,10 +134,29 @@ async def test_every_member_is_tried_if_none_answers() -> None:
     etcd = gateway(lambda _: _away())
     etcd.recovers = False
     workload = Workload(etcd, REPLICAS)
-    workload.start()
+    await workload.start()
     await until(lambda: _is(len(etcd.asked) >= 9))
     await workload.stop()
     assert set(etcd.asked) == set(REPLICAS)
+
+
+async def test_a_writer_that_stays_with_its_member_measures_a_write_with_its_retries() -> None:
+    etcd = gateway(lambda _: 1 if len(etcd.asked) > 2 else _away())
+    workload = Workload(etcd, REPLICAS, clock=lambda: len(etcd.asked))
+    await workload.start(through=REPLICAS[:1])
+    await until(lambda: _is(len(etcd.asked) >= 4))
+    assert (await workload.stop()).write_seconds[:2] == [3, 1]
+    assert set(etcd.asked) == {REPLICAS[0]}
+
+
+async def test_no_event_is_expected_for_a_revision_that_a_restored_etcd_uses_again() -> None:
+    revisions = iter([5, 4, 5])
+    etcd = gateway(lambda _: next(revisions, 6))
+    workload = Workload(etcd, REPLICAS)
+    await workload.start()
+    await until(lambda: _is(len(etcd.asked) >= 4))
+    await workload.stop()
+    assert list(workload.ledger.revisions.values()) == [5, 6]
 
 
 def _away() -> int:
@@ -163,7 +187,7 @@ async def test_writers_continue_while_the_lab_loop_is_busy() -> None:
 async def test_stop_ends_requests_that_hide_their_cancellation() -> None:
     waiting = set()
 
-    class Hiding:
+    class Hiding(WithoutLeases):
         async def put(self, replica, *_, **__):
             if replica == REPLICAS[0]:
                 raise NotSent(replica)
@@ -180,7 +204,7 @@ async def test_stop_ends_requests_that_hide_their_cancellation() -> None:
         return len(waiting) == 2
 
     workload = Workload(Hiding(), REPLICAS)
-    workload.start()
+    await workload.start()
     await until(both_wait)
     async with asyncio.timeout(60):
         assert (await workload.stop()).unknown == 1
