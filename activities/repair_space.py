@@ -4,27 +4,38 @@ https://etcd.io/docs/v3.5/op-guide/maintenance/#space-quota
 """
 
 import asyncio
+import math
 from functools import partial
 
 from activities import RecoveryActivities
 from replace_etcd.cluster import POD, CommandResult
 from replace_etcd.diagnosis.alarms import DISARM
+from replace_etcd.diagnosis.defragmentation import (
+    bytes_to_copy,
+    danger_to,
+    frees_little,
+    is_only_cure,
+    remedy_for_danger,
+)
 from replace_etcd.diagnosis.quota import in_mebibytes
 from replace_etcd.diagnosis.remedies import ASK_FOR_SECRET
 from replace_etcd.diagnosis.restarts import COMMAND_SECONDS
 from replace_etcd.errors import NotYet, PreconditionFailed
 from replace_etcd.etcd.administration import administer
 from replace_etcd.etcd.client import output_of
-from replace_etcd.etcd.command_results import answer_of, denial_in
+from replace_etcd.etcd.command_results import denial_in
 from replace_etcd.etcd.etcdctl import CORRUPT, MemberStatus, alarms_in
 from replace_etcd.etcd.progress import Progress, wait_until
 from replace_etcd.etcd.serving import read_serving
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods
-from replace_etcd.kubernetes.pods.utility_pod import DATA
-from replace_etcd.kubernetes.shapes.data_directory import data_directory_in_container
+from replace_etcd.kubernetes.shapes import probes
+from replace_etcd.kubernetes.shapes.pod_template import container_in
+from replace_etcd.membership.restart import OTHERS_SECONDS
+from replace_etcd.membership.stop_guard import Stop, prepare_stop
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.recovery_steps import RecoveryInput, TargetUpdated
+from replace_etcd.models.repair import Space
 from replace_etcd.models.repair_steps import Compacted, Defragmented, MemberInput
 from replace_etcd.models.steps import StepResult
 from replace_etcd.models.way_out import WayOut
@@ -32,8 +43,10 @@ from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.recovery.procedures.repair import repair_in
 from replace_etcd.recovery.volumes.fetching import fetch_snapshot
 from replace_etcd.recovery.volumes.pods import mount, with_few_attempts
+from replace_etcd.recovery.volumes.serving_disk import ServingDisk
 from replace_etcd.recovery.volumes.volume import RUNNING
-from replace_etcd.snapshot.file import free_bytes, mebibytes, space_needed
+from replace_etcd.runtime.read_time import seconds_to_read
+from replace_etcd.snapshot.file import mebibytes
 from replace_etcd.step import HOUR, MONTH, reporting, step
 
 COMPACTED = "required revision has been compacted"
@@ -41,6 +54,8 @@ NAME_SECONDS = 120.0
 """For a while, the DNS repeats the old address of a restarted pod, or that the pod had no name."""
 QUIET_SECONDS = 1.0
 """A compaction commits a batch far more often than this."""
+SHORTEST_LEASE_SECONDS = 2
+"""With its default timers, etcd grants no shorter lease."""
 
 
 class RepairSpaceActivities(RecoveryActivities):
@@ -55,7 +70,10 @@ class RepairSpaceActivities(RecoveryActivities):
         reads_data=True,
     )
     async def keep_history(self, input: RecoveryInput) -> TargetUpdated:
-        """Store a snapshot outside the cluster, with the history. Idempotent: each attempt writes its own file."""
+        """Store a snapshot outside the cluster, with the history. Idempotent: each attempt writes its own file.
+
+        This is the last step before the history is discarded, so it fails if the repair could not be finished.
+        """
         tools, target = self._tools, input.target
         async with with_few_attempts(), fenced(tools, input) as attempt:
             await publish_all_pods(tools, attempt, target)  # the alarm makes the pods unready
@@ -65,9 +83,13 @@ class RepairSpaceActivities(RecoveryActivities):
                 return all(pod in (*serving.pods, *repair_in(target).down) for pod in target.member_pods)
 
             await wait_until(all_serve, "every member", tools=tools, seconds=NAME_SECONDS)
+            members = await self._leader_last(target)
+            for pod, status in members.items():
+                if is_only_cure(status, _space_of(target)):
+                    await self._must_allow_defragmentation(attempt, target, pod, status)
             if tools.settings.snapshot_dir is None:
                 return TargetUpdated(target=target, note="skipped: REPLACE_ETCD_SNAPSHOT_DIR is not set")
-            pod, status = next(iter((await self._leader_last(target)).items()))
+            pod, status = next(iter(members.items()))
             volume = await mount(tools, attempt, target, pod, before_stop=True)
 
             async def is_saved(_: Progress) -> bool:
@@ -95,12 +117,19 @@ class RepairSpaceActivities(RecoveryActivities):
 
     @step("defragment {pod}", attempt=MONTH, total=2 * HOUR, undo=("delete_recovery_pods",), reads_data=True)
     async def defragment_member(self, input: MemberInput) -> Defragmented:
-        """Defragment one member while the others serve, if its volume has room. Idempotent: no key changes."""
+        """Defragment one member behind the guard of a stop, if that is useful and safe. Idempotent: no key changes."""
         target, pod = input.target, input.pod
         async with with_few_attempts(), fenced(self._tools, input) as attempt:
             status = await self._once_compacted(target, pod)
-            if why_not := await self._why_no_room(attempt, target, pod, status.db_size_in_use):
-                return Defragmented(pod=pod, size=status.db_size, why_not=why_not, note=f"skipped: {why_not}")
+            skipped, size = partial(Defragmented, pod=pod, size=status.db_size), bytes_to_copy(status)
+            if frees_little(status, _space_of(target).quota):
+                in_use = f"{in_mebibytes(size)} of {in_mebibytes(status.db_size)} are in use"
+                return skipped(is_needless=True, note=f"skipped: {in_use}")
+            disk = await self._disk_of(attempt, target, pod)
+            if why_not := await disk.why_no_room(size):
+                return skipped(why_not=why_not, note=f"skipped: {why_not}")
+            if danger := await _danger_on(disk, size) or await self._prepare_stop(attempt, target, pod, size):
+                return skipped(why_not=danger, is_dangerous=True, note=f"skipped: {danger}")
             await self._leader_last(target)
             output_of("etcdctl defrag", await self._send(attempt, target, pod, "defrag"))
             size = (await self._survivors.status(target, pod)).db_size
@@ -142,33 +171,32 @@ class RepairSpaceActivities(RecoveryActivities):
                 if status.db_size_in_use >= before.db_size_in_use:
                     return status
 
-    async def _why_no_room(self, attempt: Attempt, target: RecoveryTarget, pod: str, size: int) -> str:
-        """etcd writes a copy of the live data. A volume that admits one pod is measured in the member's own pod."""
-        volume = await mount(self._tools, attempt, target, pod, before_stop=True)
-        if volume.has_data:
-            free = await volume.free_bytes(DATA)
+    async def _must_allow_defragmentation(
+        self, attempt: Attempt, target: RecoveryTarget, pod: str, status: MemberStatus
+    ) -> None:
+        """The plan has assumed the disk's speed, and may have seen no status at all."""
+        disk = await self._disk_of(attempt, target, pod)
+        if why_not := await disk.why_no_room(0):
+            remedy = "make room on the volume, or expand it"
+        elif why_not := await _danger_on(disk, bytes_to_copy(status)):
+            remedy = remedy_for_danger(_space_of(target))
         else:
-            found = await self._tools.cluster.get(POD, pod, target.user_cluster) or {}
-            command = ["df", "-Pk", data_directory_in_container(found, target.container)]
-            answer = await answer_of(
-                partial(
-                    self._tools.cluster.execute,
-                    target.user_cluster,
-                    pod,
-                    target.container,
-                    command,
-                    seconds=15,
-                )
-            )
-            if answer.value is None or answer.value.exit_code:
-                return f"the free space of {volume.member.volume} is not known"
-            free = free_bytes(answer.value.stdout)
-        needed = space_needed(size)
-        return (
-            f"{volume.member.volume} has {mebibytes(free)} free, not {mebibytes(needed)}"
-            if free < needed
-            else ""
+            return
+        cause = f"{pod} cannot be defragmented, so the history is kept"
+        raise PreconditionFailed(Failure(cause=cause, findings=[why_not], remedies=[WayOut.of(remedy)]))
+
+    async def _prepare_stop(self, attempt: Attempt, target: RecoveryTarget, pod: str, size: int) -> str:
+        """Return why the member still leads, if that matters: a blocked leader renews no lease of any member."""
+        why_leader = await prepare_stop(
+            self._tools, attempt, target, pod, Stop.DEFRAGMENTATION, seconds=OTHERS_SECONDS
         )
+        return why_leader if seconds_to_read(size) >= SHORTEST_LEASE_SECONDS else ""
+
+    async def _disk_of(self, attempt: Attempt, target: RecoveryTarget, pod: str) -> ServingDisk:
+        volume = await mount(self._tools, attempt, target, pod, before_stop=True)
+        if (found := await self._tools.cluster.get(POD, pod, target.user_cluster)) is None:
+            raise NotYet(f"pod {pod} does not exist")
+        return ServingDisk(self._tools.cluster, volume, found, target.container)
 
     async def _send(self, attempt: Attempt, target: RecoveryTarget, pod: str, *words: str) -> CommandResult:
         seconds = COMMAND_SECONDS + self._tools.seconds_to_read(target.user_cluster)
@@ -179,3 +207,18 @@ class RepairSpaceActivities(RecoveryActivities):
                 f"etcd denies `{words[0]}`", said=denial, remedies=[WayOut.of(ASK_FOR_SECRET)]
             )
         return answer
+
+
+async def _danger_on(disk: ServingDisk, size: int) -> str:
+    """The disk is measured only if its speed decides."""
+    container = container_in(disk.pod["spec"], disk.container)
+    danger = danger_to(container, size)
+    if danger or math.isinf(probes.seconds_until_killed(container)):
+        return danger
+    return danger_to(container, size, await disk.write_rate())
+
+
+def _space_of(target: RecoveryTarget) -> Space:
+    if (space := repair_in(target).space) is None:
+        raise PreconditionFailed("this repair frees no space")
+    return space

@@ -15,9 +15,8 @@ from activities import Activities
 from replace_etcd.cluster import CLAIM, POD, Object
 from replace_etcd.diagnosis.waiting import PodWatch, explaining_timeout
 from replace_etcd.errors import CannotStart, NotYet, PreconditionFailed
-from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, MemberStatus
+from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS
 from replace_etcd.etcd.health import read_statuses
-from replace_etcd.etcd.survivors import output_of
 from replace_etcd.kubernetes.edits.cordon import release_node
 from replace_etcd.kubernetes.edits.node_pin import recreate_on_node, unpin_when_created
 from replace_etcd.kubernetes.edits.patches import guarded_delete
@@ -31,7 +30,7 @@ from replace_etcd.kubernetes.edits.stateful_set import (
 from replace_etcd.kubernetes.ordinals import first_ordinal
 from replace_etcd.kubernetes.shapes.pod_template import is_ready, template_digest
 from replace_etcd.kubernetes.waits import wait_for
-from replace_etcd.membership.stop_guard import Stop, until_safe_to_stop
+from replace_etcd.membership.stop_guard import Stop, prepare_stop
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import in_words
 from replace_etcd.models.steps import LeftInPlace, NewMemberInput, StepInput, StepResult
@@ -77,12 +76,12 @@ class RestartActivities(Activities):
                 if flag_in_pod(pod, target) == target.flag.existing and _keeps_data_in_restart(pod, target):
                     seconds = ALL_VOTERS_SECONDS + self._survivors.seconds_to_read(target)
                     try:
-                        voters = await self._once_safe(target, pod, seconds)
+                        await self._prepare_stop(attempt, target, pod, seconds)
                     except CannotStart:
                         if template_digest(stateful_set, target.flag) == target.template_digest:
                             raise
                         continue  # somebody has changed the template, and its rollout restarts this pod
-                    await self._restart(attempt, target, pod, voters)
+                    await self._restart(attempt, target, pod)
                     restarted.append(pod["metadata"]["name"])
             await self._wait_for_all_voters(target, stateful_set, pods)
             await release_node(self._tools, attempt, target)
@@ -163,7 +162,7 @@ class RestartActivities(Activities):
         """Release our cordon, then restart the pod if the guard allows that."""
         await release_node(self._tools, attempt, target)
         try:
-            voters = await self._once_safe(target, pod, SAFE_TO_RESTART_SECONDS)
+            await self._prepare_stop(attempt, target, pod, SAFE_TO_RESTART_SECONDS)
         except (CannotStart, NotYet, PreconditionFailed) as error:
             strategy = in_words(target.update_strategy)
             left = Failure(
@@ -176,25 +175,23 @@ class RestartActivities(Activities):
                 ],
             )
             return LeftInPlace.of(left, note=left)
-        await self._restart(attempt, target, pod, voters)
+        await self._restart(attempt, target, pod)
         return LeftInPlace(note=f"{target.replica} served again: restarted with the original flag")
 
-    async def _once_safe(
-        self, target: ReplacementTarget, pod: Object, seconds: float
-    ) -> dict[str, MemberStatus]:
-        name = pod["metadata"]["name"]
-        return (await until_safe_to_stop(self._tools, target, name, Stop.NEW_POD, seconds=seconds)).statuses
+    async def _prepare_stop(
+        self, attempt: Attempt, target: ReplacementTarget, pod: Object, seconds: float
+    ) -> None:
+        await prepare_stop(
+            self._tools, attempt, target, pod["metadata"]["name"], Stop.NEW_POD, seconds=seconds
+        )
 
     async def _claim_is_being_deleted(self, target: ReplacementTarget) -> bool:
         """Whether the claim is being deleted. No pod can then be created until the utility Pod is deleted, later."""
         claim = await self._tools.cluster.get(CLAIM, target.claim, target.user_cluster)
         return claim is not None and "deletionTimestamp" in claim["metadata"]
 
-    async def _restart(
-        self, attempt: Attempt, target: ReplacementTarget, pod: Object, voters: dict[str, MemberStatus]
-    ) -> None:
+    async def _restart(self, attempt: Attempt, target: ReplacementTarget, pod: Object) -> None:
         name = pod["metadata"]["name"]
-        await self._move_leadership_away(target, attempt, name, voters)
         if target.data_volume.follows_replica:
             await guarded_delete(self._tools, attempt, POD, pod)
         else:
@@ -206,19 +203,6 @@ class RestartActivities(Activities):
         place, until = (POD, name, target.user_cluster), f"pod {name} is back with {target.flag.original}"
         async with explaining_timeout(self._tools, target, name):
             await wait_for(self._tools, place, is_back, until, RECREATED_SECONDS, after=pod)
-
-    async def _move_leadership_away(
-        self, target: ReplacementTarget, attempt: Attempt, name: str, voters: dict[str, MemberStatus]
-    ) -> None:
-        """Transfer leadership if the pod's member is the leader: stopping a leader stalls writes for an election."""
-        mine = voters.get(name)
-        follower = next((status for other, status in voters.items() if other != name), None)
-        if mine is None or follower is None or mine.leader_id != mine.member_id:
-            return
-        await attempt.check_before_change()
-        answer = await self._survivors.run(target, name, ["move-leader", follower.member_id])
-        output_of("etcdctl move-leader", answer)
-        report_progress(f"leadership moved to {follower.member_id}")
 
     async def _wait_for_all_voters(
         self, target: ReplacementTarget, stateful_set: Object, pods: Sequence[Object] = ()

@@ -173,12 +173,12 @@ def time_to_start(_: Finding, member: MemberEvidence, templates: Templates) -> C
 def more_memory(_: Finding | None, member: MemberEvidence, templates: Templates) -> Change | None:
     """Without a limit it is the node that has run out of memory. A request keeps the pod schedulable where it is."""
     own = member.own_container
-    if not (limit := _memory_limit(own)):
+    if not (limit := memory_limit(own)):
         return None
     wanted = container_in(templates.spec, member.container)
-    if _if_already_made(member, templates) and (_memory_limit(wanted) or math.inf) > limit:
+    if _if_already_made(member, templates) and (memory_limit(wanted) or math.inf) > limit:
         return ALREADY_MADE
-    earlier = [_memory_limit(each) for each in _earlier_containers(member.container, templates)]
+    earlier = [memory_limit(each) for each in _earlier_containers(member.container, templates)]
     size = math.ceil(max(2 * limit, LEAST_MEMORY, *earlier) / MEBIBYTE)
     higher = f"{size}Mi" if size % 1024 else f"{size // 1024}Gi"  # as the API server writes it
     resources, before = wanted.get("resources") or {}, own["resources"]["limits"]["memory"]
@@ -190,7 +190,8 @@ def more_memory(_: Finding | None, member: MemberEvidence, templates: Templates)
     return Change(f"raise the memory limit from {before} to {higher}", edits)
 
 
-def _memory_limit(container: Object) -> int:
+def memory_limit(container: Object) -> int:
+    """Return the limit in bytes; 0 without a limit."""
     return int(quantity(((container.get("resources") or {}).get("limits") or {}).get("memory", 0)))
 
 

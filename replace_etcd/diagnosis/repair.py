@@ -9,7 +9,14 @@ from dataclasses import replace
 from replace_etcd.diagnosis import service
 from replace_etcd.diagnosis.alarms import killed_for_alarm, repair_of_space
 from replace_etcd.diagnosis.case import Case, Stage
-from replace_etcd.diagnosis.changes import MEBIBYTE, Change, Templates, change_for, more_memory
+from replace_etcd.diagnosis.changes import Change, Templates, change_for, more_memory
+from replace_etcd.diagnosis.defragmentation import (
+    QUICKLY_FREED,
+    bytes_to_copy,
+    danger_to,
+    is_only_cure,
+    remedy_for_danger,
+)
 from replace_etcd.diagnosis.doubts import doubts_about
 from replace_etcd.diagnosis.expiry import repair_of_authority
 from replace_etcd.diagnosis.hooks import harm_of_hook
@@ -37,8 +44,6 @@ NOTHING = Repair(sentence="")
 ONLY_THE_OPTION = (
     f"start and delete no pod yet: {DELETES}. First turn that variable off until etcd is healthy"
 )
-QUICKLY_FREED = 256 * MEBIBYTE
-"""A smaller database is defragmented between two restarts by a probe, which therefore need not be suspended first."""
 
 
 def templates_of(observed: Observation) -> Templates:
@@ -131,11 +136,15 @@ def _by_changes(changes: Sequence[Change], **pods: list[str]) -> Repair:
 
 
 def _of_full_database(observed: Observation, findings: Findings) -> Repair | None:
-    """The probe that kills members during the alarm may also have killed one whose data has been damaged since."""
+    """The probe that kills members during the alarm may also have killed one whose data has been damaged since.
+
+    A killed member that serves again needs no new pod, if that pod would lack the data.
+    """
     repair = repair_of_space(observed)
     damaged = [pod for pod, each in findings.items() if each.cause is Cause.DAMAGED_DATA]
+    staying = [pod for pod in observed.following if why_not_deleted(observed.member(pod))]
     return repair and repair.model_copy(
-        update={"failed": [pod for pod in repair.failed if pod not in damaged]}
+        update={"failed": [pod for pod in repair.failed if pod not in (*damaged, *staying)]}
     )
 
 
@@ -262,7 +271,8 @@ def _probes_that_kill(observed: Observation, repair: Repair) -> list[Edit]:
 
 
 def _obstacles_to(observed: Observation, repair: Repair) -> Iterator[str]:
-    """Yield what stands against the edits and the restarts. Freeing space needs neither."""
+    """Yield what stands against the repair. Freeing space needs neither edits nor restarts."""
+    yield from _dangers_of_defragmentation(observed, repair)
     if repair.space and not (repair.begins_with_restarts or repair.suspended_earlier):
         return
     found = observed.stateful_set
@@ -285,6 +295,19 @@ def _obstacles_to(observed: Observation, repair: Repair) -> Iterator[str]:
         yield why
     if repair.hook and repair.together and observed.has_majority and not killed_for_alarm(observed):
         yield f"all members would have to restart at once, and their preStop hook {repair.hook}"
+
+
+def _dangers_of_defragmentation(observed: Observation, repair: Repair) -> Iterator[str]:
+    """A member that restarts first is defragmented with the changed template."""
+    if not (space := repair.space):
+        return
+    at_first = repair.model_copy(update={"edits": [*repair.edits, *repair.suspended]})
+    restarts_first = repair.begins_with_restarts and repair.rolls_out
+    for pod, status in observed.following.items():
+        member = observed.member(pod)
+        container = as_changed(observed, at_first).container if restarts_first else member.own_container
+        if is_only_cure(status, space) and (danger := danger_to(container, bytes_to_copy(status))):
+            yield f"do not defragment {pod}, because {danger}. First {remedy_for_danger(space)}"
 
 
 def why_members_would_not_return(observed: Observation, repair: Repair) -> str:

@@ -52,7 +52,7 @@ def repair_or(incident: Incident, sentence: str) -> WayOut:
 
 def way_to_free_space(incident: Incident, members: Statuses) -> WayOut:
     """Return the remedy for NOSPACE. `members` are those that follow the leader."""
-    in_words = "the database is full: compact it, defragment one member at a time, then disarm the alarm"
+    in_words = "the database is full, and needs free space or a higher quota before the alarm is disarmed"
     return way_without_run(incident.observed, members) or repair_or(incident, in_words)
 
 

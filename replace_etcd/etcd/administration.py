@@ -1,21 +1,25 @@
 """Sends a command that changes etcd from a member's own pod, and as root only if etcd denies it there."""
 
+from typing import TypeVar, cast
+
 from replace_etcd.cluster import CommandResult
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.command_results import denial_in
 from replace_etcd.kubernetes.edits.patches import ChangePermit
-from replace_etcd.models.recovery import RecoveryTarget
+from replace_etcd.models.recovery import Target
+
+AnyTarget = TypeVar("AnyTarget", bound=Target)
 
 
-def as_pods(target: RecoveryTarget) -> RecoveryTarget:
+def as_pods(target: AnyTarget) -> AnyTarget:
     """Return the target without root's Secret, which need not exist."""
-    return target.model_copy(update={"client_secret": "", "client_password_key": ""})
+    return cast("AnyTarget", target.model_copy(update={"client_secret": "", "client_password_key": ""}))
 
 
 async def administer(
     etcd: EtcdClient,
     permit: ChangePermit,
-    target: RecoveryTarget,
+    target: Target,
     pod: str,
     words: list[str],
     *,

@@ -11,7 +11,7 @@ from replace_etcd.etcd.learner import Learner
 from replace_etcd.etcd.progress import Progress, Reached
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods
 from replace_etcd.kubernetes.held_back_pods import Creation, create_held_back_pods, without_owner
-from replace_etcd.membership.stop_guard import Stop, until_safe_to_stop
+from replace_etcd.membership.stop_guard import Stop, prepare_stop
 from replace_etcd.models.large_database import LARGE_DATABASE
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.runtime.gather import gather
@@ -62,7 +62,7 @@ async def hand_over(learner: Learner, *, seconds: float = 0, creates_pod: bool =
     tools, target, replica = learner.tools, learner.target, learner.replica
     if await learner.runs():
         try:
-            await until_safe_to_stop(tools, target, replica, Stop.HAND_OVER, seconds=seconds)
+            await prepare_stop(tools, learner.permit, target, replica, Stop.HAND_OVER, seconds=seconds)
         except (CannotStart, NotYet) as error:
             stays = f"the new member stays a voter in Pod {learner.name}"
             raise type(error)(error.failure.prefixed(stays)) from error

@@ -1,7 +1,7 @@
 """Stops a member inside its pod, while the other members serve."""
 
 from replace_etcd.errors import NoProgress, NotYet
-from replace_etcd.membership.stop_guard import Stop, until_safe_to_stop
+from replace_etcd.membership.stop_guard import Stop, prepare_stop
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
 from replace_etcd.record.fence import Attempt
 from replace_etcd.recovery.volumes import in_place
@@ -17,7 +17,7 @@ async def stop_in_pod(
     """Stop etcd once the guard allows that; `NoProgress` if it does not. Idempotent: a stopped etcd stays stopped."""
     if not await in_place.is_stopped(tools, target, member.pod):
         try:
-            await until_safe_to_stop(tools, target, member.pod, Stop.SAME_POD, seconds=OTHERS_SECONDS)
+            await prepare_stop(tools, attempt, target, member.pod, Stop.SAME_POD, seconds=OTHERS_SECONDS)
         except NotYet as error:
             raise NoProgress(error.failure) from error
     await in_place.stop(tools, attempt, target, [member])

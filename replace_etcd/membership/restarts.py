@@ -16,8 +16,6 @@ from replace_etcd.diagnosis.never_formed import has_history
 from replace_etcd.diagnosis.owners import way_to_pause
 from replace_etcd.diagnosis.pod import IMAGE_REASONS
 from replace_etcd.errors import ChangeReverted, Conflict, NoProgress, NotYet, PreconditionFailed
-from replace_etcd.etcd.administration import administer
-from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.command_results import OutcomeKind
 from replace_etcd.etcd.etcdctl import NOBODY, alarms_in, belongs_to
 from replace_etcd.etcd.serving import Serving, container_runs, read_serving
@@ -30,7 +28,7 @@ from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
 from replace_etcd.kubernetes.shapes.pod_template import container_in, is_ready
 from replace_etcd.membership.restart import OTHERS_SECONDS
-from replace_etcd.membership.stop_guard import Stop, until_safe_to_stop
+from replace_etcd.membership.stop_guard import Stop, prepare_stop
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.variants import ON_DELETE
 from replace_etcd.observation.replica import recent_log
@@ -221,13 +219,9 @@ class Restarts:
         stop = Stop.NEW_MEMBER if repair_in(target).hook else Stop.NEW_POD
         seconds = OTHERS_SECONDS + (SCRIPT_SECONDS if target.has_start_scripts else STUCK_SECONDS)
         try:
-            serving = await until_safe_to_stop(tools, target, pod, stop, seconds=seconds)
+            await prepare_stop(tools, self.attempt, target, pod, stop, seconds=seconds)
         except NotYet as error:
             raise NoProgress(error.failure) from error
-        own = serving.statuses.get(pod)
-        others = [each.member_id for name, each in serving.statuses.items() if name != pod]
-        if own and others and own.leader_id == own.member_id:  # a refusal only costs an election
-            await administer(EtcdClient(tools), self.attempt, target, pod, ["move-leader", others[-1]])
 
     async def delete(self, pod: Object) -> None:
         """Delete a pod whose successor will find the same data."""

@@ -2,7 +2,7 @@
 
 It has three rules: the other voters keep the quorum, the member can start again, and neither its preStop hook nor its
 start script harms data. A caller decides only what follows a refusal: a wait, a hold, or an end with the voter running.
-The approved stop of all members is the only stop that does not pass here.
+The approved stop of all members is the only stop that does not pass here. A defragmentation counts as a stop.
 """
 
 import asyncio
@@ -10,17 +10,22 @@ import time
 from collections.abc import Mapping
 from datetime import datetime, timedelta
 from enum import Enum, auto
+from functools import partial
 
 from replace_etcd.cluster import POD, STATEFUL_SET, Object
 from replace_etcd.diagnosis.etcd_log import is_etcd_log
 from replace_etcd.diagnosis.hooks import why_hook_may_remove
 from replace_etcd.diagnosis.safe_start import way_to_turn_off
 from replace_etcd.errors import CannotStart, NotYet, PreconditionFailed
+from replace_etcd.etcd.administration import administer
+from replace_etcd.etcd.client import EtcdClient
+from replace_etcd.etcd.command_results import answer_of, error_message
 from replace_etcd.etcd.etcdctl import alarms_in, belongs_to
 from replace_etcd.etcd.health import unplanned_members
 from replace_etcd.etcd.quorum import quorum
-from replace_etcd.etcd.serving import Serving, container_runs, read_serving
+from replace_etcd.etcd.serving import Serving, container_runs, learner_pods_of, read_serving
 from replace_etcd.kubernetes.deletion import why_deleted
+from replace_etcd.kubernetes.edits.patches import ChangePermit
 from replace_etcd.kubernetes.edits.stateful_set import has_other_revision, pods_of
 from replace_etcd.kubernetes.pods.new_pod import all_containers
 from replace_etcd.kubernetes.pods.utility_pod import statuses_of
@@ -68,6 +73,38 @@ class Stop(Enum):
     """etcd's container stops, and starts again in the same pod."""
     REMOVAL = auto()
     """The member moves. The trial of its new volume has shown that its successor can start."""
+    DEFRAGMENTATION = auto()
+    """The member answers nobody for a while. The caller has judged that its container keeps running."""
+
+
+async def prepare_stop(
+    tools: Toolbox, permit: ChangePermit, target: Target, replica: str, stop: Stop, *, seconds: float = 0
+) -> str:
+    """Pass `until_safe_to_stop`, and move the leadership away. Idempotent: a follower is left as it is.
+
+    Returns the error of a transfer after which the member still leads. A member that exits may stop regardless: that
+    costs an election, and a refusal would leave an etcd with a lost password without its repair.
+    """
+    serving = await until_safe_to_stop(tools, target, replica, stop, seconds=seconds)
+    if not (successor := successor_of(replica, serving)):
+        return ""
+    etcd = EtcdClient(tools, learner_pods=await learner_pods_of(tools, target))
+    moved = await answer_of(partial(administer, etcd, permit, target, replica, ["move-leader", successor]))
+    if moved.value and not moved.value.exit_code:
+        return ""
+    # The transfer may have failed because the successor has.
+    serving = await until_safe_to_stop(tools, target, replica, stop, seconds=seconds)
+    said = error_message(moved.value.stderr) if moved.value else moved.error
+    return f"etcdctl move-leader failed: {said}" if successor_of(replica, serving) else ""
+
+
+def successor_of(replica: str, serving: Serving) -> str:
+    """Return the ID of the voter that has applied most; empty if the replica does not lead, or is the only voter."""
+    others = serving.statuses
+    own = others.pop(replica, None)
+    if not (own and others and own.leader_id == own.member_id):
+        return ""
+    return max(others.values(), key=lambda status: status.raft_applied_index).member_id
 
 
 async def until_safe_to_stop(
@@ -82,7 +119,7 @@ async def until_safe_to_stop(
     while True:
         serving = await read_serving(tools, target)
         asked_at = time.monotonic()
-        objection = await _why_needed(tools, target, replica, serving)
+        objection = await _why_needed(tools, target, replica, stop, serving)
         objection = objection or await _why_unproved(tools, target, replica, stop, serving)
         if objection := objection or await _why_too_early(tools, target, replica, stop):
             if await why_deleted(tools, target.user_cluster, target.stateful_set, target.stateful_set_uid):
@@ -105,10 +142,13 @@ async def until_safe_to_stop(
         await asyncio.sleep(pause_after(time.monotonic() - began))
 
 
-async def _why_needed(tools: Toolbox, target: Target, replica: str, serving: Serving) -> Failure | None:
+async def _why_needed(
+    tools: Toolbox, target: Target, replica: str, stop: Stop, serving: Serving
+) -> Failure | None:
     """Every other voter has to serve, except those that the plan knew to be down; and those that serve are a quorum.
 
     One or two members have no quorum without any of them. Their plan states the pause, as for a stop of all members.
+    So does the plan of a defragmentation beside a failed member, which cannot be replaced during the alarm.
     """
     if (own := serving.health.statuses.get(replica)) and own.learner:
         return None
@@ -120,7 +160,8 @@ async def _why_needed(tools: Toolbox, target: Target, replica: str, serving: Ser
     spared = {replica, *target.pods_known_down} - others
     if serving.listed:
         spared = {pod for pod in spared if _votes(serving, pod)}
-    needed = max(size - len(spared), quorum(size) if target.voters > 2 else 0)
+    may_pause = target.voters <= 2 or stop is Stop.DEFRAGMENTATION
+    needed = max(size - len(spared), 0 if may_pause else quorum(size))
     if len(others) >= needed:
         return None
     absent = [pod for pod in target.member_pods if pod not in {*others, replica}]
@@ -207,7 +248,7 @@ async def _why_harmful(
     tools: Toolbox, target: Target, replica: str, stop: Stop, serving: Serving
 ) -> Failure | None:
     """Return why the member could not start again, or why its stop or its start could cost data."""
-    if stop is Stop.REMOVAL:
+    if stop in (Stop.REMOVAL, Stop.DEFRAGMENTATION):
         return None
     if stop is not Stop.SAME_POD and (failure := await why_own_pod_cannot_start(tools, target, replica)):
         return failure.prefixed(f"pod {replica} could not start")

@@ -3,6 +3,7 @@
 from replace_etcd.models.recovery_steps import RecoveryInput
 from replace_etcd.models.repair import Edit
 from replace_etcd.models.steps import LeftInPlace, StepResult
+from replace_etcd.models.target import IfSet
 
 
 class ChangeInput(RecoveryInput):
@@ -79,3 +80,7 @@ class Defragmented(StepResult):
     pod: str
     size: int
     why_not: str = ""
+    is_dangerous: IfSet[bool] = False
+    """Whether `why_not` is a danger to the member or its clients, which a higher quota avoids."""
+    is_needless: IfSet[bool] = False
+    """Whether the member was left alone because almost all of its database is in use."""

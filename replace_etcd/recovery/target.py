@@ -303,7 +303,22 @@ async def _with_service(
     return Judged(target, [Check.warn("headless Service", evidence, "set publishNotReadyAddresses on it")])
 
 
-async def _admitted(tools: Toolbox, observed: Observation, target: RecoveryTarget) -> Judged[RecoveryTarget]:
+async def admitted_beside_members(
+    tools: Toolbox, observed: Observation, target: RecoveryTarget
+) -> Judged[RecoveryTarget]:
+    """Try the Pods that only take a snapshot and measure a disk. They do without a `hostPath` that is not admitted."""
+    admitted, refusals = await _admitted(tools, observed, target)
+    if not refusals or target.members[0].volume.follows_replica:
+        return Judged(admitted, refusals)
+    unmounted = target.with_members(
+        [each.model_copy(update={"is_exclusive": True}) for each in target.members]
+    )
+    return await _admitted(tools, observed, unmounted, source={"emptyDir": {}})
+
+
+async def _admitted(
+    tools: Toolbox, observed: Observation, target: RecoveryTarget, *, source: Object | None = None
+) -> Judged[RecoveryTarget]:
     """Return the target with the smallest resources that are admitted. The copy keeps etcd's own limits."""
     template, settings = observed.stateful_set["spec"]["template"]["spec"], tools.settings
     metadata = {"name": settings.record, "uid": "dry-run"}
@@ -315,7 +330,9 @@ async def _admitted(tools: Toolbox, observed: Observation, target: RecoveryTarge
         return target.model_copy(update={"resources": resources, "etcd_resources": of_etcd})
 
     async def refusal_of(resources: Object) -> str:
-        manifest = recovery_pod(with_resources(resources), target.members[0], template, settings, record)
+        manifest = recovery_pod(
+            with_resources(resources), target.members[0], template, settings, record, source=source
+        )
         try:
             with suppress(Conflict):  # admitted, but an earlier run has left the Pod
                 await tools.cluster.create(POD, manifest, observed.namespace, dry_run=True)

@@ -120,6 +120,11 @@ def every_answer_is_verified() -> bool:
     return workflow.patched("every-answer-is-verified")
 
 
+def quota_replaces_defragmentation() -> bool:
+    """Whether a repair raises the quota if a defragmentation would endanger a member."""
+    return workflow.patched("a-higher-quota-replaces-a-defragmentation")
+
+
 def mark_earlier_changes_inherited() -> None:
     """Mark that the run takes responsibility for what earlier runs have changed or sent."""
     workflow.deprecate_patch("nothing-begun-is-forgotten")

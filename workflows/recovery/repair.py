@@ -8,6 +8,7 @@ from collections.abc import Sequence
 
 from temporalio import workflow
 
+from workflows.engine import versions
 from workflows.engine.errors import StepFailed
 from workflows.recovery import add_members
 from workflows.recovery.holds import hold_until_paused
@@ -68,11 +69,14 @@ async def _free_space(run: Run, space: Space) -> list[str]:
     size = max(each.size for each in results)
     done = [f"the history is discarded, and the database has {in_mebibytes(size)}"]
     done += [f"{each.pod} was not defragmented: {each.why_not}" for each in results if each.why_not]
-    is_live_data = max((each.size for each in results if not each.why_not), default=0) >= FULL * space.quota
-    if is_live_data and space.higher_quota:
+    full = [each for each in results if each.size >= FULL * space.quota]
+    is_live_data = any(not each.why_not for each in full)
+    is_dangerous = any(each.is_dangerous for each in full)
+    needs_quota = is_live_data or (is_dangerous and versions.quota_replaces_defragmentation())
+    if needs_quota and space.higher_quota:
         await _raise_quota(run, space)
         done.append(f"the quota is {in_mebibytes(space.higher_quota)}")
-    elif size >= space.quota or (is_live_data and space.why_not_raised):
+    elif size >= space.quota or (needs_quota and space.why_not_raised):
         raise _still_full(space, results, done)
     await run.step(Database.disarm_space_alarm)
     return done
@@ -92,7 +96,7 @@ async def _raise_quota(run: Run, space: Space) -> None:
 
 
 def _still_full(space: Space, results: Sequence[Defragmented], done: Sequence[str]) -> StepFailed:
-    has_no_room = any(each.why_not for each in results)
+    has_no_room = any(each.why_not and not each.is_dangerous for each in results)
     remedy = way_for_live_data("expand the volumes" if has_no_room else space.why_not_raised)
     cause = f"the database still fills its quota of {in_mebibytes(space.quota)}, so the alarm stays"
     failure = Failure(cause=cause, findings=[*done], remedies=[remedy])

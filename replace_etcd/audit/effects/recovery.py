@@ -158,7 +158,7 @@ def _of_repair(step: StepView, target: RecoveryTarget) -> Effects:
             yield Effect(
                 DATA, "with its history", "compacted", lost="the history, unless the snapshot has it"
             )
-        case "defragment_member" if not found.get("why_not"):
+        case "defragment_member" if not (found.get("why_not") or found.get("is_needless")):
             yield Effect(f"database of {found.get('pod')}", "fragmented", "defragmented")
         case "disarm_space_alarm":
             yield Effect("alarm NOSPACE", "raised", "disarmed")

@@ -2,7 +2,8 @@
 
 Measured on etcd 3.5 to 3.7: a member that has started serves nothing on its client port until it has seen a leader.
 Only the metrics port answers before that. During an alarm, `/health` and `etcdctl endpoint health` fail. While a member
-that gets writes computes a hash, that member answers no read or write, and so not even `/livez`.
+that gets writes computes a hash, that member answers no read or write, and so not even `/livez`. Neither does a member
+that defragments its database.
 """
 
 import math
@@ -18,6 +19,8 @@ BLOCKING = (READINESS, STARTUP)
 CLIENT_PORT = 2379
 _ASKS_A_MEMBER = re.compile(r"\betcdctl\b|healthcheck\.sh|/health\b|/readyz\b")
 _ASKS_FOR_HEALTH = re.compile(r"endpoint\s+health|healthcheck\.sh|/health\b")
+_STOPS_GRPC = re.compile(r"stop.?grpc.?service.?on.?defrag", re.IGNORECASE)
+"""The flag, variable or feature gate with which gRPC's health service fails during a defragmentation."""
 _PORT = re.compile(r":(\d+)$")
 
 
@@ -42,7 +45,8 @@ def fails_during_alarm(container: Object, name: str) -> bool:
 def seconds_until_killed(container: Object) -> float:
     """Return for how long the member may answer no read before its liveness probe can end the container."""
     probe = container.get(LIVENESS) or {}
-    if not (probe.get("httpGet") or _ASKS_A_MEMBER.search(_text_of(probe))):
+    reports_by_grpc = probe.get("grpc") and _STOPS_GRPC.search(str(container))
+    if not (probe.get("httpGet") or reports_by_grpc or _ASKS_A_MEMBER.search(_text_of(probe))):
         return math.inf
     timeout = probe.get("timeoutSeconds", 1)
     return float(

@@ -110,7 +110,7 @@ def of_repair(target: RecoveryTarget) -> list[str]:
         *(_of_space(target, repair, repair.space) if repair.space else []),
         *of_return(repair),
         *(["take the change back if it does not help"] if repair.edits else []),
-        "restore nothing, and lose no key",
+        "restore nothing, and lose no other key" if repair.space else "restore nothing, and lose no key",
     ]
 
 
@@ -154,21 +154,34 @@ def _of_hook(repair: Repair) -> list[str]:
     )
 
 
-def _of_space(target: RecoveryTarget, repair: Repair, space: Space) -> list[str]:
-    pause = (
-        "" if target.voters > 2 and has_spare_voter(target.voters, repair.down) else "; etcd pauses meanwhile"
+def _of_defragmentation(target: RecoveryTarget, repair: Repair) -> str:
+    members = (
+        "the only member"
+        if target.voters == 1
+        else "one member at a time, the leader last and after moving its leadership"
     )
+    if target.voters > 2 and has_spare_voter(target.voters, repair.down):
+        effect = "that member's clients wait meanwhile, and a lease that is renewed only through that member"
+    else:
+        effect = "etcd pauses meanwhile, and a lease that is shorter than the pause"
+    return f"defragment {members}: {effect} can expire, which deletes its keys"
+
+
+def _of_space(target: RecoveryTarget, repair: Repair, space: Space) -> list[str]:
     clauses = [
         "take a snapshot, then discard etcd's history (no way back): a client that watches from an older revision has"
         " to read again",
-        f"defragment one member at a time if its volume has room, the leader last{pause}",
+        _of_defragmentation(target, repair),
+        "skip a defragmentation that frees little, or that the volume's room, the memory limit or the liveness probe"
+        " might not let finish",
     ]
     if space.higher_quota:
         changes = ", ".join(diff_of(space.edits)) or "the template has it already"
-        how = "together, with a pause" if space.together else "one at a time"
+        in_turn = "one at a time, with a pause for each" if target.voters <= 2 else "one at a time"
+        how = "together, with a pause" if space.together else in_turn
         clauses.append(
-            f"raise the quota to {in_mebibytes(space.higher_quota)} if live data fills it ({changes}), and restart"
-            f" the members {how}"
+            f"raise the quota to {in_mebibytes(space.higher_quota)} if live data fills it or a defragmentation is not"
+            f" safe ({changes}), and restart the members {how}"
         )
         clauses += [] if repair.begins_with_restarts and not repair.together else _of_hook(repair)
         fields = ", ".join(each.field for each in space.suspended)

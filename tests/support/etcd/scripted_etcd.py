@@ -65,6 +65,7 @@ class ScriptedMember:
     compacted: int = 1
     value: str = "c2VjcmV0"  # of its only key
     database_bytes: int = 1 << 20
+    bytes_in_use: int = 0
     errors: list[str] = field(default_factory=list)
     listed: list[int] = field(default_factory=lambda: [10, 11, 12])
 
@@ -92,6 +93,7 @@ class ScriptedMember:
                 "version": self.version,
                 "leader": self.leader,
                 "isLearner": self.learner,
+                "dbSizeInUse": self.bytes_in_use,
                 "errors": self.errors,
             }
             return [{"Status": status | {"raftIndex": self.raft_index, "dbSize": self.database_bytes}}]

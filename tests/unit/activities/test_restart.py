@@ -157,6 +157,14 @@ async def test_pod_is_restarted_if_every_voter_is_healthy() -> None:
     assert (cluster.deleted, done.left) == ([f"uid-of-{FAILED}"], [])
 
 
+async def test_leadership_is_moved_before_a_restart() -> None:
+    cluster = serving()
+    for member in cluster.members:
+        member.leader = cluster.members[1].id
+    await restarted(cluster)
+    assert (cluster.asked[-1], cluster.deleted) == (f"{FAILED} move-leader a", [f"uid-of-{FAILED}"])
+
+
 async def test_pod_is_not_deleted_if_a_survivor_does_not_answer() -> None:
     cluster = serving()
     cluster.members[2].answers = False

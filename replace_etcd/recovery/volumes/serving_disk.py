@@ -1,0 +1,90 @@
+"""Measures the room and the speed of the disk on which a serving member would write a copy of its database."""
+
+from dataclasses import dataclass
+from functools import partial
+
+from replace_etcd.cluster import AdminCluster, Object
+from replace_etcd.errors import NotSent
+from replace_etcd.etcd.command_results import answer_of
+from replace_etcd.kubernetes.pods.utility_pod import DATA
+from replace_etcd.kubernetes.shapes.data_directory import data_directory_in_container
+from replace_etcd.kubernetes.shapes.pod_template import NotFound
+from replace_etcd.models.data_volume import EmptyDir
+from replace_etcd.recovery.volumes.pod import SHELL
+from replace_etcd.recovery.volumes.volume import MemberVolume
+from replace_etcd.snapshot.file import free_bytes, mebibytes, space_needed
+from replace_etcd.step import reporting
+
+SECONDS = 60
+TIMED_WRITE = r"""
+set -e
+now() { read -r uptime _ </proc/uptime; echo "${uptime%.*}${uptime#*.}"; }
+exec 3>"$1/.replace-etcd-trial"
+rm -f "$1/.replace-etcd-trial"
+for mebibytes in 1 4 16; do
+  began=$(now)
+  dd if=/dev/zero bs=1048576 count="$mebibytes" conv=fsync >&3
+  hundredths=$(($(now) - began + 1))
+  [ "$hundredths" -lt 50 ] || break
+done
+echo $((mebibytes * 1048576 * 100 / hundredths))
+"""
+"""Prints bytes in a second. The writes grow only while they are quick, because etcd's log waits for the same disk. The
+file is unlinked first, so that an interrupted trial leaves no data."""
+
+
+@dataclass(frozen=True)
+class ServingDisk:
+    """A member's disk, seen from its recovery Pod or, if that Pod cannot mount the volume, from its own pod."""
+
+    cluster: AdminCluster
+    volume: MemberVolume
+    pod: Object
+    container: str
+
+    async def why_no_room(self, size: int) -> str:
+        """Return why a copy of `size` bytes may not fit; empty if it does."""
+        free, needed, name = await self._free_bytes(), space_needed(size), self.volume.member.volume
+        if free is None:
+            return f"the free space of {name} is not known"
+        return f"{name} has {mebibytes(free)} free, not {mebibytes(needed)}" if free < needed else ""
+
+    async def write_rate(self) -> int | None:
+        """Return the bytes that the disk writes in a second; None if no container can try that."""
+        volume, command = self.volume, ["sh", "-c", TIMED_WRITE, "sh"]
+        with reporting(f"measuring the disk of {volume.member.pod}"):
+            rate = await self._in_own_pod(*command)  # a limit on I/O may apply only to this container
+            if not rate and self._is_seen_by_recovery_pod:
+                directory = f"{DATA}/{volume.member.data_path}" if volume.has_data else DATA
+                rate = (await volume.run(SHELL, [*command, directory], SECONDS)).stdout.strip()
+        return int(rate) if rate.isdecimal() else None
+
+    @property
+    def _is_seen_by_recovery_pod(self) -> bool:
+        """A Pod without the data has an `emptyDir`, which shares its disk with each plain `emptyDir` of the node."""
+        own = self.volume.member.volume
+        return self.volume.has_data or (
+            isinstance(own, EmptyDir) and {"name": own.name, "emptyDir": {}} in self.pod["spec"]["volumes"]
+        )
+
+    async def _free_bytes(self) -> int | None:
+        if self._is_seen_by_recovery_pod:
+            return await self.volume.free_bytes(DATA)
+        if not (df := await self._in_own_pod("df", "-Pk")):
+            return None
+        if not (limit := self.volume.member.size_limit):
+            return free_bytes(df)
+        du = await self._in_own_pod("du", "-sk")
+        return min(free_bytes(df), max(0, limit - int(du.split()[0]) * 1024)) if du else None
+
+    async def _in_own_pod(self, *words: str) -> str:
+        """Run a command on the data directory, and return its output; empty if it fails, as in an image without it."""
+        place = self.pod["metadata"]["namespace"], self.pod["metadata"]["name"], self.container
+        try:
+            command = [*words, data_directory_in_container(self.pod, self.container)]
+        except NotFound:  # only a ConfigMap names the directory
+            return ""
+        answer = await answer_of(partial(self.cluster.execute, *place, command, seconds=SECONDS))
+        if isinstance(answer.error, NotSent):
+            raise answer.error
+        return answer.value.stdout.strip() if answer.value and not answer.value.exit_code else ""
