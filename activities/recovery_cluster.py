@@ -101,7 +101,7 @@ from replace_etcd.recovery.procedures.repair import (
     with_login_of_root,
     with_repair,
 )
-from replace_etcd.recovery.target import admitted_beside_members, plan_target
+from replace_etcd.recovery.target import plan_target
 from replace_etcd.recovery.volumes.pod import is_over, recovery_pod_name
 from replace_etcd.runs.situations import way_to_diagnose, way_to_fetch_snapshot
 from replace_etcd.runtime.gather import gather
@@ -205,15 +205,12 @@ class RecoveryPlanActivities:
         checks: list[Check],
     ) -> Judged[Plan | None]:
         run_id = activity.info().workflow_run_id or ""
-        target, of_target = await plan_target(self._tools, observed, request, run_id)
+        target, of_target = await plan_target(self._tools, observed, request, run_id, is_repair=True)
         checks = [*checks, *of_target, *await check_repair(self._tools, observed, repair)]
         target = target and with_repair(target, repair).model_copy(update={"clients": []})
         # etcd may give its status without a login, but neither a snapshot nor a compaction.
         if target and repair.space and not (observed.etcdctl and observed.etcdctl.logs_in_as_root):
             target = with_login_of_root(target, observed, self._tools.settings)
-        if target and repair.space:
-            target, refusals = await admitted_beside_members(self._tools, observed, target)
-            checks += refusals
         if target and repair.service:
             target = target.model_copy(update={"service_to_widen": ""})
         return Judged(_plan(diagnosis=diagnosis, recovery=None if _is_refused(checks) else target), checks)

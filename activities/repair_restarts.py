@@ -36,7 +36,7 @@ from replace_etcd.recovery.procedures.repair import (
     with_login_of_root,
     with_repair,
 )
-from replace_etcd.recovery.target import admitted_beside_members, new_token
+from replace_etcd.recovery.target import new_token
 from replace_etcd.step import MONTH, step
 
 START_SECONDS = 420.0
@@ -71,9 +71,6 @@ class RepairRestartActivities(RecoveryActivities):
         diagnosis = assess(observed)
         if repair := advised_repair(observed, diagnosis, input.request):
             checks = await check_repair(tools, observed, repair)
-            if repair.space:
-                target, refusals = await admitted_beside_members(tools, observed, target)
-                checks += refusals
             return TargetUpdated(target=with_repair(target, repair), checks=checks, diagnosis=diagnosis)
         advice = diagnosis.next.way_out if diagnosis.next else ""
         refusals = check_next_action(input.request, observed, diagnosis)

@@ -42,6 +42,7 @@ from replace_etcd.models.way_out import WayOut
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.recovery.procedures.repair import repair_in
 from replace_etcd.recovery.volumes.fetching import fetch_snapshot
+from replace_etcd.recovery.volumes.pod import source_for_repair
 from replace_etcd.recovery.volumes.pods import mount, with_few_attempts
 from replace_etcd.recovery.volumes.serving_disk import ServingDisk
 from replace_etcd.recovery.volumes.volume import RUNNING
@@ -90,7 +91,7 @@ class RepairSpaceActivities(RecoveryActivities):
             if tools.settings.snapshot_dir is None:
                 return TargetUpdated(target=target, note="skipped: REPLACE_ETCD_SNAPSHOT_DIR is not set")
             pod, status = next(iter(members.items()))
-            volume = await mount(tools, attempt, target, pod, before_stop=True)
+            volume = (await self._disk_of(attempt, target, pod)).volume
 
             async def is_saved(_: Progress) -> bool:
                 await volume.save_snapshot_of_member(RUNNING, status.db_size)
@@ -193,7 +194,8 @@ class RepairSpaceActivities(RecoveryActivities):
         return why_leader if seconds_to_read(size) >= SHORTEST_LEASE_SECONDS else ""
 
     async def _disk_of(self, attempt: Attempt, target: RecoveryTarget, pod: str) -> ServingDisk:
-        volume = await mount(self._tools, attempt, target, pod, before_stop=True)
+        source = source_for_repair(target.member(pod), self._tools.settings)
+        volume = await mount(self._tools, attempt, target, pod, before_stop=True, source=source)
         if (found := await self._tools.cluster.get(POD, pod, target.user_cluster)) is None:
             raise NotYet(f"pod {pod} does not exist")
         return ServingDisk(self._tools.cluster, volume, found, target.container)

@@ -268,10 +268,7 @@ class RecoveryMember(Message):
     """The bytes in an `emptyDir` above which the kubelet evicts the pod; 0 without a limit."""
     has_pod: bool = True
     is_exclusive: bool = False
-    """Whether the volume can be mounted only after the member has stopped, as a ReadWriteOncePod claim in use.
-
-    In a repair, also a directory of the node that no Pod of ours is admitted to mount.
-    """
+    """Whether the volume can be mounted only after the member has stopped, as a ReadWriteOncePod claim in use."""
     admits_one_pod: IfSet[bool] = False
     """Whether the claim is `ReadWriteOncePod`, also while no pod uses that claim."""
     needs_volume: bool = False

@@ -42,7 +42,7 @@ from replace_etcd.recovery.clients import find_clients
 from replace_etcd.recovery.members import describe_members
 from replace_etcd.recovery.peer_urls import check_advertised
 from replace_etcd.recovery.volumes.in_place import UNKNOWN_DIGEST, stopped_pod
-from replace_etcd.recovery.volumes.pod import recovery_pod
+from replace_etcd.recovery.volumes.pod import recovery_pod, source_for_repair
 from replace_etcd.settings import PUBLIC_UTILITY_IMAGE, Settings
 from replace_etcd.toolbox import Toolbox
 
@@ -61,7 +61,7 @@ NEW_VOLUME_RIGHTS = (
 
 
 async def plan_target(
-    tools: Toolbox, observed: Observation, request: RecoveryRequest, run_id: str
+    tools: Toolbox, observed: Observation, request: RecoveryRequest, run_id: str, *, is_repair: bool = False
 ) -> Judged[RecoveryTarget | None]:
     """Check everything that the objects show, and return the target; None if the members cannot be described."""
     try:
@@ -111,7 +111,8 @@ async def plan_target(
         target, of_service = await _with_service(tools, observed, target)
         checks += Impact.STARTS_PODS.concerns(*of_stop) + Impact.SWITCHES_DATA.concerns(*of_clients)
         checks += Impact.STARTS_PODS.concerns(*of_service)
-    target, of_pods = await _admitted(tools, observed, target)
+    source = source_for_repair(members[0], tools.settings) if is_repair else None
+    target, of_pods = await _admitted(tools, observed, target, source)
     return Judged(target, [*checks, *of_pods])
 
 
@@ -303,21 +304,8 @@ async def _with_service(
     return Judged(target, [Check.warn("headless Service", evidence, "set publishNotReadyAddresses on it")])
 
 
-async def admitted_beside_members(
-    tools: Toolbox, observed: Observation, target: RecoveryTarget
-) -> Judged[RecoveryTarget]:
-    """Try the Pods that only take a snapshot and measure a disk. They do without a `hostPath` that is not admitted."""
-    admitted, refusals = await _admitted(tools, observed, target)
-    if not refusals or target.members[0].volume.follows_replica:
-        return Judged(admitted, refusals)
-    unmounted = target.with_members(
-        [each.model_copy(update={"is_exclusive": True}) for each in target.members]
-    )
-    return await _admitted(tools, observed, unmounted, source={"emptyDir": {}})
-
-
 async def _admitted(
-    tools: Toolbox, observed: Observation, target: RecoveryTarget, *, source: Object | None = None
+    tools: Toolbox, observed: Observation, target: RecoveryTarget, source: Object | None
 ) -> Judged[RecoveryTarget]:
     """Return the target with the smallest resources that are admitted. The copy keeps etcd's own limits."""
     template, settings = observed.stateful_set["spec"]["template"]["spec"], tools.settings

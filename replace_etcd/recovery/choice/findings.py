@@ -71,7 +71,15 @@ def _check_before_restore(
     if diagnosis.cure is Cure.NONE_NEEDED and not names_other_data:
         evidence = f"etcd still has a quorum. {diagnosis.summary}"
         return [Check.refuse(NEEDED, evidence, "nothing is to be recovered")]
-    if is_part_of_other_cluster or diagnosis.problem in (Problem.EXPIRED_CERTIFICATE, Problem.NEVER_FORMED):
+    is_only_full = (
+        diagnosis.problem is Problem.DATABASE_FULL and observed.has_majority and not diagnosis.failed
+    )
+    needs_space = is_only_full and not (names_other_data or request.source)
+    if (
+        needs_space
+        or is_part_of_other_cluster
+        or diagnosis.problem in (Problem.EXPIRED_CERTIFICATE, Problem.NEVER_FORMED)
+    ):
         return [Check.refuse(NEEDED, diagnosis.summary, advice)]
     if not lasting:
         return []

@@ -53,6 +53,12 @@ def volume_source(member: RecoveryMember, settings: Settings) -> Object:
     return HostPath(path=path, type="Directory").source
 
 
+def source_for_repair(member: RecoveryMember, settings: Settings) -> Object:
+    """Return the source for a Pod that reads none of the member's files, and so needs no directory of the kubelet."""
+    is_out_of_reach = member.is_exclusive or isinstance(member.volume, EmptyDir)
+    return {"emptyDir": {}} if is_out_of_reach else volume_source(member, settings)
+
+
 def is_over(pod: Object) -> bool:
     """Whether the pod terminates or has ended, so that it never runs again."""
     return "deletionTimestamp" in pod["metadata"] or has_ended(pod)

@@ -56,18 +56,25 @@ class _NotPulled(NoProgress, released_as="NoProgress"):
 
 
 async def mount(
-    tools: Toolbox, attempt: Attempt, target: RecoveryTarget, pod: str, *, before_stop: bool = False
+    tools: Toolbox,
+    attempt: Attempt,
+    target: RecoveryTarget,
+    pod: str,
+    *,
+    before_stop: bool = False,
+    source: Object | None = None,
 ) -> MemberVolume:
     """Return a member's volume, after starting its recovery Pod if that does not run. The result knows its node.
 
-    `before_stop`, an exclusive volume is in use: the Pod gets an empty directory, and can only open snapshots.
+    `before_stop`, an exclusive volume is in use: the Pod gets an empty directory, and can only open snapshots. `source`
+    takes the place of the member's volume.
     """
     member, cluster = target.member(pod), tools.cluster
     name, namespace = recovery_pod_name(member, tools.settings), target.user_cluster
     if not member.volume.outlives_pod:
         member = await with_its_pod(cluster, member, namespace)
     found = await cluster.get(POD, name, namespace)
-    source = (
+    source = source or (
         {"emptyDir": {}} if before_stop and member.is_exclusive else volume_source(member, tools.settings)
     )
     is_stranded = bool(found and member.lost_node and found["spec"].get("nodeName") == member.lost_node.name)

@@ -10,18 +10,16 @@ import pytest
 from activities import repair_space
 from replace_etcd.cluster import POD, CommandResult
 from replace_etcd.diagnosis.changes import MEBIBYTE
-from replace_etcd.errors import Forbidden, NotYet, PreconditionFailed
+from replace_etcd.errors import NotYet, PreconditionFailed
 from replace_etcd.membership import restart
 from replace_etcd.models.data_volume import Claim, EmptyDir
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
 from replace_etcd.models.repair import Repair, Space
 from replace_etcd.models.repair_steps import Defragmented
-from replace_etcd.recovery.target import admitted_beside_members
 from replace_etcd.recovery.volumes.serving_disk import TIMED_WRITE, ServingDisk
 from tests.support.doubles.recheck import TARGET
 from tests.support.etcd.scripted_etcd import NAMES
 from tests.unit.activities.test_restart import FakeAdminCluster, FakeAttempt
-from tests.unit.diagnosis.installed import Installed, serves
 from workflows.engine.errors import StepFailed
 from workflows.recovery import repair as workflow
 
@@ -60,7 +58,8 @@ class FullEtcd(FakeAdminCluster):
             return CommandResult("", "Error: context deadline exceeded", 1)
         return await super().execute(*place, seconds=seconds)
 
-    async def mount(self, _tools, _attempt, target, pod, **_):
+    async def mount(self, _tools, _attempt, target, pod, source=None, **_):
+        self.source = source
         return Mock(
             member=target.member(pod),
             free_bytes=AsyncMock(return_value=self.free),
@@ -153,19 +152,10 @@ async def test_plain_empty_dir_is_measured_without_a_mount_or_a_shell(etcd, opti
     assert (await ServingDisk(etcd, volume, pod, TARGET.container).why_no_room(QUOTA) == "") == is_known
 
 
-@pytest.mark.parametrize(
-    ("forbidden", "is_mounted", "is_refused"),
-    [("privileged-only", True, False), ("hostPath", False, False), ("containers", False, True)],
-)
-async def test_pods_do_without_a_host_path_that_is_not_admitted(etcd, forbidden, is_mounted, is_refused):
-    async def create(_kind, manifest, *_, **__):
-        if forbidden in str(manifest):
-            raise Forbidden(403, "Forbidden", forbidden)
-
-    etcd.create = create
-    planned = target_of(volume=EMPTY_DIR).model_copy(update={"container": "etcd"})
-    target, refusals = await admitted_beside_members(etcd.tools(), Installed().observation(serves()), planned)
-    assert (not target.members[0].is_exclusive, bool(refusals)) == (is_mounted, is_refused)
+@pytest.mark.parametrize(("volume", "kind"), [(CLAIM, "persistentVolumeClaim"), (EMPTY_DIR, "emptyDir")])
+async def test_recovery_pod_needs_no_host_path(etcd, volume, kind):
+    await etcd.run("defragment_member", volume=volume)
+    assert [*etcd.source] == [kind]
 
 
 @pytest.mark.parametrize(

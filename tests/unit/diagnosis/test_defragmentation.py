@@ -9,8 +9,10 @@ from replace_etcd.diagnosis.changes import MEBIBYTE
 from replace_etcd.diagnosis.defragmentation import danger_to, frees_little, is_only_cure
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.etcd.etcdctl import Alarm
+from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.models.repair import Space
 from replace_etcd.observation.value import MajorityView
+from replace_etcd.recovery.choice.findings import check_next_action
 from replace_etcd.recovery.procedures.repair import of_repair
 from tests.unit.diagnosis import examples as ex
 from tests.unit.diagnosis.installed import NEEDS_QUORUM, RECOVER, Installed, repair_for, serves
@@ -89,7 +91,8 @@ def full(container, mebibytes, in_use=None, *, has_claims=True):
 def test_no_run_is_advised_if_the_only_cure_is_dangerous(observed, remedy):
     advice = assess(observed).next.way_out
     assert (RECOVER in advice.commands, "do not defragment etcd-0" in advice.sentence) == (False, True)
-    assert remedy in advice.sentence
+    (refusal,) = check_next_action(RecoveryRequest(user_cluster="tenant"), observed, assess(observed))
+    assert remedy in str(refusal)
 
 
 @pytest.mark.parametrize(
