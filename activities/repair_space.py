@@ -87,7 +87,9 @@ class RepairSpaceActivities(RecoveryActivities):
             members = await self._leader_last(target)
             for pod, status in members.items():
                 if is_only_cure(status, _space_of(target)):
-                    await self._must_allow_defragmentation(attempt, target, pod, status)
+                    await self._must_allow_defragmentation(
+                        attempt, target, pod, bytes_to_copy(*members.values())
+                    )
             if tools.settings.snapshot_dir is None:
                 return TargetUpdated(target=target, note="skipped: REPLACE_ETCD_SNAPSHOT_DIR is not set")
             pod, status = next(iter(members.items()))
@@ -109,11 +111,14 @@ class RepairSpaceActivities(RecoveryActivities):
         async with fenced(self._tools, input) as attempt:
             members = await self._leader_last(target)
             revision = min(each.revision for each in members.values())
-            answer = await self._send(attempt, target, [*members][-1], "compact", str(revision), "--physical")
-            if COMPACTED in answer.stderr:
-                attempt.settled()
-            else:
-                output_of("etcdctl compact", answer)
+            # A member counts the freed pages as in use until its next commit, and the alarm allows no write.
+            # `--physical` forces that commit on the member that gets the request, also for a compacted revision.
+            for pod in ([*members][-1], *members):
+                answer = await self._send(attempt, target, pod, "compact", str(revision), "--physical")
+                if COMPACTED in answer.stderr:
+                    attempt.settled()
+                else:
+                    output_of("etcdctl compact", answer)
         return Compacted(pods=[*members], note=f"before revision {revision}")
 
     @step("defragment {pod}", attempt=MONTH, total=2 * HOUR, undo=("delete_recovery_pods",), reads_data=True)
@@ -173,13 +178,13 @@ class RepairSpaceActivities(RecoveryActivities):
                     return status
 
     async def _must_allow_defragmentation(
-        self, attempt: Attempt, target: RecoveryTarget, pod: str, status: MemberStatus
+        self, attempt: Attempt, target: RecoveryTarget, pod: str, size: int
     ) -> None:
         """The plan has assumed the disk's speed, and may have seen no status at all."""
         disk = await self._disk_of(attempt, target, pod)
         if why_not := await disk.why_no_room(0):
             remedy = "make room on the volume, or expand it"
-        elif why_not := await _danger_on(disk, bytes_to_copy(status)):
+        elif why_not := await _danger_on(disk, size):
             remedy = remedy_for_danger(_space_of(target))
         else:
             return

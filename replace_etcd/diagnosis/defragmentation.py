@@ -22,13 +22,18 @@ QUICKLY_FREED = 256 * MEBIBYTE
 """A smaller database is defragmented between two restarts by a probe, which therefore need not be suspended first."""
 
 
-def bytes_to_copy(status: MemberStatus) -> int:
-    """Return the bytes in use; the whole database if the member does not report them."""
-    return status.db_size_in_use or status.db_size
+def bytes_to_copy(*members: MemberStatus) -> int:
+    """Return the bytes in use. The members have the same keys, but an idle member reports a compaction late."""
+    return min(status.db_size_in_use or status.db_size for status in members)
 
 
 def frees_little(status: MemberStatus, quota: int) -> bool:
-    """Whether a defragmentation is needless. A few pages count if the database is no longer full without them."""
+    """Whether a defragmentation is needless. A few pages count if the database is no longer full without them.
+
+    etcd 3.4 reports the pages that a compaction has freed only after the next write, which the alarm prevents.
+    """
+    if status.version.startswith("3.4."):
+        return False
     is_decisive = status.db_size_in_use < FULL * quota <= status.db_size
     return status.db_size_in_use > (1 - LITTLE) * status.db_size and not is_decisive
 
@@ -62,5 +67,5 @@ def remedy_for_danger(space: Space) -> str:
 
     Another limit or probe is not advised: during the alarm, the rollout could cost members or their data.
     """
-    less_data = "save a snapshot, delete unneeded keys, and compact etcd yourself, so that less is in use"
+    less_data = "save a snapshot, delete unneeded keys, and compact etcd yourself with --physical"
     return f"{less_data}; or {space.why_not_raised}" if space.why_not_raised else less_data

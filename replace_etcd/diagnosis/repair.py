@@ -306,7 +306,9 @@ def _dangers_of_defragmentation(observed: Observation, repair: Repair) -> Iterat
     for pod, status in observed.following.items():
         member = observed.member(pod)
         container = as_changed(observed, at_first).container if restarts_first else member.own_container
-        if is_only_cure(status, space) and (danger := danger_to(container, bytes_to_copy(status))):
+        if is_only_cure(status, space) and (
+            danger := danger_to(container, bytes_to_copy(*observed.following.values()))
+        ):
             yield f"do not defragment {pod}, because {danger}. First {remedy_for_danger(space)}"
 
 

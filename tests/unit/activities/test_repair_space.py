@@ -120,6 +120,11 @@ async def test_defragmentation_beside_a_member_that_the_plan_knew_to_be_down(etc
     assert etcd.changes == ["defrag"]
 
 
+async def test_each_member_commits_the_compaction_before_its_size_is_judged(etcd):
+    await etcd.run("compact_history")
+    assert {each.split()[0] for each in etcd.asked if " compact " in each} == {*NAMES}
+
+
 async def test_defragmentation_that_frees_little_is_skipped(etcd):
     etcd.members[0].bytes_in_use = QUOTA - MEBIBYTE
     assert ((await etcd.run("defragment_member")).is_needless, etcd.changes) == (True, [])

@@ -27,8 +27,10 @@ GRPC = {"livenessProbe": {"grpc": {"port": 2379}}}
     ("size", "in_use", "is_little"),
     [(100, 98, True), (100, 85, False), (82, 78, False), (50, 49, True), (100, 0, False)],
 )
-def test_what_frees_little(size, in_use, is_little):
-    assert frees_little(SimpleNamespace(db_size=size, db_size_in_use=in_use), 100) == is_little
+@pytest.mark.parametrize(("version", "is_known"), [("3.4.23", False), ("3.5.35", True)])
+def test_what_frees_little(version, is_known, size, in_use, is_little):
+    status = SimpleNamespace(version=version, db_size=size, db_size_in_use=in_use)
+    assert frees_little(status, 100) == (is_little and is_known)
 
 
 @pytest.mark.parametrize(
