@@ -18,8 +18,8 @@ from replace_etcd.models.repair import Repair, Space
 from replace_etcd.models.repair_steps import Defragmented
 from replace_etcd.recovery.volumes.serving_disk import TIMED_WRITE, ServingDisk
 from tests.support.doubles.recheck import TARGET
+from tests.support.doubles.three_pods import FakeAdminCluster, FakeAttempt
 from tests.support.etcd.scripted_etcd import NAMES
-from tests.unit.activities.test_restart import FakeAdminCluster, FakeAttempt
 from workflows.engine.errors import StepFailed
 from workflows.recovery import repair as workflow
 
