@@ -106,6 +106,8 @@ def _live_data(observed: Observation, members: Statuses, quota: int) -> int:
     is_compacted = any(
         each.compact_revision >= revision for each in (observed.majority.hashes or {}).values()
     )
+    if sample := observed.majority.sample:
+        is_compacted = not sample.has_history
     return live if is_compacted and live >= LIVE * quota else 0
 
 

@@ -15,7 +15,7 @@ from replace_etcd.etcd.client_pod import TrialClient
 from replace_etcd.etcd.etcdctl import Alarm
 from replace_etcd.kubernetes.edits.halted_rollout import FORMER, SUSPENDED, resuming
 from replace_etcd.kubernetes.shapes.template_edits import applied, diff_of
-from replace_etcd.models.hashes import HashKv
+from replace_etcd.models.hashes import DataComparison, HashKv
 from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.observation.value import Logs, MajorityView, NodeEvidence
 from replace_etcd.recovery.procedures.repair import advised_repair
@@ -220,6 +220,14 @@ def test_quota_is_raised_where_the_members_read_it(etcd, words):
     assert words in diff_of(at_once.edits)[-1]
     assert (at_once.restarted, at_once.together) == (ex.NAMES, False)
     assert (if_needed.edits, if_needed.space.edits, if_needed.restarted) == ([], at_once.edits, [])
+
+
+@pytest.mark.parametrize("has_history", [False, True])
+def test_sample_shows_whether_a_compaction_can_help(has_history):
+    observed = full(Installed())
+    sample = DataComparison(frozenset(ex.NAMES), has_history=has_history)
+    repair = repair_for(replace(observed, majority=replace(observed.majority, hashes=None, sample=sample)))
+    assert repair.restarted == ([] if has_history else ex.NAMES)
 
 
 def test_quota_that_its_owner_has_raised_only_needs_the_restarts():
