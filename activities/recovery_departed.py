@@ -326,7 +326,7 @@ class RecoveryLearnerActivities(RecoveryActivities):
         reads_data=True,
     )
     async def verify_added_members(self, input: RecoveryInput) -> Verified:
-        """Wait until every pod is Ready and has a healthy voter with the same hash. It changes nothing."""
+        """Wait until every pod is Ready and has a healthy voter with the same data. It changes nothing."""
         tools, target = self._tools, input.target
         pods = [member.pod for member in target.members]
         health = ClusterHealth({})
@@ -337,6 +337,8 @@ class RecoveryLearnerActivities(RecoveryActivities):
             if waiting := sorted({*pods} - {pod["metadata"]["name"] for pod in found if is_ready(pod)}):
                 raise NotYet(f"not Ready: {', '.join(waiting)}")
             health = await read_health(self._survivors, target, pods, listed_by=pods)
+            if health.has_different_sample:
+                raise NoProgress(health.difference)
             members = health.members or []
             problems = [f"{pod}: {why}" for pod, why in health.not_healthy.items()]
             problems += [*health.unanswered, *map(str, health.alarms or []), health.difference]

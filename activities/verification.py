@@ -3,10 +3,9 @@
 from temporalio import activity
 
 from activities import Activities
-from replace_etcd.errors import NewMemberDiffers, NotYet
+from replace_etcd.errors import NewMemberDiffers, NoProgress, NotYet
 from replace_etcd.etcd.etcdctl import known_to_corrupt
 from replace_etcd.etcd.health import ClusterHealth, read_health
-from replace_etcd.etcd.keyspace import compare_data
 from replace_etcd.etcd.survivors import Survivors, pods_of_survivors
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.plan import Member
@@ -48,8 +47,8 @@ class VerificationActivities(Activities):
                 read_health(self._survivors, target, [target.replica, *survivors], listed_by=survivors),
                 traces_of(target).leftovers(self._tools, target),
             )
-        if activity.info().attempt >= HASH_ATTEMPTS:
-            await must_have_data_of_survivors(self._survivors, target, health)
+        if health.has_different_sample or activity.info().attempt >= HASH_ATTEMPTS:
+            must_have_data_of_survivors(self._survivors, target, health)
         if problems := [*health_problems(health, target, input.new_member_id), *objects]:
             raise NotYet(Failure.of(*problems))
         note = f"{target.voters} started voters, {health.comparison}, nothing left behind"
@@ -60,16 +59,12 @@ class VerificationActivities(Activities):
         return MembersSeen(members=health.members or [], note=note, etcd=now)
 
 
-async def must_have_data_of_survivors(
-    etcd: Survivors, target: ReplacementTarget, health: ClusterHealth
-) -> None:
+def must_have_data_of_survivors(etcd: Survivors, target: ReplacementTarget, health: ClusterHealth) -> None:
     """Raise `NewMemberDiffers`, with the command that removes the new member, if only its data differs."""
-    survivors = {pod: status for pod, status in health.statuses.items() if pod != target.replica}
-    if (
-        not health.difference
-        or len(survivors) < 2
-        or (await compare_data(etcd, target, survivors)).difference
-    ):
+    of_survivors = [reading for pod, reading in health.readings.items() if pod != target.replica]
+    if len(of_survivors) < 2 or len(set(of_survivors)) > 1:
+        if health.has_different_sample:
+            raise NoProgress(health.difference)
         return
     new = health.statuses[target.replica]
     known = (

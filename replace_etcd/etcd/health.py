@@ -42,6 +42,10 @@ class ClusterHealth:
     """The error messages of failed queries for the member list, the alarms or the data."""
     comparison: str = "the data was not compared"
     """Without a difference, a clause that says what was compared."""
+    readings: Mapping[str, str] = field(default_factory=dict)
+    """With a difference, a text by pod that is equal for the members that agree."""
+    has_different_sample: bool = False
+    """Such a difference must not be retried: it is certain, and the next sample of a busy etcd has other keys."""
 
     @property
     def leader(self) -> str | None:
@@ -157,7 +161,14 @@ async def read_health(
 async def with_comparison(etcd: EtcdClient, place: Place, health: ClusterHealth) -> ClusterHealth:
     """Compare the data of the members that have answered."""
     compared = await compare_data(etcd, place, health.statuses)
-    return replace(health, difference=str(compared.difference or ""), comparison=compared.agreement)
+    if compared.difference is None:
+        return replace(health, comparison=compared.agreement)
+    return replace(
+        health,
+        difference=str(compared.difference),
+        readings=compared.difference.readings,
+        has_different_sample=not compared.hashes,
+    )
 
 
 def largest_group_with_leader(statuses: Mapping[str, MemberStatus]) -> dict[str, MemberStatus]:

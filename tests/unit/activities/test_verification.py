@@ -6,7 +6,7 @@ from collections.abc import Callable
 import pytest
 
 from activities.verification import health_problems, must_have_data_of_survivors
-from replace_etcd.errors import ConnectionLost, NewMemberDiffers, NotStarted, ReplacementError
+from replace_etcd.errors import ConnectionLost, NewMemberDiffers, NoProgress, NotStarted, ReplacementError
 from replace_etcd.etcd import keyspace
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.command_results import answer_of
@@ -24,6 +24,7 @@ TARGET = SCRIPTED.model_copy(update={"member_id": "dead", "replica": REPLACED})
 def no_hash_pause(monkeypatch: pytest.MonkeyPatch) -> None:
     """Do not pause between attempts to read comparable hashes."""
     monkeypatch.setattr(keyspace, "HASH_PAUSE_SECONDS", 0.0)
+    monkeypatch.setattr(keyspace, "CONFIRM_SECONDS", 0.0)
 
 
 @pytest.fixture
@@ -138,13 +139,20 @@ async def test_new_member_is_blamed_only_if_the_survivors_agree(etcd):
     async def judge(*hashes):
         for member, value in zip(etcd.members, hashes, strict=True):
             member.hash = value
-        await must_have_data_of_survivors(Survivors(etcd.tools()), TARGET, await read(etcd))
+        must_have_data_of_survivors(Survivors(etcd.tools()), TARGET, await read(etcd))
 
     await judge(1, 1, 1)
     await judge(1, 1, 2)
     await judge(1, 2, 3)
     with pytest.raises(NewMemberDiffers, match=r"2 in kube-etcd-1.* exec kube-etcd-0 .* member remove b$"):
         await judge(1, 2, 1)
+
+
+@pytest.mark.parametrize(("odd", "error"), [(1, NewMemberDiffers), (2, NoProgress)])
+async def test_difference_in_a_sample_is_final(etcd, odd, error):
+    vars(etcd.members[odd]).update(database_bytes=2**30, value="b3RoZXI=")
+    with pytest.raises(error, match="the key '/key' differs"):
+        must_have_data_of_survivors(Survivors(etcd.tools()), TARGET, await read(etcd))
 
 
 async def test_the_removed_member_may_not_be_listed(etcd: ScriptedEtcd) -> None:
