@@ -20,7 +20,7 @@ from replace_etcd.models.in_words import counted, size_in_words
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import reporting
 
-MOST_KEYS = 16
+MOST_KEYS = 8
 """In one answer. A value can have 1.5 MiB, and etcd and `etcdctl` hold the answer within the pod's memory limit."""
 ANSWER_BYTES = 2**20
 """With large values, an answer has fewer keys, to stay near this size."""
@@ -75,8 +75,9 @@ class _Sample:
         if recent := await self._first_range_before(revision):
             since, pages = recent
             yield self._compare_range(pages, since)
-            if _count_in(pages) - self._count <= MOST_DELETIONS:
-                yield await self._compare_newest_writes(revision - since)
+            watched = revision - since
+            if watched > 1 and _count_in(pages) - self._count <= MOST_DELETIONS:
+                yield await self._compare_newest_writes(watched - 1)
 
         for start in self._further_starts():
             if self._readers.received_bytes < BUDGET_BYTES:
@@ -116,7 +117,7 @@ class _Sample:
 
     async def _first_range_before(self, revision: int) -> tuple[int, dict[str, Page]] | None:
         """Read the first keys as they were before the newest writes. Their count shows what those writes deleted."""
-        for since in dict.fromkeys([revision - self._limit, revision - 1]):
+        for since in dict.fromkeys([revision - self._limit - 1, revision - 2, revision - 1]):
             if since >= EMPTY_REVISION:
                 with suppress(Compacted):
                     return since, await self._readers.range("", self._limit, since)

@@ -81,7 +81,8 @@ async def test_hashes_are_compared_after_a_compaction_at_the_newest_revision(bin
 async def test_sample_is_read_through_the_client_pod(binaries, tmp_path, monkeypatch):
     monkeypatch.setattr("replace_etcd.models.large_database.LONGEST_HASH_SECONDS", 0)
     async with loopback_etcd(binaries, tmp_path) as etcd:
-        await etcd.do(NAMES[0], "put", "key", "value")
+        for key in ("first", "second"):
+            await etcd.do(NAMES[0], "put", key, "value")
         await etcd.enable_authentication()
         etcd.user_of_pods = "etcd"
         target = (await etcd.target()).model_copy(update=THROUGH_CLIENT_POD)

@@ -126,7 +126,7 @@ async def test_what_the_sample_finds(pods):
     await cluster.put("/old/1500", "secret last")
     await cluster.save_snapshot(cluster.snapshot("new"))
     old, new = (cluster.snapshot(moment).read_bytes() for moment in ("old", "new"))
-    assert "of 2,020 keys (with the last 16 revisions)" in (await pods.compare()).agreement
+    assert "of 2,020 keys (with the last 8 revisions)" in (await pods.compare()).agreement
 
     await pods.restore(old)
     assert await pods.odd_measure() == "the revision"
@@ -173,6 +173,7 @@ async def test_busy_and_compacting_etcd_never_differs(pods):
 
 async def test_neither_a_mass_deletion_nor_a_compacted_revision_is_watched(pods):
     await pods.cluster.ask("kv/deleterange", {"key": encoded("/old/"), "range_end": encoded("/old0")})
+    await pods.cluster.put("/after", "secret")
     for has_history in (True, False):
         compared = await pods.compare()
         assert (compared.difference, compared.has_history) == (None, has_history)
