@@ -42,4 +42,4 @@ def check_size(size: int) -> list[Check]:
     evidence = (
         f"the database has {size_in_words(size)}, and replace-etcd supports {size_in_words(LARGEST_QUOTA)}"
     )
-    return [Check.warn("size", evidence, "afterwards compact and defragment etcd")]
+    return [Check.warn("size", evidence, "afterwards delete unneeded keys, and compact etcd")]

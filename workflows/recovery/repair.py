@@ -58,7 +58,7 @@ async def carry_out(run: Run) -> Failure:
     left = [] if diagnosis.is_healthy or not diagnosis.next else [diagnosis.next.way_out]
     changed = [f"changed {', '.join(dict.fromkeys(each.field for each in repair.edits))}"] if repair.edits else []
     findings = [*changed, *done, *([diagnosis.summary] if left else [])]
-    return Failure(cause="nothing was restored, and no key was lost", findings=findings, remedies=left)
+    return Failure(cause="nothing was restored, and no write was lost", findings=findings, remedies=left)
 
 
 async def _free_space(run: Run, space: Space) -> list[str]:
