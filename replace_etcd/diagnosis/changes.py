@@ -15,12 +15,11 @@ from replace_etcd.diagnosis.pod import Finding, failed_probe
 from replace_etcd.diagnosis.quoting import has_password
 from replace_etcd.diagnosis.restarts import is_outdated
 from replace_etcd.kubernetes.edits.stateful_set import revision_of
-from replace_etcd.kubernetes.quantity import quantity
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.charts import MOVED, successor_of
 from replace_etcd.kubernetes.shapes.disaster_recovery import without_option
 from replace_etcd.kubernetes.shapes.hosted_etcd import has_config_file
-from replace_etcd.kubernetes.shapes.pod_template import container_in
+from replace_etcd.kubernetes.shapes.pod_template import container_in, memory_limit
 from replace_etcd.kubernetes.shapes.template_edits import differences, setting, value_at
 from replace_etcd.models.repair import Edit
 from replace_etcd.observation.value import MemberEvidence
@@ -188,11 +187,6 @@ def more_memory(_: Finding | None, member: MemberEvidence, templates: Templates)
     }
     edits = templates.setting(member.container, "resources", to=raised)
     return Change(f"raise the memory limit from {before} to {higher}", edits)
-
-
-def memory_limit(container: Object) -> int:
-    """Return the limit in bytes; 0 without a limit."""
-    return int(quantity(((container.get("resources") or {}).get("limits") or {}).get("memory", 0)))
 
 
 def release_for_data(_: Finding, member: MemberEvidence, templates: Templates) -> Change:

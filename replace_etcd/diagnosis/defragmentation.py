@@ -6,10 +6,11 @@ could copy all that is in use before the compaction.
 """
 
 from replace_etcd.cluster import Object
-from replace_etcd.diagnosis.changes import MEBIBYTE, memory_limit
+from replace_etcd.diagnosis.changes import MEBIBYTE
 from replace_etcd.diagnosis.quota import FULL, in_mebibytes
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.kubernetes.shapes import probes
+from replace_etcd.kubernetes.shapes.pod_template import memory_limit
 from replace_etcd.models.large_database import USUAL_RATE
 from replace_etcd.models.repair import Space
 

@@ -3,10 +3,12 @@
 A difference is certain, because every read names its revision. An agreement proves only what was read, and says so.
 """
 
+import math
 from collections.abc import AsyncGenerator, Mapping
 from contextlib import aclosing, suppress
 from functools import partial
 
+from replace_etcd.cluster import POD
 from replace_etcd.errors import NotSent
 from replace_etcd.etcd.client import EtcdClient, Place
 from replace_etcd.etcd.command_results import answer_of
@@ -15,13 +17,21 @@ from replace_etcd.etcd.histories import EMPTY_REVISION
 from replace_etcd.etcd.running_member import printable_prefix
 from replace_etcd.etcd.sample import differences
 from replace_etcd.etcd.sample.reads import Compacted, Page, Readers
+from replace_etcd.kubernetes.shapes.pod_template import memory_limit
 from replace_etcd.models.hashes import DataComparison, Difference
 from replace_etcd.models.in_words import counted, size_in_words
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import reporting
 
 MOST_KEYS = 8
-"""In one answer. A value can have 1.5 MiB, and etcd and `etcdctl` hold the answer within the pod's memory limit."""
+"""In one answer."""
+LIMIT_FOR_EACH_VALUE = 200 * 2**20
+"""An answer may take a tenth of the container's memory limit, because `etcdctl` runs in that container.
+
+A value's size is not known beforehand. One of 1.5 MiB takes about 20 MiB in `etcdctl` and etcd together.
+"""
+LIMIT_FOR_A_WATCH = 2**30
+"""A watch also gets every write that arrives while `etcdctl` starts, so it needs more room than a range."""
 ANSWER_BYTES = 2**20
 """With large values, an answer has fewer keys, to stay near this size."""
 FURTHER_RANGES = 3
@@ -37,7 +47,8 @@ async def compare_sample(
     etcd: EtcdClient, place: Place, statuses: Mapping[str, MemberStatus]
 ) -> DataComparison:
     """Compare the voters that have given these statuses, by pod. Raises if a member does not answer."""
-    sample = _Sample(etcd, place, statuses)
+    limits = await gather(*(_memory_limit_of(etcd, place, pod) for pod in statuses))
+    sample = _Sample(etcd, place, statuses, min(limits))
     with reporting(f"comparing a sample of the data of {', '.join(statuses)}"):
         async with aclosing(sample.findings()) as findings:
             async for difference in findings:
@@ -46,10 +57,20 @@ async def compare_sample(
     return DataComparison(frozenset(statuses), agreement=sample.agreement(), has_history=sample.has_history)
 
 
+async def _memory_limit_of(etcd: EtcdClient, place: Place, name: str) -> float:
+    pod = await etcd.tools.cluster.get(POD, name, place.user_cluster)
+    spec = (pod or {}).get("spec") or {}
+    own = [container for container in spec.get("containers") or [] if container["name"] == place.container]
+    return min(filter(None, map(memory_limit, [spec, *own])), default=math.inf)
+
+
 class _Sample:
     """One comparison, and what it has covered so far."""
 
-    def __init__(self, etcd: EtcdClient, place: Place, statuses: Mapping[str, MemberStatus]) -> None:
+    def __init__(
+        self, etcd: EtcdClient, place: Place, statuses: Mapping[str, MemberStatus], memory: float
+    ) -> None:
+        self._memory = memory
         self._cluster = etcd.tools.cluster
         self._place = place
         self._statuses = statuses
@@ -76,7 +97,8 @@ class _Sample:
             since, pages = recent
             yield self._compare_range(pages, since)
             watched = revision - since
-            if watched > 1 and _count_in(pages) - self._count <= MOST_DELETIONS:
+            deleted = _count_in(pages) - self._count
+            if watched > 1 and deleted <= MOST_DELETIONS and self._memory >= LIMIT_FOR_A_WATCH:
                 yield await self._compare_newest_writes(watched - 1)
 
         for start in self._further_starts():
@@ -104,7 +126,8 @@ class _Sample:
     def _limit(self) -> int:
         """The number of keys, or of revisions, for one answer."""
         size = max(status.db_size_in_use or status.db_size for status in self._statuses.values())
-        return max(1, min(MOST_KEYS, ANSWER_BYTES * self._count // max(size, 1)))
+        by_average_size = ANSWER_BYTES * self._count / max(size, 1)
+        return max(1, int(min(MOST_KEYS, by_average_size, self._memory / LIMIT_FOR_EACH_VALUE)))
 
     async def _count_keys(self) -> tuple[int, dict[str, Page]]:
         for _ in range(COUNT_TRIES):

@@ -16,6 +16,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from replace_etcd.cluster import Kind, Object
+from replace_etcd.kubernetes.quantity import quantity
 from replace_etcd.models.flag import FlagPlace
 
 FLAG = "--initial-cluster-state"
@@ -50,6 +51,11 @@ def container_index(pod_spec: Object, name: str) -> int:
     if name not in names:
         raise NotFound(f"the pod template has no container {name!r}, only {', '.join(names)}")
     return names.index(name)
+
+
+def memory_limit(container: Object) -> int:
+    """Return the limit of a container, or of a whole pod's spec, in bytes; 0 without a limit."""
+    return int(quantity(((container.get("resources") or {}).get("limits") or {}).get("memory", 0)))
 
 
 def container_in(pod_spec: Object, name: str) -> Object:

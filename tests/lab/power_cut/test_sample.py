@@ -34,6 +34,10 @@ class Pods:
         self.is_large = is_large
         self.cluster = cluster
         self.commands = []
+        self.limits = {}
+
+    async def get(self, _kind, pod, _namespace):
+        return {"spec": {"containers": [{"name": "etcd", "resources": {"limits": self.limits.get(pod)}}]}}
 
     async def execute(self, _namespace, pod, _container, command, *, seconds):
         self.commands.append(command)
@@ -169,6 +173,20 @@ async def test_busy_and_compacting_etcd_never_differs(pods):
         for _ in range(20 if pods.is_large else 2):
             await until(has_compared_the_newest_writes, within=300)
         working.cancel()
+
+
+async def test_smallest_memory_limit_bounds_every_answer(pods):
+    for memory, keys, is_watched in [
+        ("192Mi", 1, False),
+        ("512Mi", 2, False),
+        ("1Gi", 5, True),
+        ("8Gi", 8, True),
+    ]:
+        pods.limits["etcd-1"] = {"memory": memory}
+        agreement = (await pods.compare()).agreement
+        words = {word for command in pods.commands for word in command}
+        assert max(word for word in words if word.startswith("--limit=")) == f"--limit={keys}"
+        assert ("watch" in words, "with the last" in agreement) == (is_watched, is_watched)
 
 
 async def test_neither_a_mass_deletion_nor_a_compacted_revision_is_watched(pods):
