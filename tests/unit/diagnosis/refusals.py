@@ -2,12 +2,13 @@
 
 import asyncio
 
+from replace_etcd.etcd.keyspace import comparison_of
 from replace_etcd.models.plan import Verdict, any_refusal
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.preflight.attempt import Attempt
 from replace_etcd.preflight.facts import Manifest, Unfinished
 from replace_etcd.preflight.members.cause import check_cause
-from replace_etcd.preflight.members.survivors import check_alarms, check_hashes
+from replace_etcd.preflight.members.survivors import check_alarms, check_data
 from replace_etcd.preflight.procedures.in_place import PlannedInPlace
 from replace_etcd.preflight.procedures.runbook import PlannedRunbook
 from replace_etcd.preflight.stages.members import Unidentified, judge_members
@@ -35,8 +36,10 @@ def refusals_of_start(observed, in_place, source=None):
         ]
         if not any_refusal(checks):
             checks.append(
-                check_hashes(
-                    {each.pod: observed.majority.hashes[each.pod] for each in etcd.failure.survivors}
+                check_data(
+                    comparison_of(
+                        {each.pod: observed.majority.hashes[each.pod] for each in etcd.failure.survivors}
+                    )
                 )
             )
         return checks
