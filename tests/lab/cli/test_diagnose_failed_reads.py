@@ -137,7 +137,7 @@ async def test_survey_reports_everything_else_if_the_hashes_outlast_it(backend, 
         if "hashkv" in read:
             await asyncio.Event().wait()
 
-    monkeypatch.setattr(many_etcds, "HURRIED", replace(many_etcds.HURRIED, hashes=0.1))
+    monkeypatch.setattr(many_etcds, "HURRIED", replace(many_etcds.HURRIED, comparison=0.1))
     cluster = await backend.make("Parallel")
     (found,) = (await all_etcds.examine_all(intercepted(never_hash), cluster.namespace, describe)).etcds
     assert "Their data could not be compared" in found.diagnosis.summary
