@@ -13,13 +13,10 @@ from temporalio import activity
 
 from activities import RecoveryActivities
 from replace_etcd.cluster import CLAIM, POD, STATEFUL_SET, VOLUME, Object
-from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.etcd_log import logged_cluster_ids
 from replace_etcd.diagnosis.judge import diagnose
 from replace_etcd.diagnosis.membership import former_size, is_scaled_back_by_recovery
 from replace_etcd.diagnosis.next_action import assess
-from replace_etcd.diagnosis.repair import suspension_of_option
-from replace_etcd.diagnosis.safe_start import before_a_start
 from replace_etcd.errors import NoProgress, NotYet, PreconditionFailed
 from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.command_results import denial_in
@@ -36,7 +33,7 @@ from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
 from replace_etcd.models.commands import OtherProgram, ours
 from replace_etcd.models.data_volume import Claim
-from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis, Problem, RootCause
+from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import counted
 from replace_etcd.models.phase import IRREVERSIBLE, Phase
@@ -57,7 +54,6 @@ from replace_etcd.models.recovery import (
     RecoveryMember,
     RecoveryRequest,
     RecoveryTarget,
-    Renaming,
 )
 from replace_etcd.models.recovery_steps import MembersObserved, RecoveryInput, Verified
 from replace_etcd.models.repair import Repair
@@ -76,7 +72,6 @@ from replace_etcd.recovery import for_recovery
 from replace_etcd.recovery.answers import ANSWER_SECONDS, ask_running_members, read_stateful_set, with_quorum
 from replace_etcd.recovery.choice.findings import (
     UNDO_LOSES,
-    check_next_action,
     check_snapshot_directory,
     differs_from,
 )
@@ -84,22 +79,24 @@ from replace_etcd.recovery.choice.ranking import certain_revision
 from replace_etcd.recovery.etcd_files import identity
 from replace_etcd.recovery.members import (
     WITHOUT_VOLUME,
-    advertised_peer_urls,
     can_move,
     lost_node_of,
     on_lost_node,
 )
-from replace_etcd.recovery.peer_urls import update_with_quorum
 from replace_etcd.recovery.procedures.addition import plan_addition
-from replace_etcd.recovery.procedures.password_change import plan_password_change
 from replace_etcd.recovery.procedures.repair import (
-    UNEXAMINED,
-    advised_repair,
     asks_for_the_least,
     check_repair,
-    only_root_can_tell,
     with_login_of_root,
     with_repair,
+)
+from replace_etcd.recovery.procedures.selection import (
+    Choice,
+    choose,
+    may_add_members,
+    options_of,
+    undo_of_unfinished,
+    with_choice,
 )
 from replace_etcd.recovery.target import plan_target
 from replace_etcd.recovery.volumes.pod import is_over, recovery_pod_name
@@ -152,43 +149,34 @@ class RecoveryPlanActivities:
         if is_scaled_back_by_recovery(observed) and asks_for_the_least(request):
             as_before = with_size(found.stateful_set, former_size(observed))
             observed = await observe(tools, await read_objects(tools, as_before), LIMITS)
-        with_learner_pods = await with_unfinished_replacement(tools, observed)
-        diagnosis = assess(with_learner_pods)
-        if repair := advised_repair(with_learner_pods, diagnosis, request):
-            is_partial = only_root_can_tell(observed, diagnosis)  # the members that deny would count as down
-            return await self._plan_repair(
-                observed, diagnosis, UNEXAMINED if is_partial else repair, request, checks
-            )
-        observed = with_learner_pods.without_learner_pods()  # a recovery works on the members' own pods
-        # An unfinished replacement adds its own member, unless too few voters are left for it.
-        may_add = not is_replacing or diagnosis.problem is Problem.MEMBERS_LEFT
-        # `member add` would go to the cluster of a leader outside this StatefulSet.
-        may_add &= not observed.is_led_from_outside and diagnosis.root_cause is not RootCause.RENAMED
-        addition = await plan_addition(tools, with_learner_pods, request) if may_add else None
-        renaming = _renaming(observed, request)
-        needs_no_cause = renaming or (addition and addition.joined)
-        of_action = [] if needs_no_cause else check_next_action(request, with_learner_pods, diagnosis)
-        password, of_password = plan_password_change(observed, diagnosis, request, tools.settings)
-        password = None if addition or renaming or observed.is_led_from_outside else password
-        may_ask_as_root = only_root_can_tell(observed, diagnosis) and not (password or of_password)
-        if may_ask_as_root and asks_for_the_least(request):
-            return await self._plan_repair(observed, diagnosis, UNEXAMINED, request, checks)
-        checks += of_password or ([] if password else of_action)  # its examination makes them if need be
-        checks += await self._check_settings()
-        run_id = activity.info().workflow_run_id or ""
+        observed = await with_unfinished_replacement(tools, observed)
+        own_pods = observed.without_learner_pods()
+        diagnosis = assess(observed)
+        options = options_of(observed, diagnosis, request, tools.settings)
+        if not options.repair and may_add_members(own_pods, diagnosis, is_replacing=is_replacing):
+            options = replace(options, addition=await plan_addition(tools, observed, request))
+        choice = choose(options)
+        if choice.repair:
+            return await self._plan_repair(observed, diagnosis, choice.repair, request, checks)
+        return await self._plan_choice(own_pods, diagnosis, choice, request, checks)
+
+    async def _plan_choice(
+        self,
+        observed: Observation,
+        diagnosis: EtcdDiagnosis,
+        choice: Choice,
+        request: RecoveryRequest,
+        checks: list[Check],
+    ) -> Judged[Plan | None]:
+        checks = [*checks, *choice.checks, *await self._check_settings()]
         if _is_refused(checks):
             return Judged(_plan(diagnosis=diagnosis), checks)
-        target, of_target = await plan_target(tools, observed, request, run_id)
+        run_id = activity.info().workflow_run_id or ""
+        target, of_target = await plan_target(self._tools, observed, request, run_id)
         checks += of_target
-        if password and _is_refused(checks) and not password.is_denied:
-            checks += of_action
-        target = target and target.model_copy(update={"password_change": password})
-        if target and request.action is Action.RESTORE and before_a_start(observed):
-            target = target.model_copy(update={"repair": suspension_of_option(incident_of(observed))})
-        if target and renaming:
-            target = target.model_copy(update={"renaming": renaming})
-        elif target and addition and all(isinstance(each.volume, Claim) for each in target.members):
-            target = target.model_copy(update={"addition": addition})
+        if _is_refused(checks):
+            checks += choice.postponed
+        target = target and with_choice(target, choice)
         if target and request.action is not Action.RESTORE:
             checks += _check_mountable(target)
         if target and request.source and request.source_pod not in [member.pod for member in target.members]:
@@ -207,7 +195,7 @@ class RecoveryPlanActivities:
         run_id = activity.info().workflow_run_id or ""
         target, of_target = await plan_target(self._tools, observed, request, run_id, is_repair=True)
         checks = [*checks, *of_target, *await check_repair(self._tools, observed, repair)]
-        target = target and with_repair(target, repair).model_copy(update={"clients": []})
+        target = target and with_repair(target, repair)
         # etcd may give its status without a login, but neither a snapshot nor a compaction.
         if target and repair.space and not (observed.etcdctl and observed.etcdctl.logs_in_as_root):
             target = with_login_of_root(target, observed, self._tools.settings)
@@ -245,11 +233,10 @@ class RecoveryPlanActivities:
         if chain not in (Chain.CLOSED, Chain.UNKNOWN):
             follow = WayOut.of("follow it", ours("watch", record.workflow_id))
             return Judged(None, [Check.refuse(name, evidence, follow)])
-        if _undoes_a_finished_switch(record, request):
+        if undo := undo_of_unfinished(record.recovery, record.furthest, request):
             ended = f"{evidence}, and has ended after its switch; this run returns to the old data"
             warnings = [Check.warn(name, ended), Check.warn("lost writes", UNDO_LOSES)]
             resume = Resume(step=Phase.SWITCHING, why=record.reason, previous_run_ids=runs)
-            undo = record.recovery.without_lost_nodes().model_copy(update={"action": Action.UNDO})
             return Judged(_plan(recovery=undo, resume=resume), warnings)
         if record.furthest in IRREVERSIBLE and differs_from(record.recovery, request):
             is_undo = record.recovery.action is Action.UNDO
@@ -299,20 +286,6 @@ class RecoveryPlanActivities:
 def _is_refused(checks: list[Check]) -> bool:
     """The workflow applies the other checks, because an examination may still select another procedure."""
     return any_refusal(of_every_procedure(checks))
-
-
-def _renaming(observed: Observation, request: RecoveryRequest) -> Renaming | None:
-    """Return the peer URLs that the quorum can update, unless the request asks for other data."""
-    if request.action is not Action.RESTORE or request.source or request.from_snapshot:
-        return None
-    return update_with_quorum(observed, advertised_peer_urls(observed))
-
-
-def _undoes_a_finished_switch(record: Record, request: RecoveryRequest) -> bool:
-    """Whether `--undo` follows a restore that has switched every volume, and has then failed or was interrupted."""
-    is_switched = record.furthest in IRREVERSIBLE and record.furthest is not Phase.SWITCHING
-    is_restore = record.recovery is not None and record.recovery.action is Action.RESTORE
-    return request.action is Action.UNDO and is_restore and is_switched
 
 
 def _plan(**fields: object) -> Plan:

@@ -1,10 +1,10 @@
 """The input, the target and the plan of `RecoverEtcd`, which recovers an etcd cluster that has lost its quorum."""
 
-from enum import Enum, StrEnum, auto
+from enum import StrEnum, auto
 from typing import Annotated, Any, Self
 
 from pydantic import Field, StringConstraints, model_validator
-from pydantic.json_schema import SkipJsonSchema
+from pydantic.json_schema import SkipJsonSchema, WithJsonSchema
 
 from replace_etcd.models import Input, Message
 from replace_etcd.models.data_volume import Claim, EmptyDir, HostPath, UnknownVolume
@@ -147,10 +147,10 @@ class Action(StrEnum):
     DELETE_OLD_DATA = "delete_old_data"
 
 
-class Procedure(Enum):
-    """How a recovery carries out its action. The value is derived from the target, and is never stored.
+class Procedure(StrEnum):
+    """How a recovery carries out its action.
 
-    `workflows/recovery/procedures.py` defines each.
+    `recovery/procedures/selection.py` chooses a procedure, and `workflows/recovery/procedures.py` defines each.
     """
 
     RESTORE = auto()
@@ -172,6 +172,27 @@ class Procedure(Enum):
     def touches_data(self) -> bool:
         """Whether data is switched or deleted."""
         return self.switches_data or self is Procedure.DELETE_OLD_DATA
+
+
+def procedure_of_repair(repair: Repair) -> Procedure:
+    """Return the procedure that carries out a repair."""
+    return Procedure.FREE_SPACE if repair.space else Procedure.CHANGE_TEMPLATE
+
+
+def _procedure_of_earlier_release(fields: dict[str, Any]) -> Procedure:
+    """Releases up to 0.6.0 store no procedure. In their targets, the first of these fields that is set decides."""
+    repair, renaming = fields["repair"], fields["renaming"]
+    if repair and not repair.is_part_of_restore:
+        return procedure_of_repair(repair)
+    signs = {
+        Procedure.UPDATE_PEER_URLS: renaming and renaming.quorum_of,
+        Procedure.START_PODS: fields["held_back"],
+        Procedure.ADD_MEMBERS: fields["addition"],
+        Procedure.SET_PASSWORD: fields["password_change"],
+        Procedure.UNDO: fields["action"] == Action.UNDO,
+        Procedure.DELETE_OLD_DATA: fields["action"] == Action.DELETE_OLD_DATA,
+    }
+    return next((procedure for procedure, sign in signs.items() if sign), Procedure.RESTORE)
 
 
 class RecoveryRequest(Input):
@@ -491,20 +512,12 @@ class RecoveryTarget(UtilityPodPart, CredentialsPart):
     repair: IfSet[Repair | None] = None
     to_delete: IfSet[list[KeptDirectory]] = []
     """The kept data that the plan of `delete_old_data` lists."""
+    procedure: Annotated[Procedure, WithJsonSchema({"type": "string"})] = Field(
+        default_factory=_procedure_of_earlier_release
+    )
+    """The least that helps, as far as the plan has found. The default needs the fields above.
 
-    @property
-    def procedure(self) -> Procedure:
-        """The least that helps, as far as the plan has found. The first field that is set decides."""
-        repair = self.repair if self.repair and not self.repair.is_part_of_restore else None
-        lesser = {
-            Procedure.FREE_SPACE: repair and repair.space,
-            Procedure.CHANGE_TEMPLATE: repair,
-            Procedure.UPDATE_PEER_URLS: self.renaming and self.renaming.quorum_of,
-            Procedure.START_PODS: self.held_back,
-            Procedure.ADD_MEMBERS: self.addition,
-            Procedure.SET_PASSWORD: self.password_change,
-        }
-        return next((procedure for procedure, found in lesser.items() if found), Procedure[self.action.name])
+    The schema has a string, because the HTTP API's `Procedure` is that of a replacement."""
 
     @property
     def pods_to_block(self) -> list[str]:

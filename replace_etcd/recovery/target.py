@@ -31,7 +31,7 @@ from replace_etcd.kubernetes.shapes.known_shapes import has_start_scripts, is_on
 from replace_etcd.kubernetes.shapes.pod_template import NotFound, option
 from replace_etcd.models.commands import ours
 from replace_etcd.models.plan import Check, Impact, Judged, any_refusal
-from replace_etcd.models.recovery import Action, RecoveryMember, RecoveryRequest, RecoveryTarget
+from replace_etcd.models.recovery import Action, Procedure, RecoveryMember, RecoveryRequest, RecoveryTarget
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.access import client_secrets
 from replace_etcd.observation.files import read_pod_needs
@@ -78,6 +78,7 @@ async def plan_target(
         container=observed.container["name"],
         etcdctl=observed.etcdctl,
         action=request.action,
+        procedure=Procedure(request.action),
         members=members,
         token=new_token(run_id),
         has_start_scripts=has_start_scripts(container),
