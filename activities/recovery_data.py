@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from activities import RecoveryActivities
-from replace_etcd.cluster import POD, Object
+from replace_etcd.cluster import POD
 from replace_etcd.diagnosis.membership import way_to_scale
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.errors import (
@@ -75,6 +75,7 @@ from replace_etcd.recovery.etcd_files import identity
 from replace_etcd.recovery.peer_urls import Names, check_hooks
 from replace_etcd.recovery.procedures.held_back import pods_to_start
 from replace_etcd.recovery.procedures.kept_data import plan_deletion, plan_undo
+from replace_etcd.recovery.procedures.selection import with_held_back_pods
 from replace_etcd.recovery.procedures.usable_volumes import mount_usable, with_usable_volumes
 from replace_etcd.recovery.volumes import in_place
 from replace_etcd.recovery.volumes.distribution import distribute, state_in, state_on_worker
@@ -256,8 +257,7 @@ class RecoverySourceActivities(RecoveryActivities):
             )
         if is_scaled_down and held_back:
             held_back = held_back.model_copy(update={"replicas": size})
-        without_restore: Object = {"source": None, "loss": None, "clients": [], "is_provisional": False}
-        return target.model_copy(update={"held_back": held_back, **without_restore}) if held_back else None
+        return with_held_back_pods(target, held_back) if held_back else None
 
     async def _with_choice(
         self, target: RecoveryTarget, request: RecoveryRequest, found: Examination, *, is_planning: bool

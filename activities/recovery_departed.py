@@ -76,6 +76,7 @@ from replace_etcd.recovery.procedures.departed import (
     undo_edits_of_release_0_3,
     without_leftovers,
 )
+from replace_etcd.recovery.procedures.selection import without_addition
 from replace_etcd.recovery.volumes.opened_copy import delete_copies
 from replace_etcd.recovery.volumes.pod import recovery_pod_name
 from replace_etcd.recovery.volumes.pods import ATTEMPTS, mount, with_few_attempts
@@ -117,7 +118,7 @@ class RecoveryDepartedActivities(RecoveryActivities):
             if not addition.trusts_voters and any(
                 each.has_other_history for each in filter(can_be_source, read)
             ):
-                restore = input.target.model_copy(update={"addition": None})
+                restore = without_addition(input.target)
                 return TargetUpdated(target=restore, note="a volume has writes that the running members lack")
             target = target.with_members([volume.member for volume in volumes])
             target = target.model_copy(update={"candidates": [*read], "serving_revision": revision})

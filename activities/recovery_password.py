@@ -51,7 +51,8 @@ from replace_etcd.recovery.procedures.password_change import (
     refuse_doubt,
     refuse_maintenance,
 )
-from replace_etcd.recovery.procedures.repair import UNEXAMINED, only_root_can_tell
+from replace_etcd.recovery.procedures.repair import UNEXAMINED, only_root_can_tell, with_repair
+from replace_etcd.recovery.procedures.selection import without_password_change
 from replace_etcd.recovery.target import with_admitted_stop
 from replace_etcd.recovery.volumes import in_place
 from replace_etcd.recovery.volumes.files import read_databases
@@ -159,7 +160,7 @@ class RecoveryPasswordPlanActivities(_PasswordActivities):
                 f"the password of {change.source} works, but {', '.join(stale)} started with another password"
             )
             restart = Repair(sentence=sentence, restarted=stale, rolls_out=False, hook=harm_of_hook(objects))
-            restarting = target.model_copy(update={"password_change": None, "repair": restart, "clients": []})
+            restarting = with_repair(target, restart)
             if why := why_members_would_not_return(objects, restart):
                 return Judged(restarting, [Check.refuse(CHECK, [sentence, why], "remove that hook first")])
             return Judged(restarting, [Check.warn(CHECK, sentence)])
@@ -197,11 +198,10 @@ class RecoveryPasswordPlanActivities(_PasswordActivities):
         """Make the checks that the plan has put off. A refusal keeps the change, so that no procedure follows."""
         observed = await observe(self._tools, objects)
         diagnosis = assess(await with_unfinished_replacement(self._tools, observed))
-        without = target.model_copy(update={"password_change": None})
         if only_root_can_tell(observed, diagnosis):
-            return Judged(without.model_copy(update={"repair": UNEXAMINED, "clients": []}), found)
+            return Judged(with_repair(target, UNEXAMINED), found)
         checks = [*found, *check_next_action(request, observed, diagnosis)]
-        return Judged(target if any_refusal(checks) else without, checks)
+        return Judged(target if any_refusal(checks) else without_password_change(target), checks)
 
 
 class RecoveryPasswordActivities(_PasswordActivities):

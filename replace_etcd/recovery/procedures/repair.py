@@ -14,7 +14,7 @@ from replace_etcd.kubernetes.shapes.template_edits import diff_of
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cure, EtcdDiagnosis
 from replace_etcd.models.in_words import enumerated
 from replace_etcd.models.plan import SNAPSHOT, Check
-from replace_etcd.models.recovery import Action, RecoveryRequest, RecoveryTarget
+from replace_etcd.models.recovery import Action, RecoveryRequest, RecoveryTarget, procedure_of_repair
 from replace_etcd.models.repair import Repair, Space
 from replace_etcd.observation.access import client_secrets
 from replace_etcd.observation.value import Observation
@@ -33,10 +33,16 @@ def repair_in(target: RecoveryTarget) -> Repair:
 
 
 def with_repair(target: RecoveryTarget, repair: Repair) -> RecoveryTarget:
-    """Return the target with its repair. If our Pods use an image that the repair replaces, they use its successor."""
+    """Turn the target into a repair. If our Pods use an image that the repair replaces, they use its successor."""
     images = {each.before: each.after for each in repair.edits if each.path[-1] == "image"}
     return target.model_copy(
-        update={"repair": repair, "utility_image": images.get(target.utility_image) or target.utility_image}
+        update={
+            "procedure": procedure_of_repair(repair),
+            "repair": repair,
+            "password_change": None,
+            "clients": [],
+            "utility_image": images.get(target.utility_image) or target.utility_image,
+        }
     )
 
 

@@ -16,6 +16,7 @@ from lab.options import LabOptions
 from replace_etcd.cluster import VOLUME
 from replace_etcd.errors import CommandFailed, LockLost, NoProgress, NotYet, PreconditionFailed
 from replace_etcd.models.phase import Phase
+from replace_etcd.models.recovery import Procedure
 from replace_etcd.models.repair import Repair
 from tests.lab.activities.recovery_steps import Meddled, RecoverySteps, state_of
 from tests.support.product import product_in_lab
@@ -170,7 +171,9 @@ async def examined(product):
 )
 async def test_no_step_accepts_a_stale_attempt(examined, fence, words):
     addition = {"examine_departed_data", "confirm_departed_data", "remove_learner", "start_learner"}
-    target = examined.target.model_copy(update={"repair": Repair(sentence="restart")})
+    target = examined.target.model_copy(
+        update={"procedure": Procedure.CHANGE_TEMPLATE, "repair": Repair(sentence="restart")}
+    )
     restarts = {"edits": [], "suspended": [], "revision": "new", "stale": dict.fromkeys(REPLICAS, "uid")}
     async with nothing_changes(examined.product):
         for name in sorted(OF_RECOVERY - WITHOUT_A_FENCE - addition):

@@ -10,7 +10,7 @@ from replace_etcd.models.discovery import DiscoveryResult
 from replace_etcd.models.doctor import DoctorResult
 from replace_etcd.models.janitor import RecoveryTakenOver
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.recovery import Action, Addition
+from replace_etcd.models.recovery import Action, Addition, Procedure
 from replace_etcd.models.recovery_steps import TargetUpdated
 from replace_etcd.models.steps import ApprovalChecked, NodeTaken, PreflightResult
 from replace_etcd.models.survey import SurveyResult
@@ -150,7 +150,7 @@ class Recoveries:
         self._scripted, self._request = scripted, {"user_cluster": "user-cluster-1", **REQUESTS[kind]}
         script_recovery(scripted.script, Action(self._request.get("action", "restore")))
         if kind == "addition":
-            change_target(scripted.script, addition=ADDITION)
+            change_target(scripted.script, procedure=Procedure.ADD_MEMBERS, addition=ADDITION)
 
     async def start(self, **fields):
         run = await self._scripted.client.start_workflow(
@@ -240,7 +240,10 @@ async def test_a_restore_in_empty_dirs_and_on_exclusive_volumes(scripted, script
 
 @pytest.mark.parametrize(
     ("phase", "changes"),
-    [(Phase.ADDING_MEMBERS, {"addition": ADDITION}), (Phase.PREPARING, {"action": Action.DELETE_OLD_DATA})],
+    [
+        (Phase.ADDING_MEMBERS, {"procedure": Procedure.ADD_MEMBERS, "addition": ADDITION}),
+        (Phase.PREPARING, {"procedure": Procedure.DELETE_OLD_DATA, "action": Action.DELETE_OLD_DATA}),
+    ],
 )
 async def test_the_janitor_rolls_back_an_addition_and_a_deletion(scripted, script, phase, changes):
     target = recovery_record(phase).recovery.model_copy(update=changes)

@@ -7,9 +7,10 @@ from temporalio.exceptions import ApplicationError
 
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Resume
-from replace_etcd.models.recovery import Addition
+from replace_etcd.models.recovery import Addition, Procedure
 from replace_etcd.models.recovery_steps import TargetUpdated, Verified
 from replace_etcd.models.result import Outcome
+from replace_etcd.recovery.procedures.selection import without_addition
 from tests.support.scripted.script import VOTERS
 from tests.support.scripted.scripted_recovery import PODS, ended, in_time, script_recovery
 
@@ -25,7 +26,9 @@ ADDITION = Addition(cluster_id="c", voters=PODS[:1], departed=PODS[1:], update_s
 def _members_left(script):
     script_recovery(script)
     planned = script.answers["plan_recovery"]
-    target = planned.plan.recovery.model_copy(update={"addition": ADDITION})
+    target = planned.plan.recovery.model_copy(
+        update={"procedure": Procedure.ADD_MEMBERS, "addition": ADDITION}
+    )
     script.answers |= {
         "plan_recovery": planned.model_copy(
             update={"plan": planned.plan.model_copy(update={"recovery": target})}
@@ -49,7 +52,7 @@ async def test_a_failure_rolls_back_what_was_begun(scripted, script):
 
 
 async def test_newer_data_on_a_volume_leads_to_the_plan_of_a_restore(scripted, script):
-    restore = script.answers["examine_departed_data"].target.model_copy(update={"addition": None})
+    restore = without_addition(script.answers["examine_departed_data"].target)
     script.answers["examine_departed_data"] = TargetUpdated(target=restore)
     result = await ended(scripted, dry_run=True)
     assert result.plan.actions[0].startswith(f"restore {PODS[2]}")

@@ -7,7 +7,7 @@ from temporalio.exceptions import ApplicationError
 from replace_etcd.models.commands import ours
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis, NextAction
 from replace_etcd.models.plan import Impact
-from replace_etcd.models.recovery import HeldBack, PeerUrlChange, Renaming
+from replace_etcd.models.recovery import HeldBack, PeerUrlChange, Procedure, Renaming
 from replace_etcd.models.recovery_steps import QuorumReached, SourceConfirmed, Verified
 from replace_etcd.models.result import ReplacementResult
 from replace_etcd.models.way_out import WayOut
@@ -41,7 +41,13 @@ def examined(script, **fields):
 
 @pytest.fixture
 def _held_back(script):
-    examined(script, held_back=HELD_BACK, source=None, restart_obstacles=["of OrderedReady"])
+    examined(
+        script,
+        procedure=Procedure.START_PODS,
+        held_back=HELD_BACK,
+        source=None,
+        restart_obstacles=["of OrderedReady"],
+    )
     script.answers["examine_data"] = script.answers["examine_data"].model_copy(
         update={"checks": Impact.SWITCHES_DATA.concerns(LOST_WRITES)}
     )
@@ -99,7 +105,9 @@ async def test_with_a_quorum_the_members_are_only_updated(scripted):
     script = scripted.script
     script_recovery(script)
     planned = script.answers["plan_recovery"]
-    target = planned.plan.recovery.model_copy(update={"renaming": Renaming(changes=CHANGES, quorum_of="c")})
+    target = planned.plan.recovery.model_copy(
+        update={"procedure": Procedure.UPDATE_PEER_URLS, "renaming": Renaming(changes=CHANGES, quorum_of="c")}
+    )
     script.answers["plan_recovery"] = planned.model_copy(
         update={"plan": planned.plan.model_copy(update={"recovery": target})}
     )

@@ -5,9 +5,10 @@ from temporalio.exceptions import ApplicationError
 
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Resume
-from replace_etcd.models.recovery import PasswordChange
+from replace_etcd.models.recovery import PasswordChange, Procedure
 from replace_etcd.models.recovery_steps import TargetUpdated
 from replace_etcd.models.result import Outcome
+from replace_etcd.recovery.procedures.selection import without_password_change
 from tests.support.scripted.scripted_recovery import PODS, ended, script_recovery
 
 EXAMINE = ["plan_recovery", "claim_recovery_record", "examine_password"]
@@ -22,7 +23,9 @@ STOPS_NONE = REJECTED.model_copy(update={"through": PODS[0], "restarted": PODS})
 def plan_to(script, change, resume=None):
     script_recovery(script)
     planned = script.answers["plan_recovery"]
-    target = planned.plan.recovery.model_copy(update={"password_change": change, "clients": []})
+    target = planned.plan.recovery.model_copy(
+        update={"procedure": Procedure.SET_PASSWORD, "password_change": change, "clients": []}
+    )
     plan = planned.plan.model_copy(update={"recovery": target, "resume": resume})
     script.answers |= {
         "plan_recovery": planned.model_copy(update={"plan": plan}),
@@ -75,9 +78,7 @@ async def test_a_rollback_starts_the_members_and_says_what_stays(
 
 async def test_a_password_that_works_leads_to_the_plan_of_a_restore(scripted, script):
     target = plan_to(script, REJECTED)
-    script.answers["examine_password"] = TargetUpdated(
-        target=target.model_copy(update={"password_change": None})
-    )
+    script.answers["examine_password"] = TargetUpdated(target=without_password_change(target))
     result = await ended(scripted, dry_run=True)
     assert result.plan.actions[0].startswith(f"restore {PODS[2]}")
 
