@@ -38,6 +38,7 @@ from activities.recovery_cluster import (
     RecoveryPlanActivities,
     RecoveryVerificationActivities,
 )
+from activities.recovery_confirmation import RecoveryConfirmationActivities
 from activities.recovery_data import RecoveryDataActivities, RecoverySourceActivities
 from activities.recovery_departed import RecoveryDepartedActivities, RecoveryLearnerActivities
 from activities.recovery_held_back import RecoveryHeldBackActivities
@@ -104,6 +105,7 @@ STEPS = (
     DeadNodeActivities,
     RunActivities,
     RecoveryPlanActivities,
+    RecoveryConfirmationActivities,
     RecoveryRecordActivities,
     RecoverySourceActivities,
     RecoveryDataActivities,

@@ -37,4 +37,6 @@ class PreflightActivities(Activities):
             may_be_retried=info.attempt < TRIES,
         )
         plan = await plan_replacement(attempt)
-        return PreflightResult(plan=await as_made_by(self._tools, plan), note=summary_of(plan.checks))
+        return PreflightResult(
+            plan=await as_made_by(self._tools, plan), run_id=attempt.run_id, note=summary_of(plan.checks)
+        )

@@ -4,16 +4,25 @@ The record is claimed before the first change. It is deleted at the end, or clos
 """
 
 from datetime import UTC, datetime
+from functools import partial
 
 from activities import Activities, RecoveryActivities
 from replace_etcd.cluster import CONFIG_MAP, Object
 from replace_etcd.errors import Conflict, LockLost
+from replace_etcd.etcd.outcome import (
+    ELECTION_SECONDS,
+    START_SECONDS,
+    missing_after_recovery,
+    missing_after_rollback,
+    observe_outcome,
+)
+from replace_etcd.etcd.survivors import pods_of_survivors
 from replace_etcd.kubernetes.edits.flag_copy import release_flag_copy
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.record import Record
 from replace_etcd.models.recovery import Action
 from replace_etcd.models.recovery_steps import FencedInput, ReasonInput, RecoveryInput
-from replace_etcd.models.result import Outcome
+from replace_etcd.models.result import EtcdNow, Outcome
 from replace_etcd.models.steps import ClosingInput, StepInput, StepResult
 from replace_etcd.record import ownership
 from replace_etcd.record.config_map import new_record, record_data
@@ -62,14 +71,16 @@ class RecordActivities(Activities):
         more.
         """
         ownership.must_know_earlier_changes(input)
-        is_rollback = input.fence.phase is Phase.ROLLING_BACK
-        etcd = await self._survivors.health_now(input.target) if is_rollback else None
+        etcd = None
+        if input.fence.phase is Phase.ROLLING_BACK:
+            missing_in = partial(missing_after_rollback, pods_of_survivors(input.target))
+            etcd = await observe_outcome(self._survivors, input.target, missing_in, ELECTION_SECONDS)
         if input.target.user_cluster not in self._tools.records and await _get(self._tools, input) is None:
             await release_flag_copy(self._tools, input.target)
             return StepResult(note="there was no record", etcd=etcd)
         config_map, record = await Attempt(self._tools, input).wait_for_turn()
         await release_flag_copy(self._tools, input.target)
-        await _delete(self._tools, input, config_map, record)
+        await _delete(self._tools, input, config_map, record, etcd)
         return StepResult(etcd=etcd)
 
 
@@ -95,15 +106,24 @@ class RecoveryRecordActivities(RecoveryActivities):
             etcd=await self._survivors.health_now(input.target),
         )
 
-    @step("delete the record of the recovery", attempt=90, total=900, gives_back=True, priority=FIRST)
+    @step("delete the record of the recovery", attempt=300, total=900, gives_back=True, priority=FIRST)
     async def delete_recovery_record(self, input: RecoveryInput) -> StepResult:
         """Delete the record, once no earlier attempt can change anything. A missing record counts as deleted."""
         is_verified = input.fence.phase is Phase.RESTORING and input.target.action is Action.RESTORE
-        etcd = None if is_verified else await self._survivors.health_now(input.target)
+        etcd = None if is_verified else await self._observe_outcome(input)
         if await _get(self._tools, input) is None:
             return StepResult(note="there was no record", etcd=etcd)
-        await _delete(self._tools, input, *await Attempt(self._tools, input).wait_for_turn())
+        await _delete(self._tools, input, *await Attempt(self._tools, input).wait_for_turn(), etcd)
         return StepResult(etcd=etcd)
+
+    async def _observe_outcome(self, input: RecoveryInput) -> EtcdNow:
+        """A rollback may just have started the members, while a procedure has waited for them itself."""
+        target = input.target
+        if input.fence.phase is Phase.ROLLING_BACK:
+            missing_in, seconds = partial(missing_after_rollback, target.served), START_SECONDS
+        else:
+            missing_in, seconds = partial(missing_after_recovery, target), ELECTION_SECONDS
+        return await observe_outcome(self._survivors, target, missing_in, seconds)
 
 
 async def _claim(tools: Toolbox, input: FencedInput) -> str:
@@ -151,15 +171,16 @@ async def _find_or_take_over(tools: Toolbox, input: FencedInput, wanted: Record)
     return f"taken over from {record.workflow_id}, run {record.first_run_id}"
 
 
-async def _delete(tools: Toolbox, input: FencedInput, config_map: Object, record: Record) -> None:
+async def _delete(
+    tools: Toolbox, input: FencedInput, config_map: Object, record: Record, etcd: EtcdNow | None
+) -> None:
     name = tools.settings.record
     namespace = input.target.user_cluster
     uid = config_map["metadata"]["uid"]
     version = config_map["metadata"]["resourceVersion"]
     await tools.cluster.delete(CONFIG_MAP, name, namespace, uid=uid, version=version)
-    send_event(
-        tools, record, Outcome.ROLLED_BACK if input.fence.phase is Phase.ROLLING_BACK else record.kind.success
-    )
+    outcome = Outcome.ROLLED_BACK if input.fence.phase is Phase.ROLLING_BACK else record.kind.success
+    send_event(tools, record, Outcome.LEFT_INCOMPLETE if etcd and etcd.missing else outcome)
 
 
 async def _get(tools: Toolbox, input: FencedInput) -> Object | None:

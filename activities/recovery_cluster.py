@@ -124,14 +124,17 @@ class RecoveryPlanActivities:
         """Return a plan whose data is not examined yet, or the plan of an unfinished recovery. It only reads."""
         plan, checks = await self.check_unfinished(request)
         if plan is None and not any_refusal(checks):
-            plan, of_plan = await self._plan(request)
+            plan, of_plan = await self.plan_from_objects(request)
             checks = [*checks, *of_plan]
         plan = (plan or _plan()).model_copy(update={"checks": checks})
         return PreflightResult(
-            plan=await as_made_by(self._tools, plan), note=summary_of(of_every_procedure(checks))
+            plan=await as_made_by(self._tools, plan),
+            run_id=activity.info().workflow_run_id or "",
+            note=summary_of(of_every_procedure(checks)),
         )
 
-    async def _plan(self, request: RecoveryRequest) -> Judged[Plan | None]:
+    async def plan_from_objects(self, request: RecoveryRequest) -> Judged[Plan | None]:
+        """Observe etcd and choose a procedure, whether or not a recovery has a record."""
         tools, namespace = self._tools, request.user_cluster
         found = await find_stateful_set(
             tools, namespace, named=request.stateful_set, replica=request.source_pod

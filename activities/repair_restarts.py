@@ -36,6 +36,7 @@ from replace_etcd.recovery.procedures.repair import (
     with_login_of_root,
     with_repair,
 )
+from replace_etcd.recovery.procedures.repair_verdict import refuses_writes, trouble_left
 from replace_etcd.recovery.target import new_token
 from replace_etcd.step import MONTH, step
 
@@ -169,14 +170,18 @@ class RepairRestartActivities(RecoveryActivities):
 
     @step("verify the repair", attempt=MONTH, total=3 * START_SECONDS, waits=True, reads_data=True)
     async def verify_repair(self, input: RecoveryInput) -> QuorumReached:
-        """Wait until the serving members are Ready, and diagnose etcd. It changes nothing."""
+        """Wait until the serving members are Ready, and diagnose etcd. No key is changed."""
         tools, target = self._tools, input.target
         async with fenced(tools, input, changes=False) as attempt:
             await Restarts(tools, attempt, target).until_ready(READY_SECONDS)
             observed = await self._observe(target)
-        diagnosis = assess(observed)
+        diagnosis, repair = assess(observed), repair_in(target)
+        is_full = repair.space is not None and await refuses_writes(self._survivors, target, observed)
         return QuorumReached(
-            diagnosis=diagnosis, members=observed.majority.members or [], note=diagnosis.summary
+            diagnosis=diagnosis,
+            uncured=trouble_left(repair, diagnosis, is_full=is_full),
+            members=observed.majority.members or [],
+            note=diagnosis.summary,
         )
 
     async def _must_have_helped(

@@ -11,8 +11,11 @@ from replace_etcd.errors import NotYet
 from replace_etcd.models import kinds
 from replace_etcd.models.ending import reason_fields
 from replace_etcd.models.failed_replicas import ReplacementEnded, RunningQuery, RunningReplacements
+from replace_etcd.models.reset import ResetExamined, ResetQuestion
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import RunReference, StepResult
+from replace_etcd.record.node_holders import read_record
+from replace_etcd.recovery import for_recovery
 from replace_etcd.step import FIRST, step
 from replace_etcd.temporal import any_id, replacements
 from replace_etcd.temporal.admin_clusters import prefix_of
@@ -22,9 +25,9 @@ TURN_SECONDS = 60.0
 
 
 class RunActivities(Activities):
-    """Lets a run ask Temporal for its own cancellation.
+    """Lets a run ask Temporal about its own past, and for its own cancellation.
 
-    A workflow cannot cancel itself directly (the server answers "not found"). Without this step, a run that was stopped
+    A workflow cannot cancel itself directly (the server answers "not found"). Without that step, a run that was stopped
     by the update `abort` would be listed as failed instead of cancelled.
     """
 
@@ -33,6 +36,17 @@ class RunActivities(Activities):
         """Request the cancellation of this run. Idempotent: Temporal ignores a second request."""
         await self._tools.runs.cancel(question.workflow_id, question.run_id)
         return StepResult()
+
+    @step(attempt=60, total=300, priority=FIRST, only_reads=True)
+    async def examine_reset(self, question: ResetQuestion) -> ResetExamined:
+        """Find a request to stop that the reset has left out, and how far the run had come."""
+        info = activity.info()
+        found = await self._tools.runs.reset_of(info.workflow_id or "", info.workflow_run_id or "")
+        is_recovery = info.workflow_type == kinds.RECOVERY.workflow_type
+        tools = for_recovery(self._tools) if is_recovery else self._tools
+        record = await read_record(tools, question.user_cluster) if question.user_cluster else None
+        is_own = record and record.workflow_id == info.workflow_id
+        return found.model_copy(update={"furthest": record.furthest if record and is_own else None})
 
 
 class ReplacementRunActivities:

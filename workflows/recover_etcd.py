@@ -12,6 +12,7 @@ from temporalio.exceptions import ApplicationError
 from workflows.engine.answers import accept
 from workflows.engine.errors import StepFailed, Stopped
 from workflows.engine.run import RunWorkflow
+from workflows.recovery.confirmation import confirm_plan
 from workflows.recovery.procedures import Definition, procedure_of
 from workflows.recovery.rollback import roll_back, roll_back_and_end
 from workflows.recovery.run import UNCHANGED, Ended, Run
@@ -24,6 +25,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.ending import Refusal
     from replace_etcd.models.phase import IRREVERSIBLE, Phase
     from replace_etcd.models.recovery import RecoveryApproval, RecoveryRequest
+    from replace_etcd.models.reset import ResetExamined
     from replace_etcd.models.result import Outcome, ReplacementResult
 
 
@@ -51,9 +53,12 @@ class RecoverEtcd(RunWorkflow):
             await self._wait_for_approval()
             if run.plan.resume:
                 await self._take_over()
-            return run.report.finish(Outcome.RECOVERED, await self._procedure.carry_out(run))
+            done = await self._procedure.carry_out(run)
         except (Ended, Stopped, StepFailed) as error:
             return await roll_back_and_end(run, error)
+        if run.uncured:
+            run.report.fail(Outcome.LEFT_INCOMPLETE, run.uncured, done)
+        return run.report.finish(Outcome.RECOVERED, done)
 
     @property
     def _procedure(self) -> Definition:
@@ -90,7 +95,7 @@ class RecoverEtcd(RunWorkflow):
     async def _plan_from_objects(self) -> None:
         run = self._run
         summary = f"plan the recovery of {run.request.user_cluster}"
-        run.report.plan = (await run.steps.run_read_only(Planning.plan_recovery, run.request, summary)).plan
+        run.report.plan = await run.make_plan(Planning.plan_recovery, run.request, summary)
         target = run.plan.recovery
         run.withheld_checks = []
         run.apply_checks(procedure_of(target).impacts(target) if target else [])
@@ -98,7 +103,7 @@ class RecoverEtcd(RunWorkflow):
             run.report.plan = run.plan.model_copy(update={"recovery": None})
         self._must_not_be_refused()
         assert target is not None  # noqa: S101 - only a refused plan has no target
-        run.target = target
+        run.target = run.unexamined = target
 
     def _must_not_be_refused(self) -> None:
         if self._run.plan.refusals:
@@ -124,6 +129,10 @@ class RecoverEtcd(RunWorkflow):
             raise Stopped
         if declined:
             raise Ended(Outcome.DECLINED, *declined)
+        await run.steps.confirm_plan()
+
+    async def _confirm_plan(self, reset: ResetExamined | None) -> None:
+        await confirm_plan(self._run, reset)
 
     def check_answer(self, name: str, answer: Input) -> None:
         """An approval must name etcd's StatefulSet."""

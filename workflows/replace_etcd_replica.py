@@ -26,6 +26,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.failed_replicas import ApprovedPlan
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.request import ReplacementRequest
+    from replace_etcd.models.reset import ResetExamined
     from replace_etcd.models.result import Outcome, ReplacementResult
     from replace_etcd.models.steps import NodeGuardInput
 
@@ -118,8 +119,13 @@ class ReplaceEtcdReplica(RunWorkflow):
         while True:
             try:
                 return await planning.plan_again(self._run)
+            except Stopped as error:
+                await self._recover(error)
             except StepFailed as error:
                 await self._run.rollback.hold(error, self._run.request.limits)
+
+    async def _confirm_plan(self, reset: ResetExamined | None) -> None:
+        await planning.confirm_plan(self._run, reset)
 
     def _publish_stop(self) -> None:
         versions.mark_command_after_background_task()

@@ -14,6 +14,7 @@ from workflows.engine.answers import Rejections, TakesAnswers, accept
 from workflows.engine.audit import AuditTrail
 from workflows.engine.questions import APPROVAL
 from workflows.engine.report import ERROR_TYPES
+from workflows.engine.resets import Resets
 from workflows.fleet.approval import FleetApproval
 from workflows.fleet.replicas import FailedReplicas
 
@@ -65,6 +66,7 @@ class ReplaceFailedReplicas(TakesAnswers):
         self._replicas = FailedReplicas(state, self._audit_replica)
         self._approval = FleetApproval(self._replicas, self._audit, self._publish)
         super().__init__(self._approval, Rejections(self._audit, self._publish))
+        self._resets = Resets(self._audit)
         self._outcome: Outcome | None = None
         self._reason = ""
         self._is_good_news = False
@@ -78,6 +80,7 @@ class ReplaceFailedReplicas(TakesAnswers):
         where = request.node or "the cluster"
         self._audit.begin_about(request, where, None, told=state.told if state else 0)
         self._audit_replica_count()
+        self._resets.begin()
         self.listen()
         # The work has a task of its own, so that a cancellation does not look like a failed step.
         work = asyncio.create_task(self._find_and_replace())
@@ -123,6 +126,8 @@ class ReplaceFailedReplicas(TakesAnswers):
             why = replicas.too_many_failures() if replicas.at(Stage.PLANNED) else ""
             if why and (left := await self._approval.why_stopped_by_failures(why)):
                 return left
+            if (reset := await self._resets.examine_new(self._phase)) and reset.stop:
+                raise asyncio.CancelledError
             chosen = replicas.next(replicas.request.at_once - len(tasks))
             tasks += [asyncio.create_task(replicas.replace(each)) for each in chosen]
             self._publish()

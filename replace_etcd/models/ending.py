@@ -9,6 +9,8 @@ from replace_etcd.models.internal import Excerpt
 from replace_etcd.models.plan import Check
 from replace_etcd.models.way_out import WayOut
 
+CHANGED_SINCE_APPROVAL = "the cluster has changed since the plan was approved"
+
 
 class Refusal(Failure):
     """The checks of a plan that refuse. Each check has its own evidence and remedy."""

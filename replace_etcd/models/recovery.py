@@ -510,6 +510,8 @@ class RecoveryTarget(UtilityPodPart, CredentialsPart):
     password_change: IfSet[PasswordChange | None] = None
     """Set if root's password may be all that is wrong, and after the examination only if etcd rejects it."""
     repair: IfSet[Repair | None] = None
+    served: IfSet[list[str]] = []
+    """The pods whose members followed a leader right before the first change."""
     to_delete: IfSet[list[KeptDirectory]] = []
     """The kept data that the plan of `delete_old_data` lists."""
     procedure: Annotated[Procedure, WithJsonSchema({"type": "string"})] = Field(

@@ -1,9 +1,10 @@
 """The inputs and results of the steps of `RecoverEtcd`."""
 
 from replace_etcd.models import Message
-from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
+from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.internal import Excerpt, Internal
-from replace_etcd.models.plan import Check, Member
+from replace_etcd.models.plan import Check, Member, Resume
 from replace_etcd.models.recovery import RecoveryMember, RecoveryRequest, RecoveryTarget
 from replace_etcd.models.result import Outcome, Snapshot
 from replace_etcd.models.steps import Fence, LeftInPlace, SnapshotToCopy, StepInput, StepResult
@@ -52,6 +53,25 @@ class ExaminationInput(PodsInput):
     request: RecoveryRequest
     unsound: list[str] = []
     """The pods whose own log shows that they cannot run on their data."""
+
+
+class ConfirmationInput(ExaminationInput):
+    """The approved plan, for the step that plans again."""
+
+    unexamined: RecoveryTarget
+    """The target as the objects alone have shown it."""
+    cure: Cure | None = None
+    impacts: list[str] = []
+    """What the approved procedure does to etcd, which selects its checks."""
+    resume: Resume | None = None
+    has_begun: bool = False
+
+
+class PlanConfirmed(StepResult):
+    """Why the approval no longer applies; otherwise the pods whose members serve."""
+
+    refusals: list[Check] = []
+    served: list[str] = []
 
 
 class ReasonInput(RecoveryInput):
@@ -116,6 +136,8 @@ class QuorumReached(StepResult):
 
     diagnosis: EtcdDiagnosis
     members: list[Member]
+    uncured: IfSet[Failure | None] = None
+    """What is left of the trouble that the plan was to cure."""
 
 
 class LearnerInput(RecoveryInput):

@@ -85,6 +85,8 @@ class EtcdNow(Message):
     """The pods whose member may be healthy, but could not be asked."""
     failed: IfSet[dict[str, str]] = {}
     """The state of each pod without a healthy voter, such as "does not answer"."""
+    missing: IfSet[list[str]] = []
+    """The failed pods that served before a rollback, or whose quorum a recovery has promised."""
 
     @property
     def tolerance(self) -> int:

@@ -339,6 +339,8 @@ class PreflightResult(StepResult):
     """The result of the preflight."""
 
     plan: Plan
+    run_id: IfSet[str] = ""
+    """The run in which the plan was made."""
 
 
 class AuditInput(Message):

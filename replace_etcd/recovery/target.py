@@ -42,7 +42,7 @@ from replace_etcd.recovery.clients import find_clients
 from replace_etcd.recovery.members import describe_members
 from replace_etcd.recovery.peer_urls import check_advertised
 from replace_etcd.recovery.volumes.in_place import UNKNOWN_DIGEST, stopped_pod
-from replace_etcd.recovery.volumes.pod import recovery_pod, source_for_repair
+from replace_etcd.recovery.volumes.pod import LABEL, recovery_pod, source_for_repair
 from replace_etcd.settings import PUBLIC_UTILITY_IMAGE, Settings
 from replace_etcd.toolbox import Toolbox
 
@@ -326,7 +326,9 @@ async def _admitted(
             with suppress(Conflict):  # admitted, but an earlier run has left the Pod
                 await tools.cluster.create(POD, manifest, observed.namespace, dry_run=True)
         except (Forbidden, Invalid) as error:
-            return error.message
+            # After an approval, the run's own Pods have used up the quota that they need.
+            own = await tools.cluster.find(POD, observed.namespace, labels=f"{LABEL}={observed.name}")
+            return "" if own and "exceeded quota" in error.message else error.message
         return ""
 
     resources, refusal = await smallest_admitted(template, observed.container, refusal_of)

@@ -14,8 +14,10 @@ from temporalio.service import RPCError, RPCStatusCode
 from replace_etcd.models import kinds
 from replace_etcd.models.janitor import ID_PREFIX, RestoreResult
 from replace_etcd.models.record import Record, may_be_same_temporal
+from replace_etcd.models.reset import ResetExamined
 from replace_etcd.models.result import Outcome
 from replace_etcd.temporal import any_id, replacements
+from replace_etcd.temporal.resets import read_reset
 from replace_etcd.temporal.runs import Chain, Origin, UnrecordedEnd
 
 TIMEOUT = timedelta(seconds=10)
@@ -95,6 +97,10 @@ class TemporalRuns:
         parent = own.parent_execution
         of_parent = await self._info(parent.workflow_id, parent.run_id) if parent.run_id else None
         return Origin(own.first_run_id, of_parent.first_run_id if of_parent else "")
+
+    async def reset_of(self, workflow_id: str, run_id: str) -> ResetExamined:
+        """What the runs before a reset have received; raises `RPCError` if Temporal does not answer."""
+        return await read_reset(self._client, workflow_id, run_id)
 
     async def _info(self, workflow_id: str, run_id: str) -> WorkflowExecutionInfo:
         handle = self._client.get_workflow_handle(workflow_id, run_id=run_id)

@@ -9,6 +9,7 @@ from enum import StrEnum
 from typing import Protocol
 
 from replace_etcd.models.record import Record
+from replace_etcd.models.reset import ResetExamined
 from replace_etcd.models.result import Outcome
 
 
@@ -57,6 +58,9 @@ class ReplacementRuns(Protocol):
 
     async def origin_of(self, workflow_id: str, run_id: str) -> Origin:
         """Where a run comes from; raises if Temporal does not answer."""
+
+    async def reset_of(self, workflow_id: str, run_id: str) -> ResetExamined:
+        """What the runs before a reset have received; raises if Temporal does not answer."""
 
     async def is_being_replaced(self, task_queue: str, user_cluster: str) -> bool:
         """Whether a replacement of the user cluster is running on this task queue; false if that is unknown."""

@@ -12,7 +12,7 @@ from workflows.engine.steps import StepRunner
 
 with workflow.unsafe.imports_passed_through():
     from replace_etcd.models import Input
-    from replace_etcd.models.audit import KIND_OF_UPDATE, EventKind
+    from replace_etcd.models.audit import KIND_OF_UPDATE, EventKind, data_of
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.notice import WaitReason
     from replace_etcd.models.request import Approval, NodeDown, Resolution, SignedReason
@@ -131,6 +131,12 @@ class Questions(Asker):
         self._audit.note_answer(EventKind.ABORTED, reason)
         self._steps.request_stop()
 
+    def recall_abort(self, reason: SignedReason) -> None:
+        """Stop again for a request that a reset has removed from the history."""
+        self.aborted = reason
+        self._audit.note(EventKind.ABORTED, **data_of(reason))
+        self._steps.request_stop()
+
     def must_wait_for(self, choice: str) -> None:
         """Reject an answer unless its question is open and still unanswered."""
         answers: dict[str, object] = {
@@ -167,6 +173,13 @@ class Questions(Asker):
         self._resolved = None
         self._node_down = None
         return answers
+
+    async def _ask(
+        self, waiting_for: str, choices: list[str], limit: timedelta, why: Why, until: Callable[[], bool]
+    ) -> bool:
+        in_time = await super()._ask(waiting_for, choices, limit, why, until)
+        self._steps.is_plan_outdated = True
+        return in_time
 
     def _or_stopped(self, answered: Callable[[], bool]) -> Callable[[], bool]:
         """A halt also ends a wait, and so does a request to stop, unless that request is older than the question."""

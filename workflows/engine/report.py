@@ -20,6 +20,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models import kinds
     from replace_etcd.models.ending import Refusal, Statement, excerpt_of, reason_from
     from replace_etcd.models.failure import Failure, as_line
+    from replace_etcd.models.in_words import enumerated
     from replace_etcd.models.internal import Excerpt
     from replace_etcd.models.overview import changes_of
     from replace_etcd.models.phase import Phase
@@ -46,6 +47,8 @@ ERROR_TYPES = {
     Outcome.ROLLED_BACK: "RolledBack",
     Outcome.LEFT_INCOMPLETE: "LeftIncomplete",
 }
+CLAIM_SERVICE = (Outcome.RECOVERED, Outcome.ROLLED_BACK, Outcome.CANCELLED)
+"""The outcomes which say that etcd serves, or that it serves as it did before the run."""
 BEFORE_ANY_CHANGE = (Phase.PREFLIGHT, Phase.WAITING_FOR_APPROVAL, Phase.EXAMINING)
 RequestT = TypeVar("RequestT", bound=EtcdRequest)
 
@@ -164,8 +167,13 @@ class RunReport(Generic[RequestT]):
     def finish(self, outcome: Outcome, reason: Failure | str = "", *stays: Statement) -> ReplacementResult:
         """Set the outcome. Only this method does, so that the result, the search attributes and the page agree.
 
-        `reason` is the cause of the end, and `stays` says what the run has undone or leaves.
+        `reason` is the cause of the end, and `stays` says what the run has undone or leaves. If the last
+        observation of etcd contradicts the outcome, the run fails as incomplete instead.
         """
+        etcd = self._steps.etcd
+        if etcd and etcd.missing and outcome in CLAIM_SERVICE:
+            cause = f"{enumerated(etcd.missing)} {'does' if len(etcd.missing) == 1 else 'do'} not serve"
+            self.fail(Outcome.LEFT_INCOMPLETE, cause, reason, *stays)
         self.outcome = outcome
         self._reason = reason_from(reason, *stays)
         self._excerpt = excerpt_of(reason, *stays)

@@ -9,11 +9,13 @@ from typing import Any, Generic, TypeVar, cast
 from temporalio import workflow
 from temporalio.exceptions import ApplicationError
 
+from workflows.engine import versions
 from workflows.engine.activities import Activity, InputT, ResultT
 from workflows.engine.answers import TakesAnswers, update
 from workflows.engine.audit import AuditTrail
 from workflows.engine.questions import Questions
 from workflows.engine.report import RequestT, RunReport
+from workflows.engine.resets import Resets
 from workflows.engine.steps import Changed, Noted, StepRunner
 
 with workflow.unsafe.imports_passed_through():
@@ -22,8 +24,9 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.plan import Plan
     from replace_etcd.models.request import SignedReason
+    from replace_etcd.models.reset import ResetExamined
     from replace_etcd.models.result import Progress, ReplacementResult
-    from replace_etcd.models.steps import StepResult
+    from replace_etcd.models.steps import PreflightResult, StepResult
     from replace_etcd.step import options_of
 
 T = TypeVar("T")
@@ -43,6 +46,9 @@ class BaseRun(Generic[RequestT, StepsT, ReportT_co]):
         self.steps = steps(self.publish, self.audit.step)
         self.questions = Questions(self.steps, self.audit, self.publish)
         self.report = report(self.steps, self.questions, self.audit)
+        self.resets = Resets(self.audit)
+        self.new_reset: ResetExamined | None = None
+        """The reset that has outdated the plan."""
 
     @property
     def request(self) -> RequestT:
@@ -60,6 +66,28 @@ class BaseRun(Generic[RequestT, StepsT, ReportT_co]):
         result = await self.steps.run(activity, summary, **self.fields_of(activity) | fields)
         self._remember(result)
         return result
+
+    async def make_plan(
+        self, activity: Activity[InputT, PreflightResult], request: InputT, summary: str
+    ) -> Plan:
+        """Run the step that plans."""
+        await self.notice_reset()
+        self.steps.is_plan_outdated = False
+        self.new_reset = None
+        result = await self.steps.run_read_only(activity, request, summary)
+        self.resets.note_planned_in(result.run_id)
+        await self.notice_reset()
+        self.steps.raise_if_stopped()
+        return result.plan
+
+    async def notice_reset(self) -> None:
+        """After a reset the plan is outdated, and a run that somebody has stopped stays stopped."""
+        if reset := await self.resets.examine_new(self.steps.phase, self.request.user_cluster):
+            self.steps.is_plan_outdated = True
+            self.new_reset = reset
+            if reset.stop and not self.steps.stop_requested:
+                self.questions.recall_abort(reset.stop)
+            self.publish()
 
     async def ask_for_approval(self, limit: timedelta, unchanged: str) -> list[str]:
         """Wait for `approve`, and return the statements of why the plan is declined; none after an approval or a stop.
@@ -99,6 +127,7 @@ class RunWorkflow(TakesAnswers):
     def __init__(self, run: BaseRun[Any, Any, RunReport[Any]]) -> None:
         super().__init__(run.questions, run.report.rejections)
         self._base = run
+        run.steps.confirm_plan = self._confirm_outdated_plan
 
     @property
     def only_verified(self) -> bool:
@@ -117,7 +146,22 @@ class RunWorkflow(TakesAnswers):
         elif outcome := self._base.report.outcome:
             raise ApplicationError(f"this {self._base.report.kind.noun} has ended: {outcome.value}")
 
+    async def _confirm_outdated_plan(self) -> None:
+        """An approval is for one plan. Every step passes here, so no procedure can leave that promise out."""
+        steps = self._base.steps
+        await self._base.notice_reset()
+        while steps.is_plan_outdated and versions.plan_is_confirmed():
+            steps.is_plan_outdated = False
+            steps.raise_if_stopped()
+            reset, self._base.new_reset = self._base.new_reset, None
+            await self._confirm_plan(reset)
+
+    async def _confirm_plan(self, reset: ResetExamined | None) -> None:
+        """Observe and plan again. Raise if the trouble is gone, or if the plan would now do something else."""
+        raise NotImplementedError
+
     async def _carry_out(self, work: Coroutine[Any, Any, ReplacementResult]) -> ReplacementResult:
+        self._base.resets.begin()
         done = await outlast_cancellation(self._conclude_audit_after(work), self._handle_cancellation)
         await workflow.wait_condition(workflow.all_handlers_finished)
         return done.result()
@@ -126,10 +170,14 @@ class RunWorkflow(TakesAnswers):
         try:
             result = await work
         except (ApplicationError, asyncio.CancelledError):
-            await self._base.audit.conclude()
+            await self._conclude_audit()
             raise
-        await self._base.audit.conclude()
+        await self._conclude_audit()
         return result
+
+    async def _conclude_audit(self) -> None:
+        await self._base.notice_reset()
+        await self._base.audit.conclude()
 
     def _handle_cancellation(self) -> None:
         self._base.audit.note(EventKind.STOP_REQUESTED, by="a cancel of the workflow")

@@ -1,7 +1,7 @@
 """Runs the steps of a run as activities, one at a time, and remembers the result of each."""
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from datetime import datetime, timedelta
 from itertools import chain
 from typing import Any, Protocol
@@ -47,6 +47,10 @@ class PointOfNoReturn(Protocol):
         """Whether that change may have been made, so that the best outcome of a failed step is to retry it."""
 
 
+async def _without_a_plan() -> None:
+    """The janitor runs steps, and has no plan to confirm."""
+
+
 class StepRunner:
     """The steps of one run: the current phase, the running step, and the steps that have ended."""
 
@@ -69,6 +73,10 @@ class StepRunner:
         self.final_errors_afterwards = ALWAYS_FINAL
         self.halted: Halted | None = None
         """What every step raises from now on."""
+        self.is_plan_outdated = False
+        """Whether the run has waited for a person, or was reset, since it has last planned."""
+        self.confirm_plan: Callable[[], Awaitable[None]] = _without_a_plan
+        """Runs before and after each step, and raises if the run may not continue on its plan."""
         self._point_of_no_return = point_of_no_return
         self._changed = changed
         self._noted = noted
@@ -105,7 +113,7 @@ class StepRunner:
     @property
     def restoration(self) -> Restoration:
         """The last statement of a run that has rolled back."""
-        if self.etcd and self.etcd.tolerance < 0:
+        if self.etcd and (self.etcd.tolerance < 0 or self.etcd.missing):
             return Restoration("the changes of this run are rolled back", self.leftovers)
         return Restoration("everything is restored", self.leftovers)
 
@@ -146,8 +154,11 @@ class StepRunner:
 
         Raises `Stopped` if a stop was requested, and `StepFailed` if no retry can help.
         """
+        await self.confirm_plan()
         self.to_undo.update(options_of(activity).undo)
-        return await self._run_forward(activity, self._input(activity, fields), summary)
+        result = await self._run_forward(activity, self._input(activity, fields), summary)
+        await self.confirm_plan()  # the point of no return may come next
+        return result
 
     def start_beside(
         self, activity: Activity[InputT, ResultT], question: InputT
@@ -183,16 +194,17 @@ class StepRunner:
         timeouts = Timeouts(timeouts_of(activity).attempt, total=within)
         return await self._run(activity, input, summary, timeouts, ALWAYS_FINAL, words=summary)
 
-    def _raise_if_stopped(self) -> None:
+    def raise_if_stopped(self) -> None:
+        """Raise `Stopped` if a stop was requested, and a rollback is still possible."""
         if self.stop_requested and self.can_roll_back:
             raise Stopped
 
     async def _run_forward(self, activity: Activity[InputT, ResultT], input: InputT, summary: str) -> ResultT:
-        self._raise_if_stopped()
+        self.raise_if_stopped()
         is_afterwards = self._point_of_no_return.may_be_applied
         final = self.final_errors_afterwards if is_afterwards else self.final_errors
         result = await self._run(activity, input, summary, timeouts_of(activity, self._limits), final)
-        self._raise_if_stopped()
+        self.raise_if_stopped()
         return result
 
     def _input(

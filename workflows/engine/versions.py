@@ -125,6 +125,16 @@ def quota_replaces_defragmentation() -> bool:
     return workflow.patched("a-higher-quota-replaces-a-defragmentation")
 
 
+def plan_is_confirmed() -> bool:
+    """Whether the engine plans again before the first step after a wait for a person, or after a reset."""
+    return workflow.patched("an-approval-is-for-one-plan")
+
+
+def reset_is_examined() -> bool:
+    """Whether a run that was reset looks for the request to stop that it has forgotten."""
+    return workflow.patched("a-reset-is-examined")
+
+
 def mark_earlier_changes_inherited() -> None:
     """Mark that the run takes responsibility for what earlier runs have changed or sent."""
     workflow.deprecate_patch("nothing-begun-is-forgotten")

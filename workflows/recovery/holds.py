@@ -41,6 +41,7 @@ async def wait_until_nodes_are_off(run: Run) -> None:
     abort = WayOut.of("if a node can come back, abort, because its data may be newer")
     why = Situation.of(f"not Ready: {_lost_nodes(run)}. A member may still run there", confirm, abort)
     await _Holds(run).confirm_nodes_off(run.request.limits, why, ["confirm_node_down", "abort"])
+    await run.steps.confirm_plan()  # before the procedure makes any compensation due
 
 
 async def with_holds(run: Run, steps: Callable[[Run], Awaitable[Failure | str]]) -> Failure | str:

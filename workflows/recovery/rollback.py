@@ -3,6 +3,7 @@
 from temporalio import workflow
 
 from workflows.engine.errors import GIVES_UP, StepFailed, Stopped
+from workflows.engine.report import BEFORE_ANY_CHANGE
 from workflows.recovery.procedures import PROCEDURES, procedure_of
 from workflows.recovery.run import UNCHANGED, Ended, Run
 from workflows.recovery.steps import Steps
@@ -61,14 +62,14 @@ async def roll_back(run: Run, *, after: Phase | None = None) -> None:
 
 async def roll_back_and_end(run: Run, error: Ended | Stopped | StepFailed) -> ReplacementResult:
     """End a run that has switched no volume."""
+    await run.notice_reset()
     lasting = _lasting(run)
-    is_deletion = run.request.action is Action.DELETE_OLD_DATA
-    has_begun = bool(run.steps.to_undo & AFTER_A_CHANGE or (lasting and not is_deletion))
+    has_begun = has_made_changes(run)
     if isinstance(error, StepFailed) and error.lost_lock:
         run.report.fail(Outcome.LEFT_INCOMPLETE if has_begun else Outcome.REFUSED, error.failure, GIVES_UP)
     try:
         if run.steps.to_undo:
-            await roll_back(run)
+            await roll_back(run, after=_forgotten_phase(run))
     except StepFailed as lost:
         run.report.fail(Outcome.LEFT_INCOMPLETE, error.failure, lost.failure, GIVES_UP)
     if isinstance(error, Ended):
@@ -81,6 +82,20 @@ async def roll_back_and_end(run: Run, error: Ended | Stopped | StepFailed) -> Re
         run.report.fail(Outcome.REFUSED, error.failure, lasting or UNCHANGED)
     outcome = Outcome.LEFT_INCOMPLETE if run.is_incomplete else Outcome.ROLLED_BACK
     return run.report.fail(outcome, error.failure, _restoration(run, lasting))
+
+
+def has_made_changes(run: Run) -> bool:
+    """Whether the run has changed more than its own record and Pods, also before a reset."""
+    is_deletion = run.request.action is Action.DELETE_OLD_DATA
+    return bool(
+        run.steps.to_undo & AFTER_A_CHANGE or (_lasting(run) and not is_deletion) or _forgotten_phase(run)
+    )
+
+
+def _forgotten_phase(run: Run) -> Phase | None:
+    """Return how far the changes before a reset had come. A run that has no record yet plans their rollback itself."""
+    furthest = run.resets.latest.furthest if run.resets.latest and run.steps.to_undo else None
+    return None if furthest in BEFORE_ANY_CHANGE else furthest
 
 
 def _lasting(run: Run) -> str:

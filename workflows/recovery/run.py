@@ -17,7 +17,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.plan import Check, Impact
     from replace_etcd.models.recovery import RecoveryRequest, RecoveryTarget
-    from replace_etcd.models.recovery_steps import MembersObserved, TargetUpdated
+    from replace_etcd.models.recovery_steps import MembersObserved, QuorumReached, TargetUpdated
     from replace_etcd.models.result import EtcdNow, Outcome
     from replace_etcd.models.situation import Situation
     from replace_etcd.models.steps import LeftInPlace, StepResult
@@ -49,6 +49,10 @@ class Run(BaseRun[RecoveryRequest, Steps, Report]):
     def __init__(self) -> None:
         super().__init__(Steps, Report)
         self.target: RecoveryTarget
+        self.unexamined: RecoveryTarget
+        """The target before its examination, with which a later plan is compared."""
+        self.uncured: Failure | None = None
+        """What a verification has found to be left of the trouble."""
         self.fingerprints: dict[str, str] = {}
         """By pod, the write-ahead log that was checked after its member had stopped."""
         self.sets_writes_aside = False
@@ -100,6 +104,8 @@ class Run(BaseRun[RecoveryRequest, Steps, Report]):
 
     def note_verified(self, failed: Sequence[str] = ()) -> None:
         """Take etcd's health from the verification: every member is a healthy voter, except in these pods."""
+        if self.steps.etcd and self.steps.etcd.missing:  # a later observation contradicts the verification
+            return
         voters = self.target.voters
         states = dict.fromkeys(failed, "does not serve")
         self.steps.etcd = EtcdNow(voters=voters, healthy=voters - len(failed), failed=states)
@@ -125,6 +131,8 @@ class Run(BaseRun[RecoveryRequest, Steps, Report]):
         }
 
     def _remember(self, result: StepResult) -> None:
+        if isinstance(result, QuorumReached):
+            self.uncured = result.uncured
         if isinstance(result, TargetUpdated):
             self.target = result.target
             self.report.plan = self.plan.with_checks(result.checks)

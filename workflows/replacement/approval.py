@@ -5,6 +5,8 @@ from temporalio import workflow
 from workflows.engine import versions
 
 with workflow.unsafe.imports_passed_through():
+    from replace_etcd.models.ending import CHANGED_SINCE_APPROVAL
+    from replace_etcd.models.failure import Failure
     from replace_etcd.models.target import ReplacementTarget
 
 PLACEMENT = ("pod_uid", "node", "node_uid", "node_hostname", "node_ready", "node_lease", "volume_can_move")
@@ -31,6 +33,12 @@ def differs_only_as_expected(
         return True
     now = now.as_approved_in(approved)
     return _only_node_has_recovered(approved, now) or (pod_was_moved and _only_pod_has_moved(approved, now))
+
+
+def what_differs(approved: ReplacementTarget, now: ReplacementTarget) -> Failure:
+    """Name the fields of the target that have changed."""
+    fields = [name for name, value in now.as_approved_in(approved) if getattr(approved, name) != value]
+    return Failure(cause=CHANGED_SINCE_APPROVAL, findings=[f"the new plan differs in {', '.join(fields)}"])
 
 
 def _only_node_has_recovered(approved: ReplacementTarget, now: ReplacementTarget) -> bool:

@@ -6,21 +6,20 @@ from temporalio import workflow
 
 from workflows.engine import versions
 from workflows.engine.errors import StepFailed
-from workflows.replacement.approval import approval_holds, differs_only_as_expected
+from workflows.replacement.approval import approval_holds, differs_only_as_expected, what_differs
 from workflows.replacement.parent import Parent
 from workflows.replacement.run import Run
 
 with workflow.unsafe.imports_passed_through():
     from activities.preflight import PreflightActivities
     from replace_etcd.models.audit import EventKind
-    from replace_etcd.models.ending import Refusal
-    from replace_etcd.models.phase import Phase
+    from replace_etcd.models.ending import CHANGED_SINCE_APPROVAL, Refusal
+    from replace_etcd.models.phase import IRREVERSIBLE, Phase
     from replace_etcd.models.plan import Plan, Resume
+    from replace_etcd.models.reset import ResetExamined
     from replace_etcd.models.result import Outcome
     from replace_etcd.models.target import ReplacementTarget
     from replace_etcd.temporal.search_attributes import FAILED_REPLICA
-
-CHANGED_SINCE_APPROVAL = "the cluster has changed since the plan was approved"
 
 
 async def make_plan(run: Run) -> None:
@@ -46,7 +45,7 @@ async def wait_for_approval(run: Run) -> None:
     run.enter(Phase.PREFLIGHT)
     await make_plan(run)
     if not approval_holds(approved, run.target):
-        run.report.fail(Outcome.REFUSED, CHANGED_SINCE_APPROVAL, nothing_changed())
+        run.report.fail(Outcome.REFUSED, what_differs(approved, run.target), nothing_changed())
 
 
 async def take_approval_of_parent(run: Run, parent: Parent) -> None:
@@ -85,10 +84,30 @@ async def plan_again(run: Run, *, locked_node: str | None = None, pod_was_moved:
     is_second_removal = bool(approved and approved.follows_earlier_removal and target.follows_earlier_removal)
     approval_applies = run.questions.approved and (run.steps.can_roll_back or is_second_removal)
     if approval_applies and not differs_only_as_expected(approved, target, pod_was_moved=pod_was_moved):
-        raise StepFailed("preflight", "Moved", CHANGED_SINCE_APPROVAL)
+        raise StepFailed("preflight", "Moved", what_differs(approved or target, target))
     if locked_node is not None and target.node != locked_node:
         raise StepFailed("preflight", "Moved", f"{target.replica} has left {locked_node} meanwhile")
     _adopt(run, plan, target)
+
+
+async def confirm_plan(run: Run, reset: ResetExamined | None) -> None:
+    """Check everything again in the middle of a procedure, which then continues with the plan that it has.
+
+    After a removal the best outcome is to finish. The fence tells a run about a removal that it has forgotten.
+    """
+    if not run.steps.can_roll_back or (reset and reset.furthest in IRREVERSIBLE):
+        return
+    followed = run.plan
+    plan = await _preflight(run)
+    if plan.target is None:
+        raise StepFailed("preflight", "PreflightRefused", Refusal.by(plan.refusals))
+    run.report.plan = followed
+    if run.questions.approved:
+        is_same = differs_only_as_expected(run.target, plan.target, pod_was_moved=False)
+    else:
+        is_same = plan.target.replicas == run.target.replicas
+    if not is_same:
+        raise StepFailed("preflight", "Moved", what_differs(run.target, plan.target))
 
 
 def nothing_changed() -> str:
@@ -105,7 +124,7 @@ async def _preflight(run: Run) -> Plan:
     procedure = run.request.wanted_procedure if run.may_choose and versions.procedure_is_chosen() else None
     request = run.request.model_copy(update={"require_approval": awaits_approval, "procedure": procedure})
     summary = f"preflight for {request.failed_replica or 'the failed replica'} of {request.user_cluster}"
-    plan = (await run.steps.run_read_only(PreflightActivities.preflight, request, summary)).plan
+    plan = await run.make_plan(PreflightActivities.preflight, request, summary)
     if plan.target and plan.target.follows_earlier_removal and not versions.second_removal_is_known():
         target = plan.target.model_copy(update={"follows_earlier_removal": False})
         plan = plan.model_copy(update={"target": target})

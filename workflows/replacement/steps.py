@@ -62,6 +62,7 @@ class Steps(StepRunner):
 
         If the step fails, the removal counts as sent until the survivors show that it was not.
         """
+        await self.confirm_plan()
         if self.stop_requested and (self.can_roll_back or not versions.second_removal_ignores_a_stop()):
             raise Stopped
         self.member_removal.note_sent()

@@ -46,6 +46,7 @@ CORRUPT, LOST, SURVIVOR = REPLICAS
 DEPARTED = CORRUPT
 WITHOUT_A_FENCE = {
     "plan_recovery",
+    "confirm_recovery_plan",
     "confirm_lost_quorum",
     "observe_members",
     "plan_return_of_members",
@@ -132,7 +133,7 @@ async def test_cluster_that_has_regained_its_quorum_is_not_stopped(product):
         handle = await planned_before_a_write(product, "with a quorum")
         await approve(handle, STATEFUL_SET)
         result = await product.result(handle)
-        assert (result.outcome, "has a quorum now" in result.reason) == ("rolled_back", True), result.reason
+        assert (result.outcome, "has a quorum" in result.reason) == ("refused", True), result.reason
     await every_member_serves(product, "with a quorum")
 
 

@@ -136,7 +136,7 @@ async def test_restore_that_was_never_verified_is_undone_and_the_old_data_outliv
         await corrupt(product, REPLICAS[1])
         await approve(deletion, STATEFUL_SET)
         refused = await product.result(deletion)
-        assert (refused.outcome, "still needed" in refused.reason) == ("refused", True), refused.reason
+        assert (refused.outcome, "keep the old data" in refused.reason) == ("refused", True), refused.reason
         assert await has_kept_data(product)
 
 

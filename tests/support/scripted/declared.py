@@ -27,6 +27,6 @@ FORWARD_STEPS = (
     - REPORTING
     - JANITOR
     - OF_RECOVERY
-    - {"diagnose", "discover_etcd", "survey_etcd", "check_approval"}
+    - {"diagnose", "discover_etcd", "survey_etcd", "check_approval", "examine_reset"}
 )
 """The forward steps of a replacement."""

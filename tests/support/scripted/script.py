@@ -165,7 +165,11 @@ class Script:
             return self._hear(name, input)
         if name in self.always:
             raise self.always[name]
-        return self.answers.get(name, StepResult()).model_copy(update={"attempts": activity.info().attempt})
+        return (await self.answer(name)).model_copy(update={"attempts": activity.info().attempt})
+
+    async def answer(self, name):
+        """Return the result of a step that succeeds."""
+        return self.answers.get(name, StepResult())
 
     def _hear(self, name: str, input: dict[str, Any]) -> StepResult:
         """Receive events as the audit store and the notification receivers do, recognising duplicates."""

@@ -9,12 +9,19 @@ from temporalio.api.common.v1 import WorkflowExecution
 from temporalio.api.workflowservice.v1 import ResetWorkflowExecutionRequest
 from temporalio.client import Client, WorkflowHandle
 
+ANSWERS = ["RESET_REAPPLY_EXCLUDE_TYPE_SIGNAL", "RESET_REAPPLY_EXCLUDE_TYPE_UPDATE"]
 FIRST_TASK = 4
 """The id of the event that completes the first workflow task of every run."""
 
 
 async def reset_to(
-    client: Client, workflow_id: str, event: int, *, run_id: str = "", why: str = "a test"
+    client: Client,
+    workflow_id: str,
+    event: int,
+    *,
+    run_id: str = "",
+    why: str = "a test",
+    reapplies: bool = True,
 ) -> str:
     """Reset a run (by default the newest) to the task that this event completes; return the new run's id."""
     request = ResetWorkflowExecutionRequest(
@@ -22,6 +29,7 @@ async def reset_to(
         workflow_execution=WorkflowExecution(workflow_id=workflow_id, run_id=run_id),
         reason=why,
         workflow_task_finish_event_id=event,
+        reset_reapply_exclude_types=[] if reapplies else ANSWERS,
         request_id=uuid.uuid4().hex,
     )
     return (await client.workflow_service.reset_workflow_execution(request)).run_id

@@ -18,7 +18,16 @@ EXAMINE = ["plan_recovery", "claim_recovery_record", "examine_departed_data"]
 JOIN = ["add_learner", "start_learner", "promote_learner"]
 HAND_OVER = ["hand_over_added_member", "hand_over_added_member", "verify_added_members"]
 END = ["delete_recovery_pods", "release_departed_pods", "delete_recovery_record"]
-ALL = [*EXAMINE, "stop_departed_pods", "confirm_departed_data", *JOIN, *JOIN, *HAND_OVER, *END]
+ALL = [
+    *EXAMINE,
+    "confirm_recovery_plan",
+    "stop_departed_pods",
+    "confirm_departed_data",
+    *JOIN,
+    *JOIN,
+    *HAND_OVER,
+    *END,
+]
 ADDITION = Addition(cluster_id="c", voters=PODS[:1], departed=PODS[1:], update_strategy={}, revision="r")
 
 

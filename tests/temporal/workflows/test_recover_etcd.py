@@ -27,7 +27,8 @@ from tests.support.scripted_worker import running_script
 
 EXAMINE = ["plan_recovery", "claim_recovery_record", "examine_data"]
 PREPARE = ["keep_source_snapshot", "restore_beside_old_data", "confirm_lost_quorum"]
-BEFORE, AFTER = [*EXAMINE, *PREPARE, *STOP], [*SWITCH, *START]
+CONFIRM = "confirm_recovery_plan"
+BEFORE, AFTER = [*EXAMINE, CONFIRM, *PREPARE, *STOP], [*SWITCH, *START]
 AGAIN = ["observe_members", "find_switched_volumes", "confirm_lost_quorum", *STOP]
 CLEAN_UP = ["delete_recovery_pods", "delete_recovery_record"]
 ROLLBACK = [
@@ -83,6 +84,7 @@ async def test_a_failure_before_the_switch_rolls_back_what_was_begun(scripted, s
         "plan_recovery": (Outcome.REFUSED, []),
         "claim_recovery_record": (Outcome.REFUSED, [record]),
         "examine_data": (Outcome.REFUSED, CLEAN_UP),
+        CONFIRM: (Outcome.REFUSED, CLEAN_UP),
         "keep_source_snapshot": (Outcome.REFUSED, CLEAN_UP),
         "restore_beside_old_data": (Outcome.ROLLED_BACK, [discard, *CLEAN_UP]),
         "confirm_lost_quorum": (Outcome.ROLLED_BACK, [discard, *CLEAN_UP]),
@@ -196,7 +198,10 @@ async def test_a_run_that_ended_after_the_switch_is_only_finished(scripted, scri
     ):
         script_recovery(script, resume=phase)
         result = await in_time((await approved(scripted)).result())
-        assert (result.resumed_from, script.calls) == (phase, [*EXAMINE[:2], *rest])
+        assert (result.resumed_from, script.calls) == (
+            phase,
+            ["plan_recovery", CONFIRM, "claim_recovery_record", *rest],
+        )
 
     run = await start(scripted)
     await asked(run, "approval")
@@ -210,18 +215,21 @@ async def test_a_lost_node_is_confirmed_before_anything_stops(scripted, script):
     run = await approved(scripted)
     question = await asked(run, "node")
     assert (question.choices, "node-1" in question.reason) == (["confirm_node_down", "abort"], True)
-    assert (script.calls, script.inputs["examine_data"]["pods"]) == (EXAMINE, PODS[1:])
+    assert (script.calls, script.inputs["examine_data"]["pods"]) == ([*EXAMINE, CONFIRM], PODS[1:])
     await run.execute_update("confirm_node_down", BY_ANN)
     assert (await in_time(run.result())).outcome is Outcome.RECOVERED
     renewal = ["stop_members", "renew_lost_volumes", "restore_beside_old_data", "switch_data"]
-    assert (script.calls, script.inputs["switch_data"]["pods"]) == ([*BEFORE, *renewal, *START], PODS)
+    assert (script.calls, script.inputs["switch_data"]["pods"]) == (
+        [*EXAMINE, CONFIRM, CONFIRM, *PREPARE, *STOP, *renewal, *START],
+        PODS,
+    )
 
     _, result = await scripted.failure(await approved(scripted))
-    assert (result.outcome, script.calls) == (Outcome.DECLINED, [*EXAMINE, *CLEAN_UP])
+    assert (result.outcome, script.calls) == (Outcome.DECLINED, [*EXAMINE, CONFIRM, *CLEAN_UP])
 
 
 async def test_undo_and_the_deletion_of_the_old_data(scripted, script):
-    found = [*EXAMINE[:2], "find_kept_data"]
+    found = [*EXAMINE[:2], "find_kept_data", CONFIRM]
     script_recovery(script, Action.UNDO)
     await in_time((await approved(scripted, action="undo")).result())
     assert script.calls == [

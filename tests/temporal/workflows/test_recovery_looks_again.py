@@ -196,7 +196,12 @@ async def test_undo_is_refused_if_the_old_data_has_gone_since_the_plan(scripted,
     await run.execute_update("approve", {"approver": "ann", "confirm": "kube-etcd"})
     _, result = await scripted.failure(run)
     assert (result.outcome, "it is gone" in result.reason) == (Outcome.REFUSED, True)
-    assert script.calls == ["find_kept_data", "delete_recovery_pods", "delete_recovery_record"]
+    assert script.calls == [
+        "confirm_recovery_plan",
+        "find_kept_data",
+        "delete_recovery_pods",
+        "delete_recovery_record",
+    ]
 
 
 async def test_member_that_still_starts_on_its_new_volume_is_verified(scripted, script):

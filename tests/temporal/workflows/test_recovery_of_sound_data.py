@@ -70,7 +70,7 @@ async def approved(scripted):
 async def test_held_back_pods_are_started_and_the_result_says_what_is_left(scripted):
     result, calls = await approved(scripted)
     assert calls == [
-        *("confirm_source", "delete_recovery_pods", "start_held_back_pods"),
+        *("confirm_recovery_plan", "confirm_source", "delete_recovery_pods", "start_held_back_pods"),
         *("restore_service_of_members", "delete_recovery_record"),
     ]
     assert result.plan.actions[0].startswith("start the pods that OrderedReady holds back")
@@ -87,7 +87,7 @@ async def test_no_pod_is_started_on_data_that_has_changed_since_the_plan(scripte
     result, calls = await approved(scripted)
     assert (result.outcome, calls) == (
         "refused",
-        ["confirm_source", "delete_recovery_pods", "delete_recovery_record"],
+        ["confirm_recovery_plan", "confirm_source", "delete_recovery_pods", "delete_recovery_record"],
     )
 
 
@@ -113,7 +113,10 @@ async def test_with_a_quorum_the_members_are_only_updated(scripted):
     )
     script.answers["update_peer_urls"] = Verified(members=VOTERS)
     result, calls = await approved(scripted)
-    assert (result.outcome, calls) == ("recovered", ["update_peer_urls", "delete_recovery_record"])
+    assert (result.outcome, calls) == (
+        "recovered",
+        ["confirm_recovery_plan", "update_peer_urls", "delete_recovery_record"],
+    )
     assert (
         result.plan.actions[0]
         == "give the members new peer URLs: kube-etcd-0 from http://old:2380 to http://new:2380"

@@ -12,7 +12,7 @@ from replace_etcd.recovery.procedures.selection import without_password_change
 from tests.support.scripted.scripted_recovery import PODS, ended, script_recovery
 
 EXAMINE = ["plan_recovery", "claim_recovery_record", "examine_password"]
-CONFIRM = [*EXAMINE, "delete_recovery_pods", "examine_password"]
+CONFIRM = [*EXAMINE, "confirm_recovery_plan", "delete_recovery_pods", "examine_password"]
 PUT_BACK = ["delete_recovery_pods", "start_members", "start_clients", "delete_recovery_record"]
 REJECTED = PasswordChange(source="Secret etcd", rejected_by=PODS)
 STOPS_ALL = REJECTED.model_copy(update={"stopped": PODS, "leaves_marker": True})

@@ -82,6 +82,7 @@ STEPS = {
         "plan_recovery": (READ, "endpoint status"),
         "claim_recovery_record": ("POST .*/configmaps",),
         "examine_data": (CREATE_POD, "snapshot (save|restore) /"),
+        "confirm_recovery_plan": (READ,),
         "restore_beside_old_data": ("snapshot restore /", r'mv "\$1" "\$work/new"'),
         "confirm_lost_quorum": (READ,),
         "stop_clients": (PATCH_SET,),

@@ -1,0 +1,68 @@
+"""An approval is for one plan. These pure functions say in what a later plan differs from the approved plan."""
+
+from collections.abc import Iterator
+
+from replace_etcd.kubernetes.shapes.template_edits import diff_of
+from replace_etcd.models.recovery import Procedure, RecoveryTarget
+from replace_etcd.models.repair import Repair
+
+PURPOSES = {
+    Procedure.RESTORE: "restore the data",
+    Procedure.UNDO: "return to the old data",
+    Procedure.DELETE_OLD_DATA: "delete the old data",
+    Procedure.ADD_MEMBERS: "add members",
+    Procedure.START_PODS: "start the pods that are held back",
+    Procedure.UPDATE_PEER_URLS: "update peer URLs",
+    Procedure.SET_PASSWORD: "set root's password",
+    Procedure.FREE_SPACE: "free space in the database",
+    Procedure.CHANGE_TEMPLATE: "repair the pods",
+}
+
+
+def differences(approved: RecoveryTarget, now: RecoveryTarget, *, has_begun: bool) -> list[str]:
+    """Return one statement for each difference. A run that `has_begun` has done a part of its plan itself."""
+    if now.stateful_set_uid != approved.stateful_set_uid:
+        return [f"somebody has created StatefulSet {now.stateful_set} again"]
+    if now.procedure is not approved.procedure:
+        return [f"the plan would now {PURPOSES[now.procedure]}, and not {PURPOSES[approved.procedure]}"]
+    before, after = [*_clauses_of(approved)], [*_clauses_of(now)]
+    added = [f"the plan would now {clause}" for clause in after if clause not in before]
+    dropped = [f"the plan would no longer {clause}" for clause in before if clause not in after]
+    return added if has_begun else [*added, *dropped]
+
+
+def _clauses_of(target: RecoveryTarget) -> Iterator[str]:
+    """Yield what the objects have decided. Each procedure compares the volumes with its own examination."""
+    for member in target.members:
+        yield f"expect the data of {member.pod} in {member.data_path} of {member.volume}"
+        if member.lost_node:
+            yield f"do without {member.lost_node.name}, which is not Ready"
+        elif member.needs_volume:
+            yield f"give {member.pod} a new volume"
+    if target.procedure.switches_data:
+        yield from (f"stop {client}" for client in target.clients)
+    if addition := target.addition:
+        yield from (f"add {pod} to cluster {addition.cluster_id}" for pod in addition.departed)
+    if target.renaming:
+        yield from (f"update the peer URL of {change}" for change in target.renaming.changes)
+    if target.repair:
+        yield from _of_repair(target.repair)
+
+
+def _of_repair(repair: Repair) -> Iterator[str]:
+    yield from (f"change {line}" for line in diff_of(repair.edits))
+    yield from (f"suspend {edit.field}" for edit in repair.suspended)
+    if repair.is_part_of_restore:
+        return
+    yield from (f"set {field} of the headless Service" for field in repair.service)
+    if repair.hook:
+        yield f"run a preStop hook that {repair.hook}"
+    if repair.together:
+        yield "restart all members at once"
+    else:  # a member in a crash loop moves between these lists
+        affected = sorted({*repair.failed, *repair.down, *repair.restarted})
+        yield from (f"count {pod} among the affected members" for pod in affected)
+    if space := repair.space:
+        yield from (f"change {line}, if live data fills the database" for line in diff_of(space.edits))
+        if space.together:
+            yield "restart all members at once for a higher quota"

@@ -1,0 +1,33 @@
+"""Decides whether the trouble of a repair is gone. Only then is the outcome `recovered`."""
+
+from replace_etcd.etcd.client import EtcdClient
+from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis, Problem
+from replace_etcd.models.failure import Failure
+from replace_etcd.models.recovery import RecoveryTarget
+from replace_etcd.models.repair import Repair
+from replace_etcd.observation.value import Observation
+from replace_etcd.runtime.gather import gather
+
+NO_SPACE = "database space exceeded"
+SHORT_LEASE = ["lease", "grant", "1"]
+
+
+async def refuses_writes(etcd: EtcdClient, target: RecoveryTarget, observed: Observation) -> bool:
+    """Whether a member is over its quota, which a disarmed etcd shows only at the next write.
+
+    A lease passes the same check as a write, but changes no key and no revision, and expires by itself.
+    """
+    answers = await gather(*(etcd.run(target, pod, SHORT_LEASE) for pod in observed.following))
+    return any(NO_SPACE in answer.stderr for answer in answers)
+
+
+def trouble_left(repair: Repair, diagnosis: EtcdDiagnosis, *, is_full: bool) -> Failure | None:
+    """Return what the repair was to cure, and has not cured. Damaged data is left to a replacement."""
+    if repair.space and (is_full or diagnosis.problem is Problem.DATABASE_FULL):
+        return Failure(cause="etcd still refuses writes", said=NO_SPACE)
+    uncured = [
+        member
+        for member in diagnosis.failed
+        if member.pod in repair.failed and member.cause.cure is Cure.REPAIR and not member.is_symptom
+    ]
+    return Failure.of("the repair has not cured every member", *map(str, uncured)) if uncured else None

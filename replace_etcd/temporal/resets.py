@@ -1,0 +1,57 @@
+"""Reads the histories that a workflow reset has left behind.
+
+A reset may leave out the updates and signals after its point, and always leaves out a cancellation.
+"""
+
+from collections.abc import Sequence
+from datetime import UTC, timedelta
+
+from pydantic import ValidationError
+from temporalio.api.history.v1 import HistoryEvent
+from temporalio.client import Client
+
+from replace_etcd.models.request import SignedReason
+from replace_etcd.models.reset import ResetExamined
+from replace_etcd.temporal.any_id import literal
+
+CANCELLATION = SignedReason(by="a cancel of the workflow")
+
+
+async def read_reset(client: Client, workflow_id: str, run_id: str) -> ResetExamined:
+    """Say why a run was reset, and find the request to stop that any other run of its chain has received."""
+    own = await _events_of(client, workflow_id, run_id)
+    failed_tasks = [event.workflow_task_failed_event_attributes for event in own]
+    resets = [task for task in failed_tasks if task.base_run_id]
+    note = "; ".join(f"run {reset.base_run_id} was reset: {reset.failure.message}" for reset in resets)
+    # One run can be reset twice, and only the list has the result of the first reset. That list may lag.
+    since = own[0].event_time.ToDatetime(UTC) - timedelta(seconds=1)
+    query = f"WorkflowId = {literal(workflow_id)} AND StartTime >= '{since.isoformat()}'"
+    listed = [run.run_id async for run in client.list_workflows(query)]
+    for other in sorted({*listed, *(reset.base_run_id for reset in resets)} - {run_id}):
+        events = await _events_of(client, workflow_id, other)
+        if _first_run_of(events) == _first_run_of(own) and (stop := await _stop_in(client, events)):
+            return ResetExamined(stop=stop, note=f"{note}; the stop by {stop.by} still applies")
+    return ResetExamined(note=note)
+
+
+async def _events_of(client: Client, workflow_id: str, run_id: str) -> Sequence[HistoryEvent]:
+    return (await client.get_workflow_handle(workflow_id, run_id=run_id).fetch_history()).events
+
+
+def _first_run_of(events: Sequence[HistoryEvent]) -> str:
+    return events[0].workflow_execution_started_event_attributes.first_execution_run_id
+
+
+async def _stop_in(client: Client, events: Sequence[HistoryEvent]) -> SignedReason | None:
+    for event in events:
+        if event.HasField("workflow_execution_cancel_requested_event_attributes"):
+            return CANCELLATION
+        update = event.workflow_execution_update_accepted_event_attributes.accepted_request.input
+        signal = event.workflow_execution_signaled_event_attributes
+        if "abort" in (update.name, signal.signal_name):
+            data = await client.data_converter.decode([*update.args.payloads, *signal.input.payloads])
+            try:
+                return SignedReason.model_validate(data[0] if data else {})
+            except ValidationError:
+                continue  # the run has rejected this signal
+    return None

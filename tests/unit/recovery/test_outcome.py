@@ -1,0 +1,66 @@
+"""When the last observation contradicts `recovered` or `rolled_back`."""
+
+import pytest
+
+from replace_etcd.etcd.outcome import missing_after_recovery, missing_after_rollback
+from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis, Problem
+from replace_etcd.models.phase import Phase
+from replace_etcd.models.recovery import Action
+from replace_etcd.models.repair import Repair, Space
+from replace_etcd.models.result import EtcdNow
+from replace_etcd.recovery.procedures.repair_verdict import trouble_left
+from tests.support.scripted.scripted_recovery import PODS, recovery_record
+
+FIRST, SECOND, THIRD = PODS
+RESTART = Repair(sentence="restart", failed=[FIRST])
+SPACE = Repair(sentence="free space", space=Space(quota=1))
+
+
+def without(*failed, unasked=()):
+    states = dict.fromkeys(failed, "does not answer")
+    return EtcdNow(voters=3, healthy=3 - len(failed), failed=states, unasked=unasked)
+
+
+def failing(pod, cause, **fields):
+    return {"failed": [MemberDiagnosis(pod=pod, cause=cause, finding="crashes", **fields)]}
+
+
+@pytest.mark.parametrize(
+    ("etcd", "missing"),
+    [(without(FIRST), []), (without(FIRST, THIRD), [THIRD]), (without(THIRD, unasked=[THIRD]), [])],
+)
+def test_a_rollback_owes_the_members_that_served(etcd, missing):
+    assert missing_after_rollback([SECOND, THIRD], etcd) == missing
+
+
+@pytest.mark.parametrize(
+    ("fields", "etcd", "missing"),
+    [
+        ({}, without(FIRST), []),
+        ({}, without(FIRST, SECOND), [FIRST, SECOND]),
+        ({}, without(FIRST, SECOND, unasked=[FIRST]), []),
+        ({"action": Action.UNDO}, without(*PODS), []),
+        ({"repair": Repair(sentence="", down=[FIRST])}, without(*PODS), PODS),
+        ({"repair": Repair(sentence="", down=[FIRST, SECOND])}, without(*PODS), []),
+    ],
+)
+def test_a_recovery_owes_the_quorum_that_its_plan_has_promised(fields, etcd, missing):
+    target = recovery_record(Phase.STOPPING).recovery.model_copy(update=fields)
+    assert missing_after_recovery(target, etcd) == missing
+
+
+@pytest.mark.parametrize(
+    ("repair", "found", "is_full", "is_left"),
+    [
+        (SPACE, {}, False, False),
+        (SPACE, {}, True, True),
+        (SPACE, {"problem": Problem.DATABASE_FULL}, False, True),
+        (RESTART, failing(FIRST, Cause.OUT_OF_MEMORY), False, True),
+        (RESTART, failing(FIRST, Cause.NETWORK, is_symptom=True), False, False),
+        (RESTART, failing(FIRST, Cause.DAMAGED_DATA), False, False),
+        (RESTART, failing(SECOND, Cause.OUT_OF_MEMORY), False, False),
+    ],
+)
+def test_the_trouble_of_a_repair_is_what_its_plan_has_named(repair, found, is_full, is_left):
+    diagnosis = EtcdDiagnosis(cure=Cure.REPAIR, summary="", **found)
+    assert (trouble_left(repair, diagnosis, is_full=is_full) is not None) == is_left

@@ -1,0 +1,48 @@
+"""Confirms the approved plan of a recovery. The engine calls this after each wait for a person, and after a reset."""
+
+from temporalio import workflow
+
+from workflows.engine.errors import StepFailed
+from workflows.recovery.procedures import procedure_of
+from workflows.recovery.rollback import has_made_changes
+from workflows.recovery.run import UNCHANGED, Ended, Run
+
+with workflow.unsafe.imports_passed_through():
+    from activities.recovery_confirmation import RecoveryConfirmationActivities as Confirmation
+    from replace_etcd.models.ending import CHANGED_SINCE_APPROVAL
+    from replace_etcd.models.failure import Failure
+    from replace_etcd.models.phase import IRREVERSIBLE
+    from replace_etcd.models.reset import ResetExamined
+    from replace_etcd.models.result import Outcome
+    from replace_etcd.runs.situations import failure_of_checks
+
+
+async def confirm_plan(run: Run, reset: ResetExamined | None) -> None:
+    """End the run if its trouble is gone, or if the plan would now do something else.
+
+    Past the switch, the best outcome is to finish, and `with_holds` observes the members again.
+    """
+    if not run.questions.approved or run.is_switched:
+        return
+    if not run.steps.can_roll_back:
+        if reset and reset.furthest is None:
+            run.report.fail(Outcome.REFUSED, "the recovery had ended before the reset", UNCHANGED)
+        return
+    if reset and reset.furthest in IRREVERSIBLE and not run.plan.resume:
+        return  # the fence rejects every step from before the switch
+    has_begun = has_made_changes(run)
+    confirmed = await run.step(
+        Confirmation.confirm_recovery_plan,
+        unexamined=run.unexamined,
+        cure=run.plan.diagnosis.cure if run.plan.diagnosis else None,
+        impacts=sorted(procedure_of(run.target).impacts(run.target)),
+        resume=run.plan.resume,
+        has_begun=has_begun,
+    )
+    if confirmed.refusals:
+        changed = Failure.of(CHANGED_SINCE_APPROVAL, failure_of_checks(confirmed.refusals))
+        if has_begun:
+            raise StepFailed(Confirmation.confirm_recovery_plan.__name__, "Moved", changed)
+        raise Ended(Outcome.REFUSED, changed, UNCHANGED)
+    if not has_begun:
+        run.target = run.target.model_copy(update={"served": confirmed.served})
