@@ -4,10 +4,11 @@ from temporalio.client import WorkflowHistory
 from temporalio.contrib.pydantic import pydantic_data_converter
 from temporalio.worker import Replayer
 
+from workflows.recover_etcd import RecoverEtcd
 from workflows.replace_etcd_replica import ReplaceEtcdReplica
 
 
 async def replay(history: str) -> None:
     """Fail if the workflow issues other commands than those in the history (JSON)."""
-    replayer = Replayer(workflows=[ReplaceEtcdReplica], data_converter=pydantic_data_converter)
+    replayer = Replayer(workflows=[ReplaceEtcdReplica, RecoverEtcd], data_converter=pydantic_data_converter)
     await replayer.replay_workflow(WorkflowHistory.from_json("replayed", history))

@@ -65,7 +65,7 @@ async def worker(client):
 
 async def outcome_of(run):
     await in_time(asyncio.gather(run.result(), return_exceptions=True))
-    await replay(await run.fetch_history())
+    await replay((await run.fetch_history()).to_json())
     return (await run.query("progress"))["outcome"]
 
 
