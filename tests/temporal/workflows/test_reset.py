@@ -107,6 +107,9 @@ async def test_a_stopped_replacement_stays_stopped_and_the_audit_shows_the_reset
     run = await approved_replacement(worker)
     await stop_in(worker, "take_snapshot", run, how)
     again = await reset(worker, run, before)
+    if before == "preflight":  # that task has accepted the approval, so the run asks again
+        await asked(again, "approval")
+        await again.execute_update("approve", {"approver": "ann"})
     assert await outcome_of(again) == "cancelled"
     assert "remove_member" not in worker.script.calls
     events = [event for event in worker.script.events if event.run_id == again.run_id]
