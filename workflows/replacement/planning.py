@@ -103,7 +103,7 @@ async def confirm_plan(run: Run, reset: ResetExamined | None) -> None:
         raise StepFailed("preflight", "PreflightRefused", Refusal.by(plan.refusals))
     run.report.plan = followed
     if run.questions.approved:
-        is_same = differs_only_as_expected(run.target, plan.target, pod_was_moved=False)
+        is_same = differs_only_as_expected(run.target, plan.target, pod_was_moved=not run.target.node_ready)
     else:
         is_same = plan.target.replicas == run.target.replicas
     if not is_same:

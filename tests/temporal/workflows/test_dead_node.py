@@ -36,7 +36,7 @@ async def test_taint_is_named_and_set_only_on_request(scripted, out_of_service):
     script.answers["preflight"] = PreflightResult(plan=PLAN)
     await handle.execute_update("confirm_node_down", TAINT | {"out_of_service": out_of_service})
     assert (await handle.result()).outcome is Outcome.REPLACED
-    assert [call for call in script.calls[1:] if call in MOVE] == MOVE[not out_of_service :]
+    assert [call for call in script.calls[1:] if call in MOVE] == ["preflight", *MOVE[not out_of_service :]]
 
 
 async def test_abort_ends_the_wait_for_the_volume_and_releases_the_node(scripted):
