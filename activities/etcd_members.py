@@ -48,7 +48,8 @@ from replace_etcd.kubernetes.edits.cordon import keep_cordoned, release_node
 from replace_etcd.kubernetes.edits.flag_copy import ensure_flag_copy
 from replace_etcd.kubernetes.edits.stateful_set import flag_in_pod
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
-from replace_etcd.membership.stop_guard import Stop, until_safe_to_stop
+from replace_etcd.membership.stop_guard import until_safe_to_stop
+from replace_etcd.membership.stop_rules import Stop
 from replace_etcd.models.phase import BEFORE_THE_REMOVAL, PAST_THE_REMOVAL, Phase
 from replace_etcd.models.plan import Member
 from replace_etcd.models.record import Record

@@ -31,7 +31,8 @@ from replace_etcd.kubernetes.edits.headless_service import publish_all_pods
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.pod_template import container_in
 from replace_etcd.membership.restart import OTHERS_SECONDS
-from replace_etcd.membership.stop_guard import Stop, prepare_stop
+from replace_etcd.membership.stop_guard import prepare_stop
+from replace_etcd.membership.stop_rules import Stop
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.recovery_steps import RecoveryInput, TargetUpdated

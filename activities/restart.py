@@ -30,7 +30,8 @@ from replace_etcd.kubernetes.edits.stateful_set import (
 from replace_etcd.kubernetes.ordinals import first_ordinal
 from replace_etcd.kubernetes.shapes.pod_template import is_ready, template_digest
 from replace_etcd.kubernetes.waits import wait_for
-from replace_etcd.membership.stop_guard import Stop, prepare_stop
+from replace_etcd.membership.stop_guard import prepare_stop
+from replace_etcd.membership.stop_rules import Stop
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import in_words
 from replace_etcd.models.steps import LeftInPlace, NewMemberInput, StepInput, StepResult

@@ -11,7 +11,8 @@ from replace_etcd.etcd.learner import Learner
 from replace_etcd.etcd.progress import Progress, Reached
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods
 from replace_etcd.kubernetes.held_back_pods import Creation, create_held_back_pods, without_owner
-from replace_etcd.membership.stop_guard import Stop, prepare_stop
+from replace_etcd.membership.stop_guard import prepare_stop
+from replace_etcd.membership.stop_rules import Stop
 from replace_etcd.models.large_database import LARGE_DATABASE
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.runtime.gather import gather

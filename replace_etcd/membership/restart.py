@@ -1,7 +1,8 @@
 """Stops a member inside its pod, while the other members serve."""
 
 from replace_etcd.errors import NoProgress, NotYet
-from replace_etcd.membership.stop_guard import Stop, prepare_stop
+from replace_etcd.membership.stop_guard import prepare_stop
+from replace_etcd.membership.stop_rules import Stop
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
 from replace_etcd.record.fence import Attempt
 from replace_etcd.recovery.volumes import in_place

@@ -28,7 +28,8 @@ from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
 from replace_etcd.kubernetes.shapes.pod_template import container_in, is_ready
 from replace_etcd.membership.restart import OTHERS_SECONDS
-from replace_etcd.membership.stop_guard import Stop, prepare_stop
+from replace_etcd.membership.stop_guard import prepare_stop
+from replace_etcd.membership.stop_rules import Stop
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.variants import ON_DELETE
 from replace_etcd.observation.replica import recent_log

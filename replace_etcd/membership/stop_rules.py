@@ -1,0 +1,247 @@
+"""The rules by which the guard lets a member stop, as pure functions of what `stop_guard.py` has read."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from enum import Enum, auto
+
+from replace_etcd.cluster import Object
+from replace_etcd.diagnosis.etcd_log import is_etcd_log
+from replace_etcd.diagnosis.safe_start import way_to_turn_off
+from replace_etcd.etcd.etcdctl import alarms_in, belongs_to
+from replace_etcd.etcd.health import unplanned_members
+from replace_etcd.etcd.quorum import quorum
+from replace_etcd.etcd.serving import Serving, container_runs
+from replace_etcd.kubernetes.edits.stateful_set import has_other_revision
+from replace_etcd.kubernetes.pods.utility_pod import statuses_of
+from replace_etcd.kubernetes.shapes.disaster_recovery import DELETES, VARIABLE, may_be_on
+from replace_etcd.kubernetes.shapes.known_shapes import FINAL_START, RECOVERY_MARKER
+from replace_etcd.kubernetes.shapes.pod_template import container_in, is_ready
+from replace_etcd.models.failure import Failure
+from replace_etcd.models.recovery import Target
+from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.models.way_out import WayOut
+from replace_etcd.recovery.volumes.root_password import Login
+from replace_etcd.runs.situations import way_to_diagnose
+
+START_SCRIPT = timedelta(minutes=2)
+"""For this long after its start, a script whose log does not tell may still stop its etcd again."""
+CACHED_NAME = timedelta(seconds=35)
+"""For this long the DNS may answer with the address of a pod's predecessor. CoreDNS caches for 30 s by default."""
+KEEP_RUNNING = WayOut.of("leave the pod running, and keep updateStrategy OnDelete")
+
+
+class Stop(Enum):
+    """How the member stops, and so where it has to start again."""
+
+    HAND_OVER = auto()
+    """The learner Pod is deleted, and the StatefulSet creates the member's own pod."""
+    NEW_POD = auto()
+    """The member's pod is deleted, and created again."""
+    NEW_MEMBER = auto()
+    """The same, and the caller adds the member again if its preStop hook removes it."""
+    SAME_POD = auto()
+    """etcd's container stops, and starts again in the same pod."""
+    REMOVAL = auto()
+    """The member moves. The trial of its new volume has shown that its successor can start."""
+    DEFRAGMENTATION = auto()
+    """The member answers nobody for a while. The caller has judged that its container keeps running."""
+
+
+DELETES_OWN_POD = (Stop.NEW_POD, Stop.NEW_MEMBER)
+STARTS_AGAIN = (Stop.HAND_OVER, Stop.SAME_POD, *DELETES_OWN_POD)
+
+
+@dataclass(frozen=True)
+class StopFacts:
+    """A stop that a step asks for, and the etcd at that moment."""
+
+    target: Target
+    replica: str
+    stop: Stop
+    serving: Serving
+    stateful_set: Object | None
+    pods: Mapping[str, Object]
+    """The members' own pods, by name."""
+    logs: Mapping[str, str]
+    """The recent logs of the `pods_in_start_script`."""
+    now: datetime
+    is_together: bool = False
+    """Whether the other members stop as well."""
+
+
+@dataclass(frozen=True)
+class Scripts:
+    """What the pod's start script and preStop hooks would find and do."""
+
+    has_marker: bool = False
+    removing_hooks: Sequence[str] = ()
+    """What each hook does that may remove the member."""
+    login: Login | None = None
+    """etcd's answer to the pod's own password, if that password may be wrong."""
+
+
+def why_not_as_planned(facts: StopFacts) -> Failure | None:
+    """Return the survivors of a replacement that have become other members. No wait changes that."""
+    if _is_learner(facts) or not isinstance(facts.target, ReplacementTarget):
+        return None
+    strangers = unplanned_members(facts.serving.health, facts.target)
+    return Failure.of(*strangers) if strangers else None
+
+
+def why_to_wait(facts: StopFacts) -> Failure | None:
+    """Return why the other members are not ready for the stop."""
+    return _why_needed(facts) or _why_unproved(facts) or _why_too_early(facts)
+
+
+def why_harmful(facts: StopFacts, scripts: Scripts) -> Failure | None:
+    """Return why the member's stop or its next start could cost data."""
+    return _why_script_deletes(facts, scripts) or _why_hook_removes(facts, scripts)
+
+
+def next_leader(replica: str, serving: Serving) -> str:
+    """Return the ID of the voter that has applied most; empty if the replica does not lead, or is the only voter."""
+    others = serving.statuses
+    own = others.pop(replica, None)
+    if not (own and others and own.leader_id == own.member_id):
+        return ""
+    return max(others.values(), key=lambda status: status.raft_applied_index).member_id
+
+
+def pods_in_start_script(target: Target, serving: Serving, pods: Mapping[str, Object]) -> list[str]:
+    """Return the pods whose voters a start script may run in the background. During an alarm, no pod becomes Ready."""
+    if not target.has_start_scripts:
+        return []
+    running = [name for name, pod in pods.items() if container_runs(pod, target.container)]
+    return [name for name in running if name in serving.statuses and not is_ready(pods[name])]
+
+
+def script_may_delete(facts: StopFacts) -> bool:
+    """Whether the member starts again with the option by which its start script deletes data."""
+    if facts.stateful_set is None or facts.stop not in STARTS_AGAIN or facts.target.voters == 1:
+        return False
+    same_pod = facts.pods.get(facts.replica) if facts.stop is Stop.SAME_POD else None
+    next_pod = same_pod or facts.stateful_set["spec"]["template"]
+    return may_be_on(container_in(next_pod["spec"], facts.target.container))
+
+
+def healthy_peers(facts: StopFacts) -> list[str]:
+    """Return the pods that would pass the start script's check, which fails in an alarm and with a wrong password."""
+    if facts.is_together or facts.target.may_have_wrong_password:
+        return []
+    statuses = facts.serving.statuses
+    return [pod for pod, status in statuses.items() if pod != facts.replica and not alarms_in(status)]
+
+
+def must_stay_member(facts: StopFacts) -> bool:
+    """Whether the stop runs the pod's preStop hooks, and no step would add the member again."""
+    return facts.stop in (Stop.NEW_POD, Stop.SAME_POD)
+
+
+def _why_needed(facts: StopFacts) -> Failure | None:
+    """Every other voter has to serve, except those that the plan knew to be down; and those that serve are a quorum.
+
+    One or two members have no quorum without any of them. Their plan states the pause, as for a stop of all members.
+    So does the plan of a defragmentation beside a failed member, which cannot be replaced during the alarm.
+    """
+    if _is_learner(facts):
+        return None
+    target, replica, serving = facts.target, facts.replica, facts.serving
+    others = _settled(facts) - {replica}
+    size = len(serving.listed) or target.voters
+    spared = {replica, *target.pods_known_down} - others
+    if serving.listed:
+        spared = {pod for pod in spared if _votes(serving, pod)}
+    may_pause = target.voters <= 2 or facts.stop is Stop.DEFRAGMENTATION
+    needed = max(size - len(spared), 0 if may_pause else quorum(size))
+    if len(others) >= needed:
+        return None
+    absent = [pod for pod in target.member_pods if pod not in {*others, replica}]
+    states = [f"{pod} {'still starts' if pod in serving.pods else serving.why_not(pod)}" for pod in absent]
+    cause = f"{replica} is not stopped, because only {len(others)} of {needed} needed voters serve beside it"
+    return Failure(cause=cause, findings=states, remedies=[way_to_diagnose(target.user_cluster)])
+
+
+def _why_unproved(facts: StopFacts) -> Failure | None:
+    """As in a rolling update, a repair gives a Ready pod no template with which the others do not become Ready.
+
+    A member may serve for many minutes before a probe that can never succeed ends its container.
+    """
+    target, pods = facts.target, facts.pods
+    if facts.stop not in DELETES_OWN_POD or isinstance(target, ReplacementTarget) or not facts.stateful_set:
+        return None
+    serving = [name for name in pods if name in facts.serving.pods]
+    ahead = [name for name in serving if not has_other_revision(pods[name], facts.stateful_set)]
+    if not (ahead and is_ready(pods.get(facts.replica))) or any(is_ready(pods[name]) for name in ahead):
+        return None
+    cause = f"{facts.replica} is not stopped, because no pod has become Ready with the pod template"
+    findings = [f"{name} serves with that template, but is not Ready" for name in ahead]
+    return Failure(cause=cause, findings=findings, remedies=[way_to_diagnose(target.user_cluster)])
+
+
+def _why_too_early(facts: StopFacts) -> Failure | None:
+    """A start script asks the peers by their names. So for the script, a new pod is down although its member serves."""
+    if not (facts.stop in DELETES_OWN_POD and facts.target.has_start_scripts and script_may_delete(facts)):
+        return None
+    new = [pod for pod in facts.pods if pod != facts.replica and _has_started_within(CACHED_NAME, facts, pod)]
+    cause = f"{facts.replica} is not stopped while the DNS may have a former address of {', '.join(new)}"
+    return Failure(cause=cause, findings=[DELETES]) if new else None
+
+
+def _why_script_deletes(facts: StopFacts, scripts: Scripts) -> Failure | None:
+    """The script counts replicas, not members."""
+    if not (facts.stateful_set and script_may_delete(facts)):
+        return None
+    if len(healthy_peers(facts)) < quorum(facts.target.voters):
+        cause = DELETES
+    elif scripts.has_marker:
+        cause = f"{RECOVERY_MARKER} exists, so a pod that starts with {VARIABLE} on deletes its data"
+    else:
+        return None
+    return Failure(cause=cause, remedies=[way_to_turn_off(facts.stateful_set, facts.target.container)])
+
+
+def _why_hook_removes(facts: StopFacts, scripts: Scripts) -> Failure | None:
+    """A hook that may remove the member is harmless only while etcd denies that to the pod."""
+    is_denied = scripts.login in (Login.REJECTED, Login.DENIED)
+    if is_denied or not (scripts.removing_hooks and must_stay_member(facts)):
+        return None
+    cause = f"the preStop hook of {facts.replica} {scripts.removing_hooks[0]}"
+    return Failure(cause=cause, remedies=[KEEP_RUNNING])
+
+
+def _is_learner(facts: StopFacts) -> bool:
+    own = facts.serving.health.statuses.get(facts.replica)
+    return own is not None and own.learner
+
+
+def _votes(serving: Serving, pod: str) -> bool:
+    return pod in serving.statuses or any(belongs_to(member, pod) for member in serving.listed)
+
+
+def _settled(facts: StopFacts) -> set[str]:
+    """Return the pods whose voters serve, and are not about to stop. A Ready member that denies its status counts."""
+    denying = {pod for pod in facts.serving.health.denied if is_ready(facts.pods.get(pod))}
+    return {pod for pod in facts.serving.pods | denying if not _is_about_to_stop(facts, pod)}
+
+
+def _is_about_to_stop(facts: StopFacts, name: str) -> bool:
+    """A start script may run etcd in the background, and stop it again."""
+    pod = facts.pods.get(name)
+    if not (pod and container_runs(pod, facts.target.container)):  # the member runs in a learner Pod
+        return False
+    if "deletionTimestamp" in pod["metadata"]:
+        return True
+    log = facts.logs.get(name)
+    if log is None or FINAL_START in log:
+        return False
+    is_only_script = bool(log.strip()) and not is_etcd_log(log)
+    return is_only_script or _has_started_within(START_SCRIPT, facts, name)
+
+
+def _has_started_within(period: timedelta, facts: StopFacts, name: str) -> bool:
+    pod, container = facts.pods[name], facts.target.container
+    if not container_runs(pod, container):
+        return False
+    started = datetime.fromisoformat(statuses_of(pod)[container]["state"]["running"]["startedAt"])
+    return facts.now - started < period

@@ -1,0 +1,1 @@
+"""Tests of `replace_etcd.membership`."""
