@@ -1,15 +1,12 @@
-"""Observes what the member's own pod depends on, right before that pod takes the place of the pod that runs."""
+"""Observes what a member's next pod depends on, before that pod takes the place of the present pod."""
 
 from dataclasses import dataclass
 
-from replace_etcd.cluster import CLAIM, NODE, POD, STATEFUL_SET, VOLUME, Object
-from replace_etcd.errors import Forbidden, PreconditionFailed
-from replace_etcd.etcd.serving import container_runs, learner_pod_of
+from replace_etcd.cluster import CLAIM, NODE, POD, VOLUME, Kind, Object
+from replace_etcd.etcd.serving import learner_pod_of
 from replace_etcd.kubernetes.edits.held_pod import is_held
-from replace_etcd.kubernetes.held_back_pods import next_pod
-from replace_etcd.kubernetes.placement.resources import demands
+from replace_etcd.kubernetes.placement.resources import growth
 from replace_etcd.kubernetes.placement.storage import claims_of
-from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps
 from replace_etcd.kubernetes.shapes.pod_template import template_digest
 from replace_etcd.models.recovery import Target
@@ -18,18 +15,21 @@ from replace_etcd.observation.namespace import References, observe_references
 from replace_etcd.observation.reading import if_permitted
 from replace_etcd.toolbox import Toolbox
 
+RESOURCE_QUOTA = Kind("v1", "resourcequotas", "ResourceQuota")
+
 
 @dataclass(frozen=True)
-class HandOver:
-    """A member that runs, and the pod that the StatefulSet would create for that member now."""
+class Succession:
+    """A member's present pod, and the pod in which that member would start next."""
 
     target: Target
-    held: Object
+    held: Object | None
     """The pod that has the replica's name."""
-    running: Object
-    """The pod in which the member runs: the learner Pod, or `held` itself before a restart."""
+    learner: Object | None
+    """The learner Pod, if the member runs there."""
     stateful_set: Object
     own: Object
+    """The successor."""
     claims: dict[str, Object | None]
     references: References
     others: list[Object]
@@ -42,17 +42,22 @@ class HandOver:
     @property
     def replica(self) -> str:
         """The name of the member's own pod."""
-        return str(self.held["metadata"]["name"])
+        return str(self.own["metadata"]["name"])
+
+    @property
+    def present(self) -> Object | None:
+        """The pod that has the member now."""
+        return self.learner or self.held
 
     @property
     def node(self) -> str:
-        """The node on which the member runs."""
-        return str(self.running["spec"]["nodeName"])
+        """The node of the present pod; empty if there is none."""
+        return str(self.present["spec"].get("nodeName", "")) if self.present else ""
 
     @property
     def leaving(self) -> list[Object]:
         """The pods that make room for the own pod."""
-        return [self.held] if self.held is self.running else [self.running, self.held]
+        return [*filter(None, [self.learner, self.held])]
 
     @property
     def shares_claims(self) -> bool:
@@ -71,28 +76,24 @@ class HandOver:
         return bool(target.repair or (target.addition and target.addition.revision == revision))
 
 
-async def observe_hand_over(tools: Toolbox, target: Target, replica: str) -> HandOver | None:
-    """None if no member runs. `PreconditionFailed` if there is no StatefulSet to create the pod."""
-    cluster = tools.cluster
+async def read_present_pods(
+    tools: Toolbox, target: Target, replica: str
+) -> tuple[Object | None, Object | None]:
+    """Return the pod that has the replica's name, and the learner Pod if the member runs there."""
     namespace = target.user_cluster
-    held = await cluster.get(POD, replica, namespace)
-    running = await learner_pod_of(tools, namespace, replica, target.container) if is_held(held) else held
-    if not (held and running and container_runs(running, target.container)):
-        return None
-    stateful_set = await cluster.get(STATEFUL_SET, target.stateful_set, namespace)
-    if stateful_set is None or "deletionTimestamp" in stateful_set["metadata"]:
-        raise PreconditionFailed(f"StatefulSet {target.stateful_set} is deleted")
-    try:
-        own = await next_pod(tools, stateful_set, replica)
-    except (Forbidden, PreconditionFailed):  # the older revision of a partition cannot be read
-        own = new_pod(stateful_set, replica)
+    held = await tools.cluster.get(POD, replica, namespace)
+    return held, await learner_pod_of(tools, namespace, replica, target.container) if is_held(held) else None
+
+
+async def observe_succession(tools: Toolbox, target: Target, stateful_set: Object, own: Object) -> Succession:
+    """Read what the pod `own` needs. The pods of other namespaces matter only if it needs more of its node."""
+    cluster, namespace = tools.cluster, target.user_cluster
+    held, learner = await read_present_pods(tools, target, own["metadata"]["name"])
+    present = learner or held
     pods = await cluster.find(POD, namespace)
-    room = demands(running)
-    if any(amount > room.get(resource, 0) for resource, amount in demands(own).items()):
-        pods += (
-            await if_permitted(cluster.find(POD, fields=f"spec.nodeName={running['spec']['nodeName']}")) or []
-        )
-    leaving = (held["metadata"]["uid"], running["metadata"]["uid"])
+    if present and growth(own, present) and (node := present["spec"].get("nodeName")):
+        pods += await if_permitted(cluster.find(POD, fields=f"spec.nodeName={node}")) or []
+    leaving = [pod["metadata"]["uid"] for pod in (held, learner) if pod]
     others = {pod["metadata"]["uid"]: pod for pod in pods if pod["metadata"]["uid"] not in leaving}
     claims = {name: await cluster.get(CLAIM, name, namespace) for name in claims_of(own)}
     is_unseen = isinstance(target, ReplacementTarget) and target.node_uid == UNSEEN
@@ -100,10 +101,10 @@ async def observe_hand_over(tools: Toolbox, target: Target, replica: str) -> Han
     bound = [(each or {}).get("spec", {}).get("volumeName") for each in claims.values()]
     is_known = nodes and all(bound) and _is_on_claim(target)
     volumes = [await if_permitted(cluster.get(VOLUME, name)) for name in bound] if is_known else []
-    return HandOver(
+    return Succession(
         target,
         held,
-        running,
+        learner,
         stateful_set,
         own,
         claims,
@@ -112,6 +113,12 @@ async def observe_hand_over(tools: Toolbox, target: Target, replica: str) -> Han
         nodes=nodes,
         volumes=[*filter(None, volumes)] if all(volumes) else [],
     )
+
+
+async def read_quotas(tools: Toolbox, namespace: str) -> list[Object]:
+    """Return the namespace's ResourceQuotas; none if they may not be listed."""
+    may_list = await tools.cluster.permitted("list", "", RESOURCE_QUOTA.plural, namespace)
+    return await tools.cluster.find(RESOURCE_QUOTA, namespace) if may_list else []
 
 
 def _is_on_claim(target: Target) -> bool:

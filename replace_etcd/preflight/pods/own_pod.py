@@ -1,18 +1,27 @@
 """Checks that the member's own pod can start, before a hand-over or a restart stops the voter."""
 
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
 from replace_etcd.cluster import Object
+from replace_etcd.kubernetes.edits.stateful_set import has_other_revision
 from replace_etcd.kubernetes.kubectl_commands import kubectl
 from replace_etcd.kubernetes.placement import node_fit
 from replace_etcd.kubernetes.placement.nodes import node_is_ready
+from replace_etcd.kubernetes.placement.resources import exceeded_in
 from replace_etcd.kubernetes.placement.scheduling import CORDON, untolerated_taints, volume_fits
 from replace_etcd.kubernetes.pods.member_pods import pod_names
 from replace_etcd.kubernetes.pods.new_pod import all_containers, required_keys
 from replace_etcd.kubernetes.pods.trial_pod import unproved_images
+from replace_etcd.kubernetes.shapes.disaster_recovery import without_option
 from replace_etcd.kubernetes.shapes.pod_template import container_in, is_ready
 from replace_etcd.models.failure import Failure
+from replace_etcd.models.in_words import enumerated
 from replace_etcd.models.way_out import WayOut
-from replace_etcd.observation.own_pod import HandOver
-from replace_etcd.preflight.pods.new_pod import IF_TEMPLATE_CHANGES, way_onto_node
+from replace_etcd.observation.namespace import References
+from replace_etcd.observation.own_pod import Succession
+from replace_etcd.observation.value import Unread
+from replace_etcd.preflight.pods.new_pod import DEFAULT_SCHEDULER, IF_TEMPLATE_CHANGES, way_onto_node
 
 NO_ROOM_FOR_TRIAL = "Too many pods"
 """The scheduler's words if only the learner Pod is in the way, whose place the member's own pod gets."""
@@ -20,35 +29,62 @@ FIX = WayOut.of(f"remove the cause; {IF_TEMPLATE_CHANGES}")
 CLAIM_GOES = WayOut.of(
     "keep the learner Pod: a claim that is being deleted lasts only as long as a pod uses it"
 )
+OWN_CLAIM_GOES = WayOut.of("keep the pod: a claim that is being deleted lasts only as long as a pod uses it")
+MORE_QUOTA = WayOut.of("raise that ResourceQuota")
+ONE_FIRST = WayOut.of("revert the pod template, or let one member run with it first")
 UNTRIED = WayOut.of(
     "revert the pod template, or make sure that etcd starts with the new options: the run does not ask again"
 )
 
 
-def why_not_created(seen: HandOver, refusal: str) -> Failure | None:
+def why_not_created(seen: Succession, refusal: str) -> Failure | None:
     """Return why the StatefulSet would not create the pod; `refusal` is the answer to a dry run."""
     if seen.replica not in pod_names(seen.stateful_set):
         back = WayOut.of("scale the StatefulSet back")
         return Failure(cause=f"StatefulSet {seen.target.stateful_set} is scaled down", remedies=[back])
     for name, claim in seen.claims.items():
-        if claim is None:
+        # The controller creates the claims of a missing pod. A member that has a pod must find its data again.
+        if claim is None and seen.present:
             return Failure(cause=f"claim {name} does not exist", remedies=[FIX])
-        if "deletionTimestamp" in claim["metadata"]:
-            return Failure(cause=f"claim {name} is being deleted", remedies=[CLAIM_GOES])
+        if claim and "deletionTimestamp" in claim["metadata"]:
+            remedy = CLAIM_GOES if seen.learner else OWN_CLAIM_GOES
+            return Failure(cause=f"claim {name} is being deleted", remedies=[remedy])
+        if claim and (claim.get("status") or {}).get("phase") == "Lost":
+            return Failure(cause=f"claim {name} has lost its PersistentVolume", remedies=[FIX])
     if refusal:
         return Failure(cause="the API server would refuse the pod", said=refusal, remedies=[FIX])
     return None
 
 
-def why_not_scheduled(seen: HandOver, admitted: Object, nodes: list[Object]) -> Failure | None:
-    """Return the obstacles on the member's node, unless another node can take the pod and its volume."""
-    failures = {node["metadata"]["name"]: _why_not_on(node, seen, admitted, nodes) for node in nodes}
-    if None in failures.values():
-        return None
-    return failures.get(seen.node, Failure(cause=f"node {seen.node} was deleted", remedies=[FIX]))
+def why_quota_is_exceeded(
+    admitted: Sequence[Object], leaving: Sequence[Object], quotas: Sequence[Object], refusal: str
+) -> Failure | None:
+    """Judge all pods together. `refusal` is the answer to a dry run, which names only the first exceeded quota."""
+    together = f"the new pods of {enumerated([pod['metadata']['name'] for pod in admitted])} together"
+    for quota in quotas:
+        if limits := exceeded_in(quota, admitted, leaving):
+            cause = f"{together} exceed {', '.join(limits)} of ResourceQuota {quota['metadata']['name']}"
+            return Failure(cause=cause, remedies=[MORE_QUOTA])
+    if refusal:
+        return Failure(cause=f"{together} exceed a ResourceQuota", said=refusal, remedies=[MORE_QUOTA])
+    return None
 
 
-def why_trial_not_scheduled(seen: HandOver, verdict: Object) -> Failure | None:
+def why_not_scheduled(
+    successions: Sequence[Succession], admitted: Sequence[Object]
+) -> Iterator[Failure | None]:
+    """Place one pod after the other, and yield for each pod why no node takes it beside the earlier pods."""
+    placed, gone = list[Object](), set[str]()
+    for seen, pod in zip(successions, admitted, strict=True):
+        staying = [other for other in seen.others if other["metadata"]["uid"] not in gone]
+        node, failure = _place(replace(seen, others=[*staying, *placed]), pod)
+        if node:
+            placed.append(pod | {"spec": pod["spec"] | {"nodeName": node}})
+            gone |= {former["metadata"]["uid"] for former in seen.leaving}
+        yield failure or _why_no_scheduler(seen, pod)
+
+
+def why_trial_not_scheduled(seen: Succession, verdict: Object) -> Failure | None:
     """Judge the condition `PodScheduled` of a trial Pod."""
     said = verdict.get("message", "")
     if verdict.get("status") != "False" or NO_ROOM_FOR_TRIAL in said:
@@ -57,19 +93,30 @@ def why_trial_not_scheduled(seen: HandOver, verdict: Object) -> Failure | None:
     return Failure(cause="the scheduler finds no node for a trial Pod", said=said, remedies=[remedy])
 
 
-def why_references_fail(seen: HandOver) -> Failure | None:
-    """Return the Secrets and ConfigMaps of the pod that are known to be missing."""
-    missing = [
-        f"{kind} {name} does not exist" for (kind, name), found in seen.references.items() if found is None
-    ]
-    return why_not_started(missing)
+def why_references_fail(seen: Succession) -> Failure | None:
+    """Return the pod's `missing_references` as one failure."""
+    return why_not_started(missing_references(seen.own, seen.references))
 
 
-def is_start_proved(seen: HandOver, admitted: Object) -> bool:
+def missing_references(pod: Object, references: References) -> list[str]:
+    """Return the Secrets, ConfigMaps and keys of the pod that are known to be missing."""
+    needed, missing = required_keys(pod), []
+    for (kind, name), found in references.items():
+        if found is None:
+            missing.append(f"{kind} {name} does not exist")
+        elif not isinstance(found, Unread):
+            lacking = needed[kind, name].difference(found.get("data") or {}, found.get("binaryData") or {})
+            missing += [f"{kind} {name} has no key {key}" for key in sorted(lacking)]
+    return missing
+
+
+def is_start_proved(seen: Succession, admitted: Object) -> bool:
     """Whether the running pod has the own pod's images, with all the keys of its Secrets and ConfigMaps."""
-    proved = required_keys(seen.running)
+    if seen.present is None:
+        return False
+    proved = required_keys(seen.present)
     has_keys = all(name in proved and keys <= proved[name] for name, keys in required_keys(seen.own).items())
-    unproved = unproved_images(admitted, seen.running, seen.node)
+    unproved = unproved_images(admitted, seen.present, seen.node)
     return has_keys and not any(each["name"] in unproved for each in all_containers(seen.own["spec"]))
 
 
@@ -78,7 +125,7 @@ def why_not_started(problems: list[str]) -> Failure | None:
     return Failure.of(*problems).with_remedies(FIX) if problems else None
 
 
-def why_untried(seen: HandOver) -> Failure | None:
+def why_untried(seen: Succession) -> Failure | None:
     """Only a member can try etcd's options. So a person confirms new options, unless a survivor runs with them."""
     target = seen.target
     if seen.has_planned_template:
@@ -90,6 +137,18 @@ def why_untried(seen: HandOver) -> Failure | None:
         return None
     cause = "etcd's options in the pod template have changed since the plan, and no member has run with them"
     return Failure(cause=cause, remedies=[UNTRIED])
+
+
+def why_no_member_has_run(stateful_set: Object, pods: Sequence[Object], container: str) -> Failure | None:
+    """Return the refusal to stop all members for an image or options of etcd that none of these pods has."""
+    wanted = without_option(container_in(stateful_set["spec"]["template"]["spec"], container))
+    for pod in pods:
+        etcd = container_in(pod["spec"], container)
+        is_alike = etcd["image"] == wanted["image"] and _has_options(etcd, wanted)
+        if is_alike or not has_other_revision(pod, stateful_set):
+            return None
+    cause = "all members would start with an image or options in the pod template with which no member runs"
+    return Failure(cause=cause, remedies=[ONE_FIRST])
 
 
 def way_to_uncordon(node: str) -> WayOut:
@@ -105,10 +164,54 @@ def _has_options(container: Object, wanted: Object) -> bool:
     )
 
 
-def _why_not_on(node: Object, seen: HandOver, pod: Object, nodes: list[Object]) -> Failure | None:
+def _place(seen: Succession, pod: Object) -> tuple[str, Failure | None]:
+    """Return a node for the pod and its volume, the member's own node if possible; or else the obstacles."""
+    nodes = seen.nodes or []
+    usable = [node for node in nodes if _has_volume(node, seen)]
+    if bound_to := pod["spec"].get("nodeName"):
+        usable = [node for node in usable if node["metadata"]["name"] == bound_to]
+        pod = _for_the_kubelet(pod)
+    failures = []
+    for node in sorted(usable, key=lambda node: node["metadata"]["name"] != seen.node):
+        if (failure := _why_not_on(node, seen, pod, nodes)) is None:
+            return node["metadata"]["name"], None
+        failures.append(failure)
+    is_deleted = seen.node and all(node["metadata"]["name"] != seen.node for node in nodes)
+    cause = (
+        f"node {seen.node} was deleted" if is_deleted else "no node can run the pod with the member's volume"
+    )
+    return "", failures[0] if failures else Failure(cause=cause, remedies=[FIX])
+
+
+def _has_volume(node: Object, seen: Succession) -> bool:
+    """A volume that is not known counts as local to the member's node."""
+    if node["metadata"]["name"] == seen.node:
+        return True
+    return all(volume_fits(volume, node) for volume in seen.volumes) if seen.volumes else not seen.node
+
+
+def _for_the_kubelet(pod: Object) -> Object:
+    """Return a pod that names its node without the rules that only the scheduler applies."""
+    spec = pod["spec"]
+    relaxed = {
+        "tolerations": [*(spec.get("tolerations") or []), {"operator": "Exists", "effect": "NoSchedule"}],
+        "affinity": {"nodeAffinity": (spec.get("affinity") or {}).get("nodeAffinity")},
+        "topologySpreadConstraints": [],
+    }
+    return pod | {"spec": spec | relaxed}
+
+
+def _why_no_scheduler(seen: Succession, pod: Object) -> Failure | None:
+    scheduler = pod["spec"].get("schedulerName") or DEFAULT_SCHEDULER
+    placed = [other["spec"] for other in (*seen.leaving, *seen.others) if other["spec"].get("nodeName")]
+    known = {DEFAULT_SCHEDULER, *(spec.get("schedulerName") for spec in placed)}
+    if scheduler in known or pod["spec"].get("nodeName") or not seen.node:
+        return None
+    return Failure(cause=f"the scheduler {scheduler} has placed no pod of this namespace", remedies=[FIX])
+
+
+def _why_not_on(node: Object, seen: Succession, pod: Object, nodes: list[Object]) -> Failure | None:
     name = node["metadata"]["name"]
-    if name != seen.node and not (seen.volumes and all(volume_fits(each, node) for each in seen.volumes)):
-        return Failure(cause=f"{name} cannot use the member's volume")
     obstacles = node_fit.obstacles_on(node, pod, others=seen.others, nodes=nodes)
     obstacles += node_fit.obstacles_in_cluster(node, pod, others=seen.others, nodes=nodes)
     failures = []
