@@ -19,6 +19,8 @@ from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods
 from replace_etcd.kubernetes.pods import lifecycle
 from replace_etcd.kubernetes.shapes.pod_template import NotFound
+from replace_etcd.membership.planned_stops import check_successors
+from replace_etcd.membership.refusals import Refusals
 from replace_etcd.membership.restart import stop_in_pod
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.plan import Check, Judged, Member, any_refusal
@@ -163,7 +165,9 @@ class RecoveryPasswordPlanActivities(_PasswordActivities):
             restarting = with_repair(target, restart)
             if why := why_members_would_not_return(objects, restart):
                 return Judged(restarting, [Check.refuse(CHECK, [sentence, why], "remove that hook first")])
-            return Judged(restarting, [Check.warn(CHECK, sentence)])
+            return Judged(
+                restarting, [Check.warn(CHECK, sentence), *await check_successors(self._tools, restarting)]
+            )
         if not is_rejected:
             works = [Check.ok(CHECK, f"the password of {change.source} works")] if accepting else []
             return await self._without_change(target, request, objects, works)
@@ -190,7 +194,7 @@ class RecoveryPasswordPlanActivities(_PasswordActivities):
             return Judged(target, [refuse_maintenance(target, change.rejected_by[0], str(error))])
         update = {"password_change": change, "stop_suffix": staying.stop_suffix, "clients": []}
         target = target.model_copy(update=update)
-        return Judged(target, check_change(target, logins))
+        return Judged(target, [*check_change(target, logins), *await check_successors(self._tools, target)])
 
     async def _without_change(
         self, target: RecoveryTarget, request: RecoveryRequest, objects: Observation, found: list[Check]
@@ -358,7 +362,8 @@ class RecoveryPasswordActivities(_PasswordActivities):
         return None
 
     async def _until_answered(self, target: RecoveryTarget, pods: Collection[str]) -> dict[str, Login]:
-        """Return the answers to the pods' own logins, once every member has answered, or at the deadline."""
+        """Return the answers to the pods' own logins, once waiting for the members no longer helps."""
+        refusals = Refusals()
         deadline = time.monotonic() + START_SECONDS + self._tools.seconds_to_read(target.user_cluster)
         while True:
             objects = await self._objects(target)
@@ -373,7 +378,8 @@ class RecoveryPasswordActivities(_PasswordActivities):
                 self._tools, target
             ).try_own(running)
             waiting = pods_with(logins, Login.UNANSWERED)
-            if not waiting or time.monotonic() > deadline:
+            await refusals.observe(self._tools, objects.stateful_set, objects.pods, waiting)
+            if {*waiting} <= {*refusals.lasting} or time.monotonic() > deadline:
                 return logins
             report_progress(f"waiting until etcd serves in {', '.join(waiting)}")
             await asyncio.sleep(PAUSE_SECONDS)

@@ -18,11 +18,12 @@ from replace_etcd.kubernetes.edits.scale import is_stopped_by_recovery, scaled_b
 from replace_etcd.kubernetes.edits.stateful_set import owned_pods, pods_of
 from replace_etcd.kubernetes.placement.nodes import NODE_LEASES, lease_renewed_at, node_is_ready
 from replace_etcd.kubernetes.placement.scheduling import labels_of, matches_labels
-from replace_etcd.kubernetes.pods import lifecycle
+from replace_etcd.kubernetes.pods import lifecycle, trial_pod
 from replace_etcd.kubernetes.pods.client_pod import is_owned_by_record
 from replace_etcd.kubernetes.pods.lifecycle import GONE_SECONDS
 from replace_etcd.kubernetes.waits import until_gone, until_observed
 from replace_etcd.membership.restart import stop_in_pod
+from replace_etcd.membership.stop_guard import until_safe_to_stop_all
 from replace_etcd.models.data_volume import Claim
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.phase import Phase
@@ -62,6 +63,9 @@ class RecoveryWorkloadActivities(RecoveryActivities):
         """
         off = {node.name for node in input.target.lost_nodes}
         async with fenced(self._tools, input) as attempt:
+            await until_safe_to_stop_all(
+                self._tools, input.target
+            )  # no client stops for members that have to stay
             staying = await gather(*(self._stop_client(attempt, each, off) for each in input.target.clients))
         still = ", ".join(pod for pods in staying for pod in pods)
         stopped = ", ".join(map(str, input.target.clients)) or "none was found"
@@ -87,6 +91,8 @@ class RecoveryWorkloadActivities(RecoveryActivities):
         tools, target = self._tools, input.target
         async with fenced(tools, input) as attempt:
             await gather(*map(self._must_still_be_lost, target.lost_nodes))
+            if target.members_to_stop == target.members or not target.keeps_pods:
+                await until_safe_to_stop_all(tools, target)
             if target.keeps_pods:  # no pod is created or deleted while the run can roll back
                 is_switching = input.fence.phase is Phase.SWITCHING
                 members = [each for each in target.members_to_stop if is_switching or not each.needs_volume]
@@ -193,6 +199,7 @@ class RecoveryWorkloadActivities(RecoveryActivities):
         cluster, target = self._tools.cluster, input.target
         async with fenced(self._tools, input) as attempt:
             pods = await cluster.find(POD, target.user_cluster, labels=f"{LABEL}={target.stateful_set}")
+            pods += await cluster.find(POD, target.user_cluster, labels=f"{trial_pod.LABEL}=template")
             pods = [pod for pod in pods if pod["metadata"]["name"] != input.spared]
             await gather(*(lifecycle.delete(self._tools, attempt, pod, grace=0) for pod in pods))
         return StepResult(note=", ".join(pod["metadata"]["name"] for pod in pods) or "there was none")

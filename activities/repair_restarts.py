@@ -12,6 +12,7 @@ from replace_etcd.diagnosis.repair import has_spare_voter
 from replace_etcd.errors import NoProgress, NotSent, NotStarted
 from replace_etcd.etcd.client_pod import ClientPod, TrialClient
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods
+from replace_etcd.membership.planned_stops import check_successors
 from replace_etcd.membership.restarts import Look, Restarts, look_at, must_be_as_changed
 from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis
 from replace_etcd.models.failure import Failure
@@ -71,8 +72,9 @@ class RepairRestartActivities(RecoveryActivities):
             return TargetUpdated(target=target, checks=[observed.why_no_trial_client])
         diagnosis = assess(observed)
         if repair := advised_repair(observed, diagnosis, input.request):
-            checks = await check_repair(tools, observed, repair)
-            return TargetUpdated(target=with_repair(target, repair), checks=checks, diagnosis=diagnosis)
+            target = with_repair(target, repair)
+            checks = [*await check_repair(tools, observed, repair), *await check_successors(tools, target)]
+            return TargetUpdated(target=target, checks=checks, diagnosis=diagnosis)
         advice = diagnosis.next.way_out if diagnosis.next else ""
         refusals = check_next_action(input.request, observed, diagnosis)
         checks = refusals or [Check.refuse(NEEDED, diagnosis.summary, advice)]
@@ -105,7 +107,8 @@ class RepairRestartActivities(RecoveryActivities):
             if target.voters - len(repair.down) <= target.voters // 2:  # none of them can serve yet
                 awaited = []
             async with restarts.guarding(input.revision):
-                look = await restarts.until_back(stale, awaited, START_SECONDS, together=input.together)
+                look = await restarts.restart(stale, awaited, START_SECONDS, together=input.together)
+            restarts.refusals.raise_if_lasting()
             departed = [pod for pod in target.member_pods if look.has_left(pod) and pod not in repair.down]
             uncured = [pod for pod in awaited if not (look.serves(pod) or pod in departed)]
             if uncured:
@@ -137,18 +140,11 @@ class RepairRestartActivities(RecoveryActivities):
         Idempotent: only a stale pod is deleted.
         """
         tools, target, pod = self._tools, input.target, input.pod
-        stale = {pod: input.stale[pod]}
         async with fenced(tools, input) as attempt:
-            restarts, look = Restarts(tools, attempt, target), await look_at(tools, target)
+            restarts = Restarts(tools, attempt, target)
             await publish_all_pods(tools, attempt, target)
-            if look.still_has(stale):
-                must_be_as_changed(look.stateful_set, input.revision)
-                await restarts.until_free_to_stop(pod)
-                must_be_as_changed(await read_stateful_set(tools, target), input.revision)
-            async with restarts.guarding(input.revision):
-                if look.still_has(stale):
-                    await restarts.delete(look.pods[pod])
-                look = await restarts.until_back(stale, [pod], START_SECONDS)
+            look = await restarts.restart_serving(pod, input.stale[pod], input.revision, START_SECONDS)
+            restarts.refusals.raise_if_lasting()
             if not (look.serves(pod) or look.has_left(pod)):
                 raise NoProgress(
                     _with_diagnosis(f"{pod} has not come back", assess(await self._observe(target)))

@@ -1,7 +1,7 @@
 """Gives pods the changed template by deleting them, and waits for their members.
 
 A stale pod is known by its UID, so no attempt deletes a successor. A member that may serve stops only through the
-guard, unless the approved plan restarts all members together.
+guard.
 """
 
 import asyncio
@@ -9,30 +9,35 @@ import time
 from collections.abc import AsyncIterator, Collection, Mapping
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
+from datetime import datetime
 
 from replace_etcd.cluster import POD, Object, Patch
 from replace_etcd.diagnosis.hooks import has_hook
 from replace_etcd.diagnosis.never_formed import has_history
 from replace_etcd.diagnosis.owners import way_to_pause
 from replace_etcd.diagnosis.pod import IMAGE_REASONS
-from replace_etcd.errors import ChangeReverted, Conflict, NoProgress, NotYet, PreconditionFailed
+from replace_etcd.diagnosis.waiting import PodWatch
+from replace_etcd.errors import CannotStart, ChangeReverted, Conflict, NoProgress, NotYet, PreconditionFailed
 from replace_etcd.etcd.command_results import OutcomeKind
 from replace_etcd.etcd.etcdctl import NOBODY, alarms_in, belongs_to
 from replace_etcd.etcd.serving import Serving, container_runs, read_serving
 from replace_etcd.kubernetes.edits.halted_rollout import halting
 from replace_etcd.kubernetes.edits.patches import guarded_delete
-from replace_etcd.kubernetes.edits.stateful_set import pods_of
+from replace_etcd.kubernetes.edits.stateful_set import has_other_revision, pods_of
 from replace_etcd.kubernetes.held_back_pods import create_held_back_pods, held_back, must_have_claims
 from replace_etcd.kubernetes.pods.utility_pod import statuses_of
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
 from replace_etcd.kubernetes.shapes.pod_template import container_in, is_ready
+from replace_etcd.membership.refusals import Refusals
 from replace_etcd.membership.restart import OTHERS_SECONDS
-from replace_etcd.membership.stop_guard import prepare_stop
+from replace_etcd.membership.stop_guard import prepare_stop, until_safe_to_restart_together
 from replace_etcd.membership.stop_rules import Stop
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.recovery import RecoveryTarget
+from replace_etcd.models.repair import Repair
 from replace_etcd.models.variants import ON_DELETE
-from replace_etcd.observation.replica import recent_log
+from replace_etcd.observation.replica import now_of, recent_log
 from replace_etcd.observation.value import MemberEvidence
 from replace_etcd.record.fence import Attempt
 from replace_etcd.record.template_guard import beside, guard_stateful_set
@@ -76,6 +81,10 @@ class Look:
         is_denying = pod in self.serving.health.denied and is_ready(self.pods.get(pod))
         return pod in self.pods and not is_ending and (pod in self.serving.pods or is_denying)
 
+    def answers(self, pod: str) -> bool:
+        """Whether the member answers clients, with or without a leader."""
+        return pod in self.serving.health.statuses or pod in self.serving.health.denied
+
     def runs(self, pod: str) -> bool:
         """Whether etcd's container runs."""
         return pod in self.pods and container_runs(self.pods[pod], self.container)
@@ -112,6 +121,26 @@ async def look_at(tools: Toolbox, target: RecoveryTarget) -> Look:
     return Look(found, pods, serving, target.container)
 
 
+def first_to_restart(look: Look, stale: Mapping[str, str], repair: Repair) -> str:
+    """Return the pod that tries the template before the members restart together; empty if none has to.
+
+    That is the pod whose absence costs least. With a hook that removes its member, only the last voter ever stops.
+    """
+    old = look.still_has(stale)
+    updated = [name for name, pod in look.pods.items() if not has_other_revision(pod, look.stateful_set)]
+    if repair.hook or any(map(look.answers, updated)):
+        return ""
+
+    def cost(pod: str) -> tuple[bool, bool, bool]:
+        status = look.serving.statuses.get(pod)
+        return pod in old, not look.is_down(pod), status is not None and status.leader_id == status.member_id
+
+    first = min(
+        (pod for pod in stale if pod not in repair.down and not look.has_left(pod)), key=cost, default=""
+    )
+    return first if any(pod != first and (look.answers(pod) or not look.is_down(pod)) for pod in old) else ""
+
+
 def must_be_as_changed(stateful_set: Object, revision: str) -> None:
     """Raise `ChangeReverted` unless the StatefulSet still has this template, and starts no rollout."""
     if not _is_as_changed(stateful_set, revision):
@@ -137,6 +166,7 @@ class Restarts:
     tools: Toolbox
     attempt: Attempt
     target: RecoveryTarget
+    refusals: Refusals = field(default_factory=Refusals)
     _revision: str = ""
     _is_reverted: bool = False
     _stuck_since: dict[str, float] = field(default_factory=dict)
@@ -161,13 +191,38 @@ class Restarts:
             raise reverted(found)
         must_be_as_changed(found, revision)
 
-    async def until_back(
-        self, stale: Mapping[str, str], awaited: Collection[str], seconds: float, *, together: bool = False
+    async def restart(
+        self, stale: Mapping[str, str], awaited: Collection[str], seconds: float, *, together: bool
     ) -> Look:
-        """Delete the stale pods that are down, or all `together`.
+        """Pass the guard, and restart the stale pods that are down, or all `together` after a first pod."""
+        look = await self._pass_guard(stale, together=together)
+        if together and (first := first_to_restart(look, stale, repair_in(self.target))):
+            await self._try_template(look, first, stale[first], seconds)
+            await self._pass_guard(stale, together=together)
+        return await self._until_back(stale, awaited, seconds, together=together)
 
-        Return once waiting helps none of the awaited pods. During an alarm, a pod whose member has left is not
-        restarted: its start script would find no healthy peer, and several such pods would form an empty cluster.
+    async def restart_serving(self, pod: str, uid: str, revision: str, seconds: float) -> Look:
+        """Pass the guard, delete the pod unless an earlier attempt has, and wait for its member."""
+        look, stale = await look_at(self.tools, self.target), {pod: uid}
+        if look.still_has(stale):
+            must_be_as_changed(look.stateful_set, revision)
+            await self._until_free_to_stop(pod)
+            must_be_as_changed(await read_stateful_set(self.tools, self.target), revision)
+        async with self.guarding(revision):
+            if look.still_has(stale):
+                await self._delete(look.pods[pod])
+            return await self.until_back(stale, [pod], seconds)
+
+    async def until_back(self, stale: Mapping[str, str], awaited: Collection[str], seconds: float) -> Look:
+        """Delete the stale pods that are down, and return once waiting helps none of the awaited pods."""
+        return await self._until_back(stale, awaited, seconds, together=False)
+
+    async def _until_back(
+        self, stale: Mapping[str, str], awaited: Collection[str], seconds: float, *, together: bool
+    ) -> Look:
+        """During an alarm, a pod whose member has left is not restarted.
+
+        Its start script would find no healthy peer, and several such pods would form an empty cluster.
         """
         began = time.monotonic()
         deadline = began + seconds + self.tools.seconds_to_read(self.target.user_cluster)
@@ -198,6 +253,12 @@ class Restarts:
             waiting = [pod for pod in waiting if not self.target.member(pod).lost_node]
             if is_reverted:
                 waiting = [pod for pod in waiting if pod not in look.still_has(stale)]
+            new = [pod for pod in waiting if pod not in old]
+            await self.refusals.observe(self.tools, look.stateful_set, look.pods, new)
+            refused = self.refusals.lasting
+            if refused and len({*refused, *self.target.pods_known_down}) > (self.target.voters - 1) // 2:
+                waiting = [pod for pod in waiting if pod in missing]  # the others wait for a quorum in vain
+            waiting = [pod for pod in waiting if pod not in refused]
             if not waiting or time.monotonic() > deadline:
                 return look
             report_progress(f"waiting for {', '.join(waiting)}")
@@ -214,17 +275,62 @@ class Restarts:
             report_progress(f"waiting until {', '.join(unready)} is Ready")
             await asyncio.sleep(max(PAUSE_SECONDS, pause_after(time.monotonic() - began)))
 
-    async def until_free_to_stop(self, pod: str) -> None:
+    @property
+    def _stop(self) -> Stop:
+        return Stop.NEW_MEMBER if repair_in(self.target).hook else Stop.NEW_POD
+
+    async def _pass_guard(self, stale: Mapping[str, str], *, together: bool) -> Look:
+        look = await look_at(self.tools, self.target)
+        due = [pod for pod in look.still_has(stale) if together or look.is_down(pod)]
+        due = [pod for pod in due if look.serves(pod) or pod not in self.target.pods_known_down]
+        await until_safe_to_restart_together(self.tools, self.target, due, self._stop, look.serving)
+        return look
+
+    async def _try_template(self, look: Look, pod: str, uid: str, seconds: float) -> None:
+        """Restart one pod, and raise `CannotStart` unless its member runs with the template."""
+        tools, target = self.tools, self.target
+        must_be_as_changed(await read_stateful_set(tools, target), self._revision)
+        if look.still_has({pod: uid}):
+            await self._delete(look.pods[pod])
+        began = time.monotonic()
+        while time.monotonic() - began < seconds + tools.seconds_to_read(target.user_cluster):
+            report_progress(f"waiting until {pod} runs with the pod template")
+            await asyncio.sleep(max(PAUSE_SECONDS, pause_after(time.monotonic() - began)))
+            look = await look_at(tools, target)
+            await self._create_held_back(look, [pod])
+            if pod in look.pods and look.pods[pod]["metadata"]["uid"] == uid:
+                continue
+            if await self._has_proved_template(look, pod):
+                return
+            await self.refusals.observe(tools, look.stateful_set, look.pods, [pod])
+            if self.refusals.lasting or self._is_stuck(look, pod):
+                break
+        why = self.refusals.lasting.get(pod) or await PodWatch(tools, target).failure(pod, at_once=True)
+        cause = f"{pod} does not run with the pod template, so no other member was stopped"
+        raise CannotStart(Failure.of(cause, why or ""))
+
+    async def _has_proved_template(self, look: Look, pod: str) -> bool:
+        """A member that has no quorum to join, or whose peers trust a former authority, can only keep running."""
+        if not look.runs(pod):
+            return False
+        repair = repair_in(self.target)
+        can_join = look.serving.pods and (repair.edits or repair.space)
+        if look.serves(pod) or can_join:
+            return look.serves(pod)
+        running = statuses_of(look.pods[pod])[look.container]["state"]["running"]
+        age = now_of(self.tools.cluster) - datetime.fromisoformat(running["startedAt"])
+        return age.total_seconds() > STUCK_SECONDS or await self._has_log(look, pod)
+
+    async def _until_free_to_stop(self, pod: str) -> None:
         """Pass the guard, and move the leadership away; `NoProgress` if the guard refuses."""
         tools, target = self.tools, self.target
-        stop = Stop.NEW_MEMBER if repair_in(target).hook else Stop.NEW_POD
         seconds = OTHERS_SECONDS + (SCRIPT_SECONDS if target.has_start_scripts else STUCK_SECONDS)
         try:
-            await prepare_stop(tools, self.attempt, target, pod, stop, seconds=seconds)
+            await prepare_stop(tools, self.attempt, target, pod, self._stop, seconds=seconds)
         except NotYet as error:
             raise NoProgress(error.failure) from error
 
-    async def delete(self, pod: Object) -> None:
+    async def _delete(self, pod: Object) -> None:
         """Delete a pod whose successor will find the same data."""
         if data_ends_with_pod(pod, self.target.container) and not repair_in(self.target).has_no_data:
             raise PreconditionFailed(
@@ -268,7 +374,7 @@ class Restarts:
             if would_run_hook or not (together or look.is_down(pod)):
                 staying.append(pod)
             else:
-                await self.delete(look.pods[pod])
+                await self._delete(look.pods[pod])
         return staying
 
     async def _create_held_back(self, look: Look, deleted: Collection[str]) -> None:

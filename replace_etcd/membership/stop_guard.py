@@ -2,11 +2,13 @@
 
 It has three rules: the other voters keep the quorum, the member can start again, and neither its preStop hook nor its
 start script harms data. A caller decides only what follows a refusal: a wait, a hold, or an end with the voter running.
-The approved stop of all members is the only stop that does not pass here. A defragmentation counts as a stop.
+An approved stop of all members waives only the first rule. A defragmentation counts as a stop.
 """
 
 import asyncio
 import time
+from collections.abc import Awaitable, Callable, Collection
+from dataclasses import replace
 from functools import partial
 
 from replace_etcd.cluster import POD, STATEFUL_SET
@@ -20,15 +22,16 @@ from replace_etcd.kubernetes.deletion import why_deleted
 from replace_etcd.kubernetes.edits.patches import ChangePermit
 from replace_etcd.kubernetes.pods.new_pod import all_containers
 from replace_etcd.membership import stop_rules
+from replace_etcd.membership.planned_stops import why_not_all_can_stop
 from replace_etcd.membership.recovery_marker import has_marker
 from replace_etcd.membership.stop_rules import STARTS_AGAIN, Scripts, Stop, StopFacts, next_leader
+from replace_etcd.membership.successors import Start, why_own_pod_cannot_start, why_successors_cannot_start
 from replace_etcd.models.failure import Failure
-from replace_etcd.models.recovery import Target
+from replace_etcd.models.recovery import Procedure, RecoveryTarget, Target
 from replace_etcd.observation.files import read_hook
 from replace_etcd.observation.observe import read_objects
 from replace_etcd.observation.replica import now_of, recent_log
 from replace_etcd.observation.value import MemberEvidence
-from replace_etcd.preflight.stages.hand_over import why_own_pod_cannot_start
 from replace_etcd.recovery.procedures.logins import OwnLogins
 from replace_etcd.runtime.backoff import pause_after
 from replace_etcd.step import report_progress
@@ -95,15 +98,52 @@ async def until_safe_to_stop(
         await asyncio.sleep(pause_after(time.monotonic() - began))
 
 
+async def until_safe_to_restart_together(
+    tools: Toolbox, target: RecoveryTarget, replicas: Collection[str], stop: Stop, serving: Serving
+) -> None:
+    """Raise `CannotStart` if an obstacle to the restart of these pods lasts. The quorum is waived."""
+    voters = [replica for replica in replicas if replica in serving.pods]
+    answering = {*serving.health.statuses, *serving.health.denied} & {*replicas}
+
+    async def obstacle() -> Failure | None:
+        for voter in voters:
+            facts = replace(await _read_facts(tools, target, voter, stop, serving), is_together=True)
+            if harm := stop_rules.why_harmful(facts, await _read_scripts(tools, facts)):
+                return harm
+        return await why_successors_cannot_start(tools, target, replicas, starts_containers=bool(answering))
+
+    await _until_unobstructed(obstacle)
+
+
+async def until_safe_to_stop_all(tools: Toolbox, target: RecoveryTarget) -> None:
+    """Raise `CannotStart` if an obstacle to the members' next start lasts. The quorum is waived.
+
+    The procedure itself undoes what the hooks do, and starts each pod without the option that deletes data.
+    """
+    has_quorum = bool(target.serving_revision) or target.procedure is not Procedure.RESTORE
+    await _until_unobstructed(partial(why_not_all_can_stop, tools, target, has_quorum=has_quorum))
+
+
+async def _until_unobstructed(obstacle: Callable[[], Awaitable[Failure | None]]) -> None:
+    began = time.monotonic()
+    while objection := await obstacle():
+        if time.monotonic() - began >= OBSTACLE_SECONDS:
+            raise CannotStart(objection)
+        report_progress(objection)
+        await asyncio.sleep(pause_after(time.monotonic() - began))
+
+
 async def _obstacle_to(tools: Toolbox, facts: StopFacts) -> Failure | None:
     """Return why the member could not start again, or why its stop or its start could cost data."""
-    if facts.stop not in STARTS_AGAIN:
+    target, stop = facts.target, facts.stop
+    if stop not in STARTS_AGAIN:
         return None
-    if facts.stop is not Stop.SAME_POD and (
-        failure := await why_own_pod_cannot_start(tools, facts.target, facts.replica)
-    ):
-        return failure.prefixed(f"pod {facts.replica} could not start")
-    return stop_rules.why_harmful(facts, await _read_scripts(tools, facts))
+    if isinstance(target, RecoveryTarget) and stop is not Stop.HAND_OVER:
+        start = Start.IN_SAME_POD if stop is Stop.SAME_POD else Start.SCHEDULED
+        failure = await why_successors_cannot_start(tools, target, [facts.replica], start=start)
+    else:
+        failure = await why_own_pod_cannot_start(tools, target, facts.replica)
+    return failure or stop_rules.why_harmful(facts, await _read_scripts(tools, facts))
 
 
 async def _read_facts(

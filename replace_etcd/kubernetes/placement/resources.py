@@ -49,6 +49,38 @@ def total(parts: Iterable[Amounts]) -> Amounts:
     return dict(sums)
 
 
+def growth(pod: Object, former: Object) -> Amounts:
+    """Return what the pod requests beyond the requests of the former pod."""
+    room = demands(former)
+    more = {name: amount - room.get(name, 0) for name, amount in demands(pod).items()}
+    return {name: amount for name, amount in more.items() if amount > 0}
+
+
+def exceeds_quota(refusal: str) -> bool:
+    """Whether the API server's error is an exceeded ResourceQuota."""
+    return bool(_EXCEEDED.search(refusal))
+
+
+def exceeded_in(quota: Object, coming: Iterable[Object], leaving: Iterable[Object]) -> list[str]:
+    """Return the limits of a ResourceQuota that the `coming` pods exceed once the `leaving` pods are gone.
+
+    Only the API server judges a quota with scopes.
+    """
+    if quota["spec"].get("scopes") or quota["spec"].get("scopeSelector"):
+        return []
+    status = quota.get("status") or {}
+    used, needed, freed = (
+        _amounts(status.get("used")),
+        total(map(_charged, coming)),
+        total(map(_charged, leaving)),
+    )
+    return [
+        f"{name}={limit}"
+        for name, limit in (status.get("hard") or {}).items()
+        if needed.get(name) and used.get(name, 0) - freed.get(name, 0) + needed[name] > quantity(limit)
+    ]
+
+
 def fits_quota_without(refusal: str, leaving: Iterable[Object], *, only_stop: bool = False) -> bool:
     """Whether the error is an exceeded ResourceQuota that will have enough room once the `leaving` pods are gone.
 

@@ -1,27 +1,53 @@
-"""The trials before a hand-over. A trial Pod starts no member, and one that a quota refuses shows nothing."""
+"""The trials of a member's next pod. A trial Pod starts no member, and one that a quota refuses shows nothing."""
 
+from collections.abc import Sequence
 from contextlib import suppress
 
 from replace_etcd.cluster import POD, Condition, Object
 from replace_etcd.errors import Forbidden, Invalid, NotYet
+from replace_etcd.kubernetes.ordinals import ordinal_of
+from replace_etcd.kubernetes.placement.resources import exceeds_quota, growth, lasting_containers
 from replace_etcd.kubernetes.placement.scheduling import required
 from replace_etcd.kubernetes.pods import trial_pod
 from replace_etcd.kubernetes.pods.new_pod import as_admitted, try_admission
-from replace_etcd.kubernetes.shapes.pod_template import owner_reference
-from replace_etcd.observation.own_pod import HandOver
+from replace_etcd.kubernetes.shapes.pod_template import container_in, owner_reference
+from replace_etcd.models.recovery import RecoveryTarget
+from replace_etcd.observation.own_pod import Succession
 from replace_etcd.toolbox import Toolbox
 
 
-async def try_own_pod(tools: Toolbox, seen: HandOver) -> tuple[Object, str]:
+async def try_own_pod(tools: Toolbox, seen: Succession, leaving: list[Object]) -> tuple[Object, str]:
     """Return the pod as admission changes it, and the refusal of a dry run, if there is one."""
-    answer = await try_admission(tools.cluster, seen.own, seen.leaving)
+    answer = await try_admission(tools.cluster, seen.own, leaving)
     return await as_admitted(tools.cluster, seen.own), answer.refused
 
 
-async def try_scheduler(tools: Toolbox, seen: HandOver, admitted: Object) -> Object:
-    """Return the condition `PodScheduled` of a Pod with the pod's tolerations, selectors and claims."""
+async def try_quota(tools: Toolbox, admitted: Sequence[Object], leaving: list[Object]) -> str:
+    """Return a ResourceQuota's refusal of one pod with the containers of all these pods. No quota has to be read."""
+    first, *others = admitted
+    containers = [container for pod in others for container in lasting_containers(pod["spec"])]
+    copies = [
+        {
+            field: value
+            for field, value in container.items()
+            if field not in ("ports", "volumeMounts", "restartPolicy")
+        }
+        | {"name": f"of-another-member-{number}"}
+        for number, container in enumerate(containers)
+    ]
+    spec = first["spec"] | {"containers": [*first["spec"]["containers"], *copies]}
+    refusal = (await try_admission(tools.cluster, first | {"spec": spec}, leaving)).refused
+    return refusal if exceeds_quota(refusal) else ""
+
+
+async def try_scheduler(tools: Toolbox, seen: Succession, admitted: Object) -> Object:
+    """Return the condition `PodScheduled` of a Pod with the pod's tolerations, selectors, claims and added requests."""
     spec = admitted["spec"]
-    manifest = _trial(tools, seen, admitted)
+    if not (seen.held and seen.node) or spec.get("nodeName"):
+        return {}
+    manifest = _trial(tools, seen, admitted, seen.held)
+    added = {name: f"{amount:f}" for name, amount in growth(admitted, seen.held).items()}
+    container_in(manifest["spec"], seen.target.container)["resources"]["requests"] |= added
     trial = manifest["spec"]
     del trial["nodeName"]
     trial |= {field: spec[field] for field in ("nodeSelector", "schedulerName") if field in spec}
@@ -36,30 +62,45 @@ async def try_scheduler(tools: Toolbox, seen: HandOver, admitted: Object) -> Obj
         trial["affinity"] = {"nodeAffinity": needed}
     try:
         return _verdict_of_scheduler(
-            await _run(tools, manifest, lambda pod: bool(_verdict_of_scheduler(pod)))
+            await _run(tools, seen, manifest, lambda pod: bool(_verdict_of_scheduler(pod)))
         )
     except NotYet as error:
         return {"status": "False", "message": f"no scheduler has handled the Pod: {error}"}
 
 
-async def try_containers(tools: Toolbox, seen: HandOver) -> list[str]:
+async def try_containers(tools: Toolbox, seen: Succession) -> list[str]:
     """Start the pod's containers on the member's node; return the reasons if that fails."""
+    if not (seen.held and seen.node):
+        return []
     try:
-        trial = await _run(tools, _trial(tools, seen, seen.own), trial_pod.has_result)
+        trial = await _run(tools, seen, _trial(tools, seen, seen.own, seen.held), trial_pod.has_result)
     except NotYet as error:
         return [f"a trial Pod with the template's containers has not started: {error}"]
     return [*trial_pod.failures(trial)] if trial else []
 
 
-def _trial(tools: Toolbox, seen: HandOver, pod: Object) -> Object:
-    owner = owner_reference(POD, seen.replica, seen.held["metadata"]["uid"])
-    manifest = trial_pod.image_trial(pod, seen.target, tools.settings, node=seen.node, owner=owner)
+def _trial(tools: Toolbox, seen: Succession, pod: Object, held: Object) -> Object:
+    target = seen.target
+    owner = owner_reference(POD, seen.replica, held["metadata"]["uid"])
+    manifest = trial_pod.image_trial(pod, target, tools.settings, node=seen.node, owner=owner)
+    if isinstance(target, RecoveryTarget):  # a recovery tries several members at once
+        manifest["metadata"]["name"] = (
+            f"{tools.settings.utility_name_prefix}-{ordinal_of(seen.replica)}-template-trial"
+        )
+        etcd = container_in(manifest["spec"], target.container)
+        if etcd["image"] == container_in(held["spec"], target.container)["image"]:
+            etcd["command"] = [trial_pod.NO_PROGRAM]  # the image need not have `etcdctl` on its path
     return trial_pod.without_requests(manifest)
 
 
-async def _run(tools: Toolbox, manifest: Object, has_result: Condition) -> Object | None:
+async def _run(tools: Toolbox, seen: Succession, manifest: Object, has_result: Condition) -> Object | None:
+    """A quota or a LimitRange may admit only the resources that the plan has found for our other Pods."""
+    containers = [
+        container | {"resources": seen.target.resources} for container in manifest["spec"]["containers"]
+    ]
+    smallest = manifest | {"spec": manifest["spec"] | {"containers": containers}}
     with suppress(Forbidden, Invalid):
-        return await trial_pod.outcome_of(tools, manifest, condition=has_result)
+        return await trial_pod.outcome_of(tools, manifest, smallest, condition=has_result)
     return None
 
 

@@ -26,9 +26,7 @@ from replace_etcd.etcd.template import StatefulSetTemplate
 from replace_etcd.kubernetes.edits.cordon import HOLDER_PREFIX
 from replace_etcd.membership import stop_guard
 from replace_etcd.membership.recovery_marker import remove_marker
-from replace_etcd.models.data_volume import Claim
 from replace_etcd.models.failure import Failure
-from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
 from replace_etcd.models.steps import LeftInPlace
 from replace_etcd.observation.replica import now_of
 from replace_etcd.step import step
@@ -243,26 +241,4 @@ async def test_etcd_that_a_start_script_will_stop_again_does_not_count(monkeypat
     monkeypatch.setattr(cluster, "read_log", read_log, raising=False)
     target = TARGET.model_copy(update={"has_start_scripts": True})
     with pytest.raises(NotYet, match=f"{NAMES[0]} still starts") if waits else nullcontext():
-        await stop_guard.until_safe_to_stop(cluster.tools(), target, FAILED, stop_guard.Stop.NEW_POD)
-
-
-@pytest.mark.parametrize(
-    ("unready", "waits"), [([], False), ([NAMES[2]], True), ([NAMES[0]], False), ([NAMES[2], FAILED], False)]
-)
-async def test_repair_spreads_no_template_with_which_pods_do_not_become_ready(unready, waits):
-    """Only the last pod has the template. A pod that is not Ready itself, as during an alarm, has nothing to lose."""
-    cluster = serving()
-    cluster.objects[STATEFUL_SETS.plural, "kube-etcd"] = STATEFUL_SET | {"status": {"updateRevision": "new"}}
-    cluster.of(POD, NAMES[2])["metadata"]["labels"] = {"controller-revision-hash": "new"}
-    for name in unready:
-        cluster.of(POD, name)["status"]["conditions"] = []
-    of_etcd = TARGET.model_dump(include={"user_cluster", "stateful_set_uid", "container"})
-    members = [
-        RecoveryMember(pod=name, name=name, peer_url="", volume=Claim(name=name), data_path="")
-        for name in NAMES
-    ]
-    target = RecoveryTarget(
-        **of_etcd, stateful_set="kube-etcd", members=members, certificates_secret="", token="t"
-    )
-    with pytest.raises(NotYet, match="no pod has become Ready") if waits else nullcontext():
         await stop_guard.until_safe_to_stop(cluster.tools(), target, FAILED, stop_guard.Stop.NEW_POD)

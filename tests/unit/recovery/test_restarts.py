@@ -42,7 +42,7 @@ def look_with(voters, renewed=()):
 class Recorded(Restarts):
     deleted = ()
 
-    async def delete(self, pod):
+    async def _delete(self, pod):
         self.deleted += (pod["metadata"]["name"],)
 
     async def _create_held_back(self, look, deleted):
@@ -67,5 +67,5 @@ async def test_only_the_last_voter_is_restarted_and_the_run_waits_for_that(voter
         member=lambda _: SimpleNamespace(lost_node=None),
     )
     run = Recorded(SimpleNamespace(seconds_to_read=lambda _: 0), None, target)
-    await run.until_back(dict.fromkeys(PODS, "old"), PODS, 60, together=True)
+    await run._until_back(dict.fromkeys(PODS, "old"), PODS, 60, together=True)
     assert (run.deleted, looks) == (("etcd-2",), [])

@@ -1,0 +1,117 @@
+"""Which members a recovery would stop, and the trial of their successors, which refuses the plan."""
+
+from collections.abc import Sequence
+
+from replace_etcd.cluster import Object
+from replace_etcd.diagnosis.repair import has_spare_voter
+from replace_etcd.etcd.quorum import quorum
+from replace_etcd.etcd.serving import container_runs
+from replace_etcd.kubernetes.edits.stateful_set import has_other_revision, pods_of
+from replace_etcd.membership.successors import Start, why_successors_are_refused, why_successors_cannot_start
+from replace_etcd.models.failure import Failure
+from replace_etcd.models.plan import Check, Impact
+from replace_etcd.models.recovery import Procedure, RecoveryTarget
+from replace_etcd.models.repair import Repair
+from replace_etcd.models.way_out import WayOut
+from replace_etcd.preflight.pods.own_pod import why_no_member_has_run
+from replace_etcd.recovery.answers import read_stateful_set
+from replace_etcd.recovery.volumes import in_place
+from replace_etcd.toolbox import Toolbox
+
+CHECK = "start of the members"
+
+
+async def check_successors(
+    tools: Toolbox, target: RecoveryTarget, *, has_quorum: bool = False
+) -> list[Check]:
+    """Return the refusal if a member that the plan stops could not start again.
+
+    An examination may still turn another procedure into a restore, so the stop of all members is tried for those too.
+    """
+    repair, change = target.repair, target.password_change
+    if repair and not repair.is_part_of_restore:
+        return _refusals(await _why_repair_fails(tools, target, repair))
+    if change and change.stopped == target.member_pods:
+        return _refusals(await why_not_all_can_stop(tools, target, has_quorum=True))
+    if change and (pods := [*change.stopped, *change.restarted]):
+        return _refusals(await why_successors_cannot_start(tools, target, pods, start=Start.IN_SAME_POD))
+    if target.procedure is Procedure.DELETE_OLD_DATA:
+        return []
+    failure = await why_not_all_can_stop(
+        tools, target, has_quorum=has_quorum and target.procedure.switches_data
+    )
+    return Impact.STOPS_ALL.concerns(*_refusals(failure))
+
+
+async def why_not_all_can_stop(tools: Toolbox, target: RecoveryTarget, *, has_quorum: bool) -> Failure | None:
+    """Return why a member that runs would not start again after the stop of all members.
+
+    Without a quorum, the outage is not prolonged by trial Pods: the recovery Pods start etcd's image on each node.
+    """
+    stateful_set = await read_stateful_set(tools, target)
+    pods = await pods_of(tools, stateful_set)
+    running = [name for name in _running(target, pods) if not await in_place.is_stopped(tools, target, name)]
+    if not (running and stateful_set["spec"]["replicas"]):  # an earlier attempt may have begun the stop
+        return None
+    serves = has_quorum and len(running) >= quorum(target.voters)
+    repair = target.repair or Repair(sentence="")
+    if serves and not (target.keeps_pods or repair.edits):
+        # With a rejected password, a pod crashes whatever its template is.
+        proofs = [pod for pod in pods if target.password_change or pod["metadata"]["name"] in running]
+        if failure := why_no_member_has_run(stateful_set, proofs, target.container):
+            return failure
+    return await why_successors_cannot_start(
+        tools,
+        target,
+        running,
+        edits=[*repair.edits, *repair.suspended],
+        start=Start.IN_SAME_POD if target.keeps_pods else Start.ON_SAME_NODE,
+        starts_containers=serves,
+    )
+
+
+def pods_to_restart(target: RecoveryTarget, repair: Repair, outdated: Sequence[str]) -> list[str]:
+    """Return the pods whose members have to come back from a restart.
+
+    Only the compaction shows whether a full database needs a higher quota, and that step cannot be taken back.
+    """
+    changes_template = repair.edits or repair.suspended or repair.suspended_earlier
+    due = {*repair.failed}
+    if repair.together or has_spare_voter(target.voters, repair.down):
+        due |= {*repair.restarted}
+        if repair.rolls_out:
+            due |= {*(target.member_pods if changes_template else outdated)}
+    if repair.space and repair.space.higher_quota:
+        due |= {*target.member_pods}
+    return [pod for pod in target.member_pods if pod in due and pod not in target.pods_known_down]
+
+
+async def _why_repair_fails(tools: Toolbox, target: RecoveryTarget, repair: Repair) -> Failure | None:
+    """A member that the repair leaves alone still has to be able to get a pod from the changed template."""
+    stateful_set = await read_stateful_set(tools, target)
+    pods = await pods_of(tools, stateful_set)
+    outdated = [pod["metadata"]["name"] for pod in pods if has_other_revision(pod, stateful_set)]
+    restarted = pods_to_restart(target, repair, outdated)
+    edits = [*repair.edits, *repair.suspended]
+    if repair.space:
+        edits += [*repair.space.edits, *repair.space.suspended]
+    failure = await why_successors_cannot_start(tools, target, restarted, edits=edits)
+    if failure or not repair.edits or restarted == target.member_pods:
+        return failure
+    return await why_successors_are_refused(tools, target, target.member_pods, edits=edits)
+
+
+def _running(target: RecoveryTarget, pods: Sequence[Object]) -> list[str]:
+    """The status of a pod on a lost node is stale."""
+    staying = [pod for pod in pods if "deletionTimestamp" not in pod["metadata"]]
+    running = [pod["metadata"]["name"] for pod in staying if container_runs(pod, target.container)]
+    at_home = [member for member in target.members if not (member.lost_node or member.needs_volume)]
+    return [member.pod for member in at_home if member.pod in running]
+
+
+def _refusals(failure: Failure | None) -> list[Check]:
+    if failure is None:
+        return []
+    sentence = "; ".join(remedy.sentence for remedy in failure.remedies)
+    commands = [command for remedy in failure.remedies for command in remedy.typed_commands]
+    return [Check.refuse(CHECK, failure.statements, WayOut.of(sentence, *commands).then_start_again())]

@@ -1,0 +1,64 @@
+"""Notices that Kubernetes refuses a member's pod, so that no step waits minutes for that pod."""
+
+import time
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, field
+
+from replace_etcd.cluster import Object
+from replace_etcd.diagnosis.waiting import FINAL_REASONS
+from replace_etcd.errors import CannotStart
+from replace_etcd.kubernetes.placement.resources import exceeds_quota
+from replace_etcd.kubernetes.pods import lifecycle
+from replace_etcd.kubernetes.pods.new_pod import new_pod, try_admission
+from replace_etcd.kubernetes.pods.utility_pod import statuses_of
+from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps
+from replace_etcd.models.failure import Failure
+from replace_etcd.observation.namespace import observe_references
+from replace_etcd.preflight.pods.own_pod import FIX, missing_references, why_not_started
+from replace_etcd.toolbox import Toolbox
+
+LASTING_SECONDS = 10.0
+"""For this long a refusal may go away by itself, such as that of a webhook that restarts."""
+NOT_STARTED = (*FINAL_REASONS, "CreateContainerConfigError")
+
+
+@dataclass
+class Refusals:
+    """The refusals during one wait. A dry run gets the controller's answer, and is never as old as an Event."""
+
+    lasting: dict[str, Failure] = field(default_factory=dict)
+    """By pod."""
+    _since: dict[str, float] = field(default_factory=dict)
+
+    async def observe(
+        self, tools: Toolbox, stateful_set: Object, pods: Mapping[str, Object], awaited: Collection[str]
+    ) -> None:
+        """Update `lasting` for the awaited pods."""
+        self.lasting = {}
+        for name in awaited:
+            failure = await _why_refused(tools, stateful_set, name, pods.get(name))
+            if failure is None:
+                self._since.pop(name, None)
+                continue
+            since = self._since.setdefault(name, time.monotonic())
+            patience = lifecycle.QUOTA_SECONDS if exceeds_quota(failure.said) else LASTING_SECONDS
+            if time.monotonic() - since >= patience:
+                self.lasting[name] = failure.prefixed(f"pod {name} cannot start")
+
+    def raise_if_lasting(self) -> None:
+        """Raise `CannotStart` with Kubernetes' words."""
+        if self.lasting:
+            raise CannotStart(Failure.of(*self.lasting.values()))
+
+
+async def _why_refused(tools: Toolbox, stateful_set: Object, name: str, pod: Object | None) -> Failure | None:
+    if pod is None:
+        said = (await try_admission(tools.cluster, new_pod(stateful_set, name), [])).refused
+        return Failure(cause="the API server refuses the pod", said=said, remedies=[FIX]) if said else None
+    if pod["status"].get("phase") != "Pending" or "deletionTimestamp" in pod["metadata"]:
+        return None
+    for container, status in statuses_of(pod).items():
+        if ((status.get("state") or {}).get("waiting") or {}).get("reason") in NOT_STARTED:
+            return lifecycle.obstacle_of(pod, container).with_remedies(FIX)
+    references = await observe_references(tools, pod["metadata"]["namespace"], pod, ConfigMaps())
+    return why_not_started(missing_references(pod, references))

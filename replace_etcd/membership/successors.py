@@ -1,0 +1,183 @@
+"""Tries the pods in which members would start next. A plan and the guard of a stop make the same trial.
+
+What the identity may read is read, and the rest is tried. `OrderedReady` is no obstacle: the step creates the pod then.
+"""
+
+from collections.abc import Collection, Iterable, Sequence
+from dataclasses import replace
+from enum import Enum, auto
+
+from replace_etcd.cluster import POD, STATEFUL_SET, Object
+from replace_etcd.errors import Forbidden, PreconditionFailed
+from replace_etcd.etcd.serving import container_runs
+from replace_etcd.kubernetes.held_back_pods import next_pod
+from replace_etcd.kubernetes.placement.scheduling import labels_of
+from replace_etcd.kubernetes.pods.new_pod import new_pod
+from replace_etcd.kubernetes.pods.trial_pod import is_trial
+from replace_etcd.kubernetes.shapes.pod_template import container_in
+from replace_etcd.kubernetes.shapes.template_edits import applied, is_applied
+from replace_etcd.models.failure import Failure
+from replace_etcd.models.recovery import RecoveryTarget, Target
+from replace_etcd.models.repair import Edit
+from replace_etcd.models.way_out import WayOut
+from replace_etcd.observation.own_pod import Succession, observe_succession, read_present_pods, read_quotas
+from replace_etcd.preflight.pods import own_pod
+from replace_etcd.preflight.trials.own_pod import try_containers, try_own_pod, try_quota, try_scheduler
+from replace_etcd.recovery.volumes.pod import LABEL
+from replace_etcd.runtime.gather import gather
+from replace_etcd.toolbox import Toolbox
+
+
+class Start(Enum):
+    """Where a member starts again."""
+
+    SCHEDULED = auto()
+    """In a new pod, which the scheduler places."""
+    ON_SAME_NODE = auto()
+    """In a new pod that a step binds to the member's node, so that a cordon is no obstacle."""
+    IN_SAME_POD = auto()
+
+
+async def why_successors_cannot_start(
+    tools: Toolbox,
+    target: Target,
+    replicas: Collection[str],
+    *,
+    edits: Sequence[Edit] = (),
+    start: Start = Start.SCHEDULED,
+    starts_containers: bool = True,
+) -> Failure | None:
+    """Return the obstacles to the replicas' next pods, from the template with these `edits`.
+
+    A pod that has run for months proves neither that its node still has the image, nor that its Secrets still exist.
+    """
+    try:
+        successions = await _observe(tools, target, replicas, edits, start)
+    except PreconditionFailed as error:
+        return error.failure
+    if start is not Start.IN_SAME_POD:
+        admitted, failure = await _try_creation(tools, successions, _passing_pods(successions))
+        if failure := failure or await _why_not_placed(tools, _without_passing(successions), admitted):
+            return failure
+    failure = _of_pods(successions, map(own_pod.why_references_fail, successions))
+    if failure or not starts_containers:
+        return failure
+    problems = await gather(*(try_containers(tools, seen) for seen in successions))
+    return _of_pods(successions, map(own_pod.why_not_started, problems))
+
+
+async def why_successors_are_refused(
+    tools: Toolbox, target: Target, replicas: Collection[str], *, edits: Sequence[Edit] = ()
+) -> Failure | None:
+    """Return why the replicas' next pods could not all be created. Only dry runs are made."""
+    successions = await _observe(tools, target, replicas, edits, Start.SCHEDULED)
+    _, failure = await _try_creation(tools, successions, _passing_pods(successions))
+    return failure
+
+
+async def why_own_pod_cannot_start(tools: Toolbox, target: Target, replica: str) -> Failure | None:
+    """Try the successor of a pod that this run has started, which proves its own images and keys.
+
+    Returns None if the replica's member does not run.
+    """
+    held, learner = await read_present_pods(tools, target, replica)
+    if not (learner or (held and container_runs(held, target.container))):
+        return None
+    try:
+        (seen,) = await _observe(tools, target, [replica], (), Start.SCHEDULED)
+    except PreconditionFailed as error:
+        return error.failure.prefixed(f"pod {replica} could not start")
+    admitted, failure = await _try_creation(tools, [seen], [])
+    if failure := failure or await _why_not_placed(tools, [seen], admitted):
+        return failure
+    failure = own_pod.why_references_fail(seen)
+    if not (failure or own_pod.is_start_proved(seen, *admitted)):
+        failure = own_pod.why_not_started(await try_containers(tools, seen))
+    return _of_pods([seen], [failure or own_pod.why_untried(seen)])
+
+
+async def _observe(
+    tools: Toolbox, target: Target, replicas: Collection[str], edits: Sequence[Edit], start: Start
+) -> list[Succession]:
+    found = await tools.cluster.get(STATEFUL_SET, target.stateful_set, target.user_cluster)
+    if found is None or "deletionTimestamp" in found["metadata"]:
+        remedy = WayOut.of("create the StatefulSet again")
+        raise PreconditionFailed(f"StatefulSet {target.stateful_set} is deleted", remedies=[remedy])
+    template = found["spec"]["template"]
+    for edit in edits:
+        if not (edit.config_map or is_applied(template, edit)):
+            template = applied(template, [edit])
+    changed = found | {"spec": found["spec"] | {"template": template}}
+    pods = await gather(*(_successor(tools, target, changed, replica, start) for replica in replicas))
+    return [*await gather(*(observe_succession(tools, target, changed, pod) for pod in pods))]
+
+
+async def _successor(
+    tools: Toolbox, target: Target, stateful_set: Object, replica: str, start: Start
+) -> Object:
+    """A recovery that stops members gives them the newest template, whatever a partition holds back."""
+    pod = new_pod(stateful_set, replica)
+    if start is not Start.SCHEDULED and (
+        present := await tools.cluster.get(POD, replica, target.user_cluster)
+    ):
+        if start is Start.ON_SAME_NODE:
+            return pod | {"spec": pod["spec"] | {"nodeName": present["spec"].get("nodeName", "")}}
+        etcd = container_in(present["spec"], target.container) | {"volumeMounts": []}  # they stay mounted
+        return pod | {"spec": present["spec"] | {"containers": [etcd], "initContainers": [], "volumes": []}}
+    if isinstance(target, RecoveryTarget) and not target.addition:
+        return pod
+    try:
+        return await next_pod(tools, stateful_set, replica)
+    except (Forbidden, PreconditionFailed):  # the older revision of a partition cannot be read
+        return pod
+
+
+async def _try_creation(
+    tools: Toolbox, successions: Sequence[Succession], passing: Sequence[Object]
+) -> tuple[list[Object], Failure | None]:
+    """Return the pods as admission changes them, and why one of them, or all together, would be refused."""
+    leaving = [*passing, *(pod for seen in successions for pod in seen.leaving)]
+    answers = await gather(*(try_own_pod(tools, seen, leaving) for seen in successions))
+    admitted = [pod for pod, _ in answers]
+    failure = _of_pods(successions, map(own_pod.why_not_created, successions, [said for _, said in answers]))
+    if failure or len(admitted) < 2:
+        return admitted, failure
+    quotas = await read_quotas(tools, successions[0].target.user_cluster)
+    refusal = await try_quota(tools, admitted, leaving)
+    return admitted, own_pod.why_quota_is_exceeded(admitted, leaving, quotas, refusal)
+
+
+async def _why_not_placed(
+    tools: Toolbox, successions: Sequence[Succession], admitted: Sequence[Object]
+) -> Failure | None:
+    if all(seen.nodes is not None for seen in successions):
+        return _of_pods(successions, own_pod.why_not_scheduled(successions, admitted))
+    pairs = zip(successions, admitted, strict=True)
+    verdicts = await gather(*(try_scheduler(tools, seen, pod) for seen, pod in pairs))
+    return _of_pods(successions, map(own_pod.why_trial_not_scheduled, successions, verdicts))
+
+
+def _is_passing(pod: Object, target: Target) -> bool:
+    """Whether a recovery deletes this Pod of its own before the members start."""
+    is_ours = is_trial(pod) or labels_of(pod).get(LABEL) == target.stateful_set
+    return is_ours and pod["metadata"]["namespace"] == target.user_cluster
+
+
+def _passing_pods(successions: Sequence[Succession]) -> list[Object]:
+    return [pod for seen in successions[:1] for pod in seen.others if _is_passing(pod, seen.target)]
+
+
+def _without_passing(successions: Sequence[Succession]) -> list[Succession]:
+    return [
+        replace(seen, others=[pod for pod in seen.others if not _is_passing(pod, seen.target)])
+        for seen in successions
+    ]
+
+
+def _of_pods(successions: Sequence[Succession], failures: Iterable[Failure | None]) -> Failure | None:
+    found = [
+        failure.prefixed(f"pod {seen.replica} could not start")
+        for seen, failure in zip(successions, failures, strict=True)
+        if failure
+    ]
+    return Failure.of(*found) if found else None
