@@ -31,6 +31,8 @@ from replace_etcd.kubernetes.pods.gated_pod import containers_with_snapshot
 from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
+from replace_etcd.membership.planned_stops import check_successors
+from replace_etcd.membership.refusals import Refusals
 from replace_etcd.models.commands import OtherProgram, ours
 from replace_etcd.models.data_volume import Claim
 from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis
@@ -185,6 +187,8 @@ class RecoveryPlanActivities:
         if target and request.source and request.source_pod not in [member.pod for member in target.members]:
             evidence = f"{target.stateful_set} has no pod {request.source_pod}"
             checks.append(Check.refuse("source", evidence, "name one of its pods"))
+        if target and not _is_refused(checks):
+            checks += await check_successors(self._tools, target, has_quorum=observed.has_majority)
         return Judged(_plan(diagnosis=diagnosis, recovery=None if _is_refused(checks) else target), checks)
 
     async def _plan_repair(
@@ -204,6 +208,8 @@ class RecoveryPlanActivities:
             target = with_login_of_root(target, observed, self._tools.settings)
         if target and repair.service:
             target = target.model_copy(update={"service_to_widen": ""})
+        if target and not _is_refused(checks):
+            checks += await check_successors(self._tools, target)
         return Judged(_plan(diagnosis=diagnosis, recovery=None if _is_refused(checks) else target), checks)
 
     async def _size_of(self, stateful_set: Object) -> int:
@@ -438,6 +444,7 @@ class RecoveryVerificationActivities(RecoveryActivities):
         self, target: RecoveryTarget
     ) -> tuple[RecoveryTarget, ClusterHealth]:
         """Return the target with the `etcdctl` options that work, which no member could confirm before."""
+        refusals = Refusals()
         deadline = time.monotonic() + START_SECONDS + self._tools.seconds_to_read(target.user_cluster)
         while True:
             objects = await read_objects(self._tools, await read_stateful_set(self._tools, target))
@@ -451,6 +458,8 @@ class RecoveryVerificationActivities(RecoveryActivities):
                 have_answered = len(asked.statuses) + len(asked.health.denied) == len(running)
                 if have_answered and (asked.health.leader or asked.health.denied):
                     return target, asked.health
+            await refusals.observe(self._tools, objects.stateful_set, objects.pods, target.member_pods)
+            refusals.raise_if_lasting()
             if time.monotonic() > deadline:
                 raise NoProgress(why_no_leader(diagnose(await observe(self._tools, objects))))
             report_progress(

@@ -1,8 +1,10 @@
 """Observes what a member's next pod depends on, before that pod takes the place of the present pod."""
 
+from contextlib import suppress
 from dataclasses import dataclass
 
 from replace_etcd.cluster import CLAIM, NODE, POD, VOLUME, Kind, Object
+from replace_etcd.errors import ClusterError
 from replace_etcd.etcd.serving import learner_pod_of
 from replace_etcd.kubernetes.edits.held_pod import is_held
 from replace_etcd.kubernetes.placement.resources import growth
@@ -116,9 +118,11 @@ async def observe_succession(tools: Toolbox, target: Target, stateful_set: Objec
 
 
 async def read_quotas(tools: Toolbox, namespace: str) -> list[Object]:
-    """Return the namespace's ResourceQuotas; none if they may not be listed."""
-    may_list = await tools.cluster.permitted("list", "", RESOURCE_QUOTA.plural, namespace)
-    return await tools.cluster.find(RESOURCE_QUOTA, namespace) if may_list else []
+    """Return the namespace's ResourceQuotas; none if they cannot be listed, so that a dry run alone decides."""
+    with suppress(ClusterError):
+        if await tools.cluster.permitted("list", "", RESOURCE_QUOTA.plural, namespace):
+            return await tools.cluster.find(RESOURCE_QUOTA, namespace)
+    return []
 
 
 def _is_on_claim(target: Target) -> bool:

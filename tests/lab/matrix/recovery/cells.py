@@ -149,7 +149,7 @@ STEPS = {
     Path.CHANGE: {
         "change_template": (PATCH_SET,),
         "restart_stuck_members": (DELETE_POD,),
-        "restart_member": (DELETE_POD,),
+        "restart_member": (f"{DELETE_POD}/(?!.*-trial)",),
         "resume_rollouts": (PATCH_SET,),
         "verify_repair": (READ,),
     },
