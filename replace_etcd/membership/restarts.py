@@ -210,7 +210,7 @@ class Restarts:
             must_be_as_changed(await read_stateful_set(self.tools, self.target), revision)
         async with self.guarding(revision):
             if look.still_has(stale):
-                await self._delete(look.pods[pod])
+                await self._delete_pod(look.pods[pod])
             return await self.until_back(stale, [pod], seconds)
 
     async def until_back(self, stale: Mapping[str, str], awaited: Collection[str], seconds: float) -> Look:
@@ -291,7 +291,7 @@ class Restarts:
         tools, target = self.tools, self.target
         must_be_as_changed(await read_stateful_set(tools, target), self._revision)
         if look.still_has({pod: uid}):
-            await self._delete(look.pods[pod])
+            await self._delete_pod(look.pods[pod])
         began = time.monotonic()
         while time.monotonic() - began < seconds + tools.seconds_to_read(target.user_cluster):
             report_progress(f"waiting until {pod} runs with the pod template")
@@ -330,7 +330,7 @@ class Restarts:
         except NotYet as error:
             raise NoProgress(error.failure) from error
 
-    async def _delete(self, pod: Object) -> None:
+    async def _delete_pod(self, pod: Object) -> None:
         """Delete a pod whose successor will find the same data."""
         if data_ends_with_pod(pod, self.target.container) and not repair_in(self.target).has_no_data:
             raise PreconditionFailed(
@@ -374,7 +374,7 @@ class Restarts:
             if would_run_hook or not (together or look.is_down(pod)):
                 staying.append(pod)
             else:
-                await self._delete(look.pods[pod])
+                await self._delete_pod(look.pods[pod])
         return staying
 
     async def _create_held_back(self, look: Look, deleted: Collection[str]) -> None:

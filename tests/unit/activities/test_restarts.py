@@ -54,7 +54,7 @@ async def test_hook_that_removes_its_member_runs_only_in_the_last_voter(voters, 
     async def delete(found):
         deleted.append(found)
 
-    restarts._delete = delete
+    restarts._delete_pod = delete
     hooked = pod(running())
     hooked["spec"]["containers"] = [
         {"name": "etcd", "lifecycle": {"preStop": {"exec": {"command": ["leave"]}}}}

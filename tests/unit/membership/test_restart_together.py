@@ -51,6 +51,7 @@ def cluster(monkeypatch):
 
     monkeypatch.setattr(restarts, "read_serving", read_serving)
     monkeypatch.setattr(restarts.PodWatch, "failure", no_diagnosis)
+    monkeypatch.setattr(restarts, "report_progress", str)
     monkeypatch.setattr(restarts, "PAUSE_SECONDS", 0)
     monkeypatch.setattr(stop_guard, "OBSTACLE_SECONDS", 0)
     monkeypatch.setattr(refusals, "LASTING_SECONDS", 0)

@@ -42,7 +42,7 @@ def look_with(voters, renewed=()):
 class Recorded(Restarts):
     deleted = ()
 
-    async def _delete(self, pod):
+    async def _delete_pod(self, pod):
         self.deleted += (pod["metadata"]["name"],)
 
     async def _create_held_back(self, look, deleted):

@@ -8,10 +8,64 @@ from tests.unit.repository.test_ways_out import PRODUCT, sources
 STOPS = re.compile(
     r"guarded_delete\((?![^()]*\bCLAIM\b)|cluster\.delete\(POD|cluster\.evict\b|lifecycle\.delete\(|in_place\.stop\("
     r"|\b(scaled_to_zero|END_ETCD)\b|(held_pod\.|await )hold\(|recreate_on_node\(|\.delete_and_release\("
-    r"|self\._(delete|delete_stuck|until_back|try_template|restart)\("
+    r"|\._(delete_pod|delete_stuck|until_back|try_template|restart)\("
 )
 GUARDS = re.compile(r"await (self\._)?(prepare_stop|until_safe_to_\w+|until_free_to_stop|pass_guard)\(")
-EXEMPT = {}
+EXEMPT = {
+    "its callers are checked": [
+        "activities/restart:_restart",
+        "kubernetes/edits/held_pod:hold",
+        "kubernetes/edits/node_pin:recreate_on_node",
+        "kubernetes/pods/lifecycle:delete",
+        "membership/restarts:_delete_pod",
+        "membership/restarts:_delete_stuck",
+        "membership/restarts:_try_template",
+        "membership/restarts:_until_back",
+        "recovery/volumes/in_place:stop",
+    ],
+    "an earlier step of the same stop has passed the guard": [
+        "activities/recovery_peer_urls:_end_etcd",
+        "activities/recovery_workloads:_create_pod",
+    ],
+    "the member is being replaced: it has failed, or its removal passes the guard": [
+        "activities/dead_node:_delete_pod",
+        "activities/dead_node:delete_pod_of_dead_node",
+        "activities/dead_node:_delete",
+        "activities/in_place:_hold",
+        "activities/node:_delete",
+        "activities/node:_evict",
+        "activities/replica_pod:recreate_failed_pod",
+        "kubernetes/edits/node_pin:unpin_when_created",
+        "record/template_guard:delete_pod_without_existing",
+    ],
+    "the member is down, or has left": [
+        "activities/restart:_replace",
+        "kubernetes/held_back_pods:_create",
+        "membership/restarts:until_back",
+        "recovery/procedures/departed:keep_stopped",
+    ],
+    "the Pod is ours, and a voter leaves a learner Pod by a hand-over": [
+        "activities/learner_pod:_reusable_pod",
+        "activities/recovery_departed:add_learner",
+        "activities/recovery_password:_delete_pods",
+        "activities/recovery_workloads:_release_volume",
+        "activities/recovery_workloads:delete_recovery_pods",
+        "activities/utility_pod:create_utility_pod",
+        "etcd/client_pod:_must_be_ready",
+        "etcd/learner:delete",
+        "kubernetes/pods/lifecycle:discard",
+        "kubernetes/pods/next_volume:_delete",
+        "recovery/volumes/pods:_with_image_of_etcd",
+        "recovery/volumes/pods:mount",
+        "utility/pod_of_run:delete_pod_of_run",
+    ],
+    "the pod is no member of this etcd": [
+        "activities/recovery_workloads:_stop_client",
+        "kubernetes/edits/drain:_evict",
+    ],
+    "the owner deletes the etcd": ["record/letting_go:let_go"],
+    "it is a dry run": ["preflight/trials/evictions:try_eviction"],
+}
 
 
 def unguarded(source):
