@@ -107,7 +107,7 @@ class RepairRestartActivities(RecoveryActivities):
             if target.voters - len(repair.down) <= target.voters // 2:  # none of them can serve yet
                 awaited = []
             async with restarts.guarding(input.revision):
-                look = await restarts.restart(stale, awaited, START_SECONDS, together=input.together)
+                look = await restarts.restart(look, stale, awaited, START_SECONDS, together=input.together)
             restarts.refusals.raise_if_lasting()
             departed = [pod for pod in target.member_pods if look.has_left(pod) and pod not in repair.down]
             uncured = [pod for pod in awaited if not (look.serves(pod) or pod in departed)]

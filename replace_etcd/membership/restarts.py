@@ -192,13 +192,19 @@ class Restarts:
         must_be_as_changed(found, revision)
 
     async def restart(
-        self, stale: Mapping[str, str], awaited: Collection[str], seconds: float, *, together: bool
+        self,
+        look: Look,
+        stale: Mapping[str, str],
+        awaited: Collection[str],
+        seconds: float,
+        *,
+        together: bool,
     ) -> Look:
         """Pass the guard, and restart the stale pods that are down, or all `together` after a first pod."""
-        look = await self._pass_guard(stale, together=together)
+        await self._pass_guard(look, stale, together=together)
         if together and (first := first_to_restart(look, stale, repair_in(self.target))):
             await self._try_template(look, first, stale[first], seconds)
-            await self._pass_guard(stale, together=together)
+            await self._pass_guard(await look_at(self.tools, self.target), stale, together=together)
         return await self._until_back(stale, awaited, seconds, together=together)
 
     async def restart_serving(self, pod: str, uid: str, revision: str, seconds: float) -> Look:
@@ -279,12 +285,10 @@ class Restarts:
     def _stop(self) -> Stop:
         return Stop.NEW_MEMBER if repair_in(self.target).hook else Stop.NEW_POD
 
-    async def _pass_guard(self, stale: Mapping[str, str], *, together: bool) -> Look:
-        look = await look_at(self.tools, self.target)
+    async def _pass_guard(self, look: Look, stale: Mapping[str, str], *, together: bool) -> None:
         due = [pod for pod in look.still_has(stale) if together or look.is_down(pod)]
         due = [pod for pod in due if look.serves(pod) or pod not in self.target.pods_known_down]
         await until_safe_to_restart_together(self.tools, self.target, due, self._stop, look.serving)
-        return look
 
     async def _try_template(self, look: Look, pod: str, uid: str, seconds: float) -> None:
         """Restart one pod, and raise `CannotStart` unless its member runs with the template."""

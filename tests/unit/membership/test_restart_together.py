@@ -35,7 +35,7 @@ class WithController(Cluster):
 
     async def restart(self, repair=FULL, seconds=600):
         run = Restarts(self.tools(), FakeAttempt(), target_with(repair=repair))
-        await run.restart(STALE, PODS, seconds, together=True)
+        await run.restart(await look_at(run.tools, run.target), STALE, PODS, seconds, together=True)
         run.refusals.raise_if_lasting()
 
 

@@ -29,7 +29,7 @@ EXEMPT = {
     ],
     "the member is being replaced: it has failed, or its removal passes the guard": [
         "activities/dead_node:_delete_pod",
-        "activities/dead_node:delete_pod_of_dead_node",
+        "activities/dead_node:release_volume_claim",
         "activities/dead_node:_delete",
         "activities/in_place:_hold",
         "activities/node:_delete",
