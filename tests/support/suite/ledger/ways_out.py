@@ -6,7 +6,12 @@ from pathlib import Path
 
 ROOT = Path(__file__).parents[4]
 PRODUCT = ("replace_etcd", "activities", "workflows")
-NOT_BUILDERS = ("compat.", "models.stored_", "preflight.facts.way_to_edit")
+NOT_BUILDERS = (
+    "compat.",
+    "models.stored_",
+    "preflight.facts.way_to_edit",
+    "membership.planned_stops._refusals",
+)
 """These only pass on the commands that another function, or an earlier release, has built."""
 ABOUT_THE_SETUP = ("cli.commands.doctor.", "temporal.replacements.no_worker")
 """The commands of these remedies start a worker or configure Temporal, and so reach no etcd."""
