@@ -580,6 +580,11 @@ class RecoveryTarget(UtilityPodPart, CredentialsPart):
         return self.addition.departed if self.addition else []
 
     @property
+    def restarts_old_pods(self) -> bool:
+        """Whether the run may restart members whose pods are too old to prove that a successor starts."""
+        return True
+
+    @property
     def may_have_wrong_password(self) -> bool:
         """Whether etcd may reject the password of its own pods."""
         return self.password_change is not None

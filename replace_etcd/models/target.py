@@ -374,6 +374,11 @@ class ReplacementTarget(
         return [self.replica] if self.procedure.runs_learner_pod else []
 
     @property
+    def restarts_old_pods(self) -> bool:
+        """Never: a replacement restarts only pods that have started during the run."""
+        return False
+
+    @property
     def may_have_wrong_password(self) -> bool:
         """Never: a replacement needs members that it can administer."""
         return False
