@@ -138,7 +138,7 @@ async def _obstacle_to(tools: Toolbox, facts: StopFacts) -> Failure | None:
     target, stop = facts.target, facts.stop
     if stop not in STARTS_AGAIN:
         return None
-    if isinstance(target, RecoveryTarget) and stop is not Stop.HAND_OVER:
+    if target.restarts_old_pods and stop is not Stop.HAND_OVER:
         start = Start.IN_SAME_POD if stop is Stop.SAME_POD else Start.SCHEDULED
         failure = await why_successors_cannot_start(tools, target, [facts.replica], start=start)
     else:

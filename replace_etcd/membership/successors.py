@@ -17,7 +17,7 @@ from replace_etcd.kubernetes.pods.trial_pod import is_trial
 from replace_etcd.kubernetes.shapes.pod_template import container_in
 from replace_etcd.kubernetes.shapes.template_edits import applied, is_applied
 from replace_etcd.models.failure import Failure
-from replace_etcd.models.recovery import RecoveryTarget, Target
+from replace_etcd.models.recovery import Target
 from replace_etcd.models.repair import Edit
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.own_pod import Succession, observe_succession, read_present_pods, read_quotas
@@ -124,7 +124,7 @@ async def _successor(
             return pod | {"spec": pod["spec"] | {"nodeName": present["spec"].get("nodeName", "")}}
         etcd = container_in(present["spec"], target.container) | {"volumeMounts": []}  # they stay mounted
         return pod | {"spec": present["spec"] | {"containers": [etcd], "initContainers": [], "volumes": []}}
-    if isinstance(target, RecoveryTarget) and not target.addition:
+    if target.restarts_old_pods and replica not in target.replicas_with_learner_pod:
         return pod
     try:
         return await next_pod(tools, stateful_set, replica)

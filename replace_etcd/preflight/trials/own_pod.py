@@ -11,7 +11,6 @@ from replace_etcd.kubernetes.placement.scheduling import required
 from replace_etcd.kubernetes.pods import trial_pod
 from replace_etcd.kubernetes.pods.new_pod import as_admitted, try_admission
 from replace_etcd.kubernetes.shapes.pod_template import container_in, owner_reference
-from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.observation.own_pod import Succession
 from replace_etcd.toolbox import Toolbox
 
@@ -83,7 +82,7 @@ def _trial(tools: Toolbox, seen: Succession, pod: Object, held: Object) -> Objec
     target = seen.target
     owner = owner_reference(POD, seen.replica, held["metadata"]["uid"])
     manifest = trial_pod.image_trial(pod, target, tools.settings, node=seen.node, owner=owner)
-    if isinstance(target, RecoveryTarget):  # a recovery tries several members at once
+    if target.restarts_old_pods:  # several members are tried at once
         manifest["metadata"]["name"] = (
             f"{tools.settings.utility_name_prefix}-{ordinal_of(seen.replica)}-template-trial"
         )
