@@ -1,89 +1,14 @@
 """The four answers of the one judgement, each from the least evidence that gives it."""
 
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 
 import pytest
 
-from replace_etcd.etcd.histories import Keys, Logged, Past, Put, Relation, Write, compare
-from replace_etcd.models.hashes import HashKv
-from tests.unit.recovery.logs import volume
+from replace_etcd.etcd.histories import Past, Relation, compare
+from tests.unit.etcd.witnesses import Data, compacted, data, log, with_log
 
 SAME, BEHIND, ANOTHER, UNKNOWN = Relation.SAME, Relation.BEHIND, Relation.ANOTHER, Relation.UNKNOWN
-BOTH_SERVED = {"a": True, "b": True}
 NOT_RECORDED = {"a": None, "b": None}
-
-
-@dataclass
-class Data:
-    """A witness that has applied one put for each of its keys, in their order."""
-
-    past: Past
-    writes: list = field(default_factory=list)
-    compacted: int = 0
-    has_hashes: bool = False
-    logged: Logged = field(default_factory=Logged)
-    users: int = 1
-
-    async def hash_at(self, revision):
-        if not self.has_hashes or not self.compacted < revision <= self.past.revision:
-            return None
-        rows = tuple(each for each in self.writes if each.revision <= revision)
-        return HashKv(hash=hash(rows), compact_revision=self.compacted)
-
-    async def last_writes(self):
-        for write in sorted(self._at(self.past.revision).values(), key=lambda each: -each.revision):
-            yield write
-
-    async def logged_until(self, _index):
-        return self.logged
-
-    async def look_up(self, _keys, revision):
-        found = self._at(max(revision, self.compacted))
-        return Keys({key: each for key, each in found.items() if each.version}, revision >= self.compacted)
-
-    async def value_of(self, write):
-        return next(each.value for each in self.writes if each.revision == write.revision)
-
-    async def auth_revision(self):
-        return self.users
-
-    def _at(self, revision):
-        return {each.key: replace(each, value=None) for each in self.writes if each.revision <= revision}
-
-
-def data(name, puts, *, compacted=0, has_hashes=False, **facts):
-    """`puts` is text such as "x=1 y=2"; a key that ends with "-" is deleted."""
-    writes, live = [], {}
-    for revision, put in enumerate(puts.split(), start=2):
-        key, _, value = put.removesuffix("-").encode().partition(b"=")
-        last = live.pop(key, None)
-        if value:
-            live[key] = Write(
-                key, value, revision, last.created if last else revision, last.version + 1 if last else 1
-            )
-        writes.append(live.get(key, Write(key, b"", revision)))
-        if revision == compacted:
-            writes = sorted(live.values(), key=lambda write: write.revision)
-    revision = len(puts.split()) + 1
-    usual = {"cluster_id": "c", "member_id": name, "members": BOTH_SERVED, "term": 2, "revision": revision}
-    usual |= {"index": revision + 10, "applied": revision + 10}
-    return Data(Past(name, revision > 1, **usual | facts), writes, compacted, has_hashes)
-
-
-def log(name, *records):
-    files = volume(name, *records)
-    return Data(Past(name, has_data=True, cluster_id="c", index=files.committed, log=files.stretches))
-
-
-def compacted(puts):
-    """Return survivors that have compacted at their last revision."""
-    return data("b", puts, compacted=len(puts.split()) + 1, serves=True)
-
-
-def with_log(witness, puts, **facts):
-    requests = [Put(*each.encode().split(b"="), True, False) for each in puts.split()[::-1]]
-    revision = witness.past.revision
-    return replace(witness, logged=Logged(requests, revision and revision + len(requests), **facts))
 
 
 def beats(value):

@@ -1,5 +1,6 @@
 """The arithmetic of quorum, by its properties."""
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -37,3 +38,18 @@ def test_five_voters_with_one_failed_tolerate_one_more() -> None:
 
 def test_five_voters_with_two_failed_keep_the_quorum_during_a_replacement() -> None:
     assert tolerance_while_replacing(5, 3, learner=True) == 0
+
+
+@pytest.mark.parametrize(("count", "needed"), [(1, 1), (2, 2), (3, 2), (4, 3), (5, 3), (6, 4), (7, 4)])
+def test_the_quorum_is_the_smallest_majority(count: int, needed: int) -> None:
+    assert quorum(count) == needed
+
+
+@pytest.mark.parametrize(
+    ("count", "healthy", "as_learner", "as_voter"), [(2, 1, 0, -1), (4, 2, 0, -1), (4, 3, 1, 0), (6, 5, 2, 1)]
+)
+def test_a_new_voter_raises_the_quorum_of_an_even_cluster(
+    count: int, healthy: int, as_learner: int, as_voter: int
+) -> None:
+    assert tolerance_while_replacing(count, healthy, learner=True) == as_learner
+    assert tolerance_while_replacing(count, healthy, learner=False) == as_voter

@@ -8,9 +8,12 @@ import pytest
 from replace_etcd.errors import NoProgress, PreconditionFailed
 from replace_etcd.etcd.command_results import CommandOutcome
 from replace_etcd.etcd.histories import Relation
+from replace_etcd.kubernetes.pods.kept_data import HISTORY
+from replace_etcd.kubernetes.pods.wipe import old_data_on_volume
 from replace_etcd.models.data_volume import EmptyDir
 from replace_etcd.models.etcd_diagnosis import Cause
-from replace_etcd.models.plan import Verdict
+from replace_etcd.models.plan import Check, Verdict
+from replace_etcd.observation.value import Compared
 from replace_etcd.preflight import history
 from replace_etcd.preflight.facts import Placement, Volume
 from replace_etcd.preflight.members.last_start import LAST_START, last_start
@@ -164,3 +167,69 @@ def test_a_chosen_source_keeps_the_data_if_there_is_room(has_room):
     target = TARGET.model_copy(update={"source": "kube-etcd-0"})
     found = history.as_chosen(target, VolumeTrial([], "7", has_room_to_keep=has_room))
     assert (found.is_kept, "is deleted" in found.check.evidence) == (has_room, not has_room)
+
+
+NO_PLACE = {"joins_by_itself": True, "data_path": "."}
+NO_ROOM = "data-kube-etcd-1 has no room for the old data, the new database and its defragmentation"
+SCRIPT = "the image's start script takes any file on this volume for a member's data"
+KEPT = f"so the old data is kept in {old_data_on_volume(TARGET, HISTORY)}"
+NOT_PROVED = "the survivors are not proved to have all the data of kube-etcd-1 (the evidence)"
+HAS_MORE = "kube-etcd-1 has data that the survivors lack (the evidence)"
+CHOSEN = "the data of kube-etcd-0 is chosen over that of kube-etcd-1"
+IF_UNPROVED = "if the survivors cannot be proved to have the data of kube-etcd-1, that data is"
+
+
+@pytest.mark.parametrize(
+    ("relation", "facts", "evidence"),
+    [
+        (Relation.SAME, {}, "the survivors have all the data of kube-etcd-1 (the evidence)"),
+        (Relation.UNKNOWN, {}, f"{NOT_PROVED}, {KEPT}"),
+        (
+            Relation.UNKNOWN,
+            {"has_room": False},
+            f"{NOT_PROVED}; {NO_ROOM}, so the old data is deleted unproved",
+        ),
+        (Relation.UNKNOWN, NO_PLACE, f"{NOT_PROVED}; {SCRIPT}, so the old data is deleted unproved"),
+        (Relation.ANOTHER, {"is_removed": True}, f"{HAS_MORE}, {KEPT}"),
+    ],
+)
+def test_the_evidence_says_what_becomes_of_the_data(relation, facts, evidence):
+    assert judged(relation, **facts).check.evidence == evidence
+
+
+@pytest.mark.parametrize(("joins_by_itself", "data_path"), [(True, "data"), (False, ".")])
+def test_data_can_be_kept_unless_a_start_script_reads_the_whole_volume(joins_by_itself, data_path):
+    assert judged(Relation.UNKNOWN, joins_by_itself=joins_by_itself, data_path=data_path).is_kept
+
+
+def test_data_that_the_survivors_lack_is_not_wiped_for_lack_of_a_place():
+    target = TARGET.model_copy(update=NO_PLACE | {"is_removed": True})
+    undescribed = Compared(compared(TARGET.replica, Relation.ANOTHER).comparison)
+    with pytest.raises(NoProgress) as raised:
+        history.as_compared(target, VolumeTrial([], "7", has_room_to_keep=True), undescribed)
+    advice = "Make room on it, or abandon this run and decide"
+    assert raised.value.failure.cause == f"{HAS_MORE}, and {history.NO_PLACE}. {advice}"
+
+
+@pytest.mark.parametrize(
+    ("fields", "evidence"),
+    [({}, f"{CHOSEN}, {KEPT}"), (NO_PLACE, f"{CHOSEN}; {history.NO_PLACE}, so it is deleted")],
+)
+def test_a_chosen_source_keeps_the_data_only_if_it_has_a_place(fields, evidence):
+    target = TARGET.model_copy(update=fields | {"source": "kube-etcd-0"})
+    assert history.as_chosen(target, VolumeTrial([], "7", has_room_to_keep=True)).check.evidence == evidence
+    assert history.announce(target, has_room=False) == []
+
+
+@pytest.mark.parametrize(("has_room", "room"), [(True, "has that room now"), (None, "was not measured yet")])
+def test_without_an_approval_the_plan_only_states_the_room(has_room, room):
+    (check,) = history.announce(TARGET, has_room=has_room)
+    assert check.verdict is Verdict.OK
+    assert check.evidence.startswith(f"{IF_UNPROVED} kept")
+    assert check.evidence.endswith(f"the volume {room}")
+
+
+def test_without_room_the_plan_advises_a_copy():
+    evidence = f"{IF_UNPROVED} deleted unproved: {NO_ROOM}"
+    remedy = "copy that data off the volume first if you may need it"
+    assert history.announce(TARGET, has_room=False) == [Check.warn("old history", evidence, remedy)]
