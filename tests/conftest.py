@@ -74,6 +74,7 @@ def pytest_configure(config: pytest.Config) -> None:
         config.option.tx = [f"popen//python={shlex.join(program(PYTHON))}" for _ in config.option.tx]
     config.addinivalue_line("markers", f"needs(*names): what the test needs, of {', '.join(NEEDS)}")
     config.addinivalue_line("markers", f"tier(name): when the test runs, of {', '.join(TIERS)}")
+    config.addinivalue_line("markers", "server: starts etcd or PostgreSQL, so `make quick` leaves it out")
     config.stash[LEFT_OUT] = Counter()
     config.stash[SUMMARY_LINES] = []
     config.pluginmanager.register(loopback)

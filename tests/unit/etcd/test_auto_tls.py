@@ -75,12 +75,14 @@ def as_peer(container):
     return peers._as_peer(EtcdctlAccess(endpoint=""), observed, "etcd-0")
 
 
+@pytest.mark.server
 def test_client_reaches_the_member_with_tls_and_without(member):
     for url in (member.url, member.plain_url):
         answer = member.status(member.access(), url)
         assert answer.returncode == 0, answer.stderr
 
 
+@pytest.mark.server
 def test_variables_of_the_container_do_not_conflict_with_the_options(member):
     named = {"env": [{"name": name, "value": value} for name, value in VARIABLES.items()]}
     unread = {"envFrom": [{"secretRef": {"name": "variables"}}]}
@@ -89,6 +91,7 @@ def test_variables_of_the_container_do_not_conflict_with_the_options(member):
         assert answer.returncode == 0, answer.stderr
 
 
+@pytest.mark.server
 def test_trial_trusts_a_sound_peer(member):
     said = member.status(as_peer(member.container), member.peer_url, peers.TRIAL_SECONDS).stderr
     assert [words for words in peers.ERRORS[Reach.NO_TRUST] if words in said] == []

@@ -125,6 +125,7 @@ async def searched(
 
 
 @pytest.mark.parametrize("source", ["env", "secretKeyRef", "envFrom", "image"])
+@pytest.mark.server
 async def test_each_member_answers_through_the_variables_of_its_pod(members: Members, source: str) -> None:
     variables = OWN | {"ETCDCTL_COMMAND_TIMEOUT": "9500ms", "ETCDCTL_DIAL_TIMEOUT": "", "ETCDCTL_API": "3"}
     survivors, reached, health = await searched(members, variables, source)
@@ -134,6 +135,7 @@ async def test_each_member_answers_through_the_variables_of_its_pod(members: Mem
 
 
 @pytest.mark.parametrize("endpoints", ["{db0},{db1}", "{own},{db2}"])
+@pytest.mark.server
 async def test_a_variable_that_names_other_members_is_not_used(members: Members, endpoints: str) -> None:
     *_, health = await searched(members, {"ETCDCTL_ENDPOINTS": endpoints, "ETCDCTL_COMMAND_TIMEOUT": "1s"})
     assert health.statuses == {}
@@ -148,6 +150,7 @@ async def test_member_without_a_quorum_is_silent_and_its_image_is_not_blamed() -
     assert [each.kind for each in health.silent.values()] == [OutcomeKind.NOT_REACHABLE] * 2
 
 
+@pytest.mark.server
 async def test_one_member_cannot_answer_for_another_pod(members: Members) -> None:
     *_, health = await searched(members, {"ETCDCTL_ENDPOINTS": "{db0}"})
     assert list(health.statuses) == ["db-0"]
@@ -164,6 +167,7 @@ async def test_one_member_cannot_answer_for_another_pod(members: Members) -> Non
         "DIAL_TIMEOUT=10.5s",
     ],
 )
+@pytest.mark.server
 async def test_a_variable_that_changes_the_answers_is_not_used(members: Members, variable: str) -> None:
     name, _, value = f"ETCDCTL_{variable}".partition("=")
     *_, health = await searched(members, OWN | {name: value})
@@ -171,6 +175,7 @@ async def test_a_variable_that_changes_the_answers_is_not_used(members: Members,
     assert "must not be restarted" in way_to_ask([health.why_silent]).sentence
 
 
+@pytest.mark.server
 async def test_a_survivor_still_probes_other_members(members: Members) -> None:
     survivors, reached, health = await searched(members, OWN)
     target = TARGET.model_copy(update={"etcdctl": reached.etcdctl})
@@ -191,6 +196,7 @@ async def test_a_survivor_still_probes_other_members(members: Members) -> None:
     assert [type(each) for each in (dead, not_asked, removed)] == [CommandFailed, NotYet, CommandFailed]
 
 
+@pytest.mark.server
 async def test_a_probe_that_asks_nobody_is_not_taken_for_silence(members: Members) -> None:
     survivors, reached, _ = await searched(members, OWN)
     with pytest.raises(NotYet, match="could not be probed"):

@@ -71,6 +71,7 @@ def container(**variables: str) -> Object:
     return {"name": "etcd", "env": made}
 
 
+@pytest.mark.server
 def test_the_containers_own_password_is_used(etcd: Path) -> None:
     (etcd / "secret").write_text(PASSWORD)
     cases = [
