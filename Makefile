@@ -10,6 +10,7 @@ JOBS ?= 4
 unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: setup demo test tests test-all explore on-call screenshots lint lock clean programs optional-programs lock-programs
+.PHONY: quick mutants
 .PHONY: bench bench-replacement bench-recovery bench-diagnose bench-fleet bench-report
 
 # Programs from conda-forge go into the user's cache. Set-up goes on without one that cannot be fetched, and does not
@@ -64,6 +65,23 @@ $(VENV)/.tests-compiled: $(VENV)/.ready
 WATCH ?=
 tests: $(VENV)/.tests-compiled optional-programs
 	@$(WATCH) $(BIN)/python -m pytest --numprocesses=$(JOBS) $(ARGS)
+
+# The unit tests that start no server. They compute and do not wait, so one worker runs for each core.
+quick: $(VENV)/.ready
+	@$(BIN)/python -m pytest --numprocesses=logical --maxprocesses=$(JOBS) -m "not server" tests/unit $(ARGS)
+
+# mutmut has an environment of its own, which finds every other package in that of the tests.
+MUTMUT := .mutation/venv
+SITE := -c 'import sysconfig; print(sysconfig.get_path("purelib"))'
+$(MUTMUT)/.ready: requirements-mutation.lock $(VENV)/.ready
+	@$(BIN)/python -m venv --clear --without-pip $(MUTMUT)
+	@$(PIP) --python $(MUTMUT)/bin/python install --no-compile $(LOCKED) requirements-mutation.lock
+	@$(BIN)/python $(SITE) >"$$($(MUTMUT)/bin/python $(SITE))/tests.pth"
+	@touch $@
+
+# Every decision, or `make mutants ARGS="guard quorum"`.
+mutants: $(MUTMUT)/.ready
+	@$(MUTMUT)/bin/python -m tests.unit.mutation $(ARGS)
 
 # What neither `make test` nor CI runs, with the releases of etcd in ETCD_ASSETS; as root. Without SHARD, every shard.
 SHARDS = $(or $(SHARD),$(shell $(BIN)/python -c 'from tests.support.suite.shards import SHARDS; print(*SHARDS)'))
@@ -120,17 +138,18 @@ lint: $(VENV)/.ready
 	@$(FETCH) --optional shellcheck
 	@$(BIN)/python -m tests.unit.shell
 
-# Both locks hold for every supported CPython, on x86-64 and arm64: `--universal` writes markers, not one machine's
+# The locks hold for every supported CPython, on x86-64 and arm64: `--universal` writes markers, not one machine's
 # choice. Pins stay as they are; `make lock ARGS=--upgrade` moves them.
 COMPILE := pip compile --quiet --universal --generate-hashes --python-version 3.11 --only-binary :all: \
-	--no-emit-index-url --no-header $(ARGS) pyproject.toml
+	--no-emit-index-url --no-header $(ARGS)
 
 lock: setup
-	$(BIN)/uv $(COMPILE) --all-extras --output-file requirements.lock
-	$(BIN)/uv $(COMPILE) --extra api --extra postgres --extra traces --constraint requirements.lock --output-file requirements-runtime.lock
+	$(BIN)/uv $(COMPILE) pyproject.toml --all-extras --output-file requirements.lock
+	$(BIN)/uv $(COMPILE) pyproject.toml --extra api --extra postgres --extra traces --constraint requirements.lock --output-file requirements-runtime.lock
+	$(BIN)/uv $(COMPILE) --group mutation --constraint requirements.lock --output-file requirements-mutation.lock
 
 lock-programs: $(VENV)/.ready
 	$(BIN)/python -m replace_etcd.programs lock
 
 clean:
-	rm -rf $(VENV) .pytest_cache .mypy_cache .ruff_cache .hypothesis .import_linter_cache
+	rm -rf $(VENV) .mutation .pytest_cache .mypy_cache .ruff_cache .hypothesis .import_linter_cache

@@ -1,0 +1,26 @@
+"""The decisions that are mutated, and the tests that have to kill their mutants."""
+
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True)
+class Decision:
+    functions: dict[str, str]
+    """By module of `replace_etcd`, a pattern for the names of its functions and methods."""
+    tests: list[str]
+    """The files below `tests/unit`. They run without `conftest.py`."""
+
+
+DECISIONS = {
+    "guard": Decision({"membership.stop_rules": "*"}, ["membership/test_stop_rules.py"]),
+    "procedure": Decision(
+        {"recovery.procedures.selection": "*", "models.recovery": "*procedure_of_*"},
+        ["recovery/test_selection.py", "recovery/test_stored_procedure.py"],
+    ),
+    "quorum": Decision({"etcd.quorum": "*"}, ["etcd/test_quorum.py"]),
+    "proof": Decision(
+        {"etcd.histories": "*", "etcd.raft_entries": "agrees_with"},
+        ["etcd/test_histories.py", "etcd/test_history_rules.py"],
+    ),
+    "wipe": Decision({"preflight.history": "*"}, ["preflight/test_old_data.py"]),
+}
