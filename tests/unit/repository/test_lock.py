@@ -10,8 +10,8 @@ from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
 ROOT = Path(__file__).parents[3]
-FULL, RUNTIME = "requirements.lock", "requirements-runtime.lock"
-LOCKS = pytest.mark.parametrize("lock", [FULL, RUNTIME])
+FULL, RUNTIME, MUTATION = "requirements.lock", "requirements-runtime.lock", "requirements-mutation.lock"
+LOCKS = pytest.mark.parametrize("lock", [FULL, RUNTIME, MUTATION])
 
 
 @dataclass(frozen=True)
@@ -86,3 +86,7 @@ def test_neither_the_lab_nor_the_tests_are_in_the_image() -> None:
     direct = {canonicalize_name(wanted.name) for wanted in declared()}
     extra = {canonicalize_name(wanted.name) for wanted in declared("lab", "test")} - direct
     assert not (extra - {"pyyaml"}) & set(runtime)  # the Kubernetes client reads kubeconfigs with PyYAML
+
+
+def test_only_its_own_lock_has_the_mutation_tool() -> None:
+    assert [lock for lock in (FULL, RUNTIME, MUTATION) if "mutmut" in pins(lock)] == [MUTATION]
