@@ -10,6 +10,7 @@ from replace_etcd.models import Input, Message
 from replace_etcd.models.data_volume import Claim, EmptyDir, HostPath, UnknownVolume
 from replace_etcd.models.internal import Internal
 from replace_etcd.models.kept_data import KeptDirectory
+from replace_etcd.models.planned_template import PlannedTemplate
 from replace_etcd.models.repair import Repair
 from replace_etcd.models.request import (
     ORDINAL_NAME,
@@ -512,6 +513,7 @@ class RecoveryTarget(UtilityPodPart, CredentialsPart):
     repair: IfSet[Repair | None] = None
     served: IfSet[list[str]] = []
     """The pods whose members followed a leader right before the first change."""
+    template: IfSet[PlannedTemplate | None] = None
     to_delete: IfSet[list[KeptDirectory]] = []
     """The kept data that the plan of `delete_old_data` lists."""
     procedure: Annotated[Procedure, WithJsonSchema({"type": "string"})] = Field(

@@ -317,7 +317,7 @@ class Observation:
     service: Object | Unread | None = NOT_NEEDED
     """The headless Service; None if it does not exist."""
     revisions: list[Object] = field(default_factory=list)
-    """The ControllerRevisions, the newest first. They are read if a member does not serve."""
+    """The ControllerRevisions, the newest first. They are read if a member does not serve, or is outdated."""
     former: list[MemberEvidence] = field(default_factory=list)
     """The replicas beyond `spec.replicas` that still have a claim or a pod."""
     released_volumes: list[Object] = field(default_factory=list)

@@ -4,8 +4,9 @@ from collections.abc import Iterator
 from dataclasses import replace
 from datetime import datetime
 
-from replace_etcd.cluster import CONFIG_MAP, SECRET, SERVICE, AdminCluster, Kind
+from replace_etcd.cluster import CONFIG_MAP, SECRET, SERVICE, AdminCluster, Kind, Object
 from replace_etcd.errors import Forbidden
+from replace_etcd.kubernetes.edits.stateful_set import has_other_revision
 from replace_etcd.kubernetes.held_back_pods import REVISION
 from replace_etcd.observation.reading import or_unread
 from replace_etcd.observation.value import CLOSED_BY_PEER, NOT_NEEDED, FailedRead, MemberEvidence, Observation
@@ -19,24 +20,32 @@ SOURCES = {
 
 
 async def with_service_and_templates(cluster: AdminCluster, observed: Observation) -> Observation:
-    """Add these objects if they could explain why a member does not serve. A healthy etcd costs no request."""
+    """Add these objects if they could explain a failure, or what an outdated pod lacks. Otherwise nothing is read."""
     failed = [each for each in observed.members if each.name not in observed.following]
     has_alarm = any(status.errors for status in observed.statuses.values())
     if has_alarm or not observed.has_majority or any(map(_may_lack_a_name, failed)):
         observed = await with_service(cluster, observed)
-    metadata = observed.stateful_set["metadata"]
-    if not failed or metadata.get("generation", 1) == 1:
+    found = observed.stateful_set
+    if found["metadata"].get("generation", 1) == 1:
         return observed
+    if not (failed or any(has_other_revision(pod, found) for pod in observed.pods.values())):
+        return observed
+    return replace(observed, revisions=await read_revisions(cluster, found))
+
+
+async def read_revisions(cluster: AdminCluster, stateful_set: Object) -> list[Object]:
+    """Return the ControllerRevisions, the newest first; none if they may not be listed."""
+    metadata = stateful_set["metadata"]
     # Check the permission first, so that no forbidden request appears in the API server's audit log.
-    if not await cluster.permitted("list", "apps", REVISION.plural, observed.namespace):
-        return observed
-    found = await cluster.find(REVISION, observed.namespace)
+    if not await cluster.permitted("list", "apps", REVISION.plural, metadata["namespace"]):
+        return []
+    found = await cluster.find(REVISION, metadata["namespace"])
     own = [
         each
         for each in found
         if any(owner["uid"] == metadata["uid"] for owner in each["metadata"].get("ownerReferences") or [])
     ]
-    return replace(observed, revisions=sorted(own, key=lambda each: each["revision"], reverse=True))
+    return sorted(own, key=lambda each: each["revision"], reverse=True)
 
 
 def _may_lack_a_name(member: MemberEvidence) -> bool:

@@ -54,6 +54,12 @@ def seconds_until_killed(container: Object) -> float:
     )
 
 
+def seconds_of_failures(container: Object, name: str) -> int:
+    """Return for how long a probe may fail at once, as during an alarm, before it ends the container."""
+    probe = container[name]
+    return int((probe.get("failureThreshold", 3) - 1) * probe.get("periodSeconds", 10))
+
+
 def that_wait_for_quorum(container: Object) -> list[str]:
     """Return the probes because of which a pod that has started is not Ready without a quorum."""
     return [name for name in BLOCKING if needs_quorum(container, name)]
