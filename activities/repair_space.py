@@ -12,6 +12,7 @@ from replace_etcd.cluster import POD, CommandResult
 from replace_etcd.diagnosis.alarms import DISARM
 from replace_etcd.diagnosis.defragmentation import (
     bytes_to_copy,
+    compaction,
     danger_to,
     frees_little,
     is_only_cure,
@@ -24,7 +25,7 @@ from replace_etcd.errors import NotYet, PreconditionFailed
 from replace_etcd.etcd.administration import administer
 from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.command_results import denial_in
-from replace_etcd.etcd.etcdctl import CORRUPT, MemberStatus, alarms_in
+from replace_etcd.etcd.etcdctl import CORRUPT, MemberStatus, alarms_in, etcdctl
 from replace_etcd.etcd.progress import Progress, wait_until
 from replace_etcd.etcd.serving import read_serving
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods
@@ -33,6 +34,7 @@ from replace_etcd.kubernetes.shapes.pod_template import container_in
 from replace_etcd.membership.restart import OTHERS_SECONDS
 from replace_etcd.membership.stop_guard import prepare_stop
 from replace_etcd.membership.stop_rules import Stop
+from replace_etcd.models.commands import EtcdctlInPod
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.recovery_steps import RecoveryInput, TargetUpdated
@@ -88,9 +90,7 @@ class RepairSpaceActivities(RecoveryActivities):
             members = await self._leader_last(target)
             for pod, status in members.items():
                 if is_only_cure(status, _space_of(target)):
-                    await self._must_allow_defragmentation(
-                        attempt, target, pod, bytes_to_copy(*members.values())
-                    )
+                    await self._must_allow_defragmentation(attempt, target, pod, [*members.values()])
             if tools.settings.snapshot_dir is None:
                 return TargetUpdated(target=target, note="skipped: REPLACE_ETCD_SNAPSHOT_DIR is not set")
             pod, status = next(iter(members.items()))
@@ -179,18 +179,18 @@ class RepairSpaceActivities(RecoveryActivities):
                     return status
 
     async def _must_allow_defragmentation(
-        self, attempt: Attempt, target: RecoveryTarget, pod: str, size: int
+        self, attempt: Attempt, target: RecoveryTarget, pod: str, members: list[MemberStatus]
     ) -> None:
         """The plan has assumed the disk's speed, and may have seen no status at all."""
         disk = await self._disk_of(attempt, target, pod)
         if why_not := await disk.why_no_room(0):
-            remedy = "make room on the volume, or expand it"
-        elif why_not := await _danger_on(disk, size):
-            remedy = remedy_for_danger(_space_of(target))
+            remedy = WayOut.of("make room on the volume, or expand it")
+        elif why_not := await _danger_on(disk, bytes_to_copy(*members)):
+            remedy = remedy_for_danger(_space_of(target), _command_in(pod, target, compaction(*members)))
         else:
             return
         cause = f"{pod} cannot be defragmented, so the history is kept"
-        raise PreconditionFailed(Failure(cause=cause, findings=[why_not], remedies=[WayOut.of(remedy)]))
+        raise PreconditionFailed(Failure(cause=cause, findings=[why_not], remedies=[remedy]))
 
     async def _prepare_stop(self, attempt: Attempt, target: RecoveryTarget, pod: str, size: int) -> str:
         """Return why the member still leads, if that matters: a blocked leader renews no lease of any member."""
@@ -224,6 +224,14 @@ async def _danger_on(disk: ServingDisk, size: int) -> str:
     if danger or math.isinf(probes.seconds_until_killed(container)):
         return danger
     return danger_to(container, size, await disk.write_rate())
+
+
+def _command_in(pod: str, target: RecoveryTarget, words: list[str]) -> EtcdctlInPod | None:
+    """Return `etcdctl` as a person runs it in a member's pod; None if only a client Pod may be root."""
+    if target.client_secret or not (access := target.etcdctl):
+        return None
+    command = etcdctl(words, access, endpoint=access.endpoint_in(pod), seconds=COMMAND_SECONDS)
+    return EtcdctlInPod(namespace=target.user_cluster, pod=pod, container=target.container, words=command)
 
 
 def _space_of(target: RecoveryTarget) -> Space:

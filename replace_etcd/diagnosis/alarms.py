@@ -1,11 +1,21 @@
 """What etcd's two alarms need, during which etcd refuses writes. Does no I/O."""
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 
+from replace_etcd.diagnosis.changes import Change
 from replace_etcd.diagnosis.etcd_log import has_failed_for_alarm
 from replace_etcd.diagnosis.pod import SIGNALS, failed_probe, last_termination, seconds_since_exit
-from replace_etcd.diagnosis.quota import higher_quota, in_mebibytes, quota_change, quota_of
+from replace_etcd.diagnosis.quota import (
+    DEFAULT_QUOTA,
+    FULL,
+    LARGEST_QUOTA,
+    higher_quota,
+    in_mebibytes,
+    quota_change,
+    quota_of,
+)
 from replace_etcd.diagnosis.restarts import in_pod, why_not_deleted
+from replace_etcd.diagnosis.rollout import way_to_undo, why_not_restarted, working_members
 from replace_etcd.etcd.etcdctl import NOSPACE, MemberStatus, alarms_in
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.pod_template import option
@@ -57,7 +67,7 @@ def repair_of_space(observed: Observation) -> Repair | None:
     """Return what a full database needs, also one that only live data is about to fill."""
     members, killed = observed.following, killed_for_alarm(observed)
     has_alarm = bool(killed) or has_full_database(observed)
-    quota, of_quota = quota_of(observed, members)
+    quota = quota_of(observed, members)
     live = _live_data(observed, members, quota)
     if any(status.learner for status in members.values()) or not (has_alarm or live):
         return None
@@ -67,31 +77,26 @@ def repair_of_space(observed: Observation) -> Repair | None:
             return None
         raised = space.model_copy(update={"quota": space.higher_quota, "higher_quota": 0, "edits": []})
         return Repair(
-            sentence=f"{_full_of(live, of_quota)}: raise the quota to {in_mebibytes(space.higher_quota)}",
+            sentence=f"{_full_of(live, quota)}: raise the quota to {in_mebibytes(space.higher_quota)}",
             edits=space.edits,
             restarted=[*observed.pods],
             space=raised if has_alarm else None,
             failed=killed,
         )
     size = max((status.db_size for status in members.values()), default=0)
-    full = f"the database is full ({in_mebibytes(size)} of {of_quota})" if size else "the database is full"
+    full = f"the database is full ({_share(size, quota)})" if size else "the database is full"
     raising = f", and raise the quota to {in_mebibytes(space.higher_quota)} if live data fills it"
     sentence = f"{full}: take a snapshot, discard the history{raising if space.higher_quota else ''}"
     return Repair(sentence=sentence, space=space, failed=killed)
 
 
-def _space(observed: Observation, quota: int) -> Space:
-    higher = higher_quota(observed, quota)
+def _space(observed: Observation, quota: int | None) -> Space:
+    higher = higher_quota(observed, quota) if quota else 0
     change = quota_change(observed, higher)
-    kept = (why_not_deleted(each) for each in observed.members if each.pod and not each.is_only_ready)
-    obstacles = [
-        "" if higher else "expand the volumes so that the quota can be raised",
-        "raise --quota-backend-bytes where it is set" if change.is_by_hand else "",
-        *(f"raise the quota, for which no pod may restart, because {why}" for why in kept if why),
-    ]
-    why_not = next(filter(None, obstacles), "")
+    why_not = next(_instead_of_raising(observed, quota, higher, change), "")
+    size = max((status.db_size for status in observed.following.values()), default=DEFAULT_QUOTA)
     return Space(
-        quota=quota,
+        quota=quota or size,
         higher_quota=0 if why_not else higher,
         edits=[] if why_not else [*change.edits],
         why_not_raised=why_not,
@@ -99,7 +104,30 @@ def _space(observed: Observation, quota: int) -> Space:
     )
 
 
-def _live_data(observed: Observation, members: Statuses, quota: int) -> int:
+def _instead_of_raising(
+    observed: Observation, quota: int | None, higher: int, change: Change
+) -> Iterator[str]:
+    """Yield what a person has to do, for each reason for which no run can raise the quota."""
+    for member in observed.members:
+        if member.pod and not member.is_only_ready and (why := why_not_deleted(member)):
+            yield f"move the data to an etcd with lasting volumes (no pod may restart, because {why})"
+    if quota is None:
+        yield "raise --quota-backend-bytes where it is set, and disarm the alarm (that value cannot be read)"
+    elif not higher and quota > FULL * LARGEST_QUOTA:
+        yield "raise --quota-backend-bytes yourself (etcd suggests at most 8 GiB)"
+    elif not higher:
+        yield "expand the volumes so that the quota can be raised"
+    if change.is_by_hand:
+        yield "raise --quota-backend-bytes where it is set"
+    if why := _pending_obstacle(observed):
+        yield f"take the pending change back, so that the quota can be raised: {why}"
+
+
+def _pending_obstacle(observed: Observation) -> str:
+    return why_not_restarted(observed, working_members(observed, killed_for_alarm(observed)))
+
+
+def _live_data(observed: Observation, members: Statuses, quota: int | None) -> int:
     """Return the bytes in use if they fill a database that has no history left; otherwise 0."""
     live = min((status.db_size_in_use for status in members.values()), default=0)
     revision = min((status.revision for status in members.values()), default=0)
@@ -108,26 +136,34 @@ def _live_data(observed: Observation, members: Statuses, quota: int) -> int:
     )
     if sample := observed.majority.sample:
         is_compacted = not sample.has_history
-    return live if is_compacted and live >= LIVE * quota else 0
+    room = quota or max((status.db_size for status in members.values()), default=0)
+    return live if is_compacted and live >= LIVE * room else 0
 
 
-def _full_of(live: int, of_quota: str) -> str:
-    return f"live data fills the database ({in_mebibytes(live)} of {of_quota}), so no compaction helps"
+def _full_of(live: int, quota: int | None) -> str:
+    return f"live data fills the database ({_share(live, quota)}), so no compaction helps"
+
+
+def _share(size: int, quota: int | None) -> str:
+    return f"{in_mebibytes(size)} of a quota of {in_mebibytes(quota)}" if quota else in_mebibytes(size)
 
 
 def way_without_run(observed: Observation, members: Statuses) -> WayOut | None:
     """Return the remedy for NOSPACE if it needs no run, or if no run can help. `members` follow the leader."""
-    quota, of_quota = quota_of(observed, members)
+    quota = quota_of(observed, members)
     size = max(status.db_size for status in members.values())
     if any(status.learner for status in members.values()):
         # Before 3.5.23 and 3.6.5, a defragmentation can corrupt a member that applies a snapshot.
         return WayOut.of("the database is full, but a member is joining: wait until that member is a voter")
-    if size < ROOMY * quota and _can_disarm(observed):
-        sentence = f"the database has room again ({in_mebibytes(size)} of {of_quota}): disarm the alarm"
+    if quota and size < ROOMY * quota and works_in_pod(observed):
+        sentence = f"the database has room again ({_share(size, quota)}): disarm the alarm"
         return WayOut.of(sentence, in_pod(observed, next(iter(members)), DISARM))
     live = _live_data(observed, members, quota)
+    if live and (why := _pending_obstacle(observed)):
+        undo = way_to_undo(observed, working_members(observed))
+        return undo.introduced(f"{_full_of(live, quota)}. A higher quota needs restarts, but {why}. First ")
     if live and (why_not := _space(observed, quota).why_not_raised):
-        return WayOut.of(f"{_full_of(live, of_quota)}. {way_for_live_data(why_not).sentence}")
+        return WayOut.of(f"{_full_of(live, quota)}. {way_for_live_data(why_not).sentence}")
     return None
 
 
@@ -140,11 +176,11 @@ def way_to_end_corrupt_alarm(observed: Observation, members: Statuses) -> WayOut
     """Return the remedy for a CORRUPT alarm that no member's data explains."""
     sentence = "the data hashes identify no corrupt member: find out why the alarm was raised, then disarm it"
     all_agree = len(observed.majority.hashes or {}) == len(members) == len(observed.members)
-    if not (all_agree and _can_disarm(observed)):
+    if not (all_agree and works_in_pod(observed)):
         return WayOut.of(sentence)
     return WayOut.of(sentence, in_pod(observed, next(iter(members)), DISARM))
 
 
-def _can_disarm(observed: Observation) -> bool:
-    """Whether one command in a member's pod does that: no client Pod was needed to ask the members."""
+def works_in_pod(observed: Observation) -> bool:
+    """Whether a command in a member's pod is enough: no client Pod was needed to ask the members."""
     return observed.etcdctl is not None and observed.trial_client is None

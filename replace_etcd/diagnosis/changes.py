@@ -178,15 +178,21 @@ def more_memory(_: Finding | None, member: MemberEvidence, templates: Templates)
     if _if_already_made(member, templates) and (memory_limit(wanted) or math.inf) > limit:
         return ALREADY_MADE
     earlier = [memory_limit(each) for each in _earlier_containers(member.container, templates)]
-    size = math.ceil(max(2 * limit, LEAST_MEMORY, *earlier) / MEBIBYTE)
-    higher = f"{size}Mi" if size % 1024 else f"{size // 1024}Gi"  # as the API server writes it
+    higher = as_quantity(max(2 * limit, LEAST_MEMORY, *earlier))
     resources, before = wanted.get("resources") or {}, own["resources"]["limits"]["memory"]
+    request = value_at(own, ["resources", "requests", "memory"]) or before  # a LimitRange may have set it
     raised = resources | {
         "limits": (resources.get("limits") or {}) | {"memory": higher},
-        "requests": {"memory": before} | (resources.get("requests") or {}),
+        "requests": {"memory": request} | (resources.get("requests") or {}),
     }
     edits = templates.setting(member.container, "resources", to=raised)
     return Change(f"raise the memory limit from {before} to {higher}", edits)
+
+
+def as_quantity(size: float) -> str:
+    """Return a size in whole mebibytes, as the API server writes it."""
+    mebibytes = math.ceil(size / MEBIBYTE)
+    return f"{mebibytes}Mi" if mebibytes % 1024 else f"{mebibytes // 1024}Gi"
 
 
 def release_for_data(_: Finding, member: MemberEvidence, templates: Templates) -> Change:

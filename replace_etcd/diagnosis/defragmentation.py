@@ -11,8 +11,10 @@ from replace_etcd.diagnosis.quota import FULL, in_mebibytes
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.pod_template import memory_limit
+from replace_etcd.models.commands import Command
 from replace_etcd.models.large_database import USUAL_RATE
 from replace_etcd.models.repair import Space
+from replace_etcd.models.way_out import WayOut
 
 LITTLE = 0.1
 """A smaller share of free pages is not worth blocking a member."""
@@ -63,10 +65,17 @@ def danger_to(container: Object, size: int, write_rate: float | None = None) -> 
     return f"{takes}, and the {probes.LIVENESS} allows {allowed:.0f} s" if seconds >= allowed else ""
 
 
-def remedy_for_danger(space: Space) -> str:
+def compaction(*members: MemberStatus) -> list[str]:
+    """Return the arguments of `etcdctl` that discard the history up to the newest revision that every member has."""
+    return ["compact", str(min(status.revision for status in members)), "--physical"]
+
+
+def remedy_for_danger(space: Space, compact: Command | None) -> WayOut:
     """Return what a person can do if the only cure is dangerous.
 
     Another limit or probe is not advised: during the alarm, the rollout could cost members or their data.
     """
-    less_data = "save a snapshot, delete unneeded keys, and compact etcd yourself with --physical"
-    return f"{less_data}; or {space.why_not_raised}" if space.why_not_raised else less_data
+    sentence = "save a snapshot, and compact etcd yourself, which discards the history and shows how much data is live"
+    otherwise = f", or {space.why_not_raised}" if space.why_not_raised else ""
+    afterwards = f"then diagnose again; if too much is live, delete unneeded keys{otherwise}"
+    return WayOut.of(sentence, *([compact] if compact else []), afterwards=afterwards)

@@ -1,4 +1,4 @@
-"""Finds an image of the etcd release that has written a member's data. No I/O."""
+"""Compares the etcd releases of images, and finds an image of the release that has written a member's data. No I/O."""
 
 import re
 from collections.abc import Sequence
@@ -26,6 +26,28 @@ def image_for_data(failing: str, release: str, have_run: Sequence[str], on_node:
     of_release = [each for each in (*others, *cached) if release and _release_of(each) == release]
     not_known = [each for each in others if not (release and _release_of(each))]
     return next(iter([*of_release, *not_known]), None)
+
+
+def exact_release(image: str) -> str:
+    """Return the patch release that an image's tag names; empty for a tag such as `3.5` or `latest`."""
+    found = re.match(r"v?(\d+\.\d+\.\d+)", Image.of(image).tag)
+    return found[1] if found else ""
+
+
+def is_same_release(one: str, other: str) -> bool:
+    """Whether two images name one release, in any repository."""
+    digest, other_digest = one.partition("@")[2], other.partition("@")[2]
+    if digest and digest == other_digest:
+        return True
+    if exact_release(one):
+        return exact_release(one) == exact_release(other)
+    return (Image.of(one).tag, digest) == (Image.of(other).tag, other_digest)
+
+
+def is_downgrade(running: str, image: str) -> bool:
+    """Whether the tags show an older minor release, which does not open the data."""
+    before, after = ([*map(int, re.findall(r"\d+", _release_of(name)))] for name in (running, image))
+    return bool(after) and after < before
 
 
 def _release_of(image: str) -> str:

@@ -1,5 +1,6 @@
 """Finds etcd's quota, and the change that raises it in the place from which the members read their options. No I/O."""
 
+import math
 import re
 from collections.abc import Iterator, Mapping
 from itertools import pairwise
@@ -8,19 +9,25 @@ from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.changes import MEBIBYTE, Change, with_variable
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.kubernetes.quantity import quantity
+from replace_etcd.kubernetes.shapes.config_maps import config_file_in, spec_as_started
 from replace_etcd.kubernetes.shapes.hosted_etcd import has_config_file
-from replace_etcd.kubernetes.shapes.pod_template import container_in, option
-from replace_etcd.kubernetes.shapes.template_edits import differences
+from replace_etcd.kubernetes.shapes.pod_template import arguments, container_in, expand, without_comments
+from replace_etcd.kubernetes.shapes.template_edits import applied, differences
 from replace_etcd.models.repair import Edit
 from replace_etcd.observation.value import Observation
 
 OPTION, VARIABLE = "quota-backend-bytes", "ETCD_QUOTA_BACKEND_BYTES"
 DEFAULT_QUOTA = 2 * 2**30
+LARGEST_QUOTA = 8 * 2**30
+"""etcd warns of a higher quota."""
 FULL = 0.8
 """Above this share of the quota, the alarm would return after a few writes."""
 SHARE_OF_VOLUME = 0.4
 """A volume also needs room for the log, and for a copy of the database during a defragmentation."""
-_WRITTEN = re.compile(rf"((?:{OPTION}|{VARIABLE})(?:=|:?[ \t]+)[\"']?)\d+")
+_SETS = rf"(?:{OPTION}|(?<![\w${{(]){VARIABLE})[\"']?(?:=|:[ \t]*|[ \t]+)[\"']?"
+_NUMBER = r"(?:0|[1-9]\d*|\$?\$\(\( *[1-9]\d*(?: *\* *[1-9]\d*)* *\)\))(?![^\s\"';,}])"
+"""A decimal number, or a shell's product of such numbers. etcd reads a leading zero as octal."""
+_WRITTEN = re.compile(rf"({_SETS}){_NUMBER}")
 _LINE_OF_A_CONFIG_FILE = re.compile(r"^([ \t]*)(?=listen-client-urls:)", re.MULTILINE)
 
 
@@ -29,58 +36,106 @@ def in_mebibytes(size: int) -> str:
     return f"{size / MEBIBYTE:.{0 if size >= 10 * MEBIBYTE else 1}f} MiB"
 
 
-def quota_of(observed: Observation, members: Mapping[str, MemberStatus]) -> tuple[int, str]:
-    """Return the quota in bytes and in words. A member reports its quota since etcd 3.6."""
-    reported = [status.db_size_quota for status in members.values() if status.db_size_quota > 0]
-    written = option(observed.container, OPTION) or ""
-    if quota := min(reported, default=int(written) if written.isdecimal() else 0):
-        return quota, f"a quota of {in_mebibytes(quota)}"
-    words = f"{in_mebibytes(DEFAULT_QUOTA)}, etcd's default quota, as the pod template shows no other"
-    return DEFAULT_QUOTA, words
+def quota_of(observed: Observation, members: Mapping[str, MemberStatus]) -> int | None:
+    """Return the quota with which the members run; None if it cannot be read. They report it since etcd 3.6.
+
+    An image or an unread source may set the option. So the default counts only if the database's size agrees with it.
+    """
+    if reported := [status.db_size_quota for status in members.values() if status.db_size_quota > 0]:
+        return min(reported)
+    containers = [
+        container_in(
+            spec_as_started(member.pod, member.container, observed.config_maps, member.name), member.container
+        )
+        for member in observed.members
+        if member.pod and member.own_container and (member.name in members or not members)
+    ] or [observed.container]
+    written = [_written_in(container, observed) for container in containers]
+    if None in written:
+        return None
+    quota = min(value or DEFAULT_QUOTA for value in written)
+    size = max((status.db_size for status in members.values()), default=0)
+    has_unread = any(container.get("envFrom") or config_file_in(container) for container in containers)
+    agrees = (FULL * quota if has_unread else 0) <= size <= quota / FULL
+    return quota if quota in written or agrees else None
 
 
 def higher_quota(observed: Observation, quota: int) -> int:
-    """Return twice the quota, or what the smallest volume allows; 0 if the volumes allow no useful increase.
+    """Return twice the quota, or what etcd and the smallest volume allow; 0 if that is no useful increase.
 
     If somebody has raised the quota in the template already, that value stays.
     """
-    written = option(observed.container, OPTION) or ""
-    if written.isdecimal() and int(written) > quota:
-        return int(written)
+    in_use = min((status.db_size_in_use for status in observed.following.values()), default=0)
+    needed = in_use if in_use > quota / FULL else quota  # somebody may have lowered the quota below the data
+    if (written := _written_in(observed.container, observed) or 0) > needed:
+        return written
     claims = [claim for member in observed.members for claim in member.claims]
-    sizes = [((each.get("status") or {}).get("capacity") or {}).get("storage") for each in claims]
-    higher = min([2 * quota, *(int(SHARE_OF_VOLUME * int(quantity(each))) for each in sizes if each)])
-    return higher if higher >= 1.25 * quota else 0
+    sizes = [((claim.get("status") or {}).get("capacity") or {}).get("storage") for claim in claims]
+    higher = min(
+        2 * needed, LARGEST_QUOTA, *(int(SHARE_OF_VOLUME * int(quantity(size))) for size in sizes if size)
+    )
+    return higher if higher >= needed / FULL else 0
+
+
+def _written_in(container: Object, observed: Observation) -> int | None:
+    """Return the option's value; 0 if nothing that was read sets it, and None if it is computed or ambiguous."""
+    words = [without_comments(word) for word in arguments(container)]
+    variables = {variable["name"]: variable.get("value", "$") for variable in container.get("env") or []}
+    files = [
+        text
+        for name in observed.config_maps.found
+        for text in (observed.config_maps.data(name) or {}).values()
+    ]
+    if variable_of_quota(container) != VARIABLE and f"{variable_of_quota(container)}=" in " ".join(words):
+        return None  # a script assigns the variable
+    as_variable = f"{VARIABLE}={variables[VARIABLE]}" if variables.get(VARIABLE) else ""
+    for text in (" ".join(words), as_variable, without_comments("\n".join(files))):
+        if values := re.findall(rf"{_SETS}({_NUMBER})?", expand(text, container, "", "")):
+            is_script = any(" " in word for word in words)
+            if "" in values or (is_script and len({*values}) > 1):
+                return None
+            return math.prod(map(int, re.findall(r"\d+", values[-1])))  # of a repeated flag, the last counts
+    return 0
 
 
 def quota_change(observed: Observation, quota: int) -> Change:
     """Return the change of the option where it is written, or else a new variable or line of the config file."""
     sentence = f"raise the quota to {in_mebibytes(quota)}"
-    if option(observed.container, OPTION) == str(quota):
-        return Change(sentence)
+    if (written := _written_in(observed.container, observed)) in (quota, None):
+        return Change(sentence, is_unknown=written is None)
     if edits := _rewritten(observed, _WRITTEN, rf"\g<1>{quota}"):
         return Change(sentence, edits)
     template, name = observed.stateful_set["spec"]["template"], observed.container["name"]
     container = container_in(template["spec"], name)
-    if has_config_file(container) or has_config_file(observed.container):
-        edits = _rewritten(observed, _LINE_OF_A_CONFIG_FILE, rf"\1{OPTION}: {quota}\n\1")
+    if config_file_in(container) or has_config_file(observed.container):
+        edits = [] if written else _rewritten(observed, _LINE_OF_A_CONFIG_FILE, rf"\1{OPTION}: {quota}\n\1")
         return Change(sentence, edits, is_unknown=not edits)
-    edits = _value_after_flag(observed, quota)
-    return Change(sentence, edits or with_variable(template, name, _variable_of_flag(container), str(quota)))
+    edits = _value_after_flag(observed, quota) or with_variable(
+        template, name, variable_of_quota(container), str(quota)
+    )
+    edited = container_in(spec_as_started(applied(template, edits), name, observed.config_maps), name)
+    has_effect = (
+        _written_in(edited, observed) == quota
+    )  # a flag may use a variable as only a part of its value
+    return Change(sentence, edits) if has_effect else Change(sentence, is_unknown=True)
 
 
 def _rewritten(observed: Observation, pattern: re.Pattern[str], replacement: str) -> list[Edit]:
     """Return the edits of each list of arguments and each ConfigMap that has the pattern."""
+
+    def rewritten(text: str) -> str:
+        return pattern.sub(replacement, text) if pattern.search(without_comments(text)) else text
+
     edits = [
         edit
         for path, words in _arguments(observed)
-        for edit in differences(words, [pattern.sub(replacement, word) for word in words], path)
+        for edit in differences(words, [*map(rewritten, words)], path)
     ]
     return edits + [
-        Edit(path=["data", key], before=text, after=pattern.sub(replacement, text), config_map=name)
+        Edit(path=["data", key], before=text, after=rewritten(text), config_map=name)
         for name in observed.config_maps.found
         for key, text in (observed.config_maps.data(name) or {}).items()
-        if pattern.search(text)
+        if rewritten(text) != text
     ]
 
 
@@ -92,9 +147,9 @@ def _value_after_flag(observed: Observation, quota: int) -> list[Edit]:
     return []
 
 
-def _variable_of_flag(container: Object) -> str:
+def variable_of_quota(container: Object) -> str:
     """A flag may take its value from a variable of any name. etcd does not start with both the flag and its own."""
-    words = " ".join([*(container.get("command") or []), *(container.get("args") or [])])
+    words = " ".join(arguments(container))
     found = re.search(rf"{OPTION}[= ][\"']?\$[({{]?(\w+)", words)
     return found[1] if found else VARIABLE
 

@@ -5,14 +5,16 @@ Each cause contributes its changes and its pods. The precautions follow from the
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from itertools import chain
 
 from replace_etcd.diagnosis import service
-from replace_etcd.diagnosis.alarms import killed_for_alarm, repair_of_space
+from replace_etcd.diagnosis.alarms import killed_for_alarm, repair_of_space, works_in_pod
 from replace_etcd.diagnosis.case import Case, Stage
 from replace_etcd.diagnosis.changes import Change, Templates, change_for, more_memory
 from replace_etcd.diagnosis.defragmentation import (
     QUICKLY_FREED,
     bytes_to_copy,
+    compaction,
     danger_to,
     is_only_cure,
     remedy_for_danger,
@@ -25,18 +27,22 @@ from replace_etcd.diagnosis.membership import recovery_adds_members, repair_of_l
 from replace_etcd.diagnosis.never_formed import has_never_formed, repair_to_form
 from replace_etcd.diagnosis.owners import what_makes_it_last, what_to_pause
 from replace_etcd.diagnosis.password import wrong_password
+from replace_etcd.diagnosis.pending import edited_template
 from replace_etcd.diagnosis.pod import Finding, last_termination
-from replace_etcd.diagnosis.restarts import is_outdated, why_not_deleted
+from replace_etcd.diagnosis.restarts import in_pod, is_outdated, why_not_deleted
+from replace_etcd.diagnosis.rollout import other_release, untried_change, way_to_undo, working_members
 from replace_etcd.diagnosis.safe_start import has_healthy_peers, has_option, pods_to_renew, turning_off
 from replace_etcd.diagnosis.template_proof import repair_of_unproved_template
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.edits.halted_rollout import former_strategy, is_halted, suspended_in
+from replace_etcd.kubernetes.ordinals import partition_of
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.disaster_recovery import DELETES, VARIABLE
 from replace_etcd.kubernetes.shapes.known_shapes import recognise
 from replace_etcd.kubernetes.shapes.template_edits import applied, differences, setting, value_at
 from replace_etcd.models.etcd_diagnosis import Cause
 from replace_etcd.models.repair import Edit, Repair
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.value import MemberEvidence, Observation
 
 Findings = Mapping[str, Finding]
@@ -44,6 +50,8 @@ NOTHING = Repair(sentence="")
 ONLY_THE_OPTION = (
     f"start and delete no pod yet: {DELETES}. First turn that variable off until etcd is healthy"
 )
+RESTART_SECONDS = 90
+"""What the restart of one member may take, with its guard."""
 
 
 def templates_of(observed: Observation) -> Templates:
@@ -58,8 +66,8 @@ def repair_of(incident: Incident) -> Repair | None:
     return None if obstacle else repair
 
 
-def why_not_repaired(incident: Incident) -> str:
-    """Return why no run makes the change that the etcd needs; empty if nothing stands against that."""
+def why_not_repaired(incident: Incident) -> WayOut | None:
+    """Return why no run makes the change that the etcd needs; None if nothing stands against that."""
     return _judged(incident)[1]
 
 
@@ -77,19 +85,55 @@ def suspension_of_option(incident: Incident) -> Repair:
         if not each.is_symptom
     ]
     changes = _by_changes([each for each in found if each and not each.is_by_hand])
-    repair = _with_precautions(observed, _sum_of(observed, [changes]), findings)
+    repair = _with_precautions(
+        observed, _sum_of(observed, [changes]), findings, may_restart=_keeps_data(observed)
+    )
     return repair.model_copy(update={"down": [], "crashing": [], "restarted": [], "is_part_of_restore": True})
 
 
-def _judged(incident: Incident) -> tuple[Repair | None, str]:
+def _judged(incident: Incident) -> tuple[Repair | None, WayOut | None]:
     observed, findings = incident.observed, incident.findings
     if observed.unfinished_replacement or observed.held or not observed.container:
-        return None, ""
+        return None, None
     formation = repair_to_form(observed)
     parts = [formation] if formation else [each for need in NEEDS if (each := need(observed, findings))]
     parts = parts or [*filter(None, [repair_of_unproved_template(observed, findings)])]
-    repair = _with_precautions(observed, _sum_of(observed, parts), findings)
-    return (repair, next(_obstacles_to(observed, repair), "")) if repair.sentence else (None, "")
+    needed = _sum_of(observed, parts)
+    working = working_members(observed, killed_for_alarm(observed))
+    why_kept = _why_pods_are_kept(observed, needed, working)
+    repair = _with_precautions(observed, needed, findings, may_restart=_keeps_data(observed) and not why_kept)
+    if not repair.sentence:
+        return None, None
+    if why_kept and _has_to_restart(repair, working):
+        return repair, way_to_undo(observed, working).introduced(f"{why_kept}. First ")
+    obstacles = chain(
+        _dangers_of_defragmentation(observed, repair), map(WayOut.of, _obstacles_to(observed, repair))
+    )
+    return repair, next(obstacles, None)
+
+
+def _keeps_data(observed: Observation) -> bool:
+    return not any(why_not_deleted(member) for member in observed.members if member.status)
+
+
+def _why_pods_are_kept(observed: Observation, repair: Repair, working: Sequence[MemberEvidence]) -> str:
+    """Return why no working member may get the template. A pending change may be what the repair is for."""
+    found = observed.stateful_set
+    only_finishes = is_halted(found) and not (repair.begins_with_restarts or repair.space)
+    resumes_rollout = only_finishes and not partition_of(former_strategy(found))
+    if why := other_release(observed, working, repair.edits, upgrades=resumes_rollout):
+        return why
+    is_tried_by_failed = repair.failed and not (repair.restarted or repair.space)
+    if resumes_rollout or is_tried_by_failed or repair_of_listener(observed):
+        return ""
+    return untried_change(observed, working, repair.edits)
+
+
+def _has_to_restart(repair: Repair, working: Sequence[MemberEvidence]) -> bool:
+    """Whether the repair achieves nothing while these members keep their pods."""
+    if any(member.name in (*repair.failed, *repair.restarted) for member in working):
+        return True
+    return not (repair.begins_with_restarts or repair.space)
 
 
 def _of_failed_members(observed: Observation, findings: Findings) -> Repair | None:
@@ -184,21 +228,23 @@ def _sum_of(observed: Observation, parts: Sequence[Repair]) -> Repair:
     )
 
 
-def _with_precautions(observed: Observation, repair: Repair, findings: Findings) -> Repair:
-    """Add what has to be suspended, and how the members restart."""
+def _with_precautions(
+    observed: Observation, repair: Repair, findings: Findings, *, may_restart: bool
+) -> Repair:
+    """Add what has to be suspended, and how the members restart. `may_restart` concerns the members that serve."""
     found, space = observed.stateful_set, repair.space
     hook = "" if has_never_formed(observed) else harm_of_hook(observed)
-    may_restart = not any(why_not_deleted(each) for each in observed.members if each.status)
     down = [pod for pod in findings if pod not in repair.failed]
     crashing = [pod for pod in down if _crashes_for_its_data(observed.member(pod), findings[pod])]
     of_probes = _probes_that_kill(observed, repair) if space and may_restart else []
-    # While such a probe may kill any member, the members cannot be relied on to overlap.
-    cannot_overlap = not has_spare_voter(observed.voters, down) or bool(of_probes and not hook)
     is_killed = bool(killed_for_alarm(observed))
     may_be_killed = bool(of_probes) and (is_killed or observed.health.database_size > QUICKLY_FREED)
     begins_with_restarts = repair.begins_with_restarts or may_be_killed or not space
-    must_reach_all = bool(repair.restarted or (of_probes and begins_with_restarts))
-    together = repair.together or is_killed or (must_reach_all and cannot_overlap)
+    cannot_overlap = not has_spare_voter(observed.voters, down) or bool(
+        space and _probe_is_faster(observed, hook)
+    )
+    must_reach_all = bool(repair.restarted or is_killed or (of_probes and begins_with_restarts))
+    together = repair.together or (must_reach_all and cannot_overlap)
     is_exposed = together or not has_healthy_peers(observed)
     suspended = _suspensions(observed, repair, of_probes, hook=hook, is_exposed=is_exposed)
     renewed = pods_to_renew(observed) if is_exposed and begins_with_restarts and has_option(observed) else []
@@ -220,9 +266,27 @@ def _with_precautions(observed: Observation, repair: Repair, findings: Findings)
         "together": together,
         "hook": hook,
         "has_no_data": has_never_formed(observed),
-        "owner": _for_the_owner(observed, repair),
+        "owner": for_the_owner(observed, repair),
     }
     return repair.model_copy(update=update)
+
+
+def _probe_is_faster(observed: Observation, hook: str) -> bool:
+    """Whether the alarm makes the kubelet stop members faster than they can restart one at a time.
+
+    With a harmful hook, no pod is deleted for a stop that may not come.
+    """
+    if hook or not observed.has_majority:
+        return bool(killed_for_alarm(observed))
+    for member in observed.members:
+        container = member.own_container
+        is_starting = member.container_status.get("started") is False and probes.STARTUP in container
+        probe = probes.STARTUP if is_starting else probes.LIVENESS
+        if probes.fails_during_alarm(container, probe) and (
+            probes.seconds_of_failures(container, probe) < RESTART_SECONDS * observed.voters
+        ):
+            return True
+    return False
 
 
 def _crashes_for_its_data(member: MemberEvidence, finding: Finding) -> bool:
@@ -246,7 +310,8 @@ def _suspensions(
     return suspended
 
 
-def _for_the_owner(observed: Observation, repair: Repair) -> list[str]:
+def for_the_owner(observed: Observation, repair: Repair) -> list[str]:
+    """Return what to pause, and what makes the edits last."""
     found, etcd = observed.stateful_set, observed.container
     clauses = [
         what_to_pause(found),
@@ -272,7 +337,6 @@ def _probes_that_kill(observed: Observation, repair: Repair) -> list[Edit]:
 
 def _obstacles_to(observed: Observation, repair: Repair) -> Iterator[str]:
     """Yield what stands against the repair. Freeing space needs neither edits nor restarts."""
-    yield from _dangers_of_defragmentation(observed, repair)
     if repair.space and not (repair.begins_with_restarts or repair.suspended_earlier):
         return
     found = observed.stateful_set
@@ -297,7 +361,7 @@ def _obstacles_to(observed: Observation, repair: Repair) -> Iterator[str]:
         yield f"all members would have to restart at once, and their preStop hook {repair.hook}"
 
 
-def _dangers_of_defragmentation(observed: Observation, repair: Repair) -> Iterator[str]:
+def _dangers_of_defragmentation(observed: Observation, repair: Repair) -> Iterator[WayOut]:
     """A member that restarts first is defragmented with the changed template."""
     if not (space := repair.space):
         return
@@ -309,7 +373,11 @@ def _dangers_of_defragmentation(observed: Observation, repair: Repair) -> Iterat
         if is_only_cure(status, space) and (
             danger := danger_to(container, bytes_to_copy(*observed.following.values()))
         ):
-            yield f"do not defragment {pod}, because {danger}. First {remedy_for_danger(space)}"
+            words = compaction(*observed.following.values())
+            remedy = remedy_for_danger(
+                space, in_pod(observed, pod, words) if works_in_pod(observed) else None
+            )
+            yield remedy.introduced(f"do not defragment {pod}, because {danger}. First ")
 
 
 def why_members_would_not_return(observed: Observation, repair: Repair) -> str:
@@ -322,9 +390,7 @@ def why_members_would_not_return(observed: Observation, repair: Repair) -> str:
 
 def as_changed(observed: Observation, repair: Repair) -> Observation:
     """Return the observation with the template that the repair writes, without the options of ConfigMaps."""
-    edits = [each for each in repair.edits if not each.config_map]
-    found = observed.stateful_set
-    template = applied(found["spec"]["template"], edits)
+    found, template = observed.stateful_set, edited_template(observed, repair.edits)
     container = value_at(template, ["spec", "containers", observed.container["name"]])
     return replace(
         observed, stateful_set=found | {"spec": found["spec"] | {"template": template}}, container=container

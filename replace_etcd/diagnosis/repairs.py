@@ -46,20 +46,21 @@ def advises_repair(way_out: WayOut | None) -> bool:
 
 def repair_or(incident: Incident, sentence: str) -> WayOut:
     """Return the repair; if no run may make it, what is needed and why."""
-    obstacle = why_not_repaired(incident)
-    return way_to_run_repair(incident) or WayOut.of(f"{sentence}; but {obstacle}" if obstacle else sentence)
+    if obstacle := why_not_repaired(incident):
+        return obstacle.introduced(f"{sentence}; but ")
+    return way_to_run_repair(incident) or WayOut.of(sentence)
 
 
 def way_to_free_space(incident: Incident, members: Statuses) -> WayOut:
     """Return the remedy for NOSPACE. `members` are those that follow the leader."""
-    in_words = "the database is full, and needs free space or a higher quota before the alarm is disarmed"
+    in_words = "the database is full, and needs room before the alarm is disarmed"
     return way_without_run(incident.observed, members) or repair_or(incident, in_words)
 
 
 def way_for_healthy_etcd(incident: Incident) -> WayOut | None:
     """Return what is left to do although every member serves, such as a rollout that a run has halted."""
     if obstacle := why_not_repaired(incident):
-        return WayOut.of(f"keep updateStrategy OnDelete: {obstacle}")
+        return obstacle.introduced("keep updateStrategy OnDelete: ")
     return way_to_run_repair(incident)
 
 

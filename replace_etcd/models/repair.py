@@ -23,18 +23,23 @@ class Edit(Message):
         return self.model_copy(update={"before": self.after, "after": self.before})
 
     @property
+    def is_word(self) -> bool:
+        """Whether the edit adds or removes a word of a command."""
+        return self.path[-1] in (self.before, self.after)
+
+    @property
     def field(self) -> str:
         """The field, for people."""
         if self.config_map:
             return f"{self.path[-1]} in ConfigMap {self.config_map}"
-        is_word = self.path[-1] in (self.before, self.after)
-        return ".".join(self.path[:-1] if is_word else self.path).removeprefix("spec.")
+        return ".".join(self.path[:-1] if self.is_word else self.path).removeprefix("spec.")
 
 
 class Space(Message):
     """The quota of a full database, and the change that raises it if live data fills the database."""
 
     quota: int
+    """The size of the full database, if the quota cannot be read."""
     higher_quota: int = 0
     """0 if the quota cannot be raised."""
     edits: list[Edit] = []
@@ -85,6 +90,12 @@ class Repair(Message):
     """The pods whose members the run has seen serve with its latest change."""
     is_final: IfSet[bool] = False
     """Whether the change has helped, so that no rollback takes it back."""
+
+    @property
+    def all_edits(self) -> list[Edit]:
+        """Every edit that the run may make or take back."""
+        for_quota = [*self.space.edits, *self.space.suspended] if self.space else []
+        return [*self.suspended_earlier, *self.edits, *self.suspended, *for_quota]
 
     @property
     def to_put_back(self) -> list[Edit]:

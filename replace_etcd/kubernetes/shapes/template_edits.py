@@ -98,6 +98,17 @@ def is_applied(document: Object, edit: Edit) -> bool:
     return _contains(value_at(document, edit.path), edit.after)
 
 
+def orphaned_words(document: Object, edits: Sequence[Edit]) -> list[Edit]:
+    """Return the additions of words whose predecessors somebody else has replaced.
+
+    A word is replaced by a removal and an addition. The addition alone would repeat a flag.
+    """
+    words = [edit for edit in edits if edit.is_word]
+    added = [word.path for word in words if word.after]
+    gone = {word.field for word in words if word.path not in added and is_applied(document, word)}
+    return [word for word in words if word.after and word.field in gone and not is_applied(document, word)]
+
+
 def _contains(found: Any, wanted: Any) -> bool:
     if isinstance(found, dict) and isinstance(wanted, dict):
         return all(_contains(found.get(key), value) for key, value in wanted.items())

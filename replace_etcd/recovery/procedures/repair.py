@@ -194,6 +194,10 @@ def _of_space(target: RecoveryTarget, repair: Repair, space: Space) -> list[str]
         clauses += [
             f"suspend {fields} for those restarts, and end that with one more restart of each"
         ] * bool(fields)
+    if space.why_not_raised:
+        clauses.append(
+            f"leave the quota as it is; if live data fills it, delete keys, or {space.why_not_raised}"
+        )
     prevention = "shorten" if space.compacts_by_itself else "set"
     return [
         *clauses,

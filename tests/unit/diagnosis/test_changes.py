@@ -194,7 +194,7 @@ def with_config_file(text):
     etcd.container["volumeMounts"].append({"name": "options", "mountPath": "/options"})
     etcd.spec["volumes"] = [{"name": "options", "configMap": {"name": "options"}}]
     etcd.config_maps.found["options"] = {"data": {"etcd.yml": f"data-dir: /data/etcd\n{text}"}}
-    return etcd
+    return etcd.change(is_rolled_out=True)
 
 
 @pytest.mark.parametrize(
@@ -203,7 +203,10 @@ def with_config_file(text):
         (Installed(), f'+ {{"name":"ETCD_QUOTA_BACKEND_BYTES","value":"{2 * QUOTA}"}}'),
         (Installed(args=[f"--quota-backend-bytes={QUOTA}"]), f"+ --quota-backend-bytes={2 * QUOTA}"),
         (Installed(args=["--quota-backend-bytes", str(QUOTA)]), f"args: - {QUOTA} + {2 * QUOTA}"),
-        (Installed(args=["--quota-backend-bytes=$(SIZE)"]), f'{{"name":"SIZE","value":"{2 * QUOTA}"'),
+        (
+            Installed(args=["--quota-backend-bytes=$(SIZE)"], env=[{"name": "SIZE", "value": str(QUOTA)}]),
+            f"SIZE.value: - {QUOTA} + {2 * QUOTA}",
+        ),
         (
             Installed(args=[f"exec etcd --quota-backend-bytes {QUOTA} --name a"]),
             f"-bytes {2 * QUOTA} --name a",

@@ -1,0 +1,159 @@
+"""Finds what a member's next pod gets besides the edits of a run. No I/O.
+
+The template may be ahead of the pods: `OnDelete`, a partition or an unready pod holds a rollout back. A pod may also
+have been changed in place, and what it reads at its start may have changed since.
+"""
+
+import json
+import re
+from collections.abc import Iterator, Sequence
+from datetime import datetime
+from typing import Any
+
+from replace_etcd.cluster import Object
+from replace_etcd.diagnosis.changes import template_of
+from replace_etcd.diagnosis.images import exact_release
+from replace_etcd.diagnosis.quoting import has_password
+from replace_etcd.kubernetes.edits.stateful_set import revision_of
+from replace_etcd.kubernetes.shapes.charts import Image
+from replace_etcd.kubernetes.shapes.probes import LIVENESS, READINESS, STARTUP
+from replace_etcd.kubernetes.shapes.template_edits import applied, differences, value_at
+from replace_etcd.models.planned_template import HIDDEN, PendingChange
+from replace_etcd.models.repair import Edit
+from replace_etcd.observation.value import MemberEvidence, Observation
+
+UNREAD = "any field that the template no longer has, because the pod's revision cannot be read"
+_NOT_BY_ADMISSION = {"command", "args", "envFrom", "lifecycle", LIVENESS, READINESS, STARTUP}
+_PUBLIC_FIELDS = {
+    *("image", "imagePullPolicy", "resources", "ports", "securityContext", "volumeMounts", "labels"),
+    *("tolerations", "nodeSelector", "affinity", "priorityClassName", "serviceAccountName"),
+}
+_PUBLIC_OPTION = re.compile(
+    r"(--?|ETCD_)[\w-]*(bytes|count|interval|timeout|retention|mode|level|state|urls|dir|file|cluster|recovery)=\S*"
+    r"|--[a-z0-9-]+(=true|=false)?",
+    re.IGNORECASE,
+)
+
+
+def pending_changes(observed: Observation, edits: Sequence[Edit]) -> list[PendingChange]:
+    """Return each difference between the pods and the edited template that is not one of the edits."""
+    template, edited = observed.stateful_set["spec"]["template"], edited_template(observed, edits)
+    by_text: dict[str, PendingChange] = {}
+    for member in observed.members:
+        foreign = foreign_edits(running_template(observed, member), template, edited)
+        for change in (*map(shown, foreign), *_outside_template(observed, member)):
+            pods = by_text.get(str(change), change).pods
+            by_text[str(change)] = change.model_copy(update={"pods": sorted({*pods, member.name})})
+    return [*by_text.values()]
+
+
+def edited_template(observed: Observation, edits: Sequence[Edit]) -> Object:
+    """Return the template with those of the edits that are not of a ConfigMap."""
+    return applied(observed.stateful_set["spec"]["template"], [edit for edit in edits if not edit.config_map])
+
+
+def foreign_edits(running: Object, template: Object, edited: Object) -> list[Edit]:
+    """Return the differences from `running` to `edited`, without those from `template` to `edited`."""
+    own = [(edit.path, edit.before, edit.after) for edit in differences(template, edited)]
+    return [edit for edit in differences(running, edited) if (edit.path, edit.before, edit.after) not in own]
+
+
+def running_template(observed: Observation, member: MemberEvidence) -> Object:
+    """Return the template with which a member runs; without a pod, that of the last complete rollout."""
+    template: Object = observed.stateful_set["spec"]["template"]
+    origin = _origin_of(observed, member)
+    if not member.own_container:
+        return origin or template
+    if origin is None:
+        origin = _without_admission(member.pod, template)
+        origin["spec"]["volumes"] = _volumes_of(origin, observed.stateful_set)
+    return applied(origin, _changed_in_place(origin, member))
+
+
+def shown(edit: Edit) -> PendingChange:
+    """Return an edit as it may be stored and printed."""
+    return PendingChange(field=edit.field, before=_text(edit, edit.before), after=_text(edit, edit.after))
+
+
+def _origin_of(observed: Observation, member: MemberEvidence) -> Object | None:
+    status = observed.stateful_set.get("status") or {}
+    name = revision_of(member.pod) if member.pod else status.get("currentRevision")
+    templates = {revision["metadata"]["name"]: template_of(revision) for revision in observed.revisions}
+    if status.get("observedGeneration") == observed.stateful_set["metadata"].get("generation"):
+        templates[status.get("updateRevision")] = observed.stateful_set["spec"]["template"]
+    return templates.get(name)
+
+
+def _without_admission(own: Any, stated: Any) -> Any:
+    """Return a part of a pod without what the controller, a default or a webhook may have added to the template."""
+    if isinstance(own, dict) and isinstance(stated, dict):
+        shared = {
+            key: _without_admission(own[key], stated[key]) for key in own if stated.get(key) is not None
+        }
+        return shared | {key: own[key] for key in own if key in _NOT_BY_ADMISSION}
+    if not (isinstance(own, list) and isinstance(stated, list)):
+        return own
+    if not all(isinstance(item, dict) and "name" in item for item in (*own, *stated)):
+        return stated if all(item in own for item in stated) else own
+    return [
+        item if item in stated else _without_admission(item, value_at(stated, [item["name"]]))
+        for item in own
+        if value_at(stated, [item["name"]]) or item["name"].startswith("ETCD_")
+    ]
+
+
+def _volumes_of(origin: Object, stateful_set: Object) -> list[Object] | None:
+    """The controller replaces a volume that has the name of a claim template, and puts that volume first."""
+    spec = stateful_set["spec"]
+    claims = {claim["metadata"]["name"] for claim in spec.get("volumeClaimTemplates") or []}
+    volumes = [
+        volume if volume["name"] in claims else value_at(origin, ["spec", "volumes", volume["name"]])
+        for volume in spec["template"]["spec"].get("volumes") or []
+    ]
+    return [*filter(None, volumes)] or None
+
+
+def _changed_in_place(origin: Object, member: MemberEvidence) -> Iterator[Edit]:
+    """Only the image and the resources of a container can change. A webhook for a mirror keeps the image's tag."""
+    path, own = ["spec", "containers", member.container], member.own_container
+    stated = value_at(origin, path) or {}
+    if stated and Image.of(own.get("image", "")).tag not in ("", Image.of(stated.get("image", "")).tag):
+        yield Edit(path=[*path, "image"], after=own["image"])
+    if resources := stated.get("resources"):
+        yield Edit(path=[*path, "resources"], after=_without_admission(own.get("resources"), resources))
+
+
+def _outside_template(observed: Observation, member: MemberEvidence) -> Iterator[PendingChange]:
+    if member.pod and _origin_of(observed, member) is None:
+        yield PendingChange(field=UNREAD)
+    if not (member.status and member.is_running):
+        return
+    image = observed.container.get("image", "")
+    if observed.container.get("imagePullPolicy") == "Always" and not ("@" in image or exact_release(image)):
+        yield PendingChange(field=f"whichever etcd release the registry has for {image} by now")
+    started = datetime.fromisoformat(member.container_status["state"]["running"]["startedAt"])
+    for name, config_map in observed.config_maps.found.items():
+        writes = value_at(config_map, ["metadata", "managedFields"]) or []
+        if any(datetime.fromisoformat(write["time"]) > started for write in writes if "time" in write):
+            yield PendingChange(field=f"ConfigMap {name}, which was written after etcd's start")
+
+
+def _text(edit: Edit, value: Any) -> str:
+    """Any variable, argument or annotation may be a secret, whatever its name."""
+    if value is None:
+        return ""
+    match edit.path:
+        case ["spec", _, _, "env", name, *_]:
+            value = value.get("value", value) if isinstance(value, dict) else value
+            is_public = bool(_PUBLIC_OPTION.fullmatch(f"{name}={value}"))
+        case ["spec", _, _, "command" | "args", word]:
+            is_public = bool(_PUBLIC_OPTION.fullmatch(word))
+            if not is_public and (flag := re.match(r"--[a-z-]+=", word)):
+                return flag[0] + HIDDEN
+        case ["spec", "containers" | "initContainers", _, field, *_] | [_, field, *_]:
+            is_public = field in _PUBLIC_FIELDS or isinstance(value, int)
+        case _:
+            is_public = False
+    if not is_public or has_password(value):
+        return HIDDEN
+    return value if isinstance(value, str) else json.dumps(value, separators=(",", ":"))

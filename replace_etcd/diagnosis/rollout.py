@@ -1,0 +1,146 @@
+"""Says whether the members that work may restart with somebody's pending change. No I/O.
+
+A rollback takes back only the edits of its run. So a member that cannot start with a pending change would stay down.
+"""
+
+import math
+import re
+from collections.abc import Collection, Sequence
+
+from replace_etcd.cluster import Object
+from replace_etcd.diagnosis.etcd_log import is_etcd_log
+from replace_etcd.diagnosis.images import is_downgrade, is_same_release
+from replace_etcd.diagnosis.pending import edited_template, foreign_edits, running_template, shown
+from replace_etcd.diagnosis.quota import variable_of_quota
+from replace_etcd.kubernetes.edits.halted_rollout import is_halted
+from replace_etcd.kubernetes.edits.stateful_set import revision_of
+from replace_etcd.kubernetes.kubectl_commands import kubectl
+from replace_etcd.kubernetes.shapes import probes
+from replace_etcd.kubernetes.shapes.pod_template import arguments, container_in, memory_limit
+from replace_etcd.kubernetes.shapes.template_edits import applied, value_at
+from replace_etcd.models.repair import Edit
+from replace_etcd.models.way_out import WayOut
+from replace_etcd.observation.value import MemberEvidence, Observation
+
+_TRIED_BY_GUARD = {
+    *("affinity", "nodeSelector", "tolerations", "topologySpreadConstraints", "priorityClassName"),
+    *("imagePullSecrets", "imagePullPolicy", "terminationGracePeriodSeconds", probes.READINESS),
+}
+"""The fields that do not affect etcd's process once its container has started."""
+_ACCEPTED = re.compile(
+    r"(--?|ETCD_)(quota.backend.bytes[= ][\"']?\d+|auto.compaction.retention[= ]\d+[hms]?"
+    r"|auto.compaction.mode[= ](periodic|revision)|initial.cluster.state[= ](new|existing)"
+    r"|initial.cluster(.token)?[= ]\S+|root.password=\S+"
+    r"|force.new.cluster(=true|=false)?|disaster.recovery=\w+)(?![^\s\"';])",
+    re.IGNORECASE,
+)
+"""The options that our own advice changes, with the values that etcd accepts."""
+
+
+def working_members(observed: Observation, killed: Collection[str] = ()) -> list[MemberEvidence]:
+    """Return the members that serve, if only between the times at which a probe has `killed` them."""
+    names = {*observed.following, *killed}
+    return [
+        member
+        for member in observed.members
+        if member.own_container and (member.name in names or member.is_only_ready or member.denies_status)
+    ]
+
+
+def other_release(
+    observed: Observation,
+    members: Sequence[MemberEvidence],
+    edits: Sequence[Edit] = (),
+    *,
+    upgrades: bool = False,
+) -> str:
+    """Return which member would get another etcd release; empty if none would, apart from wanted `upgrades`."""
+    path = ["spec", "containers", observed.container["name"], "image"]
+    image = value_at(edited_template(observed, edits), path) or ""
+    for member in members:
+        own = value_at(running_template(observed, member), path) or ""
+        if is_downgrade(own, image) if upgrades else not is_same_release(own, image):
+            return f"a restart would change the etcd release of {member.name}, from {own} to {image}"
+    return ""
+
+
+def untried_change(
+    observed: Observation, members: Sequence[MemberEvidence], edits: Sequence[Edit] = ()
+) -> str:
+    """Return the pending change that could keep etcd from starting; empty if etcd has started with the template."""
+    started = [
+        member
+        for member in observed.members
+        if member.is_running
+        and not member.container_status.get("restartCount")
+        and is_etcd_log(member.logs.current)
+    ]
+    if not (members and all(_risky_edits(observed, member, edits) for member in (*members, *started))):
+        return ""
+    changes = dict.fromkeys(str(shown(edit)) for edit in _risky_edits(observed, members[0], edits))
+    return f"no member has run with a pending change of the pod template ({', '.join(changes)})"
+
+
+def why_not_restarted(
+    observed: Observation, members: Sequence[MemberEvidence], edits: Sequence[Edit] = ()
+) -> str:
+    """Return either obstacle, for restarts that have another purpose than the pending change."""
+    return other_release(observed, members, edits) or untried_change(observed, members, edits)
+
+
+def way_to_undo(observed: Observation, members: Sequence[MemberEvidence]) -> WayOut:
+    """Return the remedy for both obstacles. It has a command only if that command restarts none of the members."""
+    running = {revision_of(member.pod) for member in members if member.pod}
+    newest = (observed.stateful_set.get("status") or {}).get("updateRevision")
+    sentence = (
+        "give the template the values that the members run with, and make that change once etcd is healthy"
+    )
+    for revision in observed.revisions:
+        if running == {revision["metadata"]["name"]} != {newest}:
+            undo = (
+                "rollout",
+                "undo",
+                f"statefulset/{observed.name}",
+                f"--to-revision={revision['revision']}",
+            )
+            return WayOut.of(sentence, kubectl(observed.namespace, *undo), afterwards="then diagnose again")
+    return WayOut.of(sentence if len(running) == 1 else "finish that rollout yourself")
+
+
+def _risky_edits(observed: Observation, member: MemberEvidence, edits: Sequence[Edit]) -> list[Edit]:
+    running, edited = running_template(observed, member), edited_template(observed, edits)
+    if running == observed.stateful_set["spec"]["template"]:
+        return []
+    templates = (running, observed.stateful_set["spec"]["template"], edited)
+    before, after = member.own_container, container_in(edited["spec"], member.container)
+
+    def is_risky(edit: Edit) -> bool:
+        match edit.path:
+            case ["spec", "containers", _, "resources", *_]:
+                return (memory_limit(after) or math.inf) < (memory_limit(before) or math.inf)
+            case ["spec", "containers", _, "lifecycle", *_]:
+                return "postStart" in (after.get("lifecycle") or {})
+            case ["spec", "containers", _, probes.LIVENESS | probes.STARTUP as probe, *_]:
+                is_put_back = is_halted(observed.stateful_set) and probe not in before
+                return probe in after and not (is_put_back or probes.fails_during_alarm(before, probe))
+            case ["spec", "containers", _, field, *_] | ["spec", field, *_]:
+                return field not in _TRIED_BY_GUARD
+        return False
+
+    comparable = [_without_accepted_options(template, member.container) for template in templates]
+    return [*filter(is_risky, foreign_edits(*comparable))]
+
+
+def _without_accepted_options(template: Object, name: str) -> Object:
+    path = ["spec", "containers", name]
+    container = value_at(template, path) or {"name": name}
+    variables = [
+        variable
+        for variable in container.get("env") or []
+        if not _ACCEPTED.fullmatch(f"{variable['name']}={variable.get('value')}")
+        and not (variable["name"] == variable_of_quota(container) and variable.get("value", "").isdecimal())
+    ]
+    words = _ACCEPTED.sub("", " ".join(arguments(container))).split()
+    return applied(
+        template, [Edit(path=path, after=container | {"command": [], "args": words, "env": variables})]
+    )
