@@ -34,8 +34,9 @@ from replace_etcd.kubernetes.edits.stateful_set import (
 )
 from replace_etcd.kubernetes.ordinals import ordinal_of
 from replace_etcd.kubernetes.shapes.disaster_recovery import VARIABLE
-from replace_etcd.kubernetes.shapes.template_edits import applied, diff_of, is_applied
+from replace_etcd.kubernetes.shapes.template_edits import applied, diff_of, is_applied, orphaned_words
 from replace_etcd.kubernetes.waits import until_observed, wait_for
+from replace_etcd.membership.planned_repair import why_not_admitted
 from replace_etcd.membership.recovery_marker import remove_marker
 from replace_etcd.membership.restarts import Look, Restarts, look_at, reverted
 from replace_etcd.models.failure import Failure
@@ -46,6 +47,7 @@ from replace_etcd.models.repair_steps import ChangeInput, Resumed, TemplateChang
 from replace_etcd.models.variants import ON_DELETE
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.recovery.answers import read_stateful_set
+from replace_etcd.recovery.planned_template import is_as_planned, must_be_as_planned
 from replace_etcd.recovery.procedures.repair import repair_in
 from replace_etcd.step import FIRST, step
 
@@ -71,6 +73,7 @@ class RepairTemplateActivities(RecoveryActivities):
                 await remove_marker(tools, attempt, target)
             await self._correct_service(attempt, target)
             found = await self._edit(attempt, target, input.edits, input.suspended, is_strict=True)
+            must_be_as_planned(found, target)
             await publish_all_pods(tools, attempt, target)
             if healers_of(found):
                 await self._must_stay(found)
@@ -106,7 +109,7 @@ class RepairTemplateActivities(RecoveryActivities):
                 return Resumed(note="nothing to do: the StatefulSet was deleted")
             for change in (lambda found: [touch(found)] if found else [], untouch):
                 await guarded_patch(tools, attempt, *_place(target), change=change)
-            stays = repair.edits if repair.is_final or _has_helped(look, repair) else []
+            stays, kept = await self._edits_that_stay(look, target)
             due = [each for each in (*repair.edits, *repair.suspended) if each not in stays]
             if not _is_healthy(look, target):  # a pod that starts with this option would delete its data
                 due = [each for each in due if VARIABLE not in each.path or each in repair.edits]
@@ -117,8 +120,21 @@ class RepairTemplateActivities(RecoveryActivities):
             await self._edit(attempt, target, undoing, noted, is_strict=False)
             if not repair.is_part_of_restore:
                 await self._renew_stuck_pods(attempt, target)
-            kept = [f"the change has helped, and stays: {', '.join(diff_of(stays))}"] if stays else []
             return (await self._resume(attempt, target, *kept)).model_copy(update={"edits": undoing})
+
+    async def _edits_that_stay(self, look: Look, target: RecoveryTarget) -> tuple[list[Edit], list[str]]:
+        """Return the lasting edits that a rollback leaves alone, and what its result says about them."""
+        repair, found = repair_in(target), look.stateful_set
+        if not is_as_planned(found, target) and found["spec"]["updateStrategy"] != ON_DELETE:
+            return repair.edits, []  # this template is its owner's, also where it has our values
+        if not (repair.edits and (repair.is_final or _has_helped(look, repair))):
+            return [], []
+        of_template = [edit.inverse for edit in reversed(repair.edits) if not edit.config_map]
+        undoing = _due(found["spec"]["template"], of_template, is_strict=False)
+        refusal = await why_not_admitted(self._tools, target)
+        if refusal and not await why_not_admitted(self._tools, target, undoing):
+            return [], [f"the change has helped, but is taken back: {refusal}"]
+        return repair.edits, [f"the change has helped, and stays: {', '.join(diff_of(repair.edits))}"]
 
     async def _edit(
         self,
@@ -133,6 +149,8 @@ class RepairTemplateActivities(RecoveryActivities):
         tools = self._tools
 
         def of_stateful_set(found: Object | None) -> Patch:
+            if found and is_strict:
+                must_be_as_planned(found, target)
             template = found["spec"]["template"] if found else {}
             due = _due(template, [each for each in edits if not each.config_map], is_strict=is_strict)
             if found is None or not (due or is_strict):
@@ -240,11 +258,11 @@ def _due(document: Object, edits: Sequence[Edit], *, is_strict: bool) -> list[Ed
 
     If a field has a third value, a strict edit fails, and another leaves it.
     """
-    due = []
+    due, orphaned = [], orphaned_words(document, edits)
     for edit in edits:
         if is_applied(document, edit):
             continue
-        if is_applied(document, edit.inverse):
+        if is_applied(document, edit.inverse) and edit not in orphaned:
             due.append(edit)
             document = applied(document, [edit])
         elif is_strict:

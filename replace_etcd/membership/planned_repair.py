@@ -1,0 +1,33 @@
+"""Completes the repair that the diagnosis has derived with what only trials show."""
+
+from collections.abc import Sequence
+from functools import partial
+
+from replace_etcd.membership.successors import why_successors_are_refused
+from replace_etcd.models.plan import Judged
+from replace_etcd.models.recovery import RecoveryTarget
+from replace_etcd.models.repair import Edit, Repair
+from replace_etcd.observation.replica import visible_nodes
+from replace_etcd.observation.value import Observation
+from replace_etcd.recovery.planned_template import with_planned_template
+from replace_etcd.recovery.procedures.memory import with_limit_that_fits
+from replace_etcd.recovery.procedures.repair import with_repair
+from replace_etcd.toolbox import Toolbox
+
+
+async def with_planned_repair(
+    tools: Toolbox, observed: Observation, target: RecoveryTarget, repair: Repair
+) -> Judged[RecoveryTarget]:
+    """Return the target with values that fit, and with the template for which they were chosen."""
+    nodes = await visible_nodes(tools.cluster) or []
+    repair, of_memory = await with_limit_that_fits(
+        observed, repair, nodes, partial(why_not_admitted, tools, target)
+    )
+    target, of_template = with_planned_template(with_repair(target, repair), observed)
+    return Judged(target, [*of_memory, *of_template])
+
+
+async def why_not_admitted(tools: Toolbox, target: RecoveryTarget, edits: Sequence[Edit] = ()) -> str:
+    """Return the first reason why not every member could get a pod with these edits; empty if every member could."""
+    failure = await why_successors_are_refused(tools, target, target.member_pods, edits=edits)
+    return failure.statements[0] if failure else ""

@@ -1,0 +1,105 @@
+"""Ties every procedure to one pod template: the plan shows its pending changes, and no step uses another template."""
+
+import hashlib
+import json
+from collections.abc import Sequence
+from typing import Any
+
+from replace_etcd.cluster import Object
+from replace_etcd.diagnosis.changes import template_of
+from replace_etcd.diagnosis.pending import pending_changes
+from replace_etcd.errors import PreconditionFailed
+from replace_etcd.kubernetes.edits.halted_rollout import former_strategy
+from replace_etcd.kubernetes.edits.scale import is_stopped_by_recovery
+from replace_etcd.kubernetes.ordinals import is_below_partition
+from replace_etcd.kubernetes.shapes.disaster_recovery import VARIABLE
+from replace_etcd.kubernetes.shapes.template_edits import applied, value_at
+from replace_etcd.models.failure import Failure
+from replace_etcd.models.in_words import enumerated
+from replace_etcd.models.plan import Check, Impact, Judged, introduced
+from replace_etcd.models.planned_template import PendingChange, PlannedTemplate
+from replace_etcd.models.recovery import RecoveryTarget
+from replace_etcd.models.repair import Edit
+from replace_etcd.models.way_out import WayOut
+from replace_etcd.observation.value import Observation
+from replace_etcd.observation.whole_etcd import read_revisions
+from replace_etcd.toolbox import Toolbox
+
+PENDING = "pending change"
+CHANGED = "somebody has changed the pod template since the plan was made"
+NOT_APPROVED = Failure(cause=CHANGED, remedies=[WayOut.of("recover again; the new plan shows that change")])
+
+
+def with_planned_template(target: RecoveryTarget, observed: Observation) -> Judged[RecoveryTarget]:
+    """Return the target with the observed template, and a warning of what that template changes on the side."""
+    edits = target.repair.edits if target.repair else []
+    pending = pending_changes(observed, edits)
+    planned = PlannedTemplate(
+        digest=_digest(observed.stateful_set["spec"]["template"], target), pending=pending
+    )
+    is_complete = not (target.repair and target.repair.needs_root)
+    checks = [_warning(observed.stateful_set, pending)] if pending and is_complete else []
+    if not target.repair or target.repair.is_part_of_restore:
+        checks = Impact.STARTS_PODS.concerns(*checks)
+    return Judged(target.model_copy(update={"template": planned}), checks)
+
+
+def is_as_planned(stateful_set: Object, target: RecoveryTarget) -> bool:
+    """Whether only the run has edited the template. The plan of a release up to 0.6.0 accepts any template."""
+    return not target.template or target.template.digest == _digest(stateful_set["spec"]["template"], target)
+
+
+def must_be_as_planned(stateful_set: Object, target: RecoveryTarget) -> Object:
+    """Return the StatefulSet; `PreconditionFailed` if a pod would get a change that nobody has approved."""
+    if not is_as_planned(stateful_set, target):
+        raise PreconditionFailed(NOT_APPROVED)
+    return stateful_set
+
+
+async def for_stopped_members(
+    tools: Toolbox, stateful_set: Object, target: RecoveryTarget
+) -> tuple[Object, str]:
+    """Return the StatefulSet from which to create their pods, and what the result says about a changed template.
+
+    These members have to start in any case. After a start that has failed, a change may be a person's cure.
+    """
+    if is_as_planned(stateful_set, target):
+        return stateful_set, ""
+    is_first_start = is_stopped_by_recovery(stateful_set)
+    for revision in await read_revisions(tools.cluster, stateful_set) if is_first_start else []:
+        earlier = stateful_set | {
+            "spec": stateful_set["spec"] | {"template": template_of(revision)},
+            "status": {"updateRevision": revision["metadata"]["name"]},
+        }
+        if is_as_planned(earlier, target):
+            return earlier, f"{CHANGED}; the members were started without that change"
+    return stateful_set, f"{CHANGED}; each pod that was created since has that change"
+
+
+def _warning(stateful_set: Object, pending: Sequence[PendingChange]) -> Check:
+    pods = sorted({pod for change in pending for pod in change.pods})
+    evidence = introduced("a pod that is created again also gets", map(str, pending))
+    if held := [pod for pod in pods if is_below_partition(pod, stateful_set, former_strategy(stateful_set))]:
+        evidence.append(f"the partition does not hold that back from {enumerated(held)} during the run")
+    return Check.warn(PENDING, evidence, "if that is not wanted, take the change back before you approve")
+
+
+def _digest(template: Object, target: RecoveryTarget) -> str:
+    """The edited fields are left out, because the API server adds defaults to them. A third plain value counts.
+
+    The guard of a stop judges the option for disaster recovery, and may ask a person to turn that option off.
+    """
+    edits = [edit for edit in (target.repair.all_edits if target.repair else []) if not edit.config_map]
+    known = [(edit.path, value) for edit in edits for value in (edit.before, edit.after)]
+    for path in (*(edit.path for edit in edits), ["spec", "containers", target.container, "env", VARIABLE]):
+        value = value_at(template, path)
+        if isinstance(value, dict | list) or (value is not None and (path, value) in known):
+            template = applied(template, [Edit(path=path)])
+    return hashlib.sha256(json.dumps(_pruned(template), sort_keys=True).encode()).hexdigest()[:16]
+
+
+def _pruned(value: Any) -> Any:
+    """The API server omits an empty field, or keeps it, depending on its type."""
+    if isinstance(value, dict):
+        return {key: kept for key, field in value.items() if (kept := _pruned(field)) not in (None, {}, [])}
+    return [*map(_pruned, value)] if isinstance(value, list) else value

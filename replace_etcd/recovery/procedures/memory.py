@@ -1,0 +1,71 @@
+"""Lowers the memory limit of a repair to a value that fits. Only a trial shows what a namespace admits."""
+
+import math
+from collections.abc import Awaitable, Callable, Sequence
+
+from replace_etcd.cluster import Object
+from replace_etcd.diagnosis.changes import as_quantity
+from replace_etcd.diagnosis.pending import edited_template
+from replace_etcd.diagnosis.repair import as_changed, for_the_owner
+from replace_etcd.kubernetes.quantity import quantity
+from replace_etcd.kubernetes.shapes.pod_template import memory_limit
+from replace_etcd.kubernetes.shapes.template_edits import differences, value_at
+from replace_etcd.models.plan import Check, Judged
+from replace_etcd.models.repair import Edit, Repair
+from replace_etcd.observation.value import Observation
+
+FACTORS = (16, 8, 4, 2, 1.5, 1.25)
+"""The multiples of the present limit that are tried. A smaller increase is not worth a restart of every member."""
+
+
+async def with_limit_that_fits(
+    observed: Observation,
+    repair: Repair,
+    nodes: Sequence[Object],
+    why_refused: Callable[[Sequence[Edit]], Awaitable[str]],
+) -> Judged[Repair]:
+    """Return the repair with the highest limit that every member can get, or a refusal if no increase fits."""
+    wanted = memory_limit(as_changed(observed, repair).container)
+    present = max((memory_limit(member.own_container) for member in observed.members), default=0)
+    if wanted == memory_limit(observed.container) or not 0 < present < wanted:
+        return Judged(repair, [])
+    smallest_node = _least_allocatable(observed, nodes)
+
+    async def obstacle_to(tried: Repair) -> str:
+        if memory_limit(as_changed(observed, tried).container) > smallest_node:
+            return f"a member's node has only {as_quantity(smallest_node)}"
+        return await why_refused(tried.edits)
+
+    if not (obstacle := await obstacle_to(repair)):
+        return Judged(repair, [])
+    evidence = f"{as_quantity(wanted)} does not fit: {obstacle}"
+    for limit in (as_quantity(factor * present) for factor in FACTORS if factor * present < wanted):
+        lower = _with_limit(observed, repair, as_quantity(wanted), limit)
+        if not await obstacle_to(lower):
+            return Judged(lower, [Check.warn("memory limit", f"the run sets {limit}, because {evidence}")])
+    if await why_refused([]):  # the trial of the successors names an obstacle that has another cause
+        return Judged(repair, [])
+    remedy = f"let every member have a limit of at least {as_quantity(min(wanted, FACTORS[-1] * present))}"
+    return Judged(repair, [Check.refuse("memory limit", evidence, remedy)])
+
+
+def _least_allocatable(observed: Observation, nodes: Sequence[Object]) -> float:
+    """The scheduler ignores limits, but with a higher limit etcd could exhaust its node."""
+    used = {pod["spec"].get("nodeName") for pod in observed.pods.values()}
+    sizes = [
+        value_at(node, ["status", "allocatable", "memory"])
+        for node in nodes
+        if node["metadata"]["name"] in used
+    ]
+    return min((float(quantity(size)) for size in sizes if size), default=math.inf)
+
+
+def _with_limit(observed: Observation, repair: Repair, wanted: str, limit: str) -> Repair:
+    path = ["spec", "containers", observed.container["name"], "resources", "limits", "memory"]
+    edited = edited_template(observed, [*repair.edits, Edit(path=path, after=limit)])
+    edits = differences(observed.stateful_set["spec"]["template"], edited)
+    edits += [edit for edit in repair.edits if edit.config_map]
+    lower = repair.model_copy(
+        update={"edits": edits, "sentence": f"{repair.sentence}; {limit} fits instead of {wanted}"}
+    )
+    return lower.model_copy(update={"owner": for_the_owner(observed, lower)})
