@@ -31,6 +31,7 @@ from replace_etcd.kubernetes.pods.gated_pod import containers_with_snapshot
 from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
+from replace_etcd.membership.planned_repair import with_planned_repair
 from replace_etcd.membership.planned_stops import check_successors
 from replace_etcd.membership.refusals import Refusals
 from replace_etcd.models.commands import OtherProgram, ours
@@ -85,12 +86,12 @@ from replace_etcd.recovery.members import (
     lost_node_of,
     on_lost_node,
 )
+from replace_etcd.recovery.planned_template import with_planned_template
 from replace_etcd.recovery.procedures.addition import plan_addition
 from replace_etcd.recovery.procedures.repair import (
     asks_for_the_least,
     check_repair,
     with_login_of_root,
-    with_repair,
 )
 from replace_etcd.recovery.procedures.selection import (
     Choice,
@@ -181,7 +182,9 @@ class RecoveryPlanActivities:
         checks += of_target
         if _is_refused(checks):
             checks += choice.postponed
-        target = target and with_choice(target, choice)
+        if target:
+            target, of_template = with_planned_template(with_choice(target, choice), observed)
+            checks += of_template
         if target and request.action is not Action.RESTORE:
             checks += _check_mountable(target)
         if target and request.source and request.source_pod not in [member.pod for member in target.members]:
@@ -202,7 +205,9 @@ class RecoveryPlanActivities:
         run_id = activity.info().workflow_run_id or ""
         target, of_target = await plan_target(self._tools, observed, request, run_id, is_repair=True)
         checks = [*checks, *of_target, *await check_repair(self._tools, observed, repair)]
-        target = target and with_repair(target, repair)
+        if target:
+            target, of_trials = await with_planned_repair(self._tools, observed, target, repair)
+            checks += of_trials
         # etcd may give its status without a login, but neither a snapshot nor a compaction.
         if target and repair.space and not (observed.etcdctl and observed.etcdctl.logs_in_as_root):
             target = with_login_of_root(target, observed, self._tools.settings)

@@ -7,10 +7,12 @@ from activities import RecoveryActivities
 from activities.recovery_cluster import RecoveryPlanActivities
 from activities.repair_restarts import RepairRestartActivities
 from replace_etcd.models.etcd_diagnosis import Cure
-from replace_etcd.models.plan import Check, Plan, Verdict
+from replace_etcd.models.plan import Check, Impact, Plan, Verdict
 from replace_etcd.models.recovery import Action, Procedure
 from replace_etcd.models.recovery_steps import ConfirmationInput, PlanConfirmed
+from replace_etcd.recovery.answers import read_stateful_set
 from replace_etcd.recovery.approval import differences
+from replace_etcd.recovery.planned_template import CHANGED, is_as_planned
 from replace_etcd.runs.situations import way_to_diagnose
 from replace_etcd.step import MONTH, report_progress, step
 from replace_etcd.toolbox import Toolbox
@@ -68,6 +70,10 @@ class RecoveryConfirmationActivities(RecoveryActivities):
         assert plan and now  # noqa: S101, PT018 - only a refused plan has no target
         if _has_quorum_again(input, plan):
             return _refuse(input, ["etcd has a quorum now"])
+        if (is_repair or Impact.STARTS_PODS in input.impacts) and not is_as_planned(
+            await read_stateful_set(self._tools, now), input.target
+        ):
+            return _refuse(input, [CHANGED, *map(str, now.template.pending if now.template else [])])
         approved = input.target if is_repair else input.unexamined
         return _refuse(input, differences(approved, now, has_begun=input.has_begun))
 

@@ -59,6 +59,7 @@ from replace_etcd.recovery.answers import ANSWER_SECONDS, read_stateful_set
 from replace_etcd.recovery.choice.ranking import can_be_source
 from replace_etcd.recovery.choice.source import Reader
 from replace_etcd.recovery.choice.witness import VolumeWitness
+from replace_etcd.recovery.planned_template import must_be_as_planned
 from replace_etcd.recovery.procedures.addition import (
     addition_of,
     check_data,
@@ -277,7 +278,7 @@ class RecoveryLearnerActivities(RecoveryActivities):
             if (new := voters.member_of(pod)) is None:
                 raise NoProgress(f"the learner of {pod} was removed")
             learner = Learner(tools, attempt, target, pod, target.member(pod).name)
-            own = await learner.own_pod(await read_stateful_set(tools, target))
+            own = await learner.own_pod(must_be_as_planned(await read_stateful_set(tools, target), target))
             has_scripts = addition_of(target).skips_scripts
             return StepResult(note=await learner.start(own, new, voters.members, has_scripts=has_scripts))
 

@@ -6,7 +6,7 @@ from dataclasses import replace
 from functools import partial
 
 from activities import RecoveryActivities
-from replace_etcd.cluster import STATEFUL_SET
+from replace_etcd.cluster import POD, STATEFUL_SET
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.errors import NoProgress, PreconditionFailed
 from replace_etcd.etcd.etcdctl import alarms_in
@@ -25,6 +25,7 @@ from replace_etcd.observation.value import MemberEvidence, Observation
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.recovery.answers import read_stateful_set
 from replace_etcd.recovery.choice.findings import action_instead
+from replace_etcd.recovery.planned_template import must_be_as_planned
 from replace_etcd.step import FIRST, MONTH, report_progress, step
 
 AT_ONCE = replace(BRIEFLY, slow_answer=0.0, election=0.0)
@@ -56,6 +57,7 @@ class RecoveryHeldBackActivities(RecoveryActivities):
         target = input.target
         async with fenced(self._tools, input) as attempt:
             planned = _held_back_of(target)
+            must_be_as_planned(await read_stateful_set(self._tools, target), target)
             await publish_all_pods(self._tools, attempt, target)
             if planned.replicas:
                 place = (STATEFUL_SET, target.stateful_set, target.user_cluster)
@@ -83,6 +85,8 @@ class RecoveryHeldBackActivities(RecoveryActivities):
         return StepResult(note=input.target.service_to_widen or "it was not changed")
 
     async def _create(self, attempt: Attempt, target: RecoveryTarget, *pods: str) -> None:
+        if not all([await self._tools.cluster.get(POD, pod, target.user_cluster) for pod in pods]):
+            must_be_as_planned(await read_stateful_set(self._tools, target), target)
         creation = await create_held_back_pods(
             self._tools, attempt, target.user_cluster, target.stateful_set, among=pods, revisions={}
         )

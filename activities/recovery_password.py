@@ -10,6 +10,7 @@ from replace_etcd.cluster import POD
 from replace_etcd.diagnosis.hooks import harm_of_hook
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.diagnosis.repair import why_members_would_not_return
+from replace_etcd.diagnosis.rollout import way_to_undo, why_not_restarted
 from replace_etcd.diagnosis.safe_start import pods_with_option
 from replace_etcd.errors import CommandFailed, NoProgress, NotYet, PreconditionFailed, RecordGone
 from replace_etcd.etcd.client import EtcdClient, output_of
@@ -36,6 +37,7 @@ from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.record.unfinished_replacement import with_unfinished_replacement
 from replace_etcd.recovery.answers import ANSWER_SECONDS, read_stateful_set
 from replace_etcd.recovery.choice.findings import check_next_action
+from replace_etcd.recovery.planned_template import with_planned_template
 from replace_etcd.recovery.procedures.logins import RunningMembers, try_on_copy
 from replace_etcd.recovery.procedures.maintenance import (
     first_with_quorum,
@@ -162,11 +164,17 @@ class RecoveryPasswordPlanActivities(_PasswordActivities):
                 f"the password of {change.source} works, but {', '.join(stale)} started with another password"
             )
             restart = Repair(sentence=sentence, restarted=stale, rolls_out=False, hook=harm_of_hook(objects))
-            restarting = with_repair(target, restart)
+            restarting, pending = with_planned_template(with_repair(target, restart), objects)
+            running = [member for member in objects.members if member.is_running]
+            if why := why_not_restarted(objects, running):
+                return Judged(
+                    restarting, [Check.refuse(CHECK, [sentence, why], way_to_undo(objects, running))]
+                )
             if why := why_members_would_not_return(objects, restart):
                 return Judged(restarting, [Check.refuse(CHECK, [sentence, why], "remove that hook first")])
             return Judged(
-                restarting, [Check.warn(CHECK, sentence), *await check_successors(self._tools, restarting)]
+                restarting,
+                [Check.warn(CHECK, sentence), *pending, *await check_successors(self._tools, restarting)],
             )
         if not is_rejected:
             works = [Check.ok(CHECK, f"the password of {change.source} works")] if accepting else []

@@ -35,6 +35,7 @@ from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.recovery.answers import read_stateful_set
 from replace_etcd.recovery.clients import SCALABLE
 from replace_etcd.recovery.members import new_claim
+from replace_etcd.recovery.planned_template import for_stopped_members, must_be_as_planned
 from replace_etcd.recovery.volumes import in_place
 from replace_etcd.recovery.volumes.pod import LABEL, member_pod, owner_of, recovery_pod_name
 from replace_etcd.runtime.gather import gather
@@ -102,6 +103,8 @@ class RecoveryWorkloadActivities(RecoveryActivities):
                     await in_place.stop(tools, attempt, target, members)
                 return StepResult(note=f"{', '.join(each.pod for each in members)}; the pods stay")
             found = await read_stateful_set(tools, target)
+            if input.fence.phase is Phase.STOPPING and not is_stopped_by_recovery(found):
+                must_be_as_planned(found, target)
             await guarded_patch(
                 tools, attempt, STATEFUL_SET, *_name(target), change=scaled_to_zero, found=found
             )
@@ -154,7 +157,8 @@ class RecoveryWorkloadActivities(RecoveryActivities):
             if found is None:
                 return LeftInPlace.of(f"somebody has deleted StatefulSet {target.stateful_set}")
             stopped = [] if is_rollback and not is_stopped_by_recovery(found) else members
-            problems = await gather(*(self._create_pod(attempt, found, member) for member in stopped))
+            planned, changed = await for_stopped_members(tools, found, target) if stopped else (found, "")
+            problems = await gather(*(self._create_pod(attempt, planned, member) for member in stopped))
             resize = partial(scaled_back, at_least=0 if is_rollback else len(target.members))
             scaled = await guarded_patch(tools, attempt, STATEFUL_SET, *_name(target), change=resize) or found
             # A controller that still sees 0 replicas would delete the pods that it is handed.
@@ -164,7 +168,7 @@ class RecoveryWorkloadActivities(RecoveryActivities):
             for member in members:
                 await guarded_patch(tools, attempt, POD, member.pod, target.user_cluster, change=change)
         note = ", ".join(each.pod for each in stopped) or "none was stopped"
-        return LeftInPlace.of(*filter(None, problems), note=note)
+        return LeftInPlace.of(*filter(None, problems), *filter(None, [changed]), note=note)
 
     @step("create new claims, and keep the lost volumes", attempt=240, total=600)
     async def renew_lost_volumes(self, input: RecoveryInput) -> LeftInPlace:

@@ -12,6 +12,7 @@ from replace_etcd.diagnosis.repair import has_spare_voter
 from replace_etcd.errors import NoProgress, NotSent, NotStarted
 from replace_etcd.etcd.client_pod import ClientPod, TrialClient
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods
+from replace_etcd.membership.planned_repair import with_planned_repair
 from replace_etcd.membership.planned_stops import check_successors
 from replace_etcd.membership.restarts import Look, Restarts, look_at, must_be_as_changed
 from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis
@@ -35,7 +36,6 @@ from replace_etcd.recovery.procedures.repair import (
     check_repair,
     repair_in,
     with_login_of_root,
-    with_repair,
 )
 from replace_etcd.recovery.procedures.repair_verdict import refuses_writes, trouble_left
 from replace_etcd.recovery.target import new_token
@@ -72,8 +72,8 @@ class RepairRestartActivities(RecoveryActivities):
             return TargetUpdated(target=target, checks=[observed.why_no_trial_client])
         diagnosis = assess(observed)
         if repair := advised_repair(observed, diagnosis, input.request):
-            target = with_repair(target, repair)
-            checks = [*await check_repair(tools, observed, repair), *await check_successors(tools, target)]
+            target, checks = await with_planned_repair(tools, observed, target, repair)
+            checks += [*await check_repair(tools, observed, repair), *await check_successors(tools, target)]
             return TargetUpdated(target=target, checks=checks, diagnosis=diagnosis)
         advice = diagnosis.next.way_out if diagnosis.next else ""
         refusals = check_next_action(input.request, observed, diagnosis)

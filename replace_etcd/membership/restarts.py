@@ -391,7 +391,10 @@ class Restarts:
         is_safe = bool(look.serving.pods) or bool(waiting.keys() - {*deleted} and await self._have_logs(look))
         among = [pod for pod in waiting if pod in deleted or is_safe]
         namespace, name = self.target.user_cluster, self.target.stateful_set
-        await create_held_back_pods(self.tools, self.attempt, namespace, name, among=among, revisions={})
+        revisions = dict.fromkeys(among, self._revision)
+        await create_held_back_pods(
+            self.tools, self.attempt, namespace, name, among=among, revisions=revisions
+        )
 
     async def _have_logs(self, look: Look) -> bool:
         return all([await self._has_log(look, name) for name in look.pods])

@@ -32,6 +32,7 @@ from replace_etcd.observation.files import read_hook
 from replace_etcd.observation.observe import read_objects
 from replace_etcd.observation.replica import now_of, recent_log
 from replace_etcd.observation.value import MemberEvidence
+from replace_etcd.recovery.planned_template import NOT_APPROVED, is_as_planned
 from replace_etcd.recovery.procedures.logins import OwnLogins
 from replace_etcd.runtime.backoff import pause_after
 from replace_etcd.step import report_progress
@@ -143,6 +144,8 @@ async def _obstacle_to(tools: Toolbox, facts: StopFacts) -> Failure | None:
         failure = await why_successors_cannot_start(tools, target, [facts.replica], start=start)
     else:
         failure = await why_own_pod_cannot_start(tools, target, facts.replica)
+    if isinstance(target, RecoveryTarget) and facts.stateful_set and stop is not Stop.SAME_POD:
+        failure = failure or (None if is_as_planned(facts.stateful_set, target) else NOT_APPROVED)
     return failure or stop_rules.why_harmful(facts, await _read_scripts(tools, facts))
 
 

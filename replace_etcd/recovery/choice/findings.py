@@ -2,7 +2,9 @@
 
 from collections.abc import Collection, Mapping
 
+from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.membership import way_to_scale_back
+from replace_etcd.diagnosis.repair import why_not_repaired
 from replace_etcd.diagnosis.repairs import joined
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.etcd.histories import EMPTY_REVISION, Relation
@@ -70,7 +72,10 @@ def _check_before_restore(
         return [Check.refuse(NEEDED, "it is not certain that the quorum is lost", advice)]
     if diagnosis.cure is Cure.NONE_NEEDED and not names_other_data:
         evidence = f"etcd still has a quorum. {diagnosis.summary}"
-        return [Check.refuse(NEEDED, evidence, "nothing is to be recovered")]
+        obstacle = why_not_repaired(incident_of(observed))
+        return [
+            Check.refuse("repair" if obstacle else NEEDED, evidence, obstacle or "nothing is to be recovered")
+        ]
     is_only_full = (
         diagnosis.problem is Problem.DATABASE_FULL and observed.has_majority and not diagnosis.failed
     )
@@ -80,7 +85,7 @@ def _check_before_restore(
         or is_part_of_other_cluster
         or diagnosis.problem in (Problem.EXPIRED_CERTIFICATE, Problem.NEVER_FORMED)
     ):
-        return [Check.refuse(NEEDED, diagnosis.summary, advice)]
+        return [Check.refuse("full database" if needs_space else NEEDED, diagnosis.summary, advice)]
     if not lasting:
         return []
     if len(observed.members) - len(lasting) < observed.quorum:

@@ -228,6 +228,37 @@ class TestOnOneLab:
         assert (await own.when(is_healthy))["next"] is None
         assert "readinessProbe" in await own.kubectl("get", "pod", REPLICAS[0], "--output=json")
 
+    @carries_out("diagnosis.rollout.way_to_undo")
+    async def test_pending_change_is_taken_back_before_the_quota_is_raised(self, backend, tmp_path):
+        own = OwnEtcd(backend, "pending", tmp_path)
+        own.set_flag("quota-backend-bytes", 3 * QUOTA)
+        own.stateful_set["spec"]["updateStrategy"] = {"type": "OnDelete"}
+        await own.create()
+        await own.when(is_healthy)
+        await fill(own, "/registry/events/$i")
+        await own.add_flag("--snapshot-count=1e+06")
+        restarts = await own.restarts()
+        with pytest.raises(KubectlError, match="snapshot-count"):
+            await own.carry_out(await own.when(has_problem("database_full")))
+        await own.carry_out(await own.when(has_problem("database_full", "no member has run with")))
+        await own.when(has_problem("database_full", "raise the quota to"))
+        assert await own.restarts() == restarts
+
+    @carries_out("diagnosis.defragmentation.remedy_for_danger")
+    async def test_compaction_by_hand_shows_that_a_defragmentation_is_safe(self, backend, tmp_path):
+        """Simulated nodes enforce no memory limit."""
+        own = OwnEtcd(backend, "limited", tmp_path)
+        own.set_flag("quota-backend-bytes", QUOTA)
+        own.container["resources"] = {"limits": {"memory": "16Mi"}}
+        own.stateful_set["spec"]["volumeClaimTemplates"][0]["spec"]["resources"]["requests"]["storage"] = (
+            "10Mi"
+        )
+        await own.create()
+        await own.when(is_healthy)
+        await fill(own, "one-key")
+        await own.carry_out(await own.when(has_problem("database_full", "compact etcd yourself")))
+        await own.when(has_problem("database_full", "take a snapshot, discard the history"))
+
     async def test_live_data_on_volumes_without_room_for_a_higher_quota(self, backend, tmp_path):
         """Unused pages take about 1 MiB. Freeing them must not leave enough room under the quota."""
         own = OwnEtcd(backend, "small", tmp_path)

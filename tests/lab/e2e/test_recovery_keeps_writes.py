@@ -1,5 +1,6 @@
 """The newest writes are not where etcd would start, or a second history stands beside them; on real etcd."""
 
+import asyncio
 import gzip
 
 import pytest
@@ -7,7 +8,7 @@ import pytest
 from lab.fixture.names import NAMESPACE, REPLICAS, STATEFUL_SET
 from lab.options import LabOptions
 from replace_etcd.kubernetes.pods.kept_data import HISTORY
-from tests.support.product import product_in_lab
+from tests.support.product import product_in_lab, until
 from tests.support.recoveries.recovery import recover, write
 from tests.support.recoveries.split import keys_of, set_arguments, typed
 from tests.support.remedies.diagnosing import diagnosed_when
@@ -17,8 +18,8 @@ pytestmark = [pytest.mark.tier("ci"), pytest.mark.needs("namespaces"), pytest.ma
 FIRST, SECOND, THIRD = REPLICAS
 
 
-def lab(directory):
-    options = LabOptions(kubernetes="simulated", pod_management="Parallel", shapes=("on-delete",))
+def lab(directory, kubernetes="simulated"):
+    options = LabOptions(kubernetes=kubernetes, pod_management="Parallel", shapes=("on-delete",))
     return product_in_lab(options, directory, REPLACE_ETCD_SNAPSHOT_DIR=str(directory))
 
 
@@ -92,3 +93,25 @@ async def test_only_copy_of_a_history_is_shown_by_a_recovery_and_stops_a_replace
         kept = {path: inode for path, inode in (await product.lab.files()).items() if HISTORY in path}
         assert {inode for path, inode in kept.items() if path.endswith("/snap/db")} == {database}
         assert [each.path for each in result.kept] == [f".replace-etcd-old-{result.old_member_id}{HISTORY}"]
+
+
+@pytest.mark.tier("all")
+async def test_restored_members_get_the_pending_change_of_the_plan_and_no_later_change(tmp_path):
+    async with lab(tmp_path, "real") as product:
+        await write(product, FIRST, "kept")
+        arguments = (await product.stateful_set())["spec"]["template"]["spec"]["containers"][0]["args"]
+        await set_arguments(product, pending := [*arguments, "--log-level=info"])
+        for pod in (SECOND, THIRD):
+            await product.lab.destroy(pod, "corrupt-db")
+
+        async def change_once_stopped():
+            async def is_stopped():
+                return not (await product.stateful_set())["spec"]["replicas"]
+
+            await until(is_stopped)
+            await set_arguments(product, [*pending, "--no-such-option"])
+
+        result, _ = await asyncio.gather(recover(product, STATEFUL_SET), change_once_stopped())
+        assert "+ --log-level=info" in check_of(result.plan, "pending change").evidence
+        assert (result.outcome, "without that change" in str(result.left)) == ("recovered", True), result
+        assert await keys_of(product, THIRD) == {"kept"}

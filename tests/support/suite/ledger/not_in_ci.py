@@ -34,12 +34,14 @@ BY_HAND = {
     "diagnosis.alarms.way_to_end_corrupt_alarm",
     "diagnosis.alarms.way_without_run",
     "diagnosis.causes.etcd_signs.unpublished_names",
+    "diagnosis.defragmentation.remedy_for_danger",
     "diagnosis.expiry.way_to_renew",
     "diagnosis.membership.way_to_be_reachable",
     "diagnosis.next_action.advise",
     "diagnosis.repairs.joined",
     "diagnosis.repairs.way_to_change",
     "diagnosis.repairs.way_to_change_by_hand",
+    "diagnosis.rollout.way_to_undo",
     "diagnosis.safe_start.way_to_turn_off",
 }
 """These stop no member that serves."""
