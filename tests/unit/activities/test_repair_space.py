@@ -11,7 +11,7 @@ from activities import repair_space
 from replace_etcd.cluster import POD, CommandResult
 from replace_etcd.diagnosis.changes import MEBIBYTE
 from replace_etcd.errors import NotYet, PreconditionFailed
-from replace_etcd.membership import restart
+from replace_etcd.membership import restart, stop_guard
 from replace_etcd.models.data_volume import Claim, EmptyDir
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
 from replace_etcd.models.repair import Repair, Space
@@ -102,6 +102,7 @@ async def test_member_that_stays_the_leader_is_blocked_only_briefly(etcd, in_use
 
 
 async def test_leadership_moves_before_a_stop_in_the_pod(etcd, monkeypatch):
+    monkeypatch.setattr(stop_guard, "why_successors_cannot_start", AsyncMock(return_value=None))
     monkeypatch.setattr(restart, "in_place", AsyncMock(is_stopped=AsyncMock(return_value=False)))
     await restart.stop_in_pod(etcd.tools(), FakeAttempt(), target_of(), target_of().member(LEADER))
     assert etcd.changes == ["move-leader"]
