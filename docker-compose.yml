@@ -166,19 +166,9 @@ services:
       temporal-namespace: {condition: service_completed_successfully}
     # A kubeconfig is usually readable by its owner only: WORKER_USER="$(id -u):$(id -g)" reads yours.
     user: ${WORKER_USER:-10001:10001}
-    environment:
-      TEMPORAL_ADDRESS: temporal:7233
-      TEMPORAL_NAMESPACE: ${TEMPORAL_NAMESPACE:-default}
-      KUBECONFIG: /kubeconfig
-      REPLACE_ETCD_ENCRYPTION_KEYS_FILE: &keys-file ${ENCRYPTION_KEYS:+/encryption-keys}
-      REPLACE_ETCD_LOG_FORMAT: json
-      REPLACE_ETCD_SNAPSHOT_DIR: /snapshots
-      REPLACE_ETCD_REQUIRE_APPROVAL: ${REQUIRE_APPROVAL:-false}
-      # This role appends and reads; it cannot change existing events.
-      REPLACE_ETCD_AUDIT: postgresql://replace_etcd_worker@postgresql/replace_etcd_audit
-      PGPASSWORD: ${AUDIT_WORKER_PASSWORD:?run deploy/compose/create-env.sh}
-    # Any other setting of the worker (REPLACE_ETCD_...), one a line; the file may be absent.
+    # The later file wins. A value under `environment` would override both files, so there is none.
     env_file:
+      - path: deploy/compose/worker-defaults.env
       - path: worker.env
         required: false
     networks: [temporal, audit, admin-cluster]
@@ -202,18 +192,8 @@ services:
       temporal-namespace: {condition: service_completed_successfully}
     user: ${API_USER:-10001:10001}  # a file of tokens is readable by its owner only: API_USER="$(id -u):$(id -g)"
     command: ["python", "-m", "replace_etcd.cli", "api"]
-    environment:
-      TEMPORAL_ADDRESS: temporal:7233
-      TEMPORAL_NAMESPACE: ${TEMPORAL_NAMESPACE:-default}
-      REPLACE_ETCD_LOG_FORMAT: json
-      # This role has the worker's permissions, and also stores the idempotency keys.
-      REPLACE_ETCD_AUDIT: postgresql://replace_etcd_api@postgresql/replace_etcd_audit
-      PGPASSWORD: ${AUDIT_API_PASSWORD:?run deploy/compose/create-env.sh}
-      REPLACE_ETCD_ENCRYPTION_KEYS_FILE: *keys-file
-      REPLACE_ETCD_API_LISTEN: 0.0.0.0:8080
-      REPLACE_ETCD_API_BEHIND_PROXY: "true"
-      REPLACE_ETCD_API_TOKENS_FILE: /tokens/tokens
     env_file:
+      - path: deploy/compose/api-defaults.env
       - path: api.env
         required: false
     networks: [temporal, audit]

@@ -4,19 +4,17 @@ import os
 import socket
 import subprocess
 from pathlib import Path
-from typing import Any
 
 import pytest
-import yaml
 from sqlalchemy.exc import OperationalError
 
 from replace_etcd.audit.schema import engine_of
 from tests.support.audit import postgres
+from tests.support.repository.compose import SERVICES, environment_of
 
 pytestmark = pytest.mark.tier("ci")
 
 ROOT = Path(__file__).parents[3]
-SERVICES: dict[str, Any] = yaml.safe_load((ROOT / "docker-compose.yml").read_text())["services"]
 PASSWORDS = {f"AUDIT_{role}_PASSWORD": f"{role}: it's 100% @home/#1" for role in ("OWNER", "WORKER", "API")}
 
 
@@ -39,12 +37,12 @@ def test_database_is_healthy_once_initialised_and_accepts_the_audit_passwords(
         create = probe | PASSWORDS | {"PGHOST": folder, "PGUSER": postgres.OWNER}
         subprocess.run(["sh", ROOT / "deploy/compose/create-audit.sh"], env=create, check=True, timeout=60)
         for name in ("audit-schema", "worker", "api"):
-            sign_in(SERVICES[name]["environment"], port, monkeypatch)
+            sign_in(environment_of(name), port, monkeypatch)
 
 
 def sign_in(environment: dict[str, str], port: int, monkeypatch: pytest.MonkeyPatch) -> None:
     """Sign in as a service does: with the URL and the password from its environment, and no other password."""
-    password = PASSWORDS[environment["PGPASSWORD"].removeprefix("${").partition(":")[0]]
+    password = PASSWORDS[environment["PGPASSWORD"].removeprefix("${").removesuffix("}").partition(":")[0]]
     engine = engine_of(environment["REPLACE_ETCD_AUDIT"].replace("@postgresql/", f"@127.0.0.1:{port}/"))
     monkeypatch.setenv("PGPASSWORD", "a default")
     with pytest.raises(OperationalError, match="password authentication failed"):

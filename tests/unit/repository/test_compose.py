@@ -6,7 +6,6 @@ import re
 import subprocess
 from importlib.resources import files
 from pathlib import Path
-from typing import Any
 
 import jsonschema
 import pytest
@@ -15,10 +14,9 @@ import yaml
 from lab.temporal_server import DYNAMIC_CONFIG
 from replace_etcd import __version__
 from replace_etcd.temporal import search_attributes
+from tests.support.repository.compose import COMPOSE, SERVICES, environment_of
 
 ROOT = Path(__file__).parents[3]
-COMPOSE: dict[str, Any] = yaml.safe_load((ROOT / "docker-compose.yml").read_text())
-SERVICES: dict[str, dict[str, Any]] = COMPOSE["services"]
 DOCKERFILE = (ROOT / "Dockerfile").read_text()
 EACH = pytest.mark.parametrize("name", SERVICES)
 PINNED = re.compile(r"[a-z0-9./_-]+:v?\d+(\.\d+)+([-.][a-z][a-z0-9.-]*)?(@sha256:[0-9a-f]{64})?")
@@ -41,7 +39,7 @@ def test_temporal_has_the_same_configuration_as_in_the_tests() -> None:
 
 
 def test_the_web_ui_fetches_no_news() -> None:
-    assert SERVICES["temporal-ui"]["environment"]["TEMPORAL_DISABLE_NEWS_FETCH"] == "true"
+    assert environment_of("temporal-ui")["TEMPORAL_DISABLE_NEWS_FETCH"] == "true"
 
 
 @pytest.mark.needs("docker compose")
@@ -114,16 +112,21 @@ def test_only_the_two_one_shots_and_the_server_reach_the_database() -> None:
     assert near == {"postgresql", "temporal-schema", "temporal"}
     audited = {name for name, service in SERVICES.items() if "audit" in service.get("networks", [])}
     assert audited == {"postgresql", "audit-database", "audit-schema", "worker", "api"}
-    assert "replace_etcd_api" in SERVICES["api"]["environment"]["REPLACE_ETCD_AUDIT"], "nor does this one"
-    assert "replace_etcd_worker" in SERVICES["worker"]["environment"]["REPLACE_ETCD_AUDIT"], (
-        "it owns no table"
-    )
+    assert "replace_etcd_api" in environment_of("api")["REPLACE_ETCD_AUDIT"], "nor does this one"
+    assert "replace_etcd_worker" in environment_of("worker")["REPLACE_ETCD_AUDIT"], "it owns no table"
 
 
 def test_every_password_is_configurable() -> None:
-    for service in SERVICES.values():
-        for key, value in service.get("environment", {}).items():
+    for name in SERVICES:
+        for key, value in environment_of(name).items():
             assert not re.search("PASSWORD|PWD", key) or value.startswith("${")
+
+
+@pytest.mark.parametrize("name", ["worker", "api"])
+def test_no_default_overrides_the_users_file(name: str) -> None:
+    """Compose prefers `environment` to every file, and a later file to an earlier file."""
+    assert "environment" not in SERVICES[name]
+    assert SERVICES[name]["env_file"][-1] == {"path": f"{name}.env", "required": False}
 
 
 @pytest.mark.parametrize("name", ["worker", "api"])
@@ -137,7 +140,7 @@ def test_the_file_of_keys_is_mounted_where_the_setting_names_it(
         for volume in volumes
         if "KEYS" in volume["source"]
     }
-    setting = expanded(SERVICES[name]["environment"]["REPLACE_ETCD_ENCRYPTION_KEYS_FILE"], given)
+    setting = expanded(environment_of(name)["REPLACE_ETCD_ENCRYPTION_KEYS_FILE"], given)
     assert mounted.get(setting) == (given["ENCRYPTION_KEYS"] if encrypts else None)
 
 
@@ -151,7 +154,7 @@ def test_the_file_of_keys_is_mounted_where_the_setting_names_it(
 def test_the_worker_gets_the_kubeconfig_that_was_named(given: dict[str, str]) -> None:
     volumes = [volume for volume in SERVICES["worker"]["volumes"] if isinstance(volume, dict)]
     mounted = {volume["target"]: expanded(volume["source"], given) for volume in volumes}
-    assert mounted[SERVICES["worker"]["environment"]["KUBECONFIG"]] == "/named"
+    assert mounted[environment_of("worker")["KUBECONFIG"]] == "/named"
 
 
 def test_without_a_kubeconfig_the_check_of_the_files_names_the_variable() -> None:

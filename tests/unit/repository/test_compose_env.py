@@ -13,7 +13,8 @@ import yaml
 from lab.binaries import control_plane_folder
 
 ROOT = Path(__file__).parents[3]
-USED = set(re.findall(r"\$\{(\w+)", (ROOT / "docker-compose.yml").read_text()))
+FILES = [ROOT / "docker-compose.yml", *ROOT.glob("deploy/compose/*.env")]
+USED = {name for file in FILES for name in re.findall(r"\$\{(\w+)", file.read_text())}
 EXAMPLE = (ROOT / ".env.example").read_text()
 
 
