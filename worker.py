@@ -56,6 +56,7 @@ from activities.stateful_set import GuardActivities, StatefulSetActivities
 from activities.utility_pod import UtilityPodActivities
 from activities.verification import VerificationActivities
 from activities.whole_etcd import WholeEtcdActivities
+from replace_etcd import unknown_variables
 from replace_etcd.audit.acting_user import ActingUser
 from replace_etcd.audit.keeper import AuditKeeper
 from replace_etcd.audit.receivers import Receivers
@@ -256,6 +257,8 @@ async def run(settings: Settings, interceptors: Sequence[Interceptor] = ()) -> N
 def main() -> int:
     """Run the worker; return 0 after a stop signal, or 2 if a setting is invalid or a server cannot be used."""
     logs.start()
+    for warning in unknown_variables.warnings_about(os.environ):
+        structlog.get_logger().warning(warning)
     try:
         settings = Settings()
     except ValidationError as error:

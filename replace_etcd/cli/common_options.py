@@ -18,6 +18,7 @@ from typing import Annotated, Any, Literal, Self, get_args, get_origin, get_type
 
 import typer
 
+from replace_etcd import unknown_variables
 from replace_etcd.cli import completion, invocation
 from replace_etcd.cli.exits import CliError, print_message
 from replace_etcd.cli.invocation import KUBECONFIG_OPTIONS
@@ -25,6 +26,8 @@ from replace_etcd.cli.options import Reach
 from replace_etcd.models.durations import EXAMPLES, parse_duration
 from replace_etcd.runtime.waiting import waiting_for
 
+SERVERS = ("worker", "api")
+"""These commands write their warnings into their logs, which may be JSON."""
 CLUSTER_PANEL = "Cluster"
 TEMPORAL_PANEL = "Temporal (TLS, API key: TEMPORAL_..., or the config file)"
 KUBERNETES_WAIT = "the API server, and through it for the members of each etcd"
@@ -73,6 +76,9 @@ def with_common_options(command: Command, *, name: str, is_kubectl: bool) -> Com
 
     @functools.wraps(command)
     def wrapped(**given: Any) -> None:
+        if name not in SERVERS:
+            for warning in unknown_variables.warnings_about(os.environ):
+                print_message(warning)
         try:
             _check_platform(name, reach)
             _check_selectors(reach)
@@ -284,7 +290,7 @@ def _seconds(text: str) -> float:
 
 def _check_platform(name: str, reach: Reach) -> None:
     """On Windows, only `diagnose` and the clients of a shared Temporal run."""
-    what = name if name in ("worker", "api", "demo", "lab") else ""
+    what = name if name in (*SERVERS, "demo", "lab") else ""
     if Reach.LOCAL in reach and invocation.is_local():
         what = "local mode"
     if what and sys.platform == "win32":

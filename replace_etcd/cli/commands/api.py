@@ -9,6 +9,7 @@ import structlog
 import typer
 from pydantic import ValidationError
 
+from replace_etcd import unknown_variables
 from replace_etcd.api import tokens
 from replace_etcd.api.settings import ApiSettings
 from replace_etcd.cli.exits import Exit, print_message
@@ -34,9 +35,14 @@ def serve(context: typer.Context, *, listen: Listen = None) -> None:
     The server reads REPLACE_ETCD_API_... and the settings for Temporal and the
     audit database. Exit codes: 0 stopped, 2 the server cannot start.
     """
+    warnings = unknown_variables.warnings_about(os.environ)
     if context.invoked_subcommand is None:
         logs.start()
+        for warning in warnings:
+            structlog.get_logger().warning(warning)
         raise typer.Exit(serve_api(listen))
+    for warning in warnings:
+        print_message(warning)
 
 
 @app.command()

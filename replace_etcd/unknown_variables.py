@@ -1,0 +1,43 @@
+"""Finds the environment variables that have our prefix, but are no settings. A typo would leave a default in effect."""
+
+import re
+from collections.abc import Mapping
+from difflib import get_close_matches
+
+PREFIX = "REPLACE_ETCD_"
+READ_DIRECTLY = ("ENCRYPTION_KEYS_FILE", "LOCAL")
+"""These settings are no fields of a class, so their names count only in upper case."""
+OF_THE_TESTS = ("TEST_EVIDENCE", "TEST_SHARD", "TEST_TIERS")
+SERVICE_LINK = re.compile(
+    r"\w+_(SERVICE_HOST=|SERVICE_PORT(_\w+)?=|PORT_\d+_(TCP|UDP|SCTP)(_PROTO|_PORT|_ADDR)?=|PORT=(tcp|udp|sctp)://)"
+)
+"""What the kubelet sets for each Service in the pod's namespace, such as `replace-etcd-api`."""
+
+
+def warnings_about(environment: Mapping[str, str]) -> list[str]:
+    """Return a sentence for each unknown variable. No sentence has a value, which may be a secret."""
+    known = {PREFIX + name for name in (*READ_DIRECTLY, *OF_THE_TESTS)}
+    suffixes = {
+        name: name[len(PREFIX) :].upper()
+        for name, value in environment.items()
+        if name.upper().startswith(PREFIX) and name not in known and not SERVICE_LINK.match(f"{name}={value}")
+    }
+    fields = _fields() if suffixes else []
+    return [
+        f"{name} is ignored, because there is no such setting; the nearest is {_nearest(suffix, fields)}"
+        for name, suffix in sorted(suffixes.items())
+        if suffix not in fields
+    ]
+
+
+def _fields() -> list[str]:
+    """The worker, the API and the command line may share one environment, so each knows the settings of all."""
+    from replace_etcd.api.settings import ApiSettings  # noqa: PLC0415 - slow to import
+    from replace_etcd.settings import Settings  # noqa: PLC0415
+
+    names = [*Settings.model_fields, *(f"api_{name}" for name in ApiSettings.model_fields)]
+    return [name.upper() for name in names]
+
+
+def _nearest(suffix: str, fields: list[str]) -> str:
+    return PREFIX + get_close_matches(suffix, [*fields, *READ_DIRECTLY], n=1, cutoff=0)[0]
