@@ -5,6 +5,7 @@ from datetime import datetime
 from enum import StrEnum
 
 from replace_etcd.models import Message
+from replace_etcd.models.recovery_names import names_of
 from replace_etcd.models.result import Outcome, one_line
 from replace_etcd.models.situation import Situation
 from replace_etcd.models.target import IfSet
@@ -50,6 +51,8 @@ class Notice(Message):
     deadline: datetime | None = None
     action: IfSet[str] = ""
     """Set only for a recovery: the `action` of its request."""
+    procedure: IfSet[str] = ""
+    """Set only for a recovery whose plan has chosen a procedure, such as `free-space`."""
     dry_run: IfSet[bool] = False
     """Set only for a plan that an alert has made; `event` is then `planned` or `refused`."""
     diagnosis: IfSet[str] = ""
@@ -67,10 +70,8 @@ class Notice(Message):
 
 
 def recovery_in_words(action: str) -> str:
-    """Name the run of a recovery with this action, so that "of NAMESPACE" can follow."""
-    return {"undo": "the undoing of the recovery", "delete_old_data": "the cleanup after the recovery"}.get(
-        action, "the recovery"
-    )
+    """Name the run of a recovery with this action or procedure, so that "of NAMESPACE" can follow."""
+    return names_of(action).subject
 
 
 def subject_in_words(action: str, replica: str | None) -> str:
@@ -80,15 +81,15 @@ def subject_in_words(action: str, replica: str | None) -> str:
 
 def event_in_words(event: WaitReason | Outcome, action: str = "") -> str:
     """Name an event for people. Every action of a recovery ends as `recovered`, but only a restore recovers etcd."""
-    ends = {"undo": "undone", "delete_old_data": "old data deleted"} if event is Outcome.RECOVERED else {}
-    return ends.get(action, event.value.replace("_", " "))
+    return names_of(action).success if event is Outcome.RECOVERED else event.value.replace("_", " ")
 
 
 def _statements(notice: Notice, state: Sequence[str]) -> list[str]:
     """How etcd is, and what has happened. A notice of release 0.3.0 or older has only a reason."""
     told = notice.situation or Situation(cause=notice.reason)
-    what = subject_in_words(notice.action, notice.replica) or "the failed replica"
-    event = PLAN_IN_WORDS[notice.event] if notice.dry_run else event_in_words(notice.event, notice.action)
+    action = notice.procedure or notice.action
+    what = subject_in_words(action, notice.replica) or "the failed replica"
+    event = PLAN_IN_WORDS[notice.event] if notice.dry_run else event_in_words(notice.event, action)
     incident = f" ({notice.incident})" if notice.incident else ""
     cause = f": {one_line(told.what_happened)}" if told.cause else ""
     lines = [*(f"{notice.user_cluster}: {each}" for each in state[:1] if each), *state[1:]]

@@ -26,6 +26,8 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.janitor import Restored
     from replace_etcd.models.notice import Notice, WaitReason
     from replace_etcd.models.phase import Phase
+    from replace_etcd.models.plan import Plan
+    from replace_etcd.models.recovery_names import procedure_in
     from replace_etcd.models.result import EtcdNow, Outcome, ReplacementResult, Step
     from replace_etcd.models.situation import Situation
     from replace_etcd.models.steps import PreflightResult, StepResult, Undelivered
@@ -77,6 +79,8 @@ class AuditTrail:
         """What was broken. A later plan may find a healthy etcd, or the run's own changes."""
         self.situation: Callable[[], Situation] = Situation
         """Returns what the run tells people at this moment."""
+        self.plan: Callable[[], Plan | None] = lambda: None
+        """Returns the run's latest plan."""
 
     @property
     def event_count(self) -> int:
@@ -227,6 +231,7 @@ class AuditTrail:
 
     def _notice(self, event: WaitReason | Outcome, reason: str, **fields: Any) -> Notice:
         info = workflow.info()
+        plan = self.plan()
         return Notice(
             key=f"{info.run_id}:{len(self._events):04}",
             event=event,
@@ -236,6 +241,7 @@ class AuditTrail:
             requested_by=self._requested_by,
             requested_because=self._requested_because,
             action=self._action,
+            procedure=procedure_in(plan.recovery) if plan and plan.recovery else "",
             diagnosis=self.first_diagnosis.summary if self.first_diagnosis else "",
             reason=reason,
             situation=self.situation(),

@@ -70,6 +70,7 @@ class RunReport(Generic[RequestT]):
         self._excerpt: Excerpt | None = None
         self._ending = Situation()
         audit.situation = self.situation
+        audit.plan = lambda: self.plan
 
     @property
     def kind(self) -> kinds.RunKind:

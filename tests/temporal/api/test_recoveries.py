@@ -37,6 +37,7 @@ async def test_a_recovery_needs_a_second_person_and_the_name(client, api, script
 
         await until(has_notified)
     assert f"the recovery of {user_cluster}: waiting for approval" in sentence(script.notices[0])
+    assert script.notices[0].procedure == "restore"
     assert script.notices[1].has_ended_well
     details = details_of(script.events)
     page = replacement_page(details)

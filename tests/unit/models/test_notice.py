@@ -66,3 +66,9 @@ def test_chat_has_each_cause_and_its_evidence_on_a_line_and_a_pager_has_one_sent
         "the recovery of milvus: refused: no quorum",
     ]
     assert sentence(refused).startswith("milvus: a crashes. b crashes.")
+
+
+def test_repair_is_called_a_repair():
+    assert "the repair of milvus: repaired" in sentence(
+        RECOVERED.model_copy(update={"procedure": "free-space"})
+    )
