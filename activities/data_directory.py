@@ -118,7 +118,8 @@ class DataDirectoryActivities(Activities):
             raise CommandFailed("emptying the data directory", answer.exit_code, answer.stderr)
         kept = with_data(parse_listing(answer.stdout, target.replica))
         where = "".join(f"; its old data is in {each.path}" for each in kept)
-        return LeftInPlace(note=f"{target.data_path} on {target.data_volume} is empty{where}", kept=kept)
+        directory = "the data directory" if target.data_path == "." else target.data_path
+        return LeftInPlace(note=f"{directory} on {target.data_volume} is empty{where}", kept=kept)
 
     async def _must_be_removed(self, input: UtilityPodInput) -> None:
         """Fail if the member is still listed. A member that somebody added is allowed until it starts or has data."""

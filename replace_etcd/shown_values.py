@@ -16,7 +16,7 @@ from replace_etcd.models.failure import Failure
 from replace_etcd.models.internal import Excerpt
 from replace_etcd.models.janitor import Restored
 from replace_etcd.models.plan import Check, Plan
-from replace_etcd.models.result import Progress, ReplacementResult, Step
+from replace_etcd.models.result import Outcome, Progress, ReplacementResult, Step
 from replace_etcd.models.situation import Situation
 from replace_etcd.models.step_words import doing
 from replace_etcd.models.survey import SurveyedEtcd
@@ -60,6 +60,14 @@ def account_of(told: Situation) -> Account:
         stays=[line for each in told.stays for line in split(each)],
         remedies=told.remedy,
     )
+
+
+def with_new_member(told: Situation, result: ReplacementResult | None) -> Situation:
+    """Put what a replacement has achieved before what the replacement leaves."""
+    if not (result and result.outcome is Outcome.REPLACED and result.old_member_id and result.new_member_id):
+        return told
+    replaced = f"{result.replica}: member {result.old_member_id} was replaced by {result.new_member_id}"
+    return told.model_copy(update={"stays": [replaced, *told.stays]})
 
 
 def account_of_progress(progress: Progress) -> Account:

@@ -67,14 +67,13 @@ def with_new_volume(target: ReplacementTarget, edits: Iterable[str] = (), cordon
 
 def emptying(target: ReplacementTarget) -> str:
     """Describe what becomes of the old data."""
-    directories = " and ".join(path for path in (target.data_path, target.log_path) if path)
+    paths = " and ".join(path for path in (target.data_path, target.log_path) if path)
+    directory = "etcd's directory" if target.data_path == "." else f"etcd's directory ({paths})"
     if target.source and target.data_volume.outlives_pod:
-        return (
-            f"move the contents of etcd's directory ({directories}) to {old_data_on_volume(target, HISTORY)}"
-        )
+        return f"move the contents of {directory} to {old_data_on_volume(target, HISTORY)}"
     if target.keeps_old_data:
-        return f"move the contents of etcd's directory ({directories}) to {old_data_on_volume(target)}"
-    return f"empty etcd's directory ({directories}) on {target.data_volume}"
+        return f"move the contents of {directory} to {old_data_on_volume(target)}"
+    return f"empty {directory} on {target.data_volume}"
 
 
 def widening(target: ReplacementTarget) -> str:
