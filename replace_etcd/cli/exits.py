@@ -15,9 +15,9 @@ from enum import IntEnum
 from typing import TYPE_CHECKING, Any
 
 import typer
-from rich.console import Console
 
 from replace_etcd.cli import invocation
+from replace_etcd.cli.console import print_plain
 from replace_etcd.cli.wording import Words, text_of
 from replace_etcd.runtime.waiting import never_silent
 
@@ -73,8 +73,7 @@ class CliError(Exception):
 
 def print_message(message: Words) -> None:
     """Print a message on standard error, so that standard output contains only the result."""
-    console = Console(stderr=True, soft_wrap=True, highlight=False, emoji=False)
-    console.print(f"replace-etcd: {text_of(message)}", markup=False)
+    print_plain(f"replace-etcd: {text_of(message)}", stderr=True)
 
 
 def async_command(on_interrupt: str = "interrupted") -> Callable[[AsyncBody], Callable[..., None]]:
@@ -103,7 +102,7 @@ def run_command(command: Coroutine[Any, Any, int], *, on_interrupt: str = "inter
     except CliError as error:
         print_message(invocation.with_namespace_hint(str(error)))
         if error.command:
-            typer.echo(f"  {error.command}", err=True)
+            print_plain(f"  {error.command}", stderr=True)
         code = error.code
     except KeyboardInterrupt:  # a Ctrl-C before the signal handlers were installed
         code = 128 + signal.SIGINT

@@ -6,6 +6,7 @@ import sys
 from collections.abc import Mapping
 
 from replace_etcd.cli.exits import CliError, Exit
+from replace_etcd.runtime.control_characters import escaped
 from replace_etcd.runtime.waiting import waiting_for_a_person
 
 if sys.platform == "win32":
@@ -88,5 +89,5 @@ async def choose(meanings: Mapping[str, str]) -> str:
 
 
 def _write(text: str) -> None:
-    sys.stderr.write(text)
+    sys.stderr.write(escaped(text))
     sys.stderr.flush()

@@ -23,6 +23,7 @@ from temporalio.runtime import LogForwardingConfig, LoggingConfig, Runtime, Tele
 from temporalio.worker import ActivityInboundInterceptor, ExecuteActivityInput, Interceptor
 
 from replace_etcd.errors import ReplacementError
+from replace_etcd.runtime.control_characters import escaped
 
 FROM_TEMPORAL = {
     "workflow_id": "workflow_id",
@@ -84,11 +85,13 @@ def configure(log_format: str, handler: logging.Handler | None = None) -> None:
         structlog.processors.TimeStamper(fmt="iso", utc=True),
         structlog.processors.format_exc_info,
     ]
-    renderer: Processor = (
-        structlog.processors.JSONRenderer() if _is_json(log_format) else structlog.dev.ConsoleRenderer()
+    rendering: list[Processor] = (
+        [structlog.processors.JSONRenderer()]
+        if _is_json(log_format)
+        else [_escape_texts, structlog.dev.ConsoleRenderer()]
     )
     handler = handler or logging.StreamHandler(sys.stderr)
-    processors = [structlog.stdlib.ProcessorFormatter.remove_processors_meta, renderer]
+    processors = [structlog.stdlib.ProcessorFormatter.remove_processors_meta, *rendering]
     handler.setFormatter(structlog.stdlib.ProcessorFormatter(foreign_pre_chain=shared, processors=processors))
     root = logging.getLogger()
     root.handlers = [handler]
@@ -197,6 +200,11 @@ def _flatten_temporal_fields(_logger: Any, _method: str, event: EventDict) -> Ev
             if key in unfolded:
                 event.setdefault(name, unfolded[key])
     return event
+
+
+def _escape_texts(_logger: Any, _method: str, event: EventDict) -> EventDict:
+    """The console's renderer prints a text as it is, and any other value with `repr`."""
+    return {key: escaped(value) if isinstance(value, str) else value for key, value in event.items()}
 
 
 def _unpack_library_fields(_logger: Any, _method: str, event: EventDict) -> EventDict:

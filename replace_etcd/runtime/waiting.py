@@ -14,6 +14,8 @@ from collections.abc import Callable, Coroutine, Iterator
 from contextlib import AbstractContextManager, contextmanager, redirect_stderr, redirect_stdout, suppress
 from typing import Any, TextIO, cast
 
+from replace_etcd.runtime.control_characters import escaped
+
 SILENT_SECONDS = 4.0
 DETAIL_SECONDS = 0.5
 """A report takes at most this long, so that no silence lasts five seconds."""
@@ -44,9 +46,8 @@ def waiting_for(what: str, detail: Detail | None = None) -> AbstractContextManag
                 more = f": {asked.result(DETAIL_SECONDS)}"
             asked.cancel()
         if report in _reports:
-            sys.stderr.write(
-                f"replace-etcd: waiting for {what} ({time.monotonic() - began:.0f} s so far){more}\n"
-            )
+            line = f"replace-etcd: waiting for {what} ({time.monotonic() - began:.0f} s so far){more}\n"
+            sys.stderr.write(escaped(line))
 
     return reported_by(report)
 

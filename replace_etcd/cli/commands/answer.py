@@ -10,12 +10,13 @@ import typer
 from temporalio.client import Client, WorkflowExecutionDescription, WorkflowExecutionStatus
 
 from replace_etcd.cli import attend, completion, connection, invocation, options, requests, same_cluster
+from replace_etcd.cli.console import new_console
 from replace_etcd.cli.exits import CliError, Exit, async_command
 from replace_etcd.cli.follow import report_ending
 from replace_etcd.cli.options import Text, login_name, run_name
 from replace_etcd.cli.render.progress import Narrator
 from replace_etcd.cli.render.replacements import print_ending
-from replace_etcd.cli.render.text import new_console, print_lines
+from replace_etcd.cli.render.text import print_lines
 from replace_etcd.models import Input, kinds, recovery
 from replace_etcd.models.answers import ARGUMENTS
 from replace_etcd.models.channel import Channel

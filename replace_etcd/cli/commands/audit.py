@@ -22,6 +22,7 @@ from replace_etcd.audit.summary import with_summary
 from replace_etcd.audit.views import Filters
 from replace_etcd.audit.year import year_of
 from replace_etcd.cli import connection, invocation, requests
+from replace_etcd.cli.console import print_plain
 from replace_etcd.cli.context_namespace import say_which_namespace
 from replace_etcd.cli.exits import CliError, Exit, async_command, print_message
 from replace_etcd.cli.options import AsJson, OutcomeName, Since, Text, time_option, with_admin_cluster
@@ -31,6 +32,7 @@ from replace_etcd.cli.render.text import print_json
 from replace_etcd.models import kinds
 from replace_etcd.models.commands import ours
 from replace_etcd.models.in_words import counted
+from replace_etcd.runtime.control_characters import escaped_json
 from replace_etcd.runtime.text_file import read_text
 from replace_etcd.runtime.waiting import waiting_for
 from replace_etcd.temporal import replacements
@@ -205,7 +207,7 @@ def export(
         for view in store.each(filters):
             for row in store.rows(view.run_id):  # with its internal fields, because the hash covers them
                 event = asdict(row) | {"body": json.loads(row.body)}
-                file.write(json.dumps(event, ensure_ascii=False) + "\n")
+                file.write(escaped_json(json.dumps(event, ensure_ascii=False)) + "\n")
     return Exit.OK
 
 
@@ -246,7 +248,7 @@ def import_(
     with _open_store() as store:
         for file in files:
             try:
-                typer.echo(f"{file}: {_import(store, read_text(file), encryption)}")
+                print_plain(f"{file}: {_import(store, read_text(file), encryption)}")
             except history_import.InvalidHistory as error:
                 print_message(f"{file} {error}")
                 code = Exit.BAD_INPUT
@@ -273,7 +275,7 @@ def migrate(*, worker: Role = None, api: Role = None, reader: Role = None) -> in
     """Update the schema, and grant privileges to the PostgreSQL roles; no role may change stored events."""
     with _open_store():  # which updates the schema
         granted = schema.grant(schema.engine_of(_url()), worker=worker, api=api, reader=reader)
-    typer.echo(f"the schema is up to date{''.join(f'; {sentence}' for sentence in granted)}")
+    print_plain(f"the schema is up to date{''.join(f'; {sentence}' for sentence in granted)}")
     return Exit.OK
 
 

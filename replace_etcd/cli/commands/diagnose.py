@@ -9,9 +9,10 @@ import typer
 from pydantic import ValidationError
 
 from replace_etcd.cli import invocation, options, requests
+from replace_etcd.cli.console import new_console
 from replace_etcd.cli.exits import CliError, Exit, async_command, print_message
 from replace_etcd.cli.render.diagnose import as_json_text, print_diagnosed
-from replace_etcd.cli.render.text import lines_of_remedy, new_console, print_json, print_lines
+from replace_etcd.cli.render.text import lines_of_remedy, print_json, print_lines
 from replace_etcd.models.diagnosed import Diagnosed, State
 from replace_etcd.models.internal import without_internal_fields
 from replace_etcd.models.invalid import invalid_setting

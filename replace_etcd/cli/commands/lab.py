@@ -22,11 +22,12 @@ import typer
 from rich.table import Table
 
 from replace_etcd.cli import requests
+from replace_etcd.cli.console import new_console, print_plain
 from replace_etcd.cli.exits import AsyncBody, CliError, Exit, async_command
 from replace_etcd.cli.options import AsJson, Fault, LabChoice
 from replace_etcd.cli.render.help import App
 from replace_etcd.cli.render.progress import Narrator
-from replace_etcd.cli.render.text import new_console, print_json
+from replace_etcd.cli.render.text import print_json
 from replace_etcd.runtime.waiting import waiting_for, waiting_for_a_person
 
 if TYPE_CHECKING:
@@ -219,7 +220,7 @@ async def break_lab(
             name = await lab.destroy(replica, fault)
             if await _serves_again(lab, name, hangs=fault == "hang"):
                 raise CliError(f"{name} is healthy in spite of {fault}; try another --fault", Exit.FAILED)
-            typer.echo(f"{name} is destroyed: {fault}")
+            print_plain(f"{name} is destroyed: {fault}")
     return Exit.OK
 
 
@@ -240,12 +241,12 @@ async def _serves_again(lab: LabClient, name: str, *, hangs: bool) -> bool:
 async def _turn_off(lab: LabClient, node: str) -> None:
     """Turn off a node and wait until Kubernetes reports it not Ready; before that, no plan can be made for it."""
     await lab.power_off(node)
-    typer.echo(f"{node} is turned off; Kubernetes takes almost a minute to notice")
+    print_plain(f"{node} is turned off; Kubernetes takes almost a minute to notice")
     with waiting_for(f"Kubernetes to report {node} as not Ready"):
         while (await lab.status()).nodes[node]:  # noqa: ASYNC110 - the lab has no event to wait on
             await asyncio.sleep(NOTICE_SECONDS)
-    typer.echo(f"{node} is not Ready. To turn it on again:")
-    typer.echo(f"  replace-etcd lab power-on {node} --dir {shlex.quote(str(lab.layout.directory))}")
+    print_plain(f"{node} is not Ready. To turn it on again:")
+    print_plain(f"  replace-etcd lab power-on {node} --dir {shlex.quote(str(lab.layout.directory))}")
 
 
 @_command("power-on")
@@ -256,7 +257,7 @@ async def turn_on(
     """Turn on a node of a running lab again."""
     async with _connect(directory) as lab:
         await lab.power_on(node)
-    typer.echo(f"{node} is turned on; its pods are starting")
+    print_plain(f"{node} is turned on; its pods are starting")
     return Exit.OK
 
 

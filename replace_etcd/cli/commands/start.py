@@ -19,6 +19,7 @@ from temporalio.service import RPCError
 
 from replace_etcd.cli import attend, connection, invocation, options, requests, same_cluster, terminal
 from replace_etcd.cli.connection import retry_during_outage
+from replace_etcd.cli.console import new_console
 from replace_etcd.cli.exits import CliError, Exit, print_message, run_command
 from replace_etcd.cli.follow import follow, report_ending
 from replace_etcd.cli.options import Text
@@ -26,7 +27,7 @@ from replace_etcd.cli.render import json_output
 from replace_etcd.cli.render.plan import print_cluster, print_next_start
 from replace_etcd.cli.render.progress import Narrator, ProgressView
 from replace_etcd.cli.render.replacements import print_ending, print_failed_replicas, print_started, started
-from replace_etcd.cli.render.text import new_console, print_lines
+from replace_etcd.cli.render.text import print_lines
 from replace_etcd.models import kinds
 from replace_etcd.models.failed_replicas import (
     FailedReplicasResult,

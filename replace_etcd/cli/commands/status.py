@@ -11,12 +11,13 @@ from temporalio.client import Client, WorkflowExecution, WorkflowExecutionStatus
 
 from replace_etcd.audit.views import ReplacementDetails
 from replace_etcd.cli import attend, completion, connection, invocation, options
+from replace_etcd.cli.console import new_console
 from replace_etcd.cli.exits import CliError, Exit, async_command, print_message
 from replace_etcd.cli.follow import follow, report_ending
 from replace_etcd.cli.render import json_output
 from replace_etcd.cli.render.progress import Narrator, ProgressView
 from replace_etcd.cli.render.replacements import print_ending, print_status
-from replace_etcd.cli.render.text import lines_of_failure, new_console, print_lines
+from replace_etcd.cli.render.text import lines_of_failure, print_lines
 from replace_etcd.errors import ReplacementError
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.record import Record, may_be_same_temporal

@@ -13,9 +13,9 @@ from replace_etcd.audit.summary import summary_of
 from replace_etcd.audit.timeline import lasted
 from replace_etcd.audit.views import NOT_RECORDED, Page, RecordedPlan, ReplacementDetails, ReplacementView
 from replace_etcd.audit.year import Year
+from replace_etcd.cli.console import new_console
 from replace_etcd.cli.render.text import (
     lines_of_failure,
-    new_console,
     print_lines,
     print_prose,
     print_situation,
@@ -96,7 +96,7 @@ def print_year(year: Year) -> None:
     if year.median_seconds is not None:
         console.print(f"half of the replacements took {lasted(year.median_seconds)} or less")
     if year.recoveries:
-        console.print(f"runs of a recovery: {year.recoveries}")
+        console.print(f"repairs and recoveries: {year.recoveries}")
     for member in year.repeated:
         console.print(f"{member.replica} of {member.where} was replaced {member.count} times", markup=False)
 
@@ -108,7 +108,8 @@ def print_details(details: ReplacementDetails) -> None:
     for line in (f"{_what(view)}, {_who(view)}", f"{view.workflow_id}, run {view.run_id}"):
         print_prose(console, line)
     if details.result and details.result.situation:
-        print_situation(console, details.result.situation, Text(view.state))
+        told = shown_values.with_new_member(details.result.situation, details.result)
+        print_situation(console, told, Text(view.state))
     elif view.reason:
         print_lines(console, lines_of_failure(_why_ended(details)))
     console.print()

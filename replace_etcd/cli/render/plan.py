@@ -12,7 +12,8 @@ from rich.text import Text
 
 from replace_etcd import shown_values
 from replace_etcd.cli import invocation
-from replace_etcd.cli.render.text import new_console, print_line, print_lines, print_prose
+from replace_etcd.cli.console import new_console
+from replace_etcd.cli.render.text import print_line, print_lines, print_prose
 from replace_etcd.cli.wording import spelled
 from replace_etcd.models import kinds
 from replace_etcd.models.advice_text import printable

@@ -12,6 +12,7 @@ from rich.text import Text
 from temporalio.client import WorkflowExecution, WorkflowExecutionDescription
 
 from replace_etcd import shown_values
+from replace_etcd.cli.console import new_console
 from replace_etcd.cli.render.json_output import print_json
 from replace_etcd.cli.render.plan import (
     print_changes,
@@ -23,7 +24,6 @@ from replace_etcd.cli.render.progress import attempt_note, print_question, step_
 from replace_etcd.cli.render.text import (
     lines_of_failure,
     lines_of_remedy,
-    new_console,
     print_account,
     print_line,
     print_lines,
@@ -38,6 +38,7 @@ from replace_etcd.models.notice import event_in_words
 from replace_etcd.models.overview import changes_of_replicas, findings_of_replicas
 from replace_etcd.models.recovered import needs_no_replacement, news_of_result, news_of_step
 from replace_etcd.models.recovery import Action
+from replace_etcd.models.recovery_names import REPAIR, names_of, procedure_in
 from replace_etcd.models.result import Outcome, Step
 from replace_etcd.models.situation import Situation
 from replace_etcd.models.step_words import doing
@@ -134,7 +135,7 @@ def print_ending(console: Console, ending: Ending, *, verbose: bool = False) -> 
         told = with_left(
             after(shown_values.failure_in_reason(ending.reason, plan)), shown_values.left_by(result)
         )
-    account = shown_values.account_of(told)
+    account = shown_values.account_of(shown_values.with_new_member(told, result))
     state = told.state_at(datetime.now(UTC))
     if plan and (ending.outcome is Outcome.PLANNED or (ending.outcome is Outcome.REFUSED and plan.refusals)):
         print_plan(console, plan, verbose=verbose)
@@ -155,11 +156,9 @@ def print_ending(console: Console, ending: Ending, *, verbose: bool = False) -> 
         label = Text(news, "bold green")
         state = told.state_at(datetime.now(UTC)) if result.etcd else ""
         account = shown_values.account_of(with_left(Situation.of(""), shown_values.left_by(result)))
-    if result and result.old_member_id and result.new_member_id and ending.outcome is Outcome.REPLACED:
-        replaced = f"{result.replica}: member {result.old_member_id} was replaced by {result.new_member_id}"
-        account = replace(account, stays=[replaced, *account.stays])
     if result and result.snapshot:
-        which = kinds.of_plan(plan).snapshot_origin
+        is_repair = plan and plan.recovery and names_of(procedure_in(plan.recovery)) is REPAIR
+        which = "from before the repair" if is_repair else kinds.of_plan(plan).snapshot_origin
         kept = f"the snapshot {which} is {result.snapshot.path} on {result.snapshot.host}"
         account = replace(account, stays=[*account.stays, kept])
     print_lines(console, [state], "bold")

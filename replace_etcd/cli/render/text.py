@@ -1,4 +1,4 @@
-"""Prints text for people so that every command in it can be copied. All output of the command line comes through here.
+"""Prints text for people so that every command in it can be copied.
 
 A terminal that wraps a long line still copies it as one line; a line break that a program inserts would end the
 command. So only prose is wrapped here, and a command never stands in a table.
@@ -26,11 +26,6 @@ from replace_etcd.shown_values import Account, Line
 
 _MENTIONED_COMMAND = re.compile(r"`(?:kubectl|replace-etcd|temporal|etcd[cu]tl) [^`]*`")
 _GLUE = "\0"
-
-
-def new_console(*, stderr: bool = False) -> Console:
-    """A console that inserts no line breaks."""
-    return Console(stderr=stderr, soft_wrap=True, highlight=False, emoji=False)
 
 
 def print_json(value: object) -> None:
