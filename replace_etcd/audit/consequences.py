@@ -36,16 +36,16 @@ def leftovers_of(details: ReplacementDetails) -> list[str]:
     """Return how etcd was at the end, what stays in the cluster, and what a person still has to do."""
     view = details.replacement
     result = details.result
+    snapshot = details.snapshot
+    copy = [f"a snapshot with all of etcd's data: {snapshot.host}:{snapshot.path}"] if snapshot else []
     if view.outcome is None:
-        return [f"the run has not ended: {view.state}"]
+        return [f"the run has not ended: {view.state}", *copy]
     if result is None:
         ends = (each for each in reversed(details.events) if each.kind is EventKind.INTERRUPTED)
         found = next((each.data.get("found") for each in ends), None)
-        return (found.get("left") or [NOTHING]) if found else [NOT_RECORDED]
+        return [*(found.get("left", []) if found else [NOT_RECORDED]), *copy] or [NOTHING]
     left = [each.description for each in shown_values.left_by(result)]
     at_end = [f"etcd at the end: {result.etcd}"] if result.etcd else []
-    snapshot = result.snapshot
-    copy = [f"a snapshot with all of etcd's data: {snapshot.host}:{snapshot.path}"] if snapshot else []
     if result.outcome is Outcome.LEFT_INCOMPLETE:
         left.insert(0, "the repair is not finished")
     remedies = shown_values.account_of(result.situation).remedies if result.situation else []

@@ -4,7 +4,7 @@ import json
 from collections.abc import Sequence
 from datetime import UTC, datetime
 
-from sqlalchemy import Connection, RowMapping, func, insert, select
+from sqlalchemy import ColumnElement, Connection, RowMapping, func, insert, select
 
 from replace_etcd.audit import chain
 from replace_etcd.audit.schema import events, heads, lock_appends
@@ -69,9 +69,20 @@ def events_of(connection: Connection, run_id: str) -> list[AuditEvent]:
 
 def events_of_runs(connection: Connection, run_ids: Sequence[str]) -> dict[str, list[AuditEvent]]:
     """The events of several runs without the plans and the steps, which are the largest ones."""
+    return _by_run(connection, run_ids, events.c.kind.not_in([EventKind.STEP, EventKind.PLANNED]))
+
+
+def plans_of_runs(connection: Connection, run_ids: Sequence[str]) -> dict[str, list[AuditEvent]]:
+    """The events with the plans of several runs."""
+    return _by_run(connection, run_ids, events.c.kind == EventKind.PLANNED) if run_ids else {}
+
+
+def _by_run(
+    connection: Connection, run_ids: Sequence[str], condition: ColumnElement[bool]
+) -> dict[str, list[AuditEvent]]:
     query = (
         select(events)
-        .where(events.c.run_id.in_(run_ids), events.c.kind.not_in([EventKind.STEP, EventKind.PLANNED]))
+        .where(events.c.run_id.in_(run_ids), condition)
         .order_by(events.c.run_id, events.c.number)
     )
     found: dict[str, list[AuditEvent]] = {}

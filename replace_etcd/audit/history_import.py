@@ -16,18 +16,26 @@ from temporalio.api.enums.v1 import EventType, WorkflowTaskFailedCause
 from temporalio.api.history.v1 import HistoryEvent
 from temporalio.client import WorkflowHistory
 
+from replace_etcd.audit.examined_plan import with_examined_plan
 from replace_etcd.models import kinds
 from replace_etcd.models.audit import KIND_OF_UPDATE, AuditEvent, EventKind
+from replace_etcd.models.plan import Plan
 from replace_etcd.models.result import Outcome
-from replace_etcd.models.shown import member_of
+from replace_etcd.models.shown import member_of, to_show
 from replace_etcd.models.steps import StepResult
 from replace_etcd.temporal.encryption import CannotDecrypt, Encryption, decrypt
 
-NOT_STEPS = ("append_audit_events", "send_notification", "request_cancellation", "stand_guard")
+NOT_STEPS = (
+    "append_audit_events",
+    "send_notification",
+    "request_cancellation",
+    "stand_guard",
+    "check_approval",
+)
 
 
 class InvalidHistory(Exception):
-    """The text is not the history of a replacement; the message is worded to follow the file's name."""
+    """The text is not the history of a run for one etcd; the message is worded to follow the file's name."""
 
 
 def events_of(text: str, encryption: Encryption | None = None) -> list[AuditEvent]:
@@ -48,10 +56,15 @@ def events_of(text: str, encryption: Encryption | None = None) -> list[AuditEven
     if not events or not events[0].HasField("workflow_execution_started_event_attributes"):
         raise InvalidHistory("is a history without its first event; export all of it")
     name = events[0].workflow_execution_started_event_attributes.workflow_type.name
-    if kinds.BY_TYPE.get(name) is not kinds.REPLACEMENT:
-        raise InvalidHistory(f"is the history of a {name}, not of a {kinds.REPLACEMENT.workflow_type}")
+    accepted = [kind.workflow_type for kind in kinds.OF_ONE_ETCD]
+    if name not in accepted:
+        raise InvalidHistory(f"is the history of a {name}, not of a {' or a '.join(accepted)}")
     try:
-        return list(_HistoryReader(events).read())
+        read = list(_HistoryReader(events, kinds.of_type(name)).read())
+        if kinds.of_type(name).replaces_members:
+            return read
+        final = _result_in(events[-1]).get("plan")
+        return with_examined_plan(read, to_show(Plan, final) if final else None)
     except ValidationError as error:
         problem = error.errors(include_url=False)[0]
         raise InvalidHistory(
@@ -62,13 +75,16 @@ def events_of(text: str, encryption: Encryption | None = None) -> list[AuditEven
 class _HistoryReader:
     """Reads one history."""
 
-    def __init__(self, events: list[HistoryEvent]) -> None:
+    def __init__(self, events: list[HistoryEvent], kind: kinds.RunKind) -> None:
         self._events = events
+        self._kind = kind
         started = events[0].workflow_execution_started_event_attributes
         request = _decoded(started.input.payloads)
         self._request: dict[str, Any] = request if isinstance(request, dict) else {}
+        if kind.default_action:  # the audit knows a recovery by its action; the input may be invalid
+            self._request["action"] = str(self._request.get("action") or kind.default_action)
         self._run_id = _run_id(events)
-        self._workflow_id = started.workflow_id or f"replace-etcd.{self._request.get('user_cluster', '')}"
+        self._workflow_id = started.workflow_id or f"{kind.id_prefix}{self._request.get('user_cluster', '')}"
         self._replica = self._request.get("failed_replica")
         self._scheduled: dict[int, HistoryEvent] = {}
         self._started: dict[int, HistoryEvent] = {}
@@ -89,26 +105,34 @@ class _HistoryReader:
                     event, EventKind.STARTED, request=self._request, versions={}, source="history"
                 )
             case "update_accepted":
-                update = said.accepted_request.input
-                argument = dict(_decoded(update.args.payloads) or {})
-                by = argument.pop("approver", argument.pop("by", None))
-                if update.name in KIND_OF_UPDATE:
-                    yield self._event(event, KIND_OF_UPDATE[update.name], by=by, **argument)
+                yield from self._of_update(event, said.accepted_request)
+            case "signaled" if event == _approving_signal(self._events):
+                yield self._event(event, EventKind.APPROVED, by=_answer_in(said.input.payloads)["by"])
             case "cancel_requested":
                 yield self._event(event, EventKind.STOP_REQUESTED, by="a cancel of the workflow")
             case "completed":
-                yield self._finished(event, _decoded(said.result.payloads) or {})
+                yield self._finished(event, _result_in(event))
             case "failed":
-                result = _decoded(said.failure.application_failure_info.details.payloads)
-                yield self._finished(event, result if isinstance(result, dict) else {}, said.failure.message)
+                yield self._finished(event, _result_in(event), said.failure.message)
             case "canceled":
-                reason = "cancelled before the member was removed"
+                reason = "cancelled before the member was removed" if self._kind.replaces_members else ""
                 yield self._event(event, EventKind.FINISHED, Outcome.CANCELLED, reason=reason)
             case "terminated" | "timed_out":
                 timed_out = "the execution timeout of the workflow has passed"
                 why = said.reason if kind == "terminated" else timed_out
                 reason = f"ended from outside: {why or 'no reason given'}"
                 yield self._event(event, EventKind.INTERRUPTED, Outcome.INTERRUPTED, reason=reason)
+
+    def _of_update(self, event: HistoryEvent, request: Any) -> Iterator[AuditEvent]:
+        """Temporal accepts an update before the run has checked whether its sender is verified."""
+        name = request.input.name
+        if name not in KIND_OF_UPDATE:
+            return
+        answer = _answer_in(request.input.args.payloads)
+        if why := _why_rejected(self._events, request.meta.update_id):
+            yield self._event(event, EventKind.REJECTED, update=name, by=answer["by"], why=why)
+        else:
+            yield self._event(event, KIND_OF_UPDATE[name], **answer)
 
     def _of_step(self, event: HistoryEvent, kind: str, said: Any) -> Iterator[AuditEvent]:
         match kind:
@@ -179,6 +203,40 @@ class _HistoryReader:
             outcome=outcome,
             data=data,
         )
+
+
+def _result_in(end: HistoryEvent) -> dict[str, Any]:
+    """The result of a run that has completed or failed with this event; otherwise empty."""
+    completed = end.workflow_execution_completed_event_attributes.result
+    failed = end.workflow_execution_failed_event_attributes.failure.application_failure_info.details
+    result = _decoded(completed.payloads or failed.payloads)
+    return result if isinstance(result, dict) else {}
+
+
+def _answer_in(payloads: Any) -> dict[str, Any]:
+    data = _decoded(payloads)
+    answer = data if isinstance(data, dict) else {}
+    return {"by": answer.pop("approver", None)} | answer
+
+
+def _why_rejected(events: list[HistoryEvent], update_id: str) -> str:
+    ends = (event.workflow_execution_update_completed_event_attributes for event in events)
+    return next((end.outcome.failure.message for end in ends if end.meta.update_id == update_id), "")
+
+
+def _approving_signal(events: list[HistoryEvent]) -> HistoryEvent | None:
+    """A history also has the signals that the run has rejected. An accepted approval cancels the timer of the wait."""
+    approver = _result_in(events[-1]).get("approved_by")
+    latest = None
+    for event in events if approver else []:
+        signal = event.workflow_execution_signaled_event_attributes
+        if signal.signal_name == "approve" and _answer_in(signal.input.payloads)["by"] == approver:
+            latest = event
+        elif event.HasField("workflow_execution_update_accepted_event_attributes"):
+            latest = None
+        elif event.HasField("timer_canceled_event_attributes"):
+            return latest
+    return None
 
 
 def _run_id(events: list[HistoryEvent]) -> str:

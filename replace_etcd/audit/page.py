@@ -139,7 +139,7 @@ def environment() -> Environment:
         trim_blocks=True,
         lstrip_blocks=True,
     )
-    filters: dict[str, Callable[[Any], object]] = {
+    filters: dict[str, Callable[..., object]] = {
         "moment": lambda moment: f"{moment:%Y-%m-%d %H:%M:%S}" if moment else "—",
         "pretty": lambda value: json.dumps(without_internal_fields(value), indent=2, ensure_ascii=False),
         "lasted": lambda delta: lasted(max(0, delta.total_seconds())),  # clocks of machines differ
@@ -154,6 +154,7 @@ def environment() -> Environment:
         "prose": _prose,
         "account": shown_values.account_of,
         "account_of_failure": shown_values.account_of_failure,
+        "with_new_member": shown_values.with_new_member,
         "remedy": shown_values.remedy_of,
         "error": shown_values.error_of,
     }

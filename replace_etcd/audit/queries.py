@@ -7,9 +7,9 @@ from datetime import datetime
 
 from sqlalchemy import ColumnElement, Connection, ScalarSelect, Select, exists, func, or_, select, tuple_
 
-from replace_etcd.audit.events import ADMIN_CLUSTER, events_of, events_of_runs, text_of
+from replace_etcd.audit.events import ADMIN_CLUSTER, events_of, events_of_runs, plans_of_runs, text_of
 from replace_etcd.audit.schema import FIRST, OF_PEOPLE, Database, events
-from replace_etcd.audit.views import Filters, Page, ReplacementView, view_of
+from replace_etcd.audit.views import Filters, Page, ReplacementView, procedure_of_recovery, view_of
 from replace_etcd.models.audit import EventKind
 from replace_etcd.models.result import Outcome
 
@@ -90,7 +90,13 @@ def _views(connection: Connection, run_ids: Sequence[str]) -> list[ReplacementVi
     numbers = {row.run_id: row.steps for row in connection.execute(steps)}
     found = events_of_runs(connection, run_ids)
     views = [view_of(found.get(run_id) or events_of(connection, run_id)) for run_id in run_ids]
-    return [view.model_copy(update={"steps": numbers.get(view.run_id, 0)}) for view in views]
+    plans = plans_of_runs(connection, [view.run_id for view in views if view.action])
+
+    def completed(view: ReplacementView) -> ReplacementView:
+        procedure = procedure_of_recovery(plans.get(view.run_id, []))
+        return view.model_copy(update={"steps": numbers.get(view.run_id, 0), "procedure": procedure})
+
+    return [*map(completed, views)]
 
 
 def _newest_first(*conditions: ColumnElement[bool]) -> Select[tuple[str, str]]:

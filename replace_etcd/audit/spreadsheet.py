@@ -11,6 +11,7 @@ from typing import TextIO
 from replace_etcd.audit.events import text_of
 from replace_etcd.audit.summary import procedure_of, summary_of
 from replace_etcd.audit.views import ReplacementDetails, ReplacementView
+from replace_etcd.runtime.control_characters import escaped
 
 BEGINS_A_FORMULA = re.compile(r"""(^|[,;|\t\r\n"'])(?=\s*[=+\-@\uff1d\uff0b\uff0d\uff20])""")
 BYTE_ORDER_MARK = "\ufeff"
@@ -21,7 +22,7 @@ OF_DETAILS = (
     *("cluster", "evidence", "approved_plan_at", "acted_as", "changed", "lost", "left"),
 )
 COLUMNS = (
-    *(name for name in ReplacementView.model_fields if name not in ADDED),
+    *(name for name in ReplacementView.model_fields if name not in (*ADDED, *OF_DETAILS)),
     "took_seconds",
     *ADDED,
     *OF_DETAILS,
@@ -57,7 +58,7 @@ def _row(run: ReplacementView | ReplacementDetails) -> dict[str, object]:
 
 def _of_details(details: ReplacementDetails) -> dict[str, object]:
     result = details.result
-    snapshot = result.snapshot if result else None
+    snapshot = details.snapshot
     planned = next((each.plan.target.member_id for each in details.plans if each.plan.target), None)
     answers = summary_of(details).model_dump(include=set(OF_DETAILS))
     return {name: "; ".join(statements) for name, statements in answers.items()} | {
@@ -71,5 +72,5 @@ def _of_details(details: ReplacementDetails) -> dict[str, object]:
 
 
 def _cell(value: str) -> str:
-    text = as_text(value)
+    text = "\r\n".join(map(escaped, as_text(value).split("\r\n")))
     return text if len(text) <= LONGEST_CELL else f"{text[:LONGEST_CELL]}…"

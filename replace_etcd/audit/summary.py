@@ -4,14 +4,15 @@ from collections.abc import Sequence
 from datetime import datetime
 
 from replace_etcd.audit.consequences import changes_of, leftovers_of, losses_of
-from replace_etcd.audit.views import NOT_RECORDED, RecordedPlan, ReplacementDetails
+from replace_etcd.audit.views import NOT_RECORDED, RecordedPlan, ReplacementDetails, StepView
 from replace_etcd.models import Message, kinds
 from replace_etcd.models.audit import IN_PARENT, AuditEvent, EventKind
 from replace_etcd.models.channel import provenance_of
+from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis, Problem
 from replace_etcd.models.notice import WaitReason
 from replace_etcd.models.plan import Plan
 from replace_etcd.models.recovery import Candidate
-from replace_etcd.models.shown import is_known
+from replace_etcd.models.recovery_names import procedure_in
 
 IN_EACH_RUN = "each replacement is a run of its own in the audit"
 CHECKS_OF_THE_FAILURE = ("exactly one failed member", "the failed member is silent")
@@ -90,9 +91,7 @@ def procedure_of(plans: Sequence[RecordedPlan]) -> str:
         if plan.target:
             return plan.target.procedure.name.value
         if plan.recovery:
-            action = plan.recovery.action
-            name = plan.recovery.procedure.name if is_known(action) else action.value
-            return name.lower().replace("_", "-")
+            return procedure_in(plan.recovery)
     return ""
 
 
@@ -129,7 +128,20 @@ def _evidence(details: ReplacementDetails) -> list[str]:
     found += [f"{each.pod} {each.finding}" for each in diagnosis.doubts] if diagnosis else []
     recovery = details.plan.recovery if details.plan else None
     found += [_of_volume(each) for each in recovery.candidates] if recovery else []
+    if (
+        recovery
+        and diagnosis
+        and (diagnosis.problem is Problem.DATABASE_FULL or diagnosis.root_cause or not found)
+    ):
+        found = [*_of_whole_etcd(diagnosis), *found]
+    if recovery and recovery.repair and recovery.repair.sentence:
+        found.append(f"reason for the repair: {recovery.repair.sentence}")
     return found or _of_checks(details.plans[0].plan) if details.plans else []
+
+
+def _of_whole_etcd(diagnosis: EtcdDiagnosis) -> list[str]:
+    """A cause such as an alarm belongs to no member."""
+    return [" ".join([cause.text, *cause.evidence]) for cause in diagnosis.causes] or [diagnosis.summary]
 
 
 def _of_volume(data: Candidate) -> str:
@@ -153,12 +165,20 @@ def _requested(details: ReplacementDetails) -> list[str]:
         f"{who} at {_moment(view.started_at)}",
         *([f"incident: {view.incident}"] if view.incident else []),
         *([f"reason of the request: {view.request_reason}"] if view.request_reason else []),
+        *map(_reset, (step for step in details.steps if step.name == "examine_reset")),
     ]
+
+
+def _reset(step: StepView) -> str:
+    found = step.note or step.error
+    return f"somebody reset the workflow in Temporal, which the run noticed at {_moment(step.started_at)}: {found}"
 
 
 def _approved(details: ReplacementDetails) -> str:
     view = details.replacement
     approval = next((each for each in reversed(details.events) if each.kind is EventKind.APPROVED), None)
+    if approval is None and details.result and details.result.approved_by:  # imported from a run of many
+        return f"{details.result.approved_by} ({UNKNOWN_PROVENANCE})"
     if approval is None:
         kind = kinds.of_audited(details.request, view.action)
         is_needed = details.request.get("require_approval") or kind.has_children or view.action

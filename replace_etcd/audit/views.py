@@ -13,8 +13,10 @@ from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.notice import event_in_words, subject_in_words
 from replace_etcd.models.plan import Member, Plan
+from replace_etcd.models.recovery import RecoveryTarget
+from replace_etcd.models.recovery_names import REPAIR, names_of, procedure_in
 from replace_etcd.models.request import FreeText
-from replace_etcd.models.result import Outcome, ReplacementResult, Step
+from replace_etcd.models.result import Outcome, ReplacementResult, Snapshot, Step
 from replace_etcd.models.shown import to_show
 
 ENDS = (EventKind.FINISHED, EventKind.INTERRUPTED)
@@ -77,6 +79,8 @@ class ReplacementView(Message):
     """`web_page`, `http_api`, `command_line`, `temporal_update` or `temporal_signal`."""
     approval_verified: bool | None = Field(default=None, exclude_if=lambda is_verified: is_verified is None)
     """Whether the approver has presented a token; None without an approval, and in runs of releases up to 0.4.0."""
+    procedure: str = Field(default="", exclude_if=lambda name: not name)
+    """Set only for a recovery whose plan has chosen a procedure, such as `free-space` or `add-members`."""
 
     @property
     def kind(self) -> kinds.RunKind:
@@ -85,8 +89,8 @@ class ReplacementView(Message):
 
     @property
     def subject(self) -> str:
-        """What the run is about, for display: the replica, or the recovery; empty if the replica is not known."""
-        return subject_in_words(self.action, self.replica)
+        """What the run is about, for display: the replica, or the procedure; empty if the replica is not known."""
+        return subject_in_words(self.procedure or self.action, self.replica)
 
     @property
     def where(self) -> str:
@@ -108,7 +112,7 @@ class ReplacementView(Message):
     def state(self) -> str:
         """The outcome for people, for whom the end of `--undo` is no recovery; or what the run waits for."""
         if self.outcome is Outcome.RECOVERED:
-            return event_in_words(self.outcome, self.action)
+            return event_in_words(self.outcome, self.procedure or self.action)
         return (self.outcome_in_words or self.waiting_for or "no end recorded").replace("_", " ")
 
     @property
@@ -172,8 +176,16 @@ class ReplacementDetails(Message):
 
     @property
     def first_diagnosis(self) -> EtcdDiagnosis | None:
-        """What was broken when the run began."""
+        """What was broken when the run began. A recovery's examination may ask etcd what the first plan could not."""
+        for step in self.steps:
+            if "target" in step.evidence and step.evidence.get("diagnosis"):
+                return to_show(EtcdDiagnosis, step.evidence["diagnosis"])
         return next((each.plan.diagnosis for each in self.plans if each.plan.diagnosis), None)
+
+    @property
+    def snapshot(self) -> Snapshot | None:
+        """The run's snapshot. A run that waits, or that was terminated, has no result that names the snapshot."""
+        return self.result.snapshot if self.result else snapshot_in(self.steps)
 
     @property
     def janitors_failure(self) -> Failure | None:
@@ -215,7 +227,23 @@ def view_of(events: Sequence[AuditEvent]) -> ReplacementView:
         requester_verified=at_api is not None and at_api.data.get("by") == requested_by,
         approval_channel=approved.data.get(CHANNEL, "") if approved else "",
         approval_verified=approved.data.get(VERIFIED) if approved else None,
+        procedure=procedure_of_recovery(events),
     )
+
+
+def procedure_of_recovery(events: Sequence[AuditEvent]) -> str:
+    """Return the procedure that the latest plan of a recovery has chosen; empty if no plan has."""
+    for event in reversed(events):
+        if event.kind is EventKind.PLANNED and (target := (event.data.get("plan") or {}).get("recovery")):
+            with suppress(ValidationError):  # one plan of a newer release must not break the list of all runs
+                return procedure_in(to_show(RecoveryTarget, target))
+    return ""
+
+
+def snapshot_in(steps: Sequence[StepView]) -> Snapshot | None:
+    """Return the latest snapshot that one of these steps has stored on a worker."""
+    stored = [step.evidence["snapshot"] for step in steps if step.evidence.get("snapshot")]
+    return Snapshot.model_validate(stored[-1]) if stored else None
 
 
 def details_of(events: Sequence[AuditEvent]) -> ReplacementDetails:
@@ -254,12 +282,19 @@ def _plans(events: Sequence[AuditEvent]) -> list[RecordedPlan]:
         if event.kind is EventKind.PLANNED and event.data.get("plan"):
             plan = to_show(Plan, event.data["plan"])
             plans.append(RecordedPlan(number=len(plans) + 1, at=event.at, occasion=occasion, plan=plan))
-            occasion = "with the data on the volumes" if plan.recovery else "after further steps"
+            occasion = _occasion_after(plan)
         elif event.kind is EventKind.APPROVED and plans:
             plans[-1] = plans[-1].model_copy(update={"approved_by": event.data.get("by")})
         if plans:
             occasion = OCCASIONS.get(event.kind, occasion)
     return plans
+
+
+def _occasion_after(plan: Plan) -> str:
+    if plan.recovery is None:
+        return "after further steps"
+    is_repair = names_of(procedure_in(plan.recovery)) is REPAIR
+    return "with the steps of the repair" if is_repair else "with the data on the volumes"
 
 
 def _members_after(steps: Sequence[StepView], end: AuditEvent | None) -> list[Member]:

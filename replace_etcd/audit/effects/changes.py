@@ -63,7 +63,7 @@ def changes_in(details: ReplacementDetails) -> Changes:
                 if isinstance(each, Effect):
                     changes.apply(each, step)
                 else:
-                    is_whole = not (step.error or _has_left_something(step, details))
+                    is_whole = each.is_certain or not (step.error or _has_left_something(step, details))
                     changes.restore(each, is_whole=is_whole, follows_earlier_run=follows_earlier_run)
         earlier.append(step)
     return changes

@@ -25,6 +25,8 @@ class Restoration:
 
     subject: str
     after: str
+    is_certain: bool = False
+    """Whether the step's result says that this object is put back, whatever else the step has left."""
 
 
 Effects = Iterator[Effect | Restoration]

@@ -1,8 +1,8 @@
 """The effects of the steps of a recovery."""
 
-import json
 from collections.abc import Sequence
 
+from replace_etcd.audit.effects import repair
 from replace_etcd.audit.effects.effect import (
     Effect,
     Effects,
@@ -13,7 +13,6 @@ from replace_etcd.audit.effects.effect import (
 from replace_etcd.audit.views import NOT_RECORDED, StepView
 from replace_etcd.models.plan import Plan
 from replace_etcd.models.recovery import Action, RecoveryTarget
-from replace_etcd.models.repair import Edit
 from replace_etcd.models.shown import to_show
 
 DATA = "etcd's data"
@@ -26,7 +25,7 @@ def effects_of(step: StepView, plan: Plan, earlier: Sequence[StepView]) -> Effec
         yield from _on_workloads(step, target)
         yield from _on_data(step, target)
         yield from _on_members(step, target, earlier)
-        yield from _of_repair(step, target)
+        yield from repair.effects_of(step, target, earlier)
 
 
 def _on_workloads(step: StepView, target: RecoveryTarget) -> Effects:
@@ -140,40 +139,3 @@ def _on_members(step: StepView, target: RecoveryTarget, earlier: Sequence[StepVi
             yield from (
                 Effect(f"peer URL of {each.pod}", each.old, each.new) for each in target.renaming.changes
             )
-
-
-def _of_repair(step: StepView, target: RecoveryTarget) -> Effects:
-    """Each step has in its result what it has done."""
-    strategy, found = f"updateStrategy of {target.stateful_set}", step.evidence
-    match step.name:
-        case "change_template" if found.get("revision"):
-            yield Effect(strategy, "as its owner has set it", "OnDelete")
-            yield from (Effect(each.field, *_values(each)) for each in _edits_in(step))
-            yield from widening_of_service(target)
-            if target.repair and target.repair.service:
-                yield Effect("the headless Service", "does not name every pod", "publishes all pods")
-        case "restart_stuck_members" | "restart_member":
-            yield from (Effect(f"pod {pod}", "as planned", "created again") for pod in found.get("pods", []))
-        case "compact_history":
-            yield Effect(
-                DATA, "with its history", "compacted", lost="the history, unless the snapshot has it"
-            )
-        case "defragment_member" if not (found.get("why_not") or found.get("is_needless")):
-            yield Effect(f"database of {found.get('pod')}", "fragmented", "defragmented")
-        case "disarm_space_alarm":
-            yield Effect("alarm NOSPACE", "raised", "disarmed")
-        case "resume_rollouts" | "take_change_back":
-            yield from (Restoration(each.field, _values(each)[1]) for each in _edits_in(step))
-            if not found.get("is_halted"):
-                yield Restoration(strategy, "as its owner has set it")
-
-
-def _edits_in(step: StepView) -> list[Edit]:
-    return [to_show(Edit, each) for each in step.evidence.get("edits", [])]
-
-
-def _values(edit: Edit) -> tuple[str, str]:
-    before, after = (
-        json.dumps(each) if each is not None else "not set" for each in (edit.before, edit.after)
-    )
-    return before, after

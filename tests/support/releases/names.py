@@ -71,6 +71,8 @@ def _above(name):
 
 CORRECTED = ("changed", "lost", "approved")
 """The lines of an audit's summary that 0.5.0 made from the steps' texts. They stay lists of text."""
+WITHDRAWN = {"evidence": ["not recorded"], "occasion": "with the data on the volumes"}
+"""What the audit of 0.6.0 said of a repair, although the evidence was recorded, and no volume was read."""
 
 
 def changes(released, now, place, *, values=False):
@@ -79,6 +81,7 @@ def changes(released, now, place, *, values=False):
         for name, value in released.items():
             if name in now:
                 is_corrected = name in CORRECTED and (place == "csv" or place.endswith(".summary"))
+                is_corrected |= (name, value) in WITHDRAWN.items()
                 yield from changes(value, now[name], f"{place}.{name}", values=values and not is_corrected)
             else:
                 yield f"{place}.{name} is missing"

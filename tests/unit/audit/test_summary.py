@@ -12,7 +12,7 @@ from html import unescape
 import pytest
 
 from replace_etcd.audit import schema
-from replace_etcd.audit.effects import recovery, replacement
+from replace_etcd.audit.effects import recovery, repair, replacement
 from replace_etcd.audit.page import replacement_page
 from replace_etcd.audit.spreadsheet import LONGEST_CELL, write_csv
 from replace_etcd.audit.store import AuditStore
@@ -146,7 +146,7 @@ def test_every_step_that_changes_an_object_of_the_user_has_an_effect():
             "delete_removal_markers",
         ),
     }
-    source = inspect.getsource(replacement) + inspect.getsource(recovery)
+    source = "".join(map(inspect.getsource, (replacement, recovery, repair)))
     missing = {
         name for name in STEP_WORDS if f'"{name}"' not in source and not re.search(without_effect, name)
     }
@@ -167,11 +167,22 @@ def test_summary_names_rejected_answers_who_declined_and_an_unanswered_hold():
     assert summary_of(details_of(held)).approved[1].startswith("nobody answered the hold")
 
 
-def test_outcome_comes_before_a_leftover(tmp_path):
+def test_summary_names_a_reset():
+    run = Run()
+    events = [run.event(EventKind.STARTED), run.step("examine_reset", note="etcd is healthy")]
+    assert re.fullmatch(
+        "somebody reset the .*: etcd is healthy", summary_of(details_of(events)).requested[-1]
+    )
+
+
+def test_outcome_comes_before_a_leftover(tmp_path, capsys):
     runs = stored(STATE / "0.5.0/audit.db.xz", tmp_path)
     replaced = next(each for each in runs if each.replacement.outcome is Outcome.REPLACED)
     assert replaced.result.left
     assert "<h2>Outcome</h2>\n<p><b>Replaced.</b></p>" in replacement_page(replaced)
+    print_details(replaced)
+    for shown in (capsys.readouterr().out, replacement_page(replaced)):
+        assert shown.index(" was replaced by ") < shown.index(".replace-etcd-old-")
     assert summary_of(replaced).lost == ["nothing: no data was deleted"]
 
 

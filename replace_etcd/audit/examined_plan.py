@@ -1,0 +1,35 @@
+"""Rebuilds the plan that a recovery's approver was shown. The workflow completes that plan, so no step returns it."""
+
+from collections.abc import Sequence
+from itertools import takewhile
+
+from replace_etcd.models.audit import AuditEvent, EventKind
+from replace_etcd.models.plan import Plan
+from replace_etcd.models.recovery_steps import TargetUpdated
+from replace_etcd.models.shown import to_show
+
+
+def with_examined_plan(events: Sequence[AuditEvent], final: Plan | None) -> list[AuditEvent]:
+    """Add that plan to the events of a history. `final` is the plan in the run's result, if the run has a result."""
+    plan, position = None, 0
+    for number, event in enumerate(takewhile(lambda event: event.kind is not EventKind.APPROVED, events)):
+        if event.kind is EventKind.PLANNED:
+            plan, position = to_show(Plan, event.data["plan"]), number
+        elif plan and "target" in event.data.get("evidence", {}):
+            plan, position = _after(to_show(TargetUpdated, event.data["evidence"]), plan), number
+    if plan is None or plan.recovery is None:
+        return [*events]
+    applied = final.checks if final else []
+    checks = [check for check in plan.checks if not check.typed_impact or check in applied]
+    plan = plan.model_copy(update={"checks": checks, "actions": final.actions if final else plan.actions})
+    last = events[position]
+    data = {"plan": plan.model_dump(mode="json")}
+    examined = last.model_copy(
+        update={"kind": EventKind.PLANNED, "key": f"{last.key}:examined", "data": data}
+    )
+    return [*events[: position + 1], examined, *events[position + 1 :]]
+
+
+def _after(examination: TargetUpdated, plan: Plan) -> Plan:
+    found = {"recovery": examination.target, "diagnosis": examination.diagnosis or plan.diagnosis}
+    return plan.with_checks(examination.checks).model_copy(update=found)
