@@ -19,11 +19,11 @@ from lab.models import LabReport
 from lab.options import LabOptions
 from replace_etcd.cli import connection, requests
 from replace_etcd.cli.commands.lab import lab_errors, lab_options
+from replace_etcd.cli.console import new_console
 from replace_etcd.cli.exits import CliError, Exit, exit_code
 from replace_etcd.cli.follow import OnProgress, follow
 from replace_etcd.cli.options import DemoFaultName, DrainModeName, FaultName, LabChoice, PdbModeName
 from replace_etcd.cli.render.progress import Narrator, ProgressView
-from replace_etcd.cli.render.text import new_console
 from replace_etcd.models.recovery import RecoveryApproval, RecoveryRequest
 from replace_etcd.models.request import Choice, Resolution
 from replace_etcd.models.result import Outcome, Progress
@@ -67,7 +67,6 @@ async def run_demo(options: DemoOptions) -> int:
         lab = lab.model_copy(update={"database_size": lab.database_size or TEAM_DATABASE_BYTES})
     if options.failing_step:
         _check_failing_step(options)
-    keeps_snapshots = options.team or options.fault == "quorum"
     narrator = Narrator(new_console())
     narrator.say(f"starting Temporal and a lab ({lab.kubernetes} control plane)")
     async with lab_errors():
@@ -77,7 +76,7 @@ async def run_demo(options: DemoOptions) -> int:
         lab_errors(),
         connection.expected_errors(),
         running_system(
-            lab, task_queue, narrator, keeps_snapshots=keeps_snapshots, failing_step=options.failing_step
+            lab, task_queue, narrator, is_for_team=options.team, failing_step=options.failing_step
         ) as system,
     ):
         for line in await describe_programs(lab, await system.lab.status()):

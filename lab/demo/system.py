@@ -97,7 +97,7 @@ async def running_system(
     task_queue: str,
     narrator: Narrator,
     *,
-    keeps_snapshots: bool = False,
+    is_for_team: bool = False,
     failing_step: str | None = None,
 ) -> AsyncIterator[DemoSystem]:
     """Run Temporal, a lab and the worker for the duration of the block; the worker may not be polling yet."""
@@ -108,11 +108,16 @@ async def running_system(
                 stack.enter_async_context(_announced_temporal(directory, narrator)),
                 stack.enter_async_context(running_lab(options, directory / "lab", progress=narrator.say)),
             )
-            settings = {"snapshot_dir": directory} if keeps_snapshots else {}
-            places = (lab.layout.directory, directory / AT_THE_FAILURE)
-            failing = (failing_step, *places) if failing_step else ()
+            module: list[str | Path] = ["lab.demo.team_worker"] if is_for_team else []
+            if failing_step:
+                module = [
+                    "lab.demo.failing_worker",
+                    failing_step,
+                    lab.layout.directory,
+                    directory / AT_THE_FAILURE,
+                ]
             worker = worker_process(
-                directory, temporal.address, lab.kubeconfig, task_queue, failing, **settings
+                directory, temporal.address, lab.kubeconfig, task_queue, module, snapshot_dir=directory
             )
             stack.push_async_callback(worker.stop)
             await worker.start()
@@ -142,10 +147,10 @@ def worker_process(
     temporal: str,
     kubeconfig: Path,
     task_queue: str,
-    failing: Sequence[str | Path] = (),
+    module: Sequence[str | Path] = (),
     **settings: object,
 ) -> Component:
-    """Build the worker's process. `failing` are the arguments of `failing_worker.py`, if a step is to fail."""
+    """Build the worker's process. `module` names a worker of the demo with its arguments, in place of `worker.py`."""
     spec = find_spec("worker")
     if spec is None or spec.origin is None:
         raise CliError("worker.py is not installed; run the demo from a checkout with: make demo")
@@ -153,8 +158,8 @@ def worker_process(
     own: dict[str, object] = {f"REPLACE_ETCD_{name.upper()}": value for name, value in settings.items()}
     own["KUBECONFIG"] = kubeconfig
     script: list[str | Path] = [Path(spec.origin)]
-    if failing:
-        script = ["-m", "lab.demo.failing_worker", *failing]
+    if module:
+        script = ["-m", *module]
         own["PYTHONPATH"] = importable_environment()["PYTHONPATH"]
     command = _with_environment(directory, temporal, task_queue, own)
     return Component("worker", [*command, sys.executable, *script], directory=directory)

@@ -54,6 +54,7 @@ async def test_person_approves_watches_and_reads_the_audit(demo):
             texts = ("requested by alertmanager", "Reason:", "Planned steps", "Comment for the audit")
             tops = await page.evaluate(TOPS, list(texts))
             assert tops == sorted(tops), width
+        await expect(page.locator(".finding.warn")).to_have_count(0)
         await press(page, "Approve")
         await demo.until("keeps running until Ctrl-C")
         await has_state(page, "replaced")

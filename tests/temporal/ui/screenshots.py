@@ -34,7 +34,7 @@ async def take() -> None:
     """Destroy a member, start its replacement from the form, approve it, and take a screenshot at each stage."""
     narrator = Narrator(Console(highlight=False))
     async with (
-        running_system(LabOptions(), "replace-etcd", narrator, keeps_snapshots=True) as system,
+        running_system(LabOptions(), "replace-etcd", narrator) as system,
         web_ui(system.temporal.ui, height=TALL) as ui,
     ):
         await system.until_worker_polls()

@@ -2,10 +2,15 @@
 
 import asyncio
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from lab.demo.system import worker_process
+from lab.demo.team_worker import with_accepted_release
+from replace_etcd.models.plan import Check
+from replace_etcd.preflight.members.survivors import warn_of_etcd_version
+from tests.support.scripted.script import PLAN
 
 
 @pytest.fixture
@@ -33,3 +38,11 @@ async def test_worker_uses_the_given_task_queue_and_its_own_audit(
     assert f"REPLACE_ETCD_AUDIT=sqlite:///{tmp_path / 'audit.db'}" in lines
     assert "REPLACE_ETCD_API_QPS=5" in lines
     assert not [line for line in lines if line.startswith("TEMPORAL_NAMESPACE=")]
+
+
+def test_team_is_warned_of_everything_but_the_release_of_etcd() -> None:
+    (release,) = warn_of_etcd_version([SimpleNamespace(version="3.5.1")])
+    other = Check.warn("node", "node-2 is not Ready")
+    kept, accepted = with_accepted_release(PLAN.model_copy(update={"checks": [other, release]})).checks
+    assert (kept, accepted.verdict) == (other, "ok")
+    assert release.evidence in accepted.evidence
