@@ -184,8 +184,10 @@ class ReplacementDetails(Message):
 
     @property
     def snapshot(self) -> Snapshot | None:
-        """The run's snapshot. A run that waits, or that was terminated, has no result that names the snapshot."""
-        return self.result.snapshot if self.result else snapshot_in(self.steps)
+        """The run's snapshot. A recovery without a result may have discarded what only its snapshot has now."""
+        if self.result:
+            return self.result.snapshot
+        return None if self.replacement.kind.replaces_members else snapshot_in(self.steps)
 
     @property
     def janitors_failure(self) -> Failure | None:
