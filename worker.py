@@ -35,15 +35,18 @@ from activities.preflight import PreflightActivities
 from activities.record import RecordActivities, RecoveryRecordActivities
 from activities.recovery_cluster import (
     RecoveryMemberActivities,
-    RecoveryPlanActivities,
     RecoveryVerificationActivities,
 )
-from activities.recovery_confirmation import RecoveryConfirmationActivities
 from activities.recovery_data import RecoveryDataActivities, RecoverySourceActivities
 from activities.recovery_departed import RecoveryDepartedActivities, RecoveryLearnerActivities
 from activities.recovery_held_back import RecoveryHeldBackActivities
 from activities.recovery_password import RecoveryPasswordActivities, RecoveryPasswordPlanActivities
 from activities.recovery_peer_urls import RecoveryPeerUrlActivities
+from activities.recovery_plan import (
+    RecoveryConfirmationActivities,
+    RecoveryPlanActivities,
+    RepairPlanActivities,
+)
 from activities.recovery_workloads import RecoveryWorkloadActivities
 from activities.repair_restarts import RepairRestartActivities
 from activities.repair_space import RepairSpaceActivities
@@ -120,6 +123,7 @@ STEPS = (
     RecoveryPasswordPlanActivities,
     RecoveryPasswordActivities,
     RepairTemplateActivities,
+    RepairPlanActivities,
     RepairRestartActivities,
     RepairSpaceActivities,
     JanitorActivities,

@@ -1,41 +1,29 @@
 """The steps of a repair that restart members, and that verify the result."""
 
 from collections.abc import Sequence
-from contextlib import AsyncExitStack
 from dataclasses import replace
-from functools import partial
 
 from activities import RecoveryActivities
 from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.diagnosis.repair import has_spare_voter
-from replace_etcd.errors import NoProgress, NotSent, NotStarted
+from replace_etcd.errors import NoProgress
 from replace_etcd.etcd.client_pod import ClientPod, TrialClient
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods
-from replace_etcd.membership.planned_repair import with_planned_repair
-from replace_etcd.membership.planned_stops import check_successors
 from replace_etcd.membership.restarts import Look, Restarts, look_at, must_be_as_changed
 from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import enumerated
-from replace_etcd.models.plan import Check
 from replace_etcd.models.recovery import RecoveryRequest, RecoveryTarget
-from replace_etcd.models.recovery_steps import ExaminationInput, QuorumReached, RecoveryInput, TargetUpdated
+from replace_etcd.models.recovery_steps import QuorumReached, RecoveryInput, TargetUpdated
 from replace_etcd.models.repair_steps import MemberRestartInput, Restarted, RestartInput
 from replace_etcd.observation.observe import observe, read_objects
 from replace_etcd.observation.value import Observation
-from replace_etcd.preflight.credentials.root_identity import refuse_without_client_pod
-from replace_etcd.preflight.facts import RootClient
-from replace_etcd.preflight.trials.client_pod import start_client_pod
 from replace_etcd.record.fence import fenced
 from replace_etcd.recovery.answers import read_stateful_set
-from replace_etcd.recovery.choice.findings import NEEDED, check_next_action
 from replace_etcd.recovery.procedures.addition import plan_addition
 from replace_etcd.recovery.procedures.repair import (
-    advised_repair,
-    check_repair,
     repair_in,
-    with_login_of_root,
 )
 from replace_etcd.recovery.procedures.repair_verdict import refuses_writes, trouble_left
 from replace_etcd.recovery.target import new_token
@@ -48,37 +36,6 @@ READY_SECONDS = 120.0
 
 class RepairRestartActivities(RecoveryActivities):
     """Steps on the members' pods."""
-
-    @step(
-        "ask the members as root",
-        attempt=MONTH,
-        total=400,
-        interruptible=True,
-        only_reads=True,
-        reads_data=True,
-    )
-    async def examine_repair(self, input: ExaminationInput) -> TargetUpdated:
-        """Derive the repair from what the members tell a client Pod.
-
-        The Service may not be changed before the approval, so that Pod brings the addresses of the unready pods.
-        """
-        tools, target = self._tools, input.target
-        async with fenced(tools, input, changes=False), AsyncExitStack() as until_the_end:
-            objects = await self._objects(target)
-            target = with_login_of_root(target, objects, tools.settings)
-            as_root = partial(self._client_or_refusal, target, until_the_end)
-            observed = await observe(tools, objects, as_root=as_root if target.client_secret else None)
-        if observed.why_no_trial_client:
-            return TargetUpdated(target=target, checks=[observed.why_no_trial_client])
-        diagnosis = assess(observed)
-        if repair := advised_repair(observed, diagnosis, input.request):
-            target, checks = await with_planned_repair(tools, observed, target, repair)
-            checks += [*await check_repair(tools, observed, repair), *await check_successors(tools, target)]
-            return TargetUpdated(target=target, checks=checks, diagnosis=diagnosis)
-        advice = diagnosis.next.way_out if diagnosis.next else ""
-        refusals = check_next_action(input.request, observed, diagnosis)
-        checks = refusals or [Check.refuse(NEEDED, diagnosis.summary, advice)]
-        return TargetUpdated(target=target, checks=checks, diagnosis=diagnosis)
 
     @step(
         "restart the pods that do not serve",
@@ -191,16 +148,6 @@ class RepairRestartActivities(RecoveryActivities):
         if has_broken or not (any(map(look.serves, failed)) or cures == {Cure.REPLACE}):
             cause = f"the restart has not helped {enumerated(uncured)}"
             raise NoProgress(_with_diagnosis(cause, assess(observed)))
-
-    async def _client_or_refusal(
-        self, target: RecoveryTarget, until_the_end: AsyncExitStack, observed: Observation
-    ) -> TrialClient | Check:
-        try:
-            return await start_client_pod(self._tools, target, until_the_end, observed)
-        except NotSent:
-            raise
-        except NotStarted as error:
-            return refuse_without_client_pod(observed.health, RootClient(target.client_secret), str(error))
 
     async def _observe(self, target: RecoveryTarget) -> Observation:
         async def as_root(_: Observation) -> TrialClient:

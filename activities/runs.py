@@ -15,7 +15,6 @@ from replace_etcd.models.reset import ResetExamined, ResetQuestion
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import RunReference, StepResult
 from replace_etcd.record.node_holders import read_record
-from replace_etcd.recovery import for_recovery
 from replace_etcd.step import FIRST, step
 from replace_etcd.temporal import any_id, replacements
 from replace_etcd.temporal.admin_clusters import prefix_of
@@ -42,9 +41,10 @@ class RunActivities(Activities):
         """Find a request to stop that the reset has left out, and how far the run had come."""
         info = activity.info()
         found = await self._tools.runs.reset_of(info.workflow_id or "", info.workflow_run_id or "")
-        is_recovery = info.workflow_type == kinds.RECOVERY.workflow_type
-        tools = for_recovery(self._tools) if is_recovery else self._tools
-        record = await read_record(tools, question.user_cluster) if question.user_cluster else None
+        name = self._tools.settings.record + kinds.BY_TYPE[info.workflow_type or ""].record_suffix
+        record = (
+            await read_record(self._tools, question.user_cluster, name) if question.user_cluster else None
+        )
         is_own = record and record.workflow_id == info.workflow_id
         return found.model_copy(update={"furthest": record.furthest if record and is_own else None})
 

@@ -19,7 +19,7 @@ from workflows.recovery.run import UNCHANGED, Ended, Run
 
 with workflow.unsafe.imports_passed_through():
     from activities.record import RecoveryRecordActivities as Record
-    from activities.recovery_cluster import RecoveryPlanActivities as Planning
+    from activities.recovery_plan import RecoveryPlanActivities as Planning
     from replace_etcd.models import Input, kinds
     from replace_etcd.models.audit import EventKind
     from replace_etcd.models.ending import Refusal

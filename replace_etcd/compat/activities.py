@@ -112,7 +112,6 @@ NAMES = OldNames(
         "activities.old_data": "activities.data_directory",
         "activities.recheck": "replace_etcd.preflight.recheck",
         "activities.recovery_learners": "activities.recovery_departed",
-        "activities.recovery_plan": "activities.recovery_cluster",
         "activities.recovery_pods": "activities.recovery_workloads",
         "activities.recovery_record": "activities.record",
         "activities.recovery_source": "activities.recovery_data",

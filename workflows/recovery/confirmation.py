@@ -8,7 +8,7 @@ from workflows.recovery.rollback import has_made_changes
 from workflows.recovery.run import UNCHANGED, Ended, Run
 
 with workflow.unsafe.imports_passed_through():
-    from activities.recovery_confirmation import RecoveryConfirmationActivities as Confirmation
+    from activities.recovery_plan import RecoveryConfirmationActivities as Confirmation
     from replace_etcd.models.ending import CHANGED_SINCE_APPROVAL
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.phase import IRREVERSIBLE

@@ -18,6 +18,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.record import RecoveryRecordActivities as Record
     from activities.recovery_departed import RecoveryDepartedActivities as Departed
     from activities.recovery_held_back import RecoveryHeldBackActivities as Pods
+    from activities.recovery_plan import RepairPlanActivities as Planning
     from activities.recovery_workloads import RecoveryWorkloadActivities as Workloads
     from activities.repair_restarts import RepairRestartActivities as Members
     from activities.repair_space import RepairSpaceActivities as Database
@@ -36,7 +37,7 @@ with workflow.unsafe.imports_passed_through():
 async def examine(run: Run) -> None:
     """Complete the repair if only root may ask the members."""
     if repair_in(run.target).needs_root:
-        await run.step(Members.examine_repair)
+        await run.step(Planning.examine_repair)
 
 
 # fmt: off

@@ -22,7 +22,7 @@ from temporalio.worker import UnsandboxedWorkflowRunner, Worker
 from activities.discovery import DiscoveryActivities
 from activities.etcd_health import SurveyActivities
 from activities.preflight import PreflightActivities
-from activities.recovery_cluster import RecoveryPlanActivities
+from activities.recovery_plan import RecoveryPlanActivities
 from lab.pki import AdminPki
 from replace_etcd.cli import invocation
 from replace_etcd.cli.app import kubectl_app

@@ -13,8 +13,8 @@ HARMLESS = {
 }
 """These read, cordon or edit an object without a rollout."""
 OWN_COMMANDS = {
-    "activities.recovery_cluster.check_replacement",
-    "activities.recovery_cluster.check_unfinished",
+    "activities.recovery_plan.check_replacement",
+    "activities.recovery_plan.check_unfinished",
     "diagnosis.repairs.recover_instead",
     "diagnosis.membership.add_by_recovery",
     "diagnosis.move.with_offer",
