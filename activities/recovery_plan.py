@@ -381,11 +381,11 @@ class RecoveryConfirmationActivities(RecoveryActivities):
         )
 
     async def _refusals(self, input: ConfirmationInput) -> list[Check]:
-        is_repair = input.target.procedure in REPAIRS
+        is_repair = _is_advised_repair(input)
         plan, checks = await self._planning.plan_from_objects(input.request)
         now = plan.recovery if plan else None
         if is_repair and now and (now.password_change or (now.repair and now.repair.needs_root)):
-            examined = await self._repairs.examine_repair(input.model_copy(update={"target": now}))
+            examined = await self._repairs.examine_repair(input)
             now, checks = examined.target, [*checks, *examined.checks]
         applying = [check for check in checks if check.typed_impact in ("", *input.impacts)]
         if refusals := [check for check in applying if check.verdict is Verdict.REFUSE]:
@@ -393,12 +393,19 @@ class RecoveryConfirmationActivities(RecoveryActivities):
         assert plan and now  # noqa: S101, PT018 - only a refused plan has no target
         if _has_quorum_again(input, plan):
             return _refuse(input, ["etcd has a quorum now"])
-        if (is_repair or Impact.STARTS_PODS in input.impacts) and not is_as_planned(
-            await read_stateful_set(self._tools, now), input.target
-        ):
+        starts_pods = input.target.procedure in REPAIRS or Impact.STARTS_PODS in input.impacts
+        if starts_pods and not is_as_planned(await read_stateful_set(self._tools, now), input.target):
             return _refuse(input, [CHANGED, *map(str, now.template.pending if now.template else [])])
         approved = input.target if is_repair else input.unexamined
         return _refuse(input, differences(approved, now, has_begun=input.has_begun))
+
+
+def _is_advised_repair(input: ConfirmationInput) -> bool:
+    """The restart of pods that have an old password comes from an examination, and not from the diagnosis."""
+    repair = input.target.repair
+    if repair is None or input.target.procedure not in REPAIRS:
+        return False
+    return bool(repair.edits or repair.space) or input.unexamined.procedure is not Procedure.SET_PASSWORD
 
 
 def _has_quorum_again(input: ConfirmationInput, plan: Plan) -> bool:
