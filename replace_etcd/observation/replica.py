@@ -37,7 +37,10 @@ RECENTLY = timedelta(minutes=5)
 LOG_IS_GONE = ("unable to retrieve container logs", "failed to try resolving symlinks")
 """The kubelet sends these texts in place of a log, with status 200."""
 TO_KUBELET = {"default", "stdout", "stderr", "/dev/stdout", "/dev/stderr"}
-STORAGE, VOLUMES = "claims and volumes", "volumes"
+STORAGE, VOLUMES, EVENTS = "claims and volumes", "volumes", "Events"
+ATTACHED, PULLING = "SuccessfulAttachVolume", "Pulling"
+NORMAL_REASONS = ("Killing", ATTACHED, PULLING)
+"""The Events of type Normal that count: a restart after a failed probe, and progress that outdates a warning."""
 
 
 def now_of(cluster: AdminCluster) -> datetime:
@@ -181,9 +184,10 @@ async def _warning_events(
     try:
         events = await cluster.find(EVENT, namespace, fields=f"involvedObject.{about}")
     except Forbidden as error:
-        return Unread("Events", str(error))
-    # A restart after a failed probe is reported in an Event of type Normal, with the reason Killing.
-    wanted = [event for event in events if event.get("type") != "Normal" or event.get("reason") == "Killing"]
+        return Unread(EVENTS, str(error))
+    wanted = [
+        event for event in events if event.get("type") != "Normal" or event.get("reason") in NORMAL_REASONS
+    ]
     wanted = [event for event in wanted if member.pod or member.name in event["message"].split()]
     return sorted(wanted, key=_time_of)
 

@@ -10,20 +10,29 @@ from replace_etcd.diagnosis.case import Case
 from replace_etcd.diagnosis.entry import Evidence, Sign
 from replace_etcd.diagnosis.etcd_log import last_lines
 from replace_etcd.diagnosis.pod import BEING_CREATED, IMAGE_REASONS, describe_exit, has_failed_probes
+from replace_etcd.diagnosis.quoting import quoted
 from replace_etcd.kubernetes.held_back_pods import held_back
 from replace_etcd.kubernetes.placement.scheduling import CORDON
+from replace_etcd.observation.replica import ATTACHED, PULLING
 
 SCHEDULING, DELETION, CREATION = timedelta(minutes=1), timedelta(minutes=5), timedelta(minutes=10)
 """How long each may take. The creation includes the pull of an image, and a volume's move from a lost node."""
-NO_OBSTACLES = (
-    "FailedScheduling",
-    "DNSConfigForming",
-    "MissingClusterDNS",
-    "Unhealthy",
-    "Killing",
-    "BackOff",
+OF_MOUNTS = ("FailedMount", "FailedMapVolume", "FailedMountOnFilesystemMismatch", "FileSystemResizeFailed")
+OF_SANDBOX = ("FailedCreatePodSandBox", "FailedPodSandBoxStatus", "NetworkNotReady")
+OF_KUBELET = (
+    "Failed",
+    "FailedCreatePodContainer",
+    "FailedKillPod",
+    "FailedPrepareDynamicResources",
+    "FailedSync",
+    "FailedValidation",
 )
-"""Reasons of Events that concern another stage of the pod, or that do not keep a container from starting."""
+OBSTACLES = ("FailedAttachVolume", *OF_MOUNTS, *OF_SANDBOX, *OF_KUBELET)
+"""The reasons in Kubernetes' pkg/kubelet/events/event.go with which an attempt to start a pod ends.
+
+Any controller may warn about a pod, and the kubelet continues after its other warnings."""
+ONLY_A_TIMEOUT = re.compile(r"Unable to attach or mount volumes.*(timed out waiting|deadline exceeded)")
+"""The kubelet repeats this beside the Event that has the volume's error."""
 
 
 def always(_: Case) -> Evidence:
@@ -168,13 +177,11 @@ def kubelet_error(case: Case) -> Evidence | None:
 
 
 def obstacle(*reasons: str) -> Sign:
-    """Return the sign that an Event with one of these reasons, or with any, keeps the container from being created."""
+    """Return the sign that an Event with one of these reasons keeps the container from being created."""
 
     def sign(case: Case) -> Evidence | None:
         event = _last_obstacle(case)
-        return (
-            Evidence(_words_of(event)) if event and (not reasons or event.get("reason") in reasons) else None
-        )
+        return Evidence(_words_of(event)) if event and event["reason"] in reasons else None
 
     return sign
 
@@ -192,6 +199,12 @@ def creation(case: Case) -> Evidence | None:
         "creationTimestamp"
     )
     return Evidence(until=_after(case, case.ended.get("finishedAt") or began, CREATION))
+
+
+def last_warning(case: Case) -> Evidence:
+    """A warning that is not known to stop a pod is only a clue."""
+    warnings = [event for event in case.member.events if event.get("type") != "Normal"]
+    return Evidence(facts=[f"its last warning is {quoted(_words_of(event))}" for event in warnings[-1:]])
 
 
 def init_log(case: Case) -> Evidence:
@@ -218,7 +231,16 @@ def init_progress(case: Case) -> Evidence | None:
 
 
 def _last_obstacle(case: Case) -> Object | None:
-    events = [each for each in case.member.events if each.get("reason") not in NO_OBSTACLES]
+    """An Event outlives its obstacle. The kubelet pulls an image only when the volumes and the sandbox are ready."""
+    events: list[Object] = []
+    for event in case.member.events:
+        reason = event.get("reason")
+        if reason == PULLING:
+            events = []
+        elif reason == ATTACHED:
+            events = [earlier for earlier in events if earlier["reason"] != "FailedAttachVolume"]
+        elif reason in OBSTACLES and not (events and ONLY_A_TIMEOUT.match(event["message"])):
+            events.append(event)
     return events[-1] if events and case.waiting.get("reason", "") in BEING_CREATED else None
 
 

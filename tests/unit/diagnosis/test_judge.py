@@ -104,7 +104,26 @@ OOM = {"exitCode": 137, "reason": "OOMKilled"}
             "Multi-Attach",
         ),
         (silent(pod(CREATING), events=[event("FailedCreatePodSandBox", "no IP")]), Cause.NETWORK, "no IP"),
-        (silent(pod(CREATING), events=[event("NewIn2030", "why")]), Cause.CONTAINER, "NewIn2030: why"),
+        (silent(pod(CREATING), events=[event("FailedSync", "why")]), Cause.CONTAINER, "FailedSync: why"),
+        (silent(pod(CREATING), events=[event("NewIn2030", "why")]), Cause.STARTING, "is starting"),
+        (
+            silent(pod(CREATING, startTime="2025-01-01T00:00:00Z"), events=[event("NewIn2030", "why")]),
+            Cause.CONTAINER,
+            "NewIn2030: why",
+        ),
+        *(
+            (silent(pod(CREATING), events=[event("FailedAttachVolume", "Multi-Attach"), later]), cause, words)
+            for later, cause, words in (
+                (event("PolicyViolation", "a label is missing"), Cause.VOLUME, "Multi-Attach"),
+                (
+                    event("FailedMount", "Unable to attach or mount volumes: timed out waiting"),
+                    Cause.VOLUME,
+                    "Multi-Attach",
+                ),
+                (event("SuccessfulAttachVolume", "attached"), Cause.STARTING, "is starting"),
+                (event("Pulling", "Pulling image"), Cause.STARTING, "is starting"),
+            )
+        ),
         (
             silent(
                 pod({"waiting": {"reason": "PodInitializing"}}, initContainerStatuses=[INIT]),
