@@ -4,6 +4,7 @@ A crash loop has phases. A container that was started again a moment ago has log
 counts, and the member gets the same finding as during the back-off.
 """
 
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
@@ -27,6 +28,9 @@ from replace_etcd.observation.value import MemberEvidence, Observation
 SERVING = "ready to serve client requests"
 NOT_STARTED = ("StartError", "ContainerCannotRun")
 LOOPING_RESTARTS = 2
+OPENS_DATA = re.compile(r'already initialized|"member-initialized": ?true|db file is flocked')
+"""etcd logs these words before it opens existing data; the last after ten seconds, with or without a lock."""
+STARTS_SERVER = re.compile(rf"starting (etcd )?server|{SERVING}")
 
 
 class Stage(Flag):
@@ -102,7 +106,9 @@ class Case:
 
     @cached_property
     def is_between_crashes(self) -> bool:
-        """Whether the container of a crash loop has only just been started again."""
+        """Whether the container of a crash loop has only just been started again, or has yet to reach the damage."""
+        if self._is_opening_damaged_data:
+            return True
         member, logs, ended = self.member, self.member.logs, last_termination(self.member.container_status)
         is_looping = member.container_status.get("restartCount", 0) >= LOOPING_RESTARTS
         if not (member.is_running and is_looping) or self.seconds_running >= STARTUP_SECONDS:
@@ -114,6 +120,18 @@ class Case:
         return bool(was_killed or (has_crashed and SERVING not in logs.current)) and not last_error(
             logs.current
         )
+
+    @property
+    def _is_opening_damaged_data(self) -> bool:
+        """A large database takes minutes to open, and etcd reads its write-ahead log only afterwards."""
+        logs = self.member.logs
+        before = read_log(logs.previous)
+        if not (
+            self.member.is_running and before and before.fatal and before.trouble in CURED_BY_REPLACEMENT
+        ):
+            return False
+        is_past_opening = STARTS_SERVER.search(logs.current) or logs.beginning or last_error(logs.current)
+        return OPENS_DATA.search(logs.current) is not None and not is_past_opening
 
     @cached_property
     def log(self) -> str:

@@ -6,7 +6,7 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 
 from replace_etcd.cluster import Object
-from replace_etcd.diagnosis.case import NOT_STARTED, SERVING, Case, Stage
+from replace_etcd.diagnosis.case import NOT_STARTED, OPENS_DATA, SERVING, STARTS_SERVER, Case, Stage
 from replace_etcd.diagnosis.doubts import SLOW_SYNCS
 from replace_etcd.diagnosis.entry import Evidence, Sign
 from replace_etcd.diagnosis.etcd_log import (
@@ -32,9 +32,6 @@ BACK_OFF, DEFRAGMENTATION = timedelta(minutes=6), timedelta(minutes=15)
 UNKNOWN_SIZE_SECONDS = 600.0
 """For the opening of a database whose size no member reports."""
 KILLS = 5
-_HAS_DATA = "already initialized"
-"""etcd logs these words just before it opens existing data."""
-_STARTS_SERVER = re.compile(rf"starting (etcd )?server|{SERVING}")
 _CERTIFICATE_ERROR = re.compile(r"x509:|remote error: tls:")
 _OF_KUBELETS_REQUEST = re.compile(
     r"tls: (certificate required|bad certificate|client didn't provide a certificate)"
@@ -245,7 +242,7 @@ def script_without_quorum(case: Case) -> Evidence | None:
 
 def unfinished_opening(case: Case) -> Evidence | None:
     """etcd reads its whole database before it starts the server. The other members' statuses show its size."""
-    if case.etcd is None or _HAS_DATA not in case.log or _STARTS_SERVER.search(case.log) or case.error:
+    if case.etcd is None or not OPENS_DATA.search(case.log) or STARTS_SERVER.search(case.log) or case.error:
         return None
     size = case.etcd.health.database_size
     is_cut_short = case.is_between_crashes or killed_by_probe(case) or killed_for_memory(case)

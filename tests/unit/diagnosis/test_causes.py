@@ -467,3 +467,18 @@ def test_member_list_is_found_in_the_beginning_of_a_flooded_log():
     )
     diagnosis = Installed("OrderedReady").diagnosis(waits("") | {"logs": logs}, None, None)
     assert "the member list has http://etcd-1.etcd.original.svc:2380" in diagnosis.summary
+
+
+@pytest.mark.parametrize(
+    ("current", "previous", "cause"),
+    [
+        (FLOCKED, ex.DAMAGED, Cause.DAMAGED_DATA),
+        (FLOCKED + ex.OPENING, ex.DAMAGED, Cause.DAMAGED_DATA),
+        (FLOCKED + ex.SERVED, ex.DAMAGED, Cause.HANGS),
+        (FLOCKED.removeprefix(WITH_DATA), ex.SERVED, Cause.STARTING),
+    ],
+)
+def test_damage_of_the_previous_run_counts_while_a_large_database_is_opened(current, previous, cause):
+    others = [ex.answering(ordinal, db_size=2**32) for ordinal in (0, 2)]
+    member = ex.silent(ex.pod(ex.running(90), {"exitCode": 1}), logs=Logs(current, previous))
+    assert ex.diagnosed(member, *others).failed[0].cause is cause
