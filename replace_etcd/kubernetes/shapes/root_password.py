@@ -16,13 +16,18 @@ _BY_KEY = {"secretRef": "secretKeyRef", "configMapRef": "configMapKeyRef"}
 
 
 def login_variables(container: Object) -> list[Object]:
-    """Return the variables with which `etcdctl` logs in, and the variables that their values refer to.
+    """Return the variables with which `etcdctl` logs in."""
+    return variables_named(container, *CREDENTIALS, *ROOT_PASSWORD)
+
+
+def variables_named(container: Object, *wanted: str) -> list[Object]:
+    """Return these variables of a container, and the variables that their values refer to.
 
     The keys of a Secret are not known, so each `envFrom` becomes an optional reference for each name. As in the
     container, a later entry wins.
     """
     own = container.get("env") or []
-    names = {*CREDENTIALS, *ROOT_PASSWORD}
+    names = {*wanted}
     for variable in reversed(own):  # a value can refer only to earlier variables
         if variable["name"] in names:
             names.update(_REFERENCE.findall(variable.get("value", "")))

@@ -25,7 +25,7 @@ from replace_etcd.kubernetes.pods.utility_pod import (
     tolerations_of,
 )
 from replace_etcd.kubernetes.shapes.disaster_recovery import turned_off
-from replace_etcd.kubernetes.shapes.root_password import login_variables
+from replace_etcd.kubernetes.shapes.root_password import login_variables, variables_named
 from replace_etcd.models.data_volume import EmptyDir, HostPath
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
 from replace_etcd.settings import Settings
@@ -95,7 +95,7 @@ def recovery_pod(
         "imagePullPolicy": etcd.get("imagePullPolicy", "IfNotPresent"),
         "securityContext": etcd.get("securityContext") or {},  # the restored files belong to etcd's own user
         "command": IDLE,
-        "env": NO_PEERS,
+        "env": [*variables_named(etcd, "ETCD_UNSUPPORTED_ARCH"), *NO_PEERS],  # 3.4 needs it on arm64
         "volumeMounts": mounts,
         "resources": target.etcd_resources,
     }

@@ -35,6 +35,14 @@ def test_pod_with_the_snapshot_stays_although_a_webhook_has_put_its_volume_first
     assert not _can_be_used(pod, {"emptyDir": {}})
 
 
+def test_etcd_in_a_recovery_pod_gets_the_variable_for_its_architecture_and_no_option():
+    architecture = {"name": "ETCD_UNSUPPORTED_ARCH", "value": "arm64"}
+    option = {"name": "ETCD_NAME", "value": "etcd-0"}
+    template = {"containers": [TEMPLATE["containers"][0] | {"env": [architecture, option]}]}
+    _, etcd = recovery_pod(target(), MEMBER, template, Settings(), RECORD)["spec"]["containers"]
+    assert (architecture in etcd["env"], option in etcd["env"]) == (True, False)
+
+
 def test_autoscalers_keep_the_node_of_a_recovery_pod():
     annotations = running_pod()["metadata"]["annotations"]
     assert annotations["cluster-autoscaler.kubernetes.io/safe-to-evict"] == "false"
