@@ -262,10 +262,14 @@ class EtcdDiagnosis(Message):
     """What has changed, if the cause is not known or is a certificate."""
     clues: IfSet[Clues | None] = None
     """Set if the cause is not known."""
+    slow: IfSet[list[Doubt]] = []
+    """The members that have answered slowly for a minute. No check and no outcome of a run depends on this."""
+    postponed: IfSet[NextAction | None] = None
+    """The replacement or restore that remains, if `next` only asks for evidence and that shows no other cause."""
 
     @property
     def is_healthy(self) -> bool:
-        """Whether nothing is known against the cluster."""
+        """Whether nothing is known against the cluster, except that it may be `slow`."""
         return self.cure is Cure.NONE_NEEDED and not self.doubts
 
     @property
@@ -290,7 +294,15 @@ class EtcdDiagnosis(Message):
     def with_summary(self, summary: str, **fields: object) -> "EtcdDiagnosis":
         """Return the diagnosis with another text in place of all its statements."""
         return self.model_copy(
-            update={"summary": summary, "causes": [], "state": "", "changes": [], "clues": None, **fields}
+            update={
+                "summary": summary,
+                "causes": [],
+                "state": "",
+                "changes": [],
+                "clues": None,
+                "postponed": None,
+                **fields,
+            }
         )
 
     def of(self, pod: str) -> MemberDiagnosis | None:

@@ -67,7 +67,7 @@ def forecast_replacement(
     """Return whether a replacement is needed and possible, and the reason. Without a diagnosis, no pod was read."""
     count = Counter(member.health for member in members)
     failed, unknown, voters = count[Health.FAILED], count[Health.UNKNOWN], len(members)
-    cure, action = (diagnosis.cure, diagnosis.next) if diagnosis else (None, None)
+    cure, action = (diagnosis.cure, diagnosis.postponed or diagnosis.next) if diagnosis else (None, None)
     kind = action.kind if action else None
 
     def with_advice(cause: str = "") -> Failure:

@@ -181,7 +181,7 @@ def _state(found: ExaminedEtcd) -> State:
         return State.STOPPED
     if found.evidence is None or found.diagnosis is None or found.diagnosis.cure is Cure.UNKNOWN:
         return State.UNKNOWN
-    if not found.diagnosis.is_healthy:
+    if not found.diagnosis.is_healthy or found.diagnosis.slow:
         return State.UNHEALTHY
     statuses = found.evidence.statuses.values()
     is_proved = statuses and all(each.is_healthy_voter for each in statuses) and not found.refusals
@@ -227,6 +227,8 @@ def next_step(found: ExaminedEtcd) -> WayOut:
     step = diagnosis.next.way_out
     sentence = [without_passwords(each) if isinstance(each, str) else each for each in step.sentence_parts]
     commands = step.typed_commands or [again]
+    if not step.typed_commands:
+        sentence += ["; then diagnose again"]
     if diagnosis.cure is Cure.RESTORE and diagnosis.next.kind is ActionKind.RESTORE:
         report = ours("diagnose", user_cluster=found.etcd.namespace, report="etcd-report.json")
         sentence += [" (", report, " saves the evidence first)"]
@@ -249,7 +251,7 @@ def _summary(found: ExaminedEtcd, state: State) -> str:
         return "The pods could not be read."
     if state is State.HEALTHY and len(found.evidence.statuses) < len(found.evidence.members):
         return "All pods are Ready, and a member reports a leader and no alarm."
-    if state is State.HEALTHY or not found.diagnosis.is_healthy:
+    if state is not State.UNKNOWN or not found.diagnosis.is_healthy:
         return found.diagnosis.summary
     errors = [error for each in found.evidence.statuses.values() for error in each.errors]
     said = next(map(quoted, [*errors, *found.refusals]), "no answer within the time limit")

@@ -135,7 +135,8 @@ class EtcdSurvey:
             stopped = pod_names(stateful_set | {"spec": spec | {"replicas": size_of(stateful_set)}})
             members = members or [conclusions.member_of(name, None, None) for name in stopped]
         in_detail = thoroughly or not trusts_ready
-        if observed and diagnosis and (recovery or (in_detail and not diagnosis.is_healthy)):
+        has_trouble = diagnosis and (diagnosis.slow or not diagnosis.is_healthy)
+        if observed and diagnosis and (recovery or (in_detail and has_trouble)):
             way_out = recovery.way_out if recovery else None
             observed = replace(
                 await with_unfinished_replacement(self._tools, observed), unfinished_recovery=way_out
@@ -152,7 +153,7 @@ class EtcdSurvey:
             replacement=replacement,
             why=str(why),
             typed_failure=why if str(why) else None,
-            diagnosis=diagnosis if diagnosis and not (diagnosis.is_healthy or recovery) else None,
+            diagnosis=diagnosis if has_trouble and not recovery else None,
         )
         refusals = [fact.why for fact in observed.unread if fact.what == STATUS] if observed else []
         return ExaminedEtcd(etcd, surveyed, observed, diagnosis, refusals, recovery)

@@ -40,7 +40,8 @@ def next_commands(request: ReplacementRequest, result: ReplacementResult) -> lis
     """The command that carries out an alert's plan; for a refused plan, those of the next action instead."""
     if result.outcome is Outcome.PLANNED:
         return [str(start_command(request, result.replica))]
-    action = result.plan and result.plan.diagnosis and result.plan.diagnosis.next
+    diagnosis = result.plan.diagnosis if result.plan else None
+    action = diagnosis and (diagnosis.postponed or diagnosis.next)
     return action.way_out.commands if action and action.kind is not ActionKind.REPLACE else []
 
 

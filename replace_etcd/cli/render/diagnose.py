@@ -140,7 +140,9 @@ def _in_short(etcd: DiagnosedEtcd) -> str:
     if etcd.diagnosis is None:
         return IN_WORDS[etcd.state]
     failed = ", ".join(f"{each.pod}: {each.cause}" for each in etcd.diagnosis.failed)
-    doubts = ", ".join(f"{each.pod}: serves, but is not healthy" for each in etcd.diagnosis.doubts)
+    doubts = ", ".join(
+        f"{each.pod}: serves, but is not healthy" for each in etcd.diagnosis.doubts or etcd.diagnosis.slow
+    )
     return (
         etcd.diagnosis.root_cause or etcd.diagnosis.problem or failed or doubts or etcd.diagnosis.cure
     ).replace("_", " ")

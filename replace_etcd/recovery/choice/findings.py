@@ -96,7 +96,7 @@ def _check_before_restore(
 
 def action_instead(diagnosis: EtcdDiagnosis) -> NextAction | None:
     """Return what a recovery that refuses advises: the diagnosis's next action, without that very recovery."""
-    if (action := diagnosis.next) is None:
+    if (action := diagnosis.postponed or diagnosis.next) is None:
         return None
     advised = action.way_out
     if any(map(_runs_recover, advised.typed_commands)):

@@ -24,12 +24,16 @@ from tests.support.remedies.way_out import carries_out, paste
 
 pytestmark = pytest.mark.tier("ci")
 
+DAMAGED = (
+    '{"level":"fatal","caller":"etcdmain/etcd.go:1","msg":"discovery failed","error":"walpb: crc mismatch"}\n'
+)
 PASSWORD = "hunter2-in-the-kubeconfig"
 
 
 @pytest.fixture
 async def backend(tmp_path):
     async with model_backend(tmp_path, ModelCluster) as started:
+        started.proxy.logs["kube-etcd-1"] = DAMAGED
         yield started
 
 

@@ -85,6 +85,8 @@ class Passage:
         if self.call.is_watch:
             return await self._watch()
         if self._is_for_missing_kubelet:
+            if log := self._proxy.logs.get(self.call.path.partition("/log?")[0].rpartition("/")[2]):
+                return web.Response(text=log)
             return self.answer(500, message="the modelled nodes keep no logs")
         async with self._proxy.send(self._request, self.call) as answer:
             headers = {name: answer.headers[name] for name in ("Content-Type",) if name in answer.headers}
@@ -272,6 +274,8 @@ class Proxy:
         """With `commands`, execs and logs are answered here and not by a kubelet behind the API server."""
         self._commands = commands
         self.has_kubelets = commands is None
+        self.logs: dict[str, str] = {}
+        """Without kubelets, the log of each pod of this name."""
         self.tenants: dict[str, str] = {}
         """The user cluster of each node whose name does not contain its namespace."""
         self.rules: dict[str, list[Rule]] = {}
