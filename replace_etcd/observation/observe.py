@@ -27,7 +27,8 @@ from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.hashes import DataComparison
 from replace_etcd.models.plan import Check
 from replace_etcd.observation import replica
-from replace_etcd.observation.access import ReachedBy, try_other_accesses
+from replace_etcd.observation.access import ReachedBy, client_secrets, try_other_accesses
+from replace_etcd.observation.container import with_container_files
 from replace_etcd.observation.files import read_certificates, with_hooks
 from replace_etcd.observation.learner_pods import with_learner_pods
 from replace_etcd.observation.namespace import read_options
@@ -148,7 +149,8 @@ async def observe(
         _ask_majority_within(etcd, observed, limits), _with_the_rest(cluster, observed)
     )
     observed = await with_comparisons(etcd, replace(observed, majority=majority))
-    return replace(observed, now=replica.now_of(cluster))
+    root_secrets, _ = client_secrets(observed, tools.settings)
+    return replace(observed, now=replica.now_of(cluster), lacks_root_secret=not root_secrets)
 
 
 async def _ask_first(
@@ -239,6 +241,7 @@ async def _with_the_rest(cluster: AdminCluster, observed: Observation) -> Observ
     members, observed = await gather(
         gather(*map(completed, observed.members)), replica.with_unused_volumes(cluster, observed)
     )
+    members = await gather(*(with_container_files(cluster, observed.namespace, member) for member in members))
     running = sorted((each for each in members if each.is_running), key=lambda each: not each.status)
     observed = await with_hooks(
         cluster, replace(observed, members=list(members)), [each.name for each in running]

@@ -16,7 +16,14 @@ from replace_etcd.kubernetes.shapes.pod_template import is_switched_on
 from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.observation.access import ReachedBy
 from replace_etcd.observation.replica import RECENT_SECONDS, recent_log
-from replace_etcd.observation.value import NOT_ROUTED, MemberEvidence, Observation, PeerTrial, Reach
+from replace_etcd.observation.value import (
+    CLOSED_BY_PEER,
+    NOT_ROUTED,
+    MemberEvidence,
+    Observation,
+    PeerTrial,
+    Reach,
+)
 from replace_etcd.runtime.gather import gather
 
 TRIAL_SECONDS = 2.0
@@ -31,13 +38,15 @@ ERRORS = {
         "server preface",
         "frame too large",
         "connection closed",
-        "EOF",
-        "reset by peer",
+        "use of closed network connection",
+        *CLOSED_BY_PEER,
         "etcdserver: ",
     ),
     Reach.NO_ANSWER: ("deadline exceeded",),
 }
-"""The words of Go and gRPC, in the order in which they count."""
+"""The words of Go and gRPC, in the order in which they count.
+
+A peer that rejects the caller's certificate often just closes the connection. So `REACHED` clears only the network."""
 
 
 async def try_peers(etcd: EtcdClient, asked: Observation) -> list[PeerTrial]:
@@ -72,8 +81,13 @@ async def _try(
     if answer.error is None:
         return PeerTrial(source.name, peer.name, url, Reach.REACHED)
     said = answer.words if isinstance(answer.error, CommandFailed) else ""
-    reach = next((reach for reach, errors in ERRORS.items() if any(each in said for each in errors)), None)
+    reach = reach_of(said)
     return PeerTrial(source.name, peer.name, url, reach, said) if reach else None
+
+
+def reach_of(said: str) -> Reach | None:
+    """Return how far the connection has come that has ended with this error; None for an unknown error."""
+    return next((reach for reach, errors in ERRORS.items() if any(words in said for words in errors)), None)
 
 
 def _as_peer(access: EtcdctlAccess, asked: Observation, pod: str) -> EtcdctlAccess:

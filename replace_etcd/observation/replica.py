@@ -16,7 +16,7 @@ from replace_etcd.errors import ClusterError, Forbidden, Unreachable
 from replace_etcd.etcd.command_results import CommandOutcome, answer_of
 from replace_etcd.kubernetes.ordinals import first_ordinal
 from replace_etcd.kubernetes.placement.nodes import node_is_ready, node_of_volume
-from replace_etcd.kubernetes.placement.scheduling import volume_fits
+from replace_etcd.kubernetes.placement.scheduling import unmet_selectors, volume_fits
 from replace_etcd.kubernetes.placement.storage import claims_of
 from replace_etcd.kubernetes.pods.member_pods import claim_names
 from replace_etcd.kubernetes.shapes.known_shapes import BEFORE_HIDDEN_START, HIDDEN_LOGS
@@ -125,7 +125,13 @@ async def with_node(
         image for each in (node.get("status") or {}).get("images") or [] for image in each.get("names") or []
     ]
     images = tuple(image for image in cached if "etcd" in image)
-    return replace(member, node=NodeEvidence(name, node_is_ready(node), taints=taints, images=images))
+    lacks_labels = bool(
+        member.pod and not member.pod["spec"].get("nodeName") and unmet_selectors(member.pod, node)
+    )
+    evidence = NodeEvidence(
+        name, node_is_ready(node), taints=taints, images=images, lacks_labels=lacks_labels
+    )
+    return replace(member, node=evidence)
 
 
 async def with_unused_volumes(cluster: AdminCluster, observed: Observation) -> Observation:
@@ -220,8 +226,9 @@ async def _logs(cluster: AdminCluster, namespace: str, member: MemberEvidence) -
     is_forbidden = bool(unread) and isinstance(current.error, Forbidden)
     unread = unread or ("" if member.unfinished_init_container else _written_elsewhere(member))
     logs = Logs(current.value or "", previous.value or "", recent.value or "", unread, is_forbidden)
-    if logs.current.count("\n") >= TAIL_LINES:
-        logs = replace(logs, beginning=(await _log(partial(read, lines=None))).value or "")
+    first = await _log(partial(read, lines=None), wanted=logs.current.count("\n") >= TAIL_LINES)
+    part_unread = (recent.words or first.words or previous.words) if "running" in state else ""
+    logs = replace(logs, beginning=first.value or "", part_unread=part_unread)
     is_hidden = any(each.rstrip().endswith(BEFORE_HIDDEN_START) for each in (logs.current, logs.previous))
     if not (is_hidden and "running" in state):
         return logs

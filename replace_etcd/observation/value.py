@@ -71,6 +71,8 @@ class NodeEvidence:
     taints: tuple[str, ...] = ()
     images: tuple[str, ...] = ()
     """The images of etcd that the node has."""
+    lacks_labels: bool = False
+    """Whether the node selector or the node affinity of an unscheduled pod excludes the node."""
 
 
 @dataclass(frozen=True)
@@ -92,6 +94,8 @@ class Logs:
     """The first lines, with the member list. They are read only if later lines have pushed them out of `current`."""
     hidden_unread: str = ""
     """The error that kept `hidden` from being read."""
+    part_unread: str = ""
+    """The error that kept `previous`, `recent` or `beginning` of a running container from being read."""
 
 
 @dataclass(frozen=True)
@@ -173,6 +177,10 @@ class MemberEvidence:
     """The Events of the unbound claims for which the pod waits; the newest last."""
     storage_classes: list[Object] | None = None
     """Read only together with those Events."""
+    cluster_domain: str = ""
+    """According to the pod's resolver settings, which are read only after a failed lookup."""
+    throttled: float | None = None
+    """The share of its CPU periods in which the container has reached its limit. Read only after slow requests."""
 
     @property
     def runs_in(self) -> str:
@@ -189,6 +197,11 @@ class MemberEvidence:
         """The etcd container of the pod; empty without a pod, and for a Ready pod of which a survey keeps no spec."""
         containers = (self.pod or {}).get("spec", {}).get("containers") or []
         return next((each for each in containers if each["name"] == self.container), {})
+
+    @property
+    def cpu_limit(self) -> str:
+        """The CPU limit of the etcd container; empty if it has none."""
+        return str(((self.own_container.get("resources") or {}).get("limits") or {}).get("cpu", ""))
 
     @property
     def container_status(self) -> Object:
@@ -340,6 +353,8 @@ class Observation:
     """Made only for a running member that is cut off from the majority, or logs failed connections."""
     changed_at: dict[str, datetime | FailedRead] = field(default_factory=dict)
     """When each Secret and ConfigMap of the pod template was last written. Only `diagnose` reads this."""
+    lacks_root_secret: bool = False
+    """Whether neither the product nor the settings name a Secret with which a client Pod could ask as root."""
 
     @property
     def namespace(self) -> str:

@@ -1,0 +1,48 @@
+"""Reads what only a member's container shows: its resolver settings, and how often its CPU limit throttles it.
+
+An exec takes CPU from the member, so each file is read only if the log gives a reason.
+"""
+
+import re
+from dataclasses import replace
+from functools import partial
+
+from replace_etcd.cluster import AdminCluster
+from replace_etcd.etcd.command_results import answer_of
+from replace_etcd.observation.value import MemberEvidence
+
+READ_SECONDS = 8.0
+RESOLVER = "/etc/resolv.conf"
+CPU_STATISTICS = ("/sys/fs/cgroup/cpu.stat", "/sys/fs/cgroup/cpu/cpu.stat")
+"""With cgroup v2, and with v1."""
+MANY_WARNINGS = 20
+_SLOW_REQUEST = re.compile("took too long|request stats")
+_CLUSTER_DOMAIN = re.compile(r"^search\b.*?[ \t]svc\.([\w.-]*\w)", re.MULTILINE)
+_PERIODS = re.compile(r"^nr_periods ([1-9]\d*)\nnr_throttled (\d+)", re.MULTILINE)
+
+
+async def with_container_files(
+    cluster: AdminCluster, namespace: str, member: MemberEvidence
+) -> MemberEvidence:
+    """Add what the files show. Without them, as in an image without `cat`, the diagnosis names neither cause."""
+
+    async def search(pattern: re.Pattern[str], *paths: str) -> re.Match[str] | None:
+        run = partial(
+            cluster.execute,
+            namespace,
+            member.runs_in,
+            member.container,
+            ["cat", *paths],
+            seconds=READ_SECONDS,
+        )
+        answer = await answer_of(run)
+        return pattern.search(answer.value.stdout) if answer.value else None
+
+    if not member.is_running or (member.node and not member.node.is_ready):
+        return member
+    if "lookup " in member.logs.recent and (domain := await search(_CLUSTER_DOMAIN, RESOLVER)):
+        member = replace(member, cluster_domain=domain[1])
+    may_be_throttled = member.cpu_limit and len(_SLOW_REQUEST.findall(member.logs.current)) >= MANY_WARNINGS
+    if may_be_throttled and (periods := await search(_PERIODS, *CPU_STATISTICS)):
+        member = replace(member, throttled=int(periods[2]) / int(periods[1]))
+    return member
